@@ -1,4 +1,4 @@
-//! Builds the library that the processes under test load: a clock that can be stepped and a disk that can be slow.
+//! Builds the library that the processes under test load: it steps their clock and slows their disk.
 
 use std::env;
 use std::error::Error;

@@ -1,4 +1,5 @@
-//! Turns `proto/` into Rust without a system `protoc`, and keeps the descriptors for server reflection.
+//! Generates Rust code from `proto/` without an installed `protoc`, and saves the descriptors for server
+//! reflection.
 
 use prost::Message;
 use std::{env, error::Error, fs, path::PathBuf};
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out.join("primacy_descriptor.bin"), descriptors.encode_to_vec())?;
     tonic_prost_build::configure()
         .bytes(".primacy.v1.StoredEntry")
+        .bytes(".primacy.v1.StoredBatch")
         .bytes(".primacy.v1.RaftEntry")
         .bytes(".primacy.v1.InstallSnapshotRequest")
         .bytes(".primacy.v1.TailChunk")

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# What every script of ours needs: where the repository is, how to speak, and how to leave no process behind.
+# Shared by all scripts: the root of the repository, messages, and a check that no process is left behind.
 # Sourced, never run.
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$ROOT" || exit 1
 
-# A shell that is no login shell does not have what rustup and cargo install on its PATH.
+# Adds the directory of rustup and cargo to PATH, which only a login shell does by itself.
 case ":$PATH:" in
 *":${CARGO_HOME:-$HOME/.cargo}/bin:"*) ;;
 *) export PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH" ;;
@@ -25,7 +25,7 @@ die() {
 }
 
 # help_if_asked ARGUMENTS...
-# Shows what stands at the head of the script, and ends it, before anything is installed or built.
+# Prints the comment at the head of the script and exits, before anything is installed or built.
 help_if_asked() {
     case ${1:-} in
     -h | --help)
@@ -35,18 +35,18 @@ help_if_asked() {
     esac
 }
 
-# target_directory: where cargo puts what it builds here.
+# target_directory: prints cargo's build directory.
 target_directory() {
     cargo metadata --format-version 1 --no-deps --offline | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
 
 # with_nothing_left COMMAND...
-# Runs a command and passes on its exit status. Signals reach all that it started, and nothing of that outlives
-# it: what does is named, ended, and makes a success a failure. Its processes are known by a mark in their
-# environment, so that those which left its process group or session are found too.
+# Runs a command and returns its exit status. Passes signals on to all processes that the command started. A
+# process that outlives the command is named and ended, and turns a success into a failure. The processes are
+# found by a mark in their environment, even if they left the process group or session.
 with_nothing_left() {
     local mark="PRIMACY_STARTED_BY=$$.$RANDOM$RANDOM" child status=0
-    set -m # a process group of its own, in which an interrupt is not ignored
+    set -m # gives the command its own process group, in which it does not ignore interrupts
     env "$mark" "$@" </dev/null &
     child=$!
     set +m
@@ -55,7 +55,7 @@ with_nothing_left() {
     while :; do
         status=0
         wait "$child" || status=$?
-        # A signal ends the wait, not the command.
+        # A signal ends `wait` but not the command.
         kill -0 "$child" 2>/dev/null || break
     done
     trap - INT TERM HUP
@@ -65,11 +65,11 @@ with_nothing_left() {
     return "$status"
 }
 
-# marked MARK: the ids of the processes that carry it.
+# marked MARK: prints the ids of the processes with that mark.
 marked() {
     local file
     for file in /proc/[0-9]*/environ; do
-        # Those of other users cannot be read, and some are gone by now.
+        # Skips processes of other users, which cannot be read, and processes that have ended.
         if grep -qzxF -- "$1" "$file" 2>/dev/null; then
             file=${file#/proc/}
             printf '%s\n' "${file%/environ}"
@@ -77,7 +77,8 @@ marked() {
     done
 }
 
-# end_marked MARK: true when nothing was left after the moment that a killed process takes to vanish.
+# end_marked MARK: ends the processes with that mark. True when there were none after two seconds, the time
+# that a killed process may take to disappear.
 end_marked() {
     local left signal attempt
     for attempt in 1 2 3 4 5 6 7 8 9 10; do
@@ -85,7 +86,7 @@ end_marked() {
         [[ -n $left ]] || return 0
         [[ $attempt -eq 10 ]] || sleep 0.2
     done
-    warn "left running, and ended now:"
+    warn "these processes were left running and are ended now:"
     # shellcheck disable=SC2086 # ids are words
     ps -o pid,ppid,stat,etime,args -p ${left//$'\n'/,} >&2 || true
     for signal in TERM KILL; do

@@ -1,18 +1,19 @@
 # shellcheck shell=bash
-# Real Kafka for tests: the jars of a broker, its tools and MirrorMaker 2, by tests/support/kafka/pom.xml, in a cache
-# outside the checkout, with an archive of loaded classes that halves the time to start a broker. Sourced by setup.
-# Who starts a broker (crates/testbed) reads the file `classpath` there.
+# Installs real Kafka for tests into a cache outside the checkout: the jars of a broker, its tools and
+# MirrorMaker 2, by tests/support/kafka/pom.xml. Adds an archive of loaded classes, which halves the time to
+# start a broker. Sourced by setup. crates/testbed reads the file `classpath` there to start a broker.
 
 readonly KAFKA_POM=tests/support/kafka/pom.xml
-# What kills a broker that does not come up while its classes are archived.
+# The time limit for a broker to start, and again to stop, while its classes are archived.
 readonly KAFKA_START_SECONDS=90
 
-# kafka_home VERSION: where its jars are.
+# kafka_home VERSION: prints the directory of that version.
 kafka_home() {
     printf '%s/primacy/kafka-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "$1"
 }
 
-# fetch_kafka VERSION: true when it is there, complete, and from this pom.
+# fetch_kafka VERSION: installs that version unless it is complete and from the present pom.xml. True on
+# success.
 fetch_kafka() {
     local home stamp
     home=$(kafka_home "$1")
@@ -25,18 +26,18 @@ fetch_kafka() {
     mkdir -p "$home"
     mvn -q -B -Dstyle.color=never -f "$KAFKA_POM" "-Dkafka.version=$1" dependency:copy-dependencies -DincludeScope=runtime \
         "-DoutputDirectory=$home/lib" </dev/null >&2 || return 1
-    # In one order for ever: an archive of classes holds for one class path.
+    # Sorted, because an archive of classes is valid for one class path only.
     printf '%s\n' "$home"/lib/*.jar | LC_ALL=C sort | paste -sd: - >"$home/classpath" || return 1
-    archive_classes "$home" || warn "no archive of classes for Kafka $1: brokers start more slowly"
+    archive_classes "$home" || warn "there is no class archive for Kafka $1: brokers start more slowly"
     printf '%s' "$stamp" >"$home/complete"
 }
 
-# archive_classes HOME: starts a broker once, and has the JVM archive what it loaded.
+# archive_classes HOME: starts a broker once and lets the JVM archive the loaded classes.
 archive_classes() {
     local home=$1 scratch broker class_path status=1 waited=0
     class_path=$(<"$home/classpath")
     scratch=$(mktemp -d) || return 1
-    # It serves nobody: whatever ports are free will do.
+    # No client connects to this broker, so its ports do not matter.
     cat >"$scratch/server.properties" <<PROPERTIES
 process.roles=broker,controller
 node.id=1
@@ -59,7 +60,7 @@ PROPERTIES
             waited=$((waited + 1))
         done
         kill -TERM "$broker" 2>/dev/null || true
-        # A broker that hangs on its way down is not waited for for ever.
+        # Waits only for a limited time, because the broker may hang while it stops.
         for ((waited = 0; waited < KAFKA_START_SECONDS * 5; waited++)); do
             kill -0 "$broker" 2>/dev/null || break
             sleep 0.2

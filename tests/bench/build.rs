@@ -1,4 +1,5 @@
-//! Turns the few messages of etcd's API that the benches send into Rust, without a system `protoc`.
+//! Generates Rust code for the few messages of etcd's API that the benchmarks send,
+//! without a system `protoc`.
 
 use std::error::Error;
 

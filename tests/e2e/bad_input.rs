@@ -1,4 +1,4 @@
-//! What `check` and `apply` refuse: key, reason and remedy, and nothing is changed.
+//! What `check` and `apply` refuse. The message has key, reason and remedy, and nothing changes.
 
 use crate::harness::{GROUP, PATIENCE, at_rest, deployment, ok, options, run};
 use primacy_testbed::{Deployment, RedisOptions, RedisServer, ports, wait_for};
@@ -32,7 +32,7 @@ impl<'a> Bad<'a> {
         assert_eq!(self.groups().await, self.before, "something was changed");
     }
 
-    /// What an apply could change. Who is attached by when moves by itself.
+    /// The fields that an apply could change. How many standbys are attached changes by itself.
     async fn groups(&self) -> String {
         let text = ok(self.d, "groups -o json").await;
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -59,7 +59,7 @@ async fn plain(dir: &std::path::Path, name: &str, config: &[&str]) -> RedisServe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_cannot_be_right() {
+async fn invalid_group_files_are_refused() {
     let d = deployment().await;
     let taken = d.group.member("north-a").unwrap().address().to_owned();
     let bad = Bad::new(&d).await;
@@ -95,7 +95,7 @@ async fn files_that_cannot_be_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_that_cannot_be_members() {
+async fn servers_that_cannot_be_members_are_refused() {
     let d = deployment().await;
     let bad = Bad::new(&d).await;
     let servers = tempfile::tempdir().unwrap();
@@ -132,7 +132,7 @@ async fn servers_that_cannot_be_members() {
     bad.refuse(&with(&fake("redis_version:7.0.15\r\nredis_mode:sentinel").await), &["Sentinel"]).await;
 }
 
-/// A server that says of itself what it is told to, and knows nothing else.
+/// A server that answers INFO with the given text, and any other command with OK.
 async fn fake(info: &'static str) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -145,7 +145,7 @@ async fn fake(info: &'static str) -> String {
                         return;
                     }
                     let text = String::from_utf8_lossy(&buffer[..n]).to_lowercase();
-                    // One answer a command: they arrive as RESP arrays.
+                    // One answer for each command; commands arrive as RESP arrays.
                     for command in text.split('*').skip(1) {
                         let answer = if command.contains("info") {
                             format!("${}\r\n{info}\r\n", info.len())
@@ -166,7 +166,7 @@ async fn fake(info: &'static str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_deployment_is_adopted_as_it_is() {
+async fn a_running_deployment_is_adopted_with_its_primary() {
     let mut options = options();
     options.member_config = primacy_testbed::MemberConfig::Lines(vec![
         "user primacy on >secret ~* &* +@all".to_owned(),
@@ -191,7 +191,7 @@ async fn a_running_deployment_is_adopted_as_it_is() {
     {
         assert!(refused.stderr.contains(word), "{word:?} is missing in\n{}", refused.stderr);
     }
-    // What an operator adds on disk, with the servers running on.
+    // The lines that an operator adds on disk while the servers run.
     for server in d.group.servers() {
         let conf = server.log().with_file_name("redis.conf");
         let lines = "\nreplicaof 127.0.0.1 1\nmin-replicas-to-write 1000000\n";
@@ -208,7 +208,7 @@ async fn a_running_deployment_is_adopted_as_it_is() {
         Ok(())
     })
     .await
-    .unwrap(); // And what somebody takes away again.
+    .unwrap(); // Then an operator removes the fence from the file.
     let conf = d.group.member("west-a").unwrap().log().with_file_name("redis.conf");
     let text = std::fs::read_to_string(&conf).unwrap();
     std::fs::write(&conf, text.replace("min-replicas-to-write 1000000", "min-replicas-to-write 0")).unwrap();
@@ -220,7 +220,8 @@ async fn a_running_deployment_is_adopted_as_it_is() {
     wait_restarts(&d, "unproven", told).await;
 }
 
-/// Waits until status says so of what becomes of west-a when it restarts, and the notes are right.
+/// Waits until status shows `word` as the verdict on a restart of west-a, and `notes` accepts the group's
+/// notes.
 async fn wait_restarts(d: &Deployment, word: &str, notes: impl Fn(&str) -> bool) {
     wait_for(&format!("west-a to be {word} on disk"), PATIENCE, async || {
         let status: Value = d.cli(["status", GROUP, "-o", "json"]).await?.success()?.json()?;

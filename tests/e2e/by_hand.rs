@@ -1,4 +1,4 @@
-//! What waits for an operator: a group that is failed over by hand, and a loss beyond the budget.
+//! Cases that wait for an operator: a group with manual failover, and a loss beyond the budget.
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, deployment, in_full_swing, last_transition, load, lost_bytes, ok, options,
@@ -28,14 +28,14 @@ async fn wait_blocked(d: &Deployment, code: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_primary_is_replaced_by_hand() {
+async fn a_frozen_primary_is_replaced_by_a_manual_failover() {
     let mut d = deployment_with("failover = \"manual\"").await;
     let load = load(&d);
     in_full_swing(&load).await;
     d.group.member("east-a").unwrap().freeze().unwrap();
     wait_blocked(&d, "manual_failover").await;
-    assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"), "nothing happens by itself");
-    // How much is lost is not known to the byte after a freeze, so the operator says that it may be.
+    assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"), "no automatic failover");
+    // After a freeze the loss is not known exactly, so the operator must allow one.
     ok(&d, &format!("failover {GROUP} --to west-a --allow-data-loss --reason drill")).await;
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("west-a"));
     writes_go_on(&load, 100).await;
@@ -48,7 +48,7 @@ async fn a_frozen_primary_is_replaced_by_hand() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_loss_over_the_budget_waits_for_consent() {
+async fn a_loss_over_the_budget_waits_for_an_operator() {
     let mut d = deployment_with("max_loss = \"0 bytes\"").await;
     let load = load(&d);
     in_full_swing(&load).await;
@@ -66,9 +66,9 @@ async fn a_loss_over_the_budget_waits_for_consent() {
     reckon(&d, load, lost_bytes(&t)).await;
 }
 
-/// Two failovers on one group undo each other, so the operator must hear of the other one.
+/// A Sentinel would undo Primacy's failovers, so the operator must learn of it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_redis_sentinel_at_work_is_named() {
+async fn status_warns_of_a_redis_sentinel() {
     let d = Deployment::start_serving(options()).await.unwrap();
     at_rest(&d).await;
     let watched = |text: &str| text.contains("Redis Sentinel watches") && text.contains("east-a by 1");
@@ -93,17 +93,18 @@ async fn a_redis_sentinel_at_work_is_named() {
     said_so(false).await;
 }
 
-/// It is told to load for five seconds, and acknowledges nothing until it has.
+/// The standby is slowed so that loading takes five seconds. It acknowledges nothing until it has loaded the
+/// copy.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_needs_a_long_time_to_load_a_copy_gets_one() {
+async fn a_standby_that_loads_a_copy_slowly_is_not_interrupted() {
     let d = deployment().await;
     at_rest(&d).await;
     let load = load(&d);
-    // A thousandth of a second each.
+    // Each key takes the standby 1 ms to load.
     let mut client = RedisAddress::new(d.group.member("east-a").unwrap().address()).connect().await.unwrap();
     let keys = "for i = 1, 5000 do redis.call('SET', 'loaded:' .. i, i) end";
     redis::cmd("EVAL").arg(keys).arg(0).query_async::<()>(&mut client).await.unwrap();
-    // Of the primary alone: the standby may not answer meanwhile.
+    // This asks only the primary, because the standby may not answer while it loads.
     let copies = async || -> u64 {
         d.group.member("east-a").unwrap().info_field("sync_full").await.unwrap().parse().unwrap()
     };
@@ -112,7 +113,7 @@ async fn a_standby_that_needs_a_long_time_to_load_a_copy_gets_one() {
     for (name, value) in [("key-load-delay", "1000"), ("loading-process-events-interval-bytes", "1024")] {
         redis::cmd("CONFIG").arg(&["SET", name, value]).query_async::<()>(&mut standby).await.unwrap();
     }
-    // Its history is another one from here on.
+    // The standby now has another history, so it needs a full copy.
     redis::cmd("REPLICAOF").arg(&["NO", "ONE"]).query_async::<()>(&mut standby).await.unwrap();
     wait_for("a copy to be on its way", PATIENCE, async || {
         anyhow::ensure!(copies().await > before, "none yet");

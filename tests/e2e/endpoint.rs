@@ -1,7 +1,8 @@
-//! Endpoints behind gates: two small HTTP services that say their names, and clients that know nothing but a gate.
+//! Endpoints behind gates: two small HTTP services that return their names, and clients that only know the
+//! gates.
 //!
-//! Whoever answers is judged by what the clients saw: after the first answer of the new service none of the old one
-//! comes through any gate.
+//! The tests check what the clients saw: after the first answer of the new service, no gate passes on an
+//! answer of the old one.
 
 use crate::harness::{BINARY, PATIENCE};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -16,10 +17,10 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 const MODEL: &str = "model";
-/// An answer that was on its way may be read late on a busy machine.
+/// A busy machine may read an answer this much later than it arrived.
 const ON_ITS_WAY: Duration = Duration::from_millis(50);
 
-/// A service that says its name, and how it is at `/healthz`.
+/// A service that returns its name. `/healthz` returns its health.
 struct Service {
     name: &'static str,
     address: String,
@@ -51,7 +52,7 @@ impl Service {
         }));
     }
 
-    /// Its connections end with it.
+    /// Stops the service and closes its connections.
     async fn kill(&mut self) {
         let serving = self.serving.take().expect("it runs");
         serving.abort();
@@ -94,7 +95,7 @@ struct Answer {
     received: Instant,
 }
 
-/// Asks over one connection.
+/// Asks for the name of the service over one connection.
 async fn ask(stream: &mut TcpStream) -> Result<String> {
     stream.write_all(b"GET /who HTTP/1.1\r\nhost: model\r\n\r\n").await?;
     let mut text = Vec::new();
@@ -106,7 +107,7 @@ async fn ask(stream: &mut TcpStream) -> Result<String> {
     Ok(body.trim().to_owned())
 }
 
-/// Clients at all gates, until it is stopped.
+/// Clients at all gates, which run until they are stopped.
 struct Clients {
     stop: Arc<AtomicBool>,
     answers: Arc<Mutex<Vec<Answer>>>,
@@ -130,7 +131,7 @@ impl Clients {
         self.answers.lock().unwrap().clone()
     }
 
-    /// Waits until each of these gates has led to `name`, from now on.
+    /// Waits until each of these gates has passed on a new answer of `name`.
     async fn wait_led_to(&self, name: &str, gates: &[u64]) {
         let from = Instant::now();
         wait_for(&format!("the gates {gates:?} to lead to {name}"), PATIENCE, async || {
@@ -162,7 +163,7 @@ async fn client(id: u64, gate: String, stop: Arc<AtomicBool>, answers: Arc<Mutex
         };
         for _ in 0..50 {
             let sent = Instant::now();
-            // A frozen node keeps the connection: whoever waits must be able to stop.
+            // A frozen node keeps the connection open. The timeout lets the client stop.
             let Ok(Ok(by)) = timeout(Duration::from_secs(20), ask(&mut stream)).await else { break };
             answers.lock().unwrap().push(Answer { gate: id, by, sent, received: Instant::now() });
             if stop.load(Ordering::SeqCst) {
@@ -174,7 +175,8 @@ async fn client(id: u64, gate: String, stop: Arc<AtomicBool>, answers: Arc<Mutex
     }
 }
 
-/// How long nobody answered at any gate, when `old` was followed by `new`, and that `old` was never heard again.
+/// Checks that `old` did not answer after the first answer of `new`. Returns the time between their answers,
+/// over all gates.
 fn handed_over(answers: &[Answer], old: &str, new: &str) -> Duration {
     let first = answers.iter().find(|a| a.by == new).expect("the new one has answered").received;
     let late: Vec<&Answer> = answers
@@ -196,7 +198,7 @@ async fn cli(cluster: &Cluster, words: &str) -> Result<String> {
     Ok(output.success()?.stdout)
 }
 
-/// Three nodes with a gate each, and two services at east and north.
+/// Three nodes with a gate each, and two services, at east and north.
 async fn start(probe: &str) -> (Cluster, Service, Service) {
     let (east, north) = (Service::start("east").await, Service::start("north").await);
     let mut options = ClusterOptions::new(BINARY);
@@ -245,7 +247,7 @@ async fn last_transition(cluster: &Cluster) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_endpoint_is_replaced_behind_every_gate() {
+async fn every_gate_leads_to_the_successor_of_a_killed_endpoint() {
     let (cluster, mut east, _north) = start("tcp").await;
     let clients = Clients::start(&cluster, 2);
     clients.wait_led_to("east", &[1, 2, 3]).await;
@@ -261,7 +263,7 @@ async fn a_killed_endpoint_is_replaced_behind_every_gate() {
     for words in [format!("status {MODEL}"), "groups".to_owned(), format!("history {MODEL}")] {
         cli(&cluster, &words).await.unwrap();
     }
-    // What was a primary comes back as a standby, and a failback leads to it again.
+    // The old primary comes back as a standby, and a failback leads to it again.
     east.restart().await;
     wait_for("a failback", PATIENCE, async || cli(&cluster, &format!("failback {MODEL}")).await)
         .await
@@ -271,7 +273,7 @@ async fn a_killed_endpoint_is_replaced_behind_every_gate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_under_load_leads_every_request_to_one_endpoint() {
+async fn during_a_switchover_gates_lead_to_one_endpoint_at_a_time() {
     let (cluster, _east, _north) = start("http:/healthz").await;
     let clients = Clients::start(&cluster, 8);
     clients.wait_led_to("east", &[1, 2, 3]).await;
@@ -288,9 +290,10 @@ async fn a_switchover_under_load_leads_every_request_to_one_endpoint() {
     cli(&cluster, &format!("history {MODEL}")).await.unwrap();
 }
 
-/// The old endpoint serves on, sick as it is; only the gates keep clients from it, and one of them does not hear of it.
+/// The old endpoint still runs, although it is unhealthy. Only the gates keep clients from it, and one gate
+/// is frozen during the change.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_gate_leads_nobody_to_an_endpoint_that_was_replaced() {
+async fn a_gate_that_wakes_up_does_not_lead_to_the_old_endpoint() {
     let (cluster, east, _north) = start("http:/healthz").await;
     let leader = cluster.leader().await.unwrap();
     let frozen = (1..=3).find(|id| *id != leader).unwrap();

@@ -1,4 +1,4 @@
-//! Unplanned: the primary is killed, frozen, or killed twice over.
+//! Failovers: the primary is killed or frozen, also several times in a row.
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, deployment, in_full_swing, last_transition, let_lead, load, lost_bytes, ok,
@@ -30,9 +30,10 @@ async fn a_killed_primary_is_replaced_and_comes_back_as_a_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_primary_is_waited_out() {
+async fn a_frozen_primary_is_replaced_after_the_passive_bound() {
     let mut options = options();
-    // It may have answered until it noticed that it was alone, for all that can be known.
+    // The old primary may have accepted writes until the passive bound expired, so the possible loss is
+    // large.
     options.group_settings = vec!["max_loss = \"any\"".to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
     at_rest(&d).await;
@@ -43,7 +44,7 @@ async fn a_frozen_primary_is_waited_out() {
     wait_other(&d, "east-a").await;
     writes_go_on(&load, 100).await;
 
-    // It wakes up, is shut, and follows.
+    // The old primary wakes up, is fenced, and follows.
     d.group.member("east-a").unwrap().thaw().unwrap();
     d.wait_settled(PATIENCE).await.unwrap();
     let t = last_transition(&d, 2).await;
@@ -53,12 +54,13 @@ async fn a_frozen_primary_is_waited_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_cannot_be_waited_out_blocks_the_group_until_it_is_killed() {
+async fn a_frozen_primary_without_standbys_blocks_the_group() {
     let mut d = deployment().await;
     let load = load(&d);
     in_full_swing(&load).await;
 
-    // With nobody there to be taken away from it, nothing proves that the primary is shut.
+    // Without an attached standby there is none to detach from the primary, so nothing proves that the
+    // primary refuses writes.
     for standby in ["north-a", "west-a"] {
         d.group.member(standby).unwrap().freeze().unwrap();
     }
@@ -70,7 +72,7 @@ async fn a_primary_that_cannot_be_waited_out_blocks_the_group_until_it_is_killed
     let said = refused(&d, &format!("failover {GROUP}"), 3).await;
     assert!(said.contains("fence_unproven"), "{said}");
 
-    // All wake up, and it serves as before.
+    // All members wake up, and the primary serves as before.
     for member in ["north-a", "west-a", "east-a"] {
         d.group.member(member).unwrap().thaw().unwrap();
     }
@@ -97,7 +99,7 @@ async fn two_failovers_with_the_first_primary_back_in_between() {
     let second = wait_other(&d, "east-a").await;
     writes_go_on(&load, 50).await;
     d.group.member_mut("east-a").unwrap().restart().await.unwrap();
-    // Not waited for: it may or may not have completed its link when the second one dies.
+    // Without waiting: the first primary may or may not have its link when the second one dies.
     d.group.member(&second).unwrap().kill().unwrap();
     wait_other(&d, &second).await;
     writes_go_on(&load, 50).await;
@@ -109,7 +111,7 @@ async fn two_failovers_with_the_first_primary_back_in_between() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_automatic_happens_to_a_paused_group() {
+async fn a_paused_group_has_no_automatic_failover() {
     let d = deployment().await;
     let load = load(&d);
     in_full_swing(&load).await;
@@ -138,7 +140,7 @@ async fn nothing_automatic_happens_to_a_paused_group() {
     reckon(&d, load, lost_bytes(&t)).await;
 }
 
-/// The primary and the node that leads are at one site, and it is lost.
+/// The primary and the leader are at one site, and that site is lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_and_the_primary_die_together() {
     let mut d = deployment().await;

@@ -1,4 +1,5 @@
-//! What the tests share: a deployment, writers that find the primary through the SDK, and the final reckoning.
+//! Shared parts of the tests: a deployment, writers that find the primary through the SDK, and the final
+//! checks.
 
 use anyhow::{Result, anyhow, ensure};
 use futures::FutureExt;
@@ -13,7 +14,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_primacy");
-/// How long anything may take on a slow machine. Nothing is measured with it.
+/// The time limit for each step, also on a slow machine. No measurement depends on it.
 pub const PATIENCE: Duration = Duration::from_mins(1);
 pub const GROUP: &str = "features";
 
@@ -61,7 +62,7 @@ pub fn load(d: &Deployment) -> Load {
     Load::start(options, BySdk(client(d))).unwrap()
 }
 
-/// So many clients of the SDK that write ten times a second each.
+/// A load of this many SDK clients, each of which writes ten times a second.
 pub fn crowd(d: &Deployment, clients: u16) -> Load {
     let options = LoadOptions {
         writers: clients,
@@ -73,12 +74,12 @@ pub fn crowd(d: &Deployment, clients: u16) -> Load {
     Load::start(options, BySdk(client(d))).unwrap()
 }
 
-/// Waits until the nodes know how fast the writers are: what is lost is estimated from that.
+/// Waits until the nodes know the writers' rate, from which they estimate the loss.
 pub async fn in_full_swing(load: &Load) {
     writes_go_on(load, 3_000).await;
 }
 
-/// Waits until `more` writes were acknowledged from here on.
+/// Waits until `more` further writes were acknowledged.
 pub async fn writes_go_on(load: &Load, more: u64) {
     let before = load.progress().acked;
     wait_for("writes to go on", PATIENCE, async || {
@@ -90,12 +91,13 @@ pub async fn writes_go_on(load: &Load, more: u64) {
     .unwrap();
 }
 
-/// Stops the writers and counts: never two wrote, and no more is missing than `reported` bytes.
+/// Stops the writers and checks the ledger: two members never accepted writes at once, and at most
+/// `reported_bytes` are missing.
 pub async fn reckon(d: &Deployment, load: Load, reported_bytes: u64) -> Ledger {
     let ledger = load.stop().await;
     let primary = d.wait_settled(PATIENCE).await.unwrap();
     let server = d.group.member(primary.member.as_deref().unwrap()).unwrap();
-    // As the writers themselves: the user of the control connection may not read data.
+    // With the writers' user: the control user may not read data.
     let lost = ledger.lost(&RedisAddress::new(server.address())).await.unwrap();
     assert!(
         lost.bytes() <= reported_bytes,
@@ -111,7 +113,8 @@ pub async fn reckon(d: &Deployment, load: Load, reported_bytes: u64) -> Ledger {
     ledger
 }
 
-/// Who acknowledged what is missing, and how long before its last acknowledgement.
+/// For each missing write: the member that acknowledged it, and how long before that member's last
+/// acknowledgement.
 fn missing(ledger: &Ledger, lost: &Lost) -> String {
     let line = |record: &LostRecord| {
         let last = ledger.acks().filter(|ack| ack.member == record.member).map(|ack| ack.at).max();
@@ -136,14 +139,15 @@ pub async fn ok(d: &Deployment, words: &str) -> String {
     output.stdout
 }
 
-/// Runs a command that must be refused with `code`, and returns what it said.
+/// Runs a command that must fail with exit code `code`, and returns its output.
 pub async fn refused(d: &Deployment, words: &str, code: i32) -> String {
     let output = run(d, words).await;
     assert_eq!(output.status, Some(code), "{words}: {}{}", output.stdout, output.stderr);
     format!("{}{}", output.stdout, output.stderr)
 }
 
-/// All transitions of the history, the newest last, once there are at least `count` and the newest has ended.
+/// All transitions in the history, the newest last. Waits until there are at least `count` and the newest has
+/// ended.
 pub async fn transitions(d: &Deployment, count: usize) -> Vec<Value> {
     wait_for("the transition to be in the history", PATIENCE, async || {
         let output = d.cli(["history", GROUP, "-o", "json"]).await?.success()?;
@@ -159,17 +163,17 @@ pub async fn transitions(d: &Deployment, count: usize) -> Vec<Value> {
     .unwrap()
 }
 
-/// The newest transition of the history, once there are at least `count` and it has ended.
+/// The newest transition in the history. Waits until there are at least `count` and it has ended.
 pub async fn last_transition(d: &Deployment, count: usize) -> Value {
     transitions(d, count).await.pop().unwrap()
 }
 
-/// What a transition says that it lost at most, in bytes of the replication stream.
+/// The largest possible loss of a transition, in bytes of the replication stream.
 pub fn lost_bytes(transition: &Value) -> u64 {
     transition["lost"]["bytes"].as_u64().expect("the loss is bounded")
 }
 
-/// Waits until the group is in `state`, and returns the answer.
+/// Waits until the group is in `state`, and returns the answer of `primacy primary`.
 pub async fn wait_state(d: &Deployment, state: &str) -> Value {
     wait_for(&format!("the group to be {state}"), PATIENCE, async || {
         let output = d.cli(["primary", GROUP, "-o", "json"]).await?.success()?;
@@ -192,7 +196,7 @@ pub async fn wait_other(d: &Deployment, old: &str) -> String {
     .unwrap()
 }
 
-/// Waits until a node leads, other than `not`.
+/// Waits until a node other than `not` leads.
 pub async fn wait_leader(d: &Deployment, not: Option<u64>) -> u64 {
     wait_for("a leader", PATIENCE, async || {
         let leader = d.cluster.leader().await?;
@@ -203,18 +207,19 @@ pub async fn wait_leader(d: &Deployment, not: Option<u64>) -> u64 {
     .unwrap()
 }
 
-/// Waits until no transition is under way, the group serves with all members, and every check would pass.
+/// Waits until no transition is in progress, the group serves with all members, and the checks of a
+/// switchover pass.
 pub async fn at_rest(d: &Deployment) {
     d.wait_settled(PATIENCE).await.unwrap();
     passes_checks(d, &["switchover", GROUP, "--dry-run"]).await;
 }
 
-/// Waits until a switchover to `member` would pass every check.
+/// Waits until the checks of a switchover to `member` pass.
 pub async fn can_go_to(d: &Deployment, member: &str) {
     passes_checks(d, &["switchover", GROUP, "--to", member, "--dry-run"]).await;
 }
 
-/// Waits until the nodes have watched the primary for long enough to say what a failover would lose.
+/// Waits until the nodes have watched the primary long enough to estimate the loss of a failover.
 pub async fn loss_is_known(d: &Deployment) {
     passes_checks(d, &["failover", GROUP, "--dry-run"]).await;
 }

@@ -1,4 +1,5 @@
-//! Bytes that no client of ours sends, on every port of every node: the nodes go on serving, and nothing fails over.
+//! Random and malformed bytes on every port of every node: the nodes continue to serve, and no group fails
+//! over.
 
 use crate::harness::{self, GROUP, PATIENCE, transitions};
 use primacy_client::v1;
@@ -11,14 +12,14 @@ use tokio::task::JoinSet;
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-/// Connections to each port at a time, and for how long in all.
+/// The number of concurrent connections to each port, and the duration of the test.
 const CROWD: usize = 12;
 const TIME: Duration = Duration::from_secs(8);
 
-/// So many streams of events a node serves.
+/// The most event streams that a node serves.
 const WATCHERS_MAX: usize = 1_024;
 
-/// Enough of a generator to fill bytes from a seed.
+/// Pseudo-random bytes from a seed.
 fn noise(seed: u64, bytes: usize) -> Vec<u8> {
     let mut x = seed | 1;
     let mut next = || {
@@ -30,15 +31,15 @@ fn noise(seed: u64, bytes: usize) -> Vec<u8> {
     (0..bytes).map(|_| next()).collect()
 }
 
-/// The `turn`th hostile thing to say: noise, and noise behind what each protocol begins with.
+/// The bytes for connection `turn`: random bytes, mostly after the beginning of a valid protocol.
 fn words(turn: u64) -> Vec<u8> {
     let some = noise(turn + 1, 1 + (turn as usize * 37) % 5_000);
     let begin: &[u8] = match turn % 9 {
         0 => b"",
         1 => b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-        // A frame of headers that is as long as a frame can say.
+        // A HEADERS frame with the largest possible length.
         2 => b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\xff\xff\xff\x01\x04\0\0\0\x01",
-        // Settings without an end.
+        // A SETTINGS frame that does not end.
         3 => b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\0\x04\0\0\0\0\0",
         4 => b"GET /primary/",
         5 => b"POST /v1/status HTTP/1.1\r\nContent-Length: 99999999999\r\nHost: ",
@@ -49,7 +50,7 @@ fn words(turn: u64) -> Vec<u8> {
     [begin, &some].concat()
 }
 
-/// Says hostile things to a port until the time is over; returns how often.
+/// Sends such bytes to a port until `until`. Returns how often.
 async fn pester(address: String, mut turn: u64, until: Instant) -> u64 {
     let mut said = 0;
     while Instant::now() < until {
@@ -58,7 +59,7 @@ async fn pester(address: String, mut turn: u64, until: Instant) -> u64 {
         {
             said += 1;
             let mut answer = [0; 512];
-            // Some are answered, some closed, some let wait.
+            // The node may answer, close the connection, or wait for more.
             let _ = tokio::time::timeout(Duration::from_millis(30), stream.read(&mut answer)).await;
         }
         turn += CROWD as u64;
@@ -74,7 +75,7 @@ fn ports(d: &Deployment) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_go_on_serving_under_random_bytes_on_each_port() {
+async fn nodes_serve_while_each_port_gets_random_bytes() {
     let mut options = harness::options();
     options.cluster.gates = vec![GROUP.to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
@@ -94,7 +95,7 @@ async fn nodes_go_on_serving_under_random_bytes_on_each_port() {
     while Instant::now() < until {
         harness::writes_go_on(&load, 20).await;
         for node in d.cluster.nodes() {
-            wait_for("a node that answers while it is pestered", PATIENCE, async || node.ready().await)
+            wait_for("the node to answer in spite of random bytes", PATIENCE, async || node.ready().await)
                 .await
                 .unwrap();
         }
@@ -114,10 +115,10 @@ async fn nodes_go_on_serving_under_random_bytes_on_each_port() {
     harness::reckon(&d, load, 0).await;
 }
 
-/// A request that is too long, and more watchers than a node serves: each is told why, and room that is given back is
-/// there for the next.
+/// A request that is too long, and more watchers than a node serves: each refusal has a reason. When a
+/// watcher leaves, another one is admitted.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_much_is_refused_and_harms_nobody() {
+async fn requests_beyond_the_limits_are_refused_without_harm() {
     let d = harness::deployment().await;
     let address = d.cluster.nodes()[0].address().to_owned();
     let connect = async || {
@@ -130,7 +131,8 @@ async fn what_is_too_much_is_refused_and_harms_nobody() {
     let refused = client.get_primary(long).await.unwrap_err();
     assert!(matches!(refused.code(), Code::OutOfRange | Code::ResourceExhausted), "{refused:?}");
 
-    // As many as it serves, on two connections: one carries as many streams as that, and no more.
+    // On two connections: a connection carries at most as many streams as the node serves watchers. On one
+    // connection the last watch would wait and not be refused.
     let mut watching = Vec::new();
     let mut clients = [client, connect().await];
     let refused = loop {
@@ -147,7 +149,7 @@ async fn what_is_too_much_is_refused_and_harms_nobody() {
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"));
 
     watching.truncate(WATCHERS_MAX - 1);
-    wait_for("the room that was given back", PATIENCE, async || {
+    wait_for("another watcher to be admitted", PATIENCE, async || {
         Ok(clients[0].clone().watch(v1::WatchRequest::default()).await.map(drop)?)
     })
     .await

@@ -1,4 +1,4 @@
-//! Kafka groups on real clusters: what nodes see of them, and a mirror that outlives the node that runs it.
+//! Kafka groups on real clusters: how nodes report them, and a mirror that survives the loss of its node.
 
 use crate::harness::{BINARY, PATIENCE};
 use anyhow::{Result, anyhow, ensure};
@@ -23,12 +23,13 @@ const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 3;
 const BESIDE_BOTH: [&str; 3] = ["east", "west", "west"];
 
-/// Two clusters, and three nodes: one beside the first and two beside the second, unless they are elsewhere.
+/// Two clusters and three nodes. By default one node is at the site of the first cluster, and two are at the
+/// site of the second.
 struct World {
     east: KafkaCluster,
     west: KafkaCluster,
     nodes: Cluster,
-    // Last, so that the processes are gone before their data is.
+    // Last, so that the processes end before their data is removed.
     dir: Workdir,
 }
 
@@ -37,7 +38,8 @@ impl World {
         World::start_as(BESIDE_BOTH, |_| (), |_| String::new()).await
     }
 
-    /// With nodes at these sites, these clusters, and lines for the file of each node.
+    /// Starts nodes at these sites, clusters with these options, and nodes with these lines in their
+    /// configuration files.
     async fn start_as(
         sites: [&str; 3],
         kafka: impl Fn(&mut KafkaOptions),
@@ -57,7 +59,7 @@ impl World {
         World { east, west, nodes, dir }
     }
 
-    /// One of Kafka's own programs.
+    /// Starts one of Kafka's own programs.
     fn program(&self, main_class: &str, args: &[&str], log: &str) -> Process {
         let args = args.iter().map(Into::into).collect();
         let log = self.dir.path().join(log);
@@ -67,7 +69,7 @@ impl World {
         .unwrap()
     }
 
-    /// Has `kafka-acls` allow something.
+    /// Adds ACLs with `kafka-acls`.
     async fn allow(&self, cluster: &KafkaCluster, words: &str) {
         let bootstrap = cluster.internal_bootstrap().join(",");
         let args = ["--bootstrap-server", &bootstrap, "--add"].into_iter().chain(words.split(' '));
@@ -81,7 +83,7 @@ impl World {
         .unwrap();
     }
 
-    /// Writes groups.toml; the second address is the west's unless it is given.
+    /// Writes groups.toml, with `west` as the address of the second cluster.
     fn groups_toml(&self, west: &str) -> String {
         let member = |name: &str, address: &str, priority: u32| {
             format!(
@@ -116,7 +118,7 @@ impl World {
         Ok(output.success()?.stdout)
     }
 
-    /// What a refused command says.
+    /// The output of a command that must fail.
     async fn refused(&self, words: &str) -> String {
         let output = self.nodes.cli().run(words.split(' ')).await.unwrap();
         eprintln!("$ {}\n{}{}[{:?}]", output.command, output.stdout, output.stderr, output.status);
@@ -124,7 +126,7 @@ impl World {
         output.stdout + &output.stderr
     }
 
-    /// The group in `status -o json`, once it is as it should be.
+    /// The group in `status -o json`, as soon as `check` accepts it.
     async fn wait_status(&self, what: &str, check: impl Fn(&Value) -> Result<()>) -> Value {
         wait_for(what, PATIENCE, async || {
             let output = self.nodes.cli().run(["status", GROUP, "-o", "json"]).await?.success()?;
@@ -148,7 +150,7 @@ fn notes(group: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clusters_are_seen_as_they_are_and_what_cannot_work_is_refused() {
+async fn status_shows_clusters_and_bad_groups_are_refused() {
     let mut w = World::start().await;
     let port = w.east.bootstrap()[0].rsplit(':').next().unwrap().to_owned();
     let same = w.groups_toml(&format!("localhost:{port}"));
@@ -189,7 +191,7 @@ async fn clusters_are_seen_as_they_are_and_what_cannot_work_is_refused() {
         Ok(())
     })
     .await;
-    // A mirror of others is watched; nobody runs one here.
+    // Primacy only watches an external mirror, and none runs yet.
     let file = w.groups_toml(&w.west.bootstrap()[0]);
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.replace("topics =", "mirror = \"external\"\ntopics =")).unwrap();
@@ -235,7 +237,7 @@ fn mirror_maker(w: &World) -> Process {
     w.program("org.apache.kafka.connect.mirror.MirrorMaker", &[&file.display().to_string()], "mm2.log")
 }
 
-/// Clients of a test come in where brokers meet, which is open to them whatever else wants a login.
+/// The test's clients use the listener between brokers, which needs no login.
 fn client(cluster: &KafkaCluster) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", cluster.internal_bootstrap().join(","));
@@ -252,7 +254,7 @@ async fn create_named(cluster: &KafkaCluster, name: &str) {
     admin.create_topics([&topic], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
 }
 
-/// Writes until it is stopped, and says how many were acknowledged.
+/// Writes until it is stopped. Returns how many records were acknowledged.
 struct Writer {
     stop: Arc<AtomicBool>,
     running: JoinHandle<u64>,
@@ -292,7 +294,7 @@ impl Writer {
 
 type Record = (i32, i64, Option<Vec<u8>>, Option<Vec<u8>>, Option<i64>, Option<Vec<u8>>);
 
-/// Every record of the topic, with its place.
+/// Each record of the topic, with its partition and offset.
 async fn everything(cluster: &KafkaCluster) -> Vec<Record> {
     let config = client(cluster).set("group.id", "judge").clone();
     let read = move || {
@@ -306,7 +308,7 @@ async fn everything(cluster: &KafkaCluster) -> Vec<Record> {
             let mut next = first;
             while next < end {
                 assert!(started.elapsed() < PATIENCE, "partition {partition} gave no record {next}");
-                // It returns without one for reasons of its own as well.
+                // `poll` may return nothing before the end of the partition.
                 let Some(message) = consumer.poll(Duration::from_secs(1)) else { continue };
                 let message = message.unwrap();
                 let header = message.headers().map(|h| h.get(0).value.unwrap().to_vec());
@@ -329,7 +331,7 @@ fn live(group: &Value) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_another_site_mirrors_while_none_is_beside_the_standby() {
+async fn another_site_runs_the_mirror_while_the_standbys_site_has_no_node() {
     let mut w = World::start_as(["east", "west", "north"], |_| (), |_| String::new()).await;
     create_topic(&w.east).await;
     let writer = Writer::start(&w.east);
@@ -359,7 +361,7 @@ async fn a_node_of_another_site_mirrors_while_none_is_beside_the_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mirror_outlives_the_node_that_runs_it() {
+async fn a_mirror_survives_the_loss_of_its_node() {
     let mut w = World::start().await;
     create_topic(&w.east).await;
     let writer = Writer::start(&w.east);
@@ -379,7 +381,7 @@ async fn a_mirror_outlives_the_node_that_runs_it() {
     let heir = live(&group).unwrap();
     assert_eq!(heir, 5 - owner, "the other node at the standby's site");
 
-    // A node that wakes up finds its lease over.
+    // A node that wakes up finds that its lease has expired.
     w.nodes.node_mut(owner).unwrap().restart(PATIENCE).await.unwrap();
     w.nodes.node(heir).unwrap().freeze().unwrap();
     w.wait_status("the first one to mirror again", |group| {
@@ -406,7 +408,7 @@ async fn a_mirror_outlives_the_node_that_runs_it() {
     assert!(differs.is_none(), "{differs:?}");
     eprintln!("{} records, {acknowledged} acknowledged, all at their offsets", source.len());
 
-    // A changed group is followed by whoever mirrors.
+    // The running mirror applies a changed group.
     create_named(&w.east, "later").await;
     let file = w.groups_toml(&w.west.bootstrap()[0]);
     let text = std::fs::read_to_string(&file).unwrap();
@@ -428,7 +430,7 @@ async fn a_mirror_outlives_the_node_that_runs_it() {
     let text = metrics.body;
     assert!(text.contains("primacy_mirror_lag_records{group=\"events\",member=\"west\"} 0"), "{text}");
 
-    // Somebody else writes to the standby.
+    // Another client writes to the standby cluster.
     let stranger: FutureProducer = client(&w.west).create().unwrap();
     let record = FutureRecord::to("later").key("k").payload("strange").partition(0);
     stranger.send(record, PATIENCE).await.unwrap();
@@ -440,7 +442,7 @@ async fn a_mirror_outlives_the_node_that_runs_it() {
     .await
     .unwrap();
 
-    // What was heard last stands, with its age.
+    // The last sample stays, with its age.
     w.east.kill().unwrap();
     w.wait_status("the age of the sample", |group| {
         let age = member(group, "west")["mirror"]["sample_age_ms"].as_u64();
@@ -463,7 +465,7 @@ async fn a_mirror_outlives_the_node_that_runs_it() {
     let silent_for = metrics.lines().find_map(|line| line.strip_prefix(&silent_for)?.parse::<f64>().ok());
     assert!(metrics.contains(&live) && silent_for.is_some_and(|seconds| seconds > 0.0), "{metrics}");
 
-    // What was done before is told too, whoever did it.
+    // The history has earlier periods too, whichever node ran the mirror.
     wait_for("the history of the mirror", PATIENCE, async || {
         let told = w.cli(&format!("history {GROUP} --mirrors -o json")).await?;
         let periods: Vec<Value> = told.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
@@ -477,7 +479,7 @@ async fn a_mirror_outlives_the_node_that_runs_it() {
     assert!(w.cli(&format!("history {GROUP}")).await.unwrap().contains("source unreachable"));
 }
 
-/// Brokers with an authorizer, and nodes that write as one of three users.
+/// Brokers with an authorizer, and nodes that may write as any of three users.
 async fn guarded() -> World {
     const USERS: [&str; 4] = ["primacy", "m1", "m2", "m3"];
     let kafka = |options: &mut KafkaOptions| options.authorize(&USERS.map(|user| (user, "secret")), &[]);
@@ -510,7 +512,7 @@ async fn each_owner_of_a_mirror_writes_as_another_user() {
     w.serve().await;
     let as_whom = |group: &Value| {
         let user = &member(group, "west")["mirror"]["writes_as"];
-        user.as_str().map(str::to_owned).ok_or_else(|| anyhow!("nobody's"))
+        user.as_str().map(str::to_owned).ok_or_else(|| anyhow!("no user yet"))
     };
     let group = w.wait_status("a live mirror", |group| live(group).and(as_whom(group)).map(drop)).await;
     let (owner, first) = (live(&group).unwrap(), as_whom(&group).unwrap());
@@ -536,7 +538,7 @@ async fn each_owner_of_a_mirror_writes_as_another_user() {
     .unwrap();
     assert!(everything(&w.west).await == source);
 
-    // Rights are looked at anew where a changed group means other topics.
+    // The rights are checked again when a changed group has other topics.
     let file = w.groups_toml(&w.west.bootstrap()[0]);
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.replace("topics = [", "topics = [\"secret\", ")).unwrap();

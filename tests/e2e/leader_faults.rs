@@ -1,4 +1,4 @@
-//! The leader dies at each point of a transition; the next one finishes it or rolls it back.
+//! The leader dies at each point of a transition. The next leader finishes the transition or rolls it back.
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, deployment, last_transition, let_lead, load, lost_bytes, ok, reckon, run,
@@ -27,13 +27,13 @@ const FAILOVER: [&str; 6] = [
     "crash_after:confirm_open",
 ];
 
-/// Restarts the leader with a fault point set, so that it is the one that leads and will die.
+/// Restarts the leader with a fault point, and makes it the leader again.
 async fn arm(d: &mut Deployment, fault: &str) -> u64 {
     let leader = wait_leader(d, None).await;
     let node = d.cluster.node_mut(leader).unwrap();
     node.set_env(vec![("PRIMACY_FAULT".to_owned(), fault.to_owned())]);
     node.restart(PATIENCE).await.unwrap();
-    // Leadership may have moved while it was away.
+    // Another node may have become the leader meanwhile.
     let_lead(d, leader).await;
     leader
 }
@@ -54,7 +54,7 @@ async fn a_switchover_survives_the_death_of_its_leader_at_every_point() {
         let leader = arm(&mut d, fault).await;
         at_rest(&d).await;
         writes_go_on(&load, 50).await;
-        // The stream of progress ends with the leader; what came of it is read from the history.
+        // The progress stream ends with the leader. The history shows the outcome.
         let output = run(&d, &format!("switchover {GROUP}")).await;
         assert!(matches!(output.status, Some(0 | 1 | 4 | 5)), "{fault}: {output:?}");
         disarm(&mut d, leader).await;
@@ -90,7 +90,7 @@ async fn a_failover_survives_the_death_of_its_leader_at_every_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_wakes_up_late_changes_nothing() {
+async fn a_frozen_leader_changes_nothing_when_it_wakes_up() {
     let mut d = deployment().await;
     let load = load(&d);
     let leader = arm(&mut d, "freeze_before_action:open").await;
@@ -98,7 +98,7 @@ async fn a_leader_that_wakes_up_late_changes_nothing() {
     writes_go_on(&load, 50).await;
     let cli = d.cluster.cli();
     let asked = tokio::spawn(async move { cli.run(["switchover", GROUP]).await });
-    // The leader stops before it opens the new primary; its successor opens it and the group moves on.
+    // The leader freezes before it opens the new primary. The next leader opens it, and the group continues.
     wait_leader(&d, Some(leader)).await;
     at_rest(&d).await;
     writes_go_on(&load, 50).await;

@@ -1,6 +1,7 @@
 //! Whole deployments on this machine: three nodes, three redis-servers, writers, and faults by real signals.
 //!
-//! Each test ends with the ledger: what was acknowledged and is missing, and whether two members wrote at once.
+//! Each test ends with a check of the ledger: which acknowledged writes are missing, and whether two members
+//! accepted writes at once.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -11,6 +12,7 @@
 )]
 
 mod bad_input;
+mod busy;
 mod by_hand;
 mod endpoint;
 mod failover;
@@ -19,7 +21,9 @@ mod harness;
 mod hostile;
 mod kafka;
 mod leader_faults;
+mod names;
 mod nodes;
+mod power_cut;
 mod site_durability;
 mod switchover;
 mod tls;

@@ -1,4 +1,4 @@
-//! The coordinator nodes themselves: restarted, replaced, all down, cut to a minority.
+//! The coordinator nodes: restarted, replaced, all down, or only a minority left.
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, can_go_to, client, deployment, last_transition, let_lead, load, loss_is_known,
@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Reads the Directory in a loop, linearizable, as the SDK does; counts what it could not hide.
+/// Makes linearizable reads in a loop, as the SDK does. Collects the errors that the SDK could not hide by
+/// retries.
 struct Reader {
     stop: Arc<AtomicBool>,
     reads: Arc<AtomicU64>,
@@ -51,7 +52,7 @@ impl Reader {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_leaves_the_site_of_the_primary() {
+async fn the_leader_moves_away_from_the_site_of_the_primary() {
     let mut options = options();
     options.cluster.leader_moves = true;
     let d = Deployment::start_serving(options).await.unwrap();
@@ -61,7 +62,7 @@ async fn the_leader_leaves_the_site_of_the_primary() {
         let primary = d.primary().await.unwrap().member.unwrap();
         let beside = d.cluster.nodes().iter().find(|node| primary.starts_with(node.site())).unwrap().id();
         let_lead(&d, beside).await;
-        // It stays for as long as older leases may last, then goes by itself.
+        // The leader stays until older leases have expired, then moves by itself.
         wait_leader(&d, Some(beside)).await;
         writes_go_on(&load, 100).await;
         ok(&d, &format!("switchover {GROUP}")).await;
@@ -70,7 +71,7 @@ async fn the_leader_leaves_the_site_of_the_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_node_stands_in_for_the_one_beside_the_primary() {
+async fn another_node_runs_the_witness_when_the_primarys_site_has_no_node() {
     let mut options = options();
     options.cluster.gates = vec![GROUP.to_owned()];
     let mut d = Deployment::start_serving(options).await.unwrap();
@@ -100,7 +101,7 @@ async fn another_node_stands_in_for_the_one_beside_the_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_is_noticed_by_nobody() {
+async fn a_rolling_restart_interrupts_no_client() {
     let mut d = deployment().await;
     let load = load(&d);
     let reader = read_on(client(&d));
@@ -118,7 +119,8 @@ async fn a_rolling_restart_is_noticed_by_nobody() {
     assert_eq!(ledger.failures(), 0, "a writer was interrupted");
 }
 
-/// The second transition of the group; nothing is missing afterwards that it does not report.
+/// Kills the primary, for the second transition of the group, and checks that no more is missing than it
+/// reports.
 async fn replaces_a_killed_primary(mut d: Deployment, load: Load, primary: &str) {
     d.group.member(primary).unwrap().kill().unwrap();
     wait_other(&d, primary).await;
@@ -129,10 +131,10 @@ async fn replaces_a_killed_primary(mut d: Deployment, load: Load, primary: &str)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_nodes_come_back_and_the_primary_serves_without_any() {
+async fn the_primary_serves_while_all_nodes_are_down() {
     let mut d = deployment().await;
     let load = load(&d);
-    // Writers that never found the primary could not show anything.
+    // Before the kill: a writer that never found the primary could not show an outage.
     writes_go_on(&load, 100).await;
     let leader = wait_leader(&d, None).await;
     d.cluster.node(leader).unwrap().kill().unwrap();
@@ -154,15 +156,15 @@ async fn killed_nodes_come_back_and_the_primary_serves_without_any() {
     writes_go_on(&load, 100).await;
     loss_is_known(&d).await;
 
-    // And they are as able as before.
+    // The restarted nodes can still fail over.
     replaces_a_killed_primary(d, load, "east-a").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minority_answers_with_its_age_and_never_linearizable() {
+async fn a_minority_serves_only_local_reads_with_their_age() {
     let d = deployment().await;
     let load = load(&d);
-    // Writers that never found the primary could not show anything.
+    // Before the kill: a writer that never found the primary could not show an outage.
     writes_go_on(&load, 100).await;
     let leader = wait_leader(&d, None).await;
     for id in [1, 2, 3].into_iter().filter(|id| *id != leader) {
@@ -175,7 +177,7 @@ async fn a_minority_answers_with_its_age_and_never_linearizable() {
     let local: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
     assert_eq!((&local["member"], &local["consistency"]), (&"east-a".into(), &"local".into()));
     assert!(local["age_ms"].as_u64().unwrap() > 0, "{local}");
-    // Nobody is promoted without a quorum.
+    // Without a quorum no member is promoted.
     d.group.member("east-a").unwrap().kill().unwrap();
     let output = run(&d, &format!("--timeout 3s failover {GROUP}")).await;
     assert!(matches!(output.status, Some(4 | 5)), "{output:?}");
@@ -186,11 +188,12 @@ async fn a_minority_answers_with_its_age_and_never_linearizable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_is_replaced_one_by_one() {
+async fn all_nodes_can_be_replaced_one_by_one() {
     let mut d = deployment().await;
     let load = load(&d);
     let replaced = [(1_u64, 4_u64, "east"), (2, 5, "north"), (3, 6, "west")];
-    // The new nodes run already and belong to nothing, so that the reader can know where they will be.
+    // The new nodes run already, before they join the cluster. So the reader knows their addresses from the
+    // start.
     for (_, new, site) in replaced {
         d.cluster.add(new, site).unwrap();
     }
@@ -219,9 +222,9 @@ async fn every_node_is_replaced_one_by_one() {
     reckon(&d, load, 0).await;
 }
 
-/// On the same host and port, under a new id, as the README says.
+/// The new node has the same host and port and a new id, as `deploy/manual/operations.md` describes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_was_lost_is_replaced_where_it_was() {
+async fn a_node_that_lost_its_disk_is_replaced_at_the_same_address() {
     let mut d = deployment().await;
     let leader = wait_leader(&d, None).await;
     let load = load(&d);
@@ -248,7 +251,7 @@ async fn a_node_whose_disk_was_lost_is_replaced_where_it_was() {
     ok(&d, &format!("--timeout 30s cluster remove {lost}")).await;
     d.cluster.node(lost).unwrap().wait_ready(PATIENCE).await.unwrap();
 
-    // The new one counts: with it alone there is a majority.
+    // The new node is a voter: the cluster has a majority only with it.
     let other = [1, 2, 3].into_iter().find(|id| ![leader, lost].contains(id)).unwrap();
     d.cluster.node(other).unwrap().kill().unwrap();
     let status = ok(&d, "cluster status").await;
@@ -258,15 +261,15 @@ async fn a_node_whose_disk_was_lost_is_replaced_where_it_was() {
     reckon(&d, load, 0).await;
 }
 
-/// What an operator does with the data directory of a node that is stopped.
+/// Renames the data directory of a stopped node, as an operator would.
 fn set_aside(node: &Node) {
     let data = node.dir().join("data");
     std::fs::rename(&data, data.with_extension("aside")).unwrap();
 }
 
-/// The way back that the README gives when a majority of the nodes is lost for good.
+/// The recovery in `deploy/manual/failures.md` for the permanent loss of a majority of the nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_lost_most_of_its_nodes_is_founded_anew() {
+async fn a_cluster_that_lost_its_majority_can_be_founded_again() {
     let mut d = deployment().await;
     can_go_to(&d, "north-a").await;
     ok(&d, &format!("switchover {GROUP} --to north-a")).await;
@@ -289,13 +292,13 @@ async fn a_cluster_that_lost_most_of_its_nodes_is_founded_anew() {
     d.wait_settled(PATIENCE).await.unwrap();
     writes_go_on(&load, 100).await;
 
-    // And it is as able as before.
+    // The new cluster can fail over too.
     at_rest(&d).await;
     replaces_a_killed_primary(d, load, "north-a").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_emptied_node_is_refused_under_its_old_id() {
+async fn a_node_without_its_data_is_refused_under_its_old_id() {
     let mut d = deployment().await;
     let leader = wait_leader(&d, None).await;
     let id = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();

@@ -1,7 +1,7 @@
-//! `durability = "site"`: what a gate acknowledged survives the loss of the primary's whole site.
+//! `durability = "site"`: writes that a gate acknowledged survive the loss of the primary's whole site.
 //!
-//! The sites are 50 ms apart. The standbys are kept from what is written last, so that it is on no other Redis when the
-//! site is lost: the copy that a node at another site holds is all there is.
+//! The sites are 50 ms apart. The standbys do not get the last writes before the site is lost. So only the
+//! remote copy at another site has them.
 
 use crate::harness::{self, GROUP, PATIENCE, transitions};
 use anyhow::ensure;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 const RTT: Duration = Duration::from_millis(50);
 const WRITERS: u16 = 32;
-/// How long the standbys are behind before the site is lost: shorter than anybody would notice.
+/// How long the standbys miss the stream before the site is lost. This is too short for a node to react.
 const BEHIND: Duration = Duration::from_millis(300);
 
 async fn start(wan: &Wan, settings: &[&str]) -> Deployment {
@@ -30,7 +30,7 @@ async fn start(wan: &Wan, settings: &[&str]) -> Deployment {
     d
 }
 
-/// Runs a test at three sites, with clients at the primary's that have an address of their own.
+/// Runs a test at three sites. The clients are at the primary's site, on a host of their own.
 fn at_three_sites(test: impl AsyncFnOnce(Wan, Host) + Send) {
     let mut options = WanOptions::with_rtt(RTT);
     options.hosts = vec!["east/clients".to_owned()];
@@ -41,7 +41,7 @@ fn at_three_sites(test: impl AsyncFnOnce(Wan, Host) + Send) {
     .unwrap();
 }
 
-/// Writers at the primary's site, through the gate there.
+/// Starts writers at the primary's site, which use the gate there.
 fn write(d: &Deployment, clients: &Host, writers: u16) -> Load {
     let gate = Target::new("gate", d.cluster.node(1).unwrap().gate(GROUP).unwrap());
     let options = LoadOptions {
@@ -63,7 +63,7 @@ async fn wait_for_fence(d: &Deployment, what: &str, holds: impl Fn(&Value) -> bo
     .unwrap();
 }
 
-/// The times from sending to acknowledgement, in order.
+/// The latencies of all acknowledged writes, sorted.
 fn times(ledger: &Ledger) -> Vec<Duration> {
     let mut times: Vec<Duration> = ledger.acks().map(|ack| ack.at - ack.sent).collect();
     times.sort();
@@ -82,10 +82,10 @@ async fn primary_elsewhere(d: &Deployment, old: &str) -> PrimaryAnswer {
 }
 
 #[test]
-fn the_primarys_whole_site_is_lost() {
+fn the_loss_of_the_primarys_site_loses_no_acknowledged_write() {
     at_three_sites(async |wan, clients| {
         let d = start(&wan, &[]).await;
-        wait_for_fence(&d, "a holder", |fence| fence["holder_node"].is_u64()).await;
+        wait_for_fence(&d, "a node for the remote copy", |fence| fence["holder_node"].is_u64()).await;
         let load = write(&d, &clients, WRITERS);
         harness::writes_go_on(&load, 3_000).await;
         let ledger = load.ledger();
@@ -145,7 +145,7 @@ fn the_primarys_whole_site_is_lost() {
     });
 }
 
-/// Kills both standbys: whatever a holder has then could be given to nobody.
+/// Kills both standbys: without them there is no candidate that could read a remote copy.
 fn kill_standbys(d: &Deployment) {
     for standby in ["north-a", "west-a"] {
         d.group.member(standby).unwrap().kill().unwrap();
@@ -167,28 +167,28 @@ async fn nothing_lost(d: &Deployment, load: Load) {
 }
 
 #[test]
-fn another_node_holds_the_stream_and_without_any_the_gate_closes() {
+fn without_a_node_for_the_remote_copy_the_gate_closes() {
     at_three_sites(async |wan, clients| {
         let mut d = start(&wan, &[]).await;
         harness::let_lead(&d, 1).await;
-        wait_for_fence(&d, "a holder", |fence| fence["holder_node"].is_u64()).await;
+        wait_for_fence(&d, "a node for the remote copy", |fence| fence["holder_node"].is_u64()).await;
         let load = write(&d, &clients, 8);
         harness::writes_go_on(&load, 300).await;
 
-        let holder = d.fence().await.unwrap()["holder_node"].as_u64().unwrap();
+        let copy_node = d.fence().await.unwrap()["holder_node"].as_u64().unwrap();
         let fault = Instant::now();
-        d.cluster.node(holder).unwrap().kill().unwrap();
-        wait_for_fence(&d, "another holder", |fence| {
-            fence["holder_node"].as_u64().is_some_and(|node| node != holder)
+        d.cluster.node(copy_node).unwrap().kill().unwrap();
+        wait_for_fence(&d, "another node for the remote copy", |fence| {
+            fence["holder_node"].as_u64().is_some_and(|node| node != copy_node)
         })
         .await;
         harness::writes_go_on(&load, 300).await;
         let gap = load.ledger().longest_gap(fault..Instant::now()).length();
-        eprintln!("FIGURE site: no reply for {gap:?} after the holder's node was killed");
-        d.cluster.node_mut(holder).unwrap().restart(PATIENCE).await.unwrap();
+        eprintln!("FIGURE site: no reply for {gap:?} after the node with the remote copy was killed");
+        d.cluster.node_mut(copy_node).unwrap().restart(PATIENCE).await.unwrap();
 
         kill_standbys(&d);
-        wait_for_fence(&d, "no holder", |fence| fence["holder_node"].is_null()).await;
+        wait_for_fence(&d, "no node for the remote copy", |fence| fence["holder_node"].is_null()).await;
         wait_for("the gate to close", PATIENCE, async || {
             let progress = load.progress();
             let shut = progress.last_ack.as_ref().is_none_or(|(at, _)| at.elapsed() > Duration::from_secs(5));
@@ -205,10 +205,10 @@ fn another_node_holds_the_stream_and_without_any_the_gate_closes() {
 }
 
 #[test]
-fn a_group_that_degrades_goes_on_without_a_holder_and_says_so() {
+fn a_group_with_on_no_site_degrade_continues_without_a_remote_copy() {
     at_three_sites(async |wan, clients| {
         let mut d = start(&wan, &["on_no_site = \"degrade\""]).await;
-        wait_for_fence(&d, "a holder", |fence| fence["holder_node"].is_u64()).await;
+        wait_for_fence(&d, "a node for the remote copy", |fence| fence["holder_node"].is_u64()).await;
         let load = write(&d, &clients, 8);
         harness::writes_go_on(&load, 300).await;
         let fault = Instant::now();
@@ -220,7 +220,7 @@ fn a_group_that_degrades_goes_on_without_a_holder_and_says_so() {
         let history = harness::ok(&d, &format!("status {GROUP}")).await;
         assert!(history.contains("no other site holds the stream"), "{history}");
         restart_standbys(&mut d).await;
-        wait_for_fence(&d, "a holder that acknowledges", |fence| fence["degraded"] == false).await;
+        wait_for_fence(&d, "a remote copy that is acknowledged", |fence| fence["degraded"] == false).await;
         harness::writes_go_on(&load, 300).await;
         nothing_lost(&d, load).await;
     });

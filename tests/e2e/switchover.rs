@@ -1,4 +1,6 @@
-//! Planned: nothing is lost, and what cannot be done is rolled back.
+//! Switchovers: they lose no write, and one that cannot succeed is rolled back.
+
+mod queue;
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, can_go_to, deployment, last_transition, load, ok, reckon, refused, wait_state,
@@ -37,7 +39,7 @@ async fn a_switchover_to_a_member_that_stops_answering_is_rolled_back() {
     let d = deployment().await;
     let load = load(&d);
     writes_go_on(&load, 100).await;
-    // Frozen this very moment: the checks may still find it well, or not any more.
+    // The member has just been frozen, so the checks may or may not notice.
     d.group.member("north-a").unwrap().freeze().unwrap();
     let output = crate::harness::run(&d, &format!("switchover {GROUP} --to north-a")).await;
     assert!(matches!(output.status, Some(1 | 3)), "{output:?}");
@@ -50,12 +52,12 @@ async fn a_switchover_to_a_member_that_stops_answering_is_rolled_back() {
     reckon(&d, load, 0).await;
 }
 
-/// A member as applications reach it: not as Primacy's own user.
+/// The address of a member with the applications' user, not Primacy's own.
 fn as_client(d: &Deployment, member: &str) -> RedisAddress {
     RedisAddress::new(d.group.member(member).unwrap().address())
 }
 
-/// How many full copies the members have served: each is a resync that was not partial.
+/// How many full copies the members have sent. Partial resyncs do not count.
 async fn full_copies(d: &Deployment) -> u64 {
     let mut copies = 0;
     for server in d.group.servers() {
@@ -65,14 +67,15 @@ async fn full_copies(d: &Deployment) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_expire_and_a_slow_script_do_not_disturb_a_switchover() {
+async fn a_switchover_succeeds_with_expiring_keys_and_a_slow_script() {
     let d = deployment().await;
     at_rest(&d).await;
     let load = load(&d);
     writes_go_on(&load, 200).await;
     let before = full_copies(&d).await;
 
-    // Thousands of keys expire while the door is shut: each would move the end that the candidate must reach.
+    // Thousands of keys expire while the primary is fenced. Each would move the offset that the candidate
+    // must reach.
     let mut east = as_client(&d, "east-a").connect().await.unwrap();
     let mut volatile = redis::pipe();
     for n in 0..20_000 {
@@ -83,8 +86,9 @@ async fn keys_that_expire_and_a_slow_script_do_not_disturb_a_switchover() {
     assert!(said.contains("0 lost"), "{said}");
     writes_go_on(&load, 200).await;
 
-    // A script that began before the fence goes on writing until it ends; what it wrote is there. It writes seldom: how
-    // fast a standby runs megabytes of it is a matter of the machine, and both must end within one fence.
+    // A script that began before the fence writes until it ends, and the new primary has these writes. The
+    // script writes seldom, because how fast a standby applies megabytes depends on the machine, and both
+    // must end within one fence.
     let north = as_client(&d, "north-a");
     let script = tokio::spawn(async move {
         let mut connection = north.connect().await?;
@@ -110,9 +114,9 @@ async fn keys_that_expire_and_a_slow_script_do_not_disturb_a_switchover() {
     let written = script.await.unwrap().unwrap();
     let mut west = as_client(&d, "west-a").connect().await.unwrap();
     let found: u64 = redis::cmd("GET").arg("script").query_async(&mut west).await.unwrap();
-    assert_eq!(found, written, "the script was told that it had written what is not there");
+    assert_eq!(found, written, "writes of the script are missing");
     writes_go_on(&load, 200).await;
     at_rest(&d).await;
-    assert_eq!(full_copies(&d).await, before, "somebody needed a full copy");
+    assert_eq!(full_copies(&d).await, before, "a member needed a full copy");
     reckon(&d, load, 0).await;
 }

@@ -1,4 +1,4 @@
-//! A group whose servers speak nothing but TLS with each other and with the nodes, and ask everybody for a certificate.
+//! A group whose servers use only TLS for replication and for the nodes, and require a client certificate.
 
 use crate::harness::{BINARY, GROUP, PATIENCE};
 use anyhow::ensure;
@@ -8,11 +8,11 @@ use serde_json::Value;
 use std::fmt::Write;
 use std::path::Path;
 
-/// Values of so many bytes are written while no standby reads: more than sockets hold for them.
+/// The size of each value that is written while no standby reads: in total more than the sockets can buffer.
 const VALUE_BYTES: usize = 100_000;
 const WRITES: usize = 300;
 
-/// An authority, and one certificate for all: the paths of the files.
+/// The file paths of a certificate authority, and of one certificate for all parties.
 struct Certificates {
     authority: String,
     certificate: String,
@@ -32,14 +32,15 @@ impl Certificates {
         let authority = write("ca.pem", params.self_signed(&authority_key).unwrap().pem());
         let issuer = Issuer::new(params, authority_key);
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-        // Of another name than the authority, or OpenSSL takes it for one that signed itself.
+        // The name must differ from the authority's. Otherwise OpenSSL takes the certificate for a
+        // self-signed one.
         params.distinguished_name.push(DnType::CommonName, "a server");
         let key = KeyPair::generate().unwrap();
         let certificate = write("server.pem", params.signed_by(&key, &issuer).unwrap().pem());
         Certificates { authority, certificate, key: write("server.key", key.serialize_pem()) }
     }
 
-    /// The section of node.toml.
+    /// The section of node.toml for Redis.
     fn node_toml(&self, password: &str) -> String {
         format!(
             "\n[redis.default]\nusername = \"primacy\"\npassword_file = {password:?}\nca_file = {:?}\ncert_file = {:?}\n\
@@ -58,7 +59,7 @@ impl Certificates {
 
 struct Servers {
     cluster: Cluster,
-    /// Each has a port without TLS besides, for this test.
+    /// For this test each server also has a port without TLS.
     members: Vec<RedisServer>,
     _dir: Workdir,
 }
@@ -74,7 +75,7 @@ impl Servers {
         let cluster = Cluster::start(options).await.unwrap();
 
         let sites = [("east", 100), ("north", 90), ("west", 80)].map(|(s, p)| (s, p, ports::free().unwrap()));
-        // A burst like this one could be more than the budget in a single turn of the event loop, which nobody would have.
+        // In one turn of the event loop such a burst can exceed any budget, and no node would have it.
         let mut groups = format!("[[redis]]\nname = {GROUP:?}\nmax_loss = \"any\"\n");
         for (site, priority, port) in sites {
             write!(
@@ -107,7 +108,7 @@ impl Servers {
         self.cluster.cli().run(words).await.unwrap().success().unwrap().stdout
     }
 
-    /// Waits until somebody other than `old` serves, with all others up to date.
+    /// Waits until another member than `old` serves and all other members replicate.
     async fn settled(&self, old: &str) -> &RedisServer {
         wait_for("the group to serve with its standbys", PATIENCE, async || {
             let status = self.cluster.cli().run(["primary", GROUP, "-o", "json"]).await?.success()?;
@@ -130,7 +131,7 @@ impl Servers {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_reads_over_tls_what_a_killed_primary_had_sent() {
+async fn a_tail_is_rescued_over_tls() {
     let mut servers = Servers::start().await;
     let east = servers.settled("").await;
     assert_eq!(east.name(), "east-a");

@@ -1,11 +1,11 @@
-//! Watchers see every change of primary once, in order, whatever happens to the nodes.
+//! Watchers see each change of primary once and in order, even if nodes die.
 
 use crate::harness::{GROUP, PATIENCE, can_go_to, client, deployment, ok, wait_leader};
 use futures::StreamExt;
 use primacy_core::Event;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_has_no_gap_and_no_repeat_across_the_death_of_nodes() {
+async fn a_watch_has_no_gaps_or_repeats_when_nodes_die() {
     let mut d = deployment().await;
     let start = d.primary().await.unwrap();
     let mut watch = Box::pin(client(&d).watch(vec![GROUP.to_owned()], Some(start.revision)));

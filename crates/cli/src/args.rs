@@ -1,4 +1,4 @@
-//! The command line: what is common to all commands, and the list of commands.
+//! The command line: the global options, and the list of commands.
 
 use crate::command::{
     apply, check, cluster, completions, demo, failback, failover, groups, history, pause, primary,
@@ -30,7 +30,7 @@ Where to begin:
   primacy apply -f groups.toml --dry-run  see what a change of the groups would do
   primacy status                          see how everything is";
 
-/// Decides which site is primary.
+/// Decides which member of each group is the primary.
 #[derive(Debug, Parser)]
 #[command(name = "primacy", version, long_about = ABOUT, after_long_help = AFTER)]
 #[command(disable_help_subcommand = true)]
@@ -41,7 +41,7 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What every command understands.
+/// The options of every command.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
@@ -66,7 +66,7 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration, default_value = "10s")]
     pub(crate) timeout: Duration,
 
-    /// Log to standard error what happens underneath; twice for more
+    /// Log details to standard error; give it twice for more
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
 }
@@ -96,7 +96,7 @@ pub(crate) enum Command {
 
 fn duration(text: &str) -> Result<Duration, String> {
     match humantime::parse_duration(text) {
-        Ok(duration) if duration.is_zero() => Err("it must be more than nothing".to_owned()),
+        Ok(duration) if duration.is_zero() => Err("it must be longer than zero".to_owned()),
         Ok(duration) => Ok(duration),
         Err(error) => Err(format!("{error}; write a number with a unit, such as 500ms, 10s or 1m")),
     }
@@ -116,12 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_definition_is_sound() {
+    fn clap_accepts_the_definition() {
         crate::command().debug_assert();
     }
 
     #[test]
-    fn endpoints_are_a_list() {
+    fn several_endpoints_are_accepted() {
         let words = ["primacy", "groups", "--endpoints", "a:1, [::1]:2", "--timeout", "1m"];
         let cli = Cli::try_parse_from(words).unwrap();
         assert_eq!(cli.global.endpoints, ["a:1", "[::1]:2"]);
@@ -129,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_say_what_to_write() {
+    fn an_error_says_what_to_write() {
         for (flag, value, says) in [
             ("--endpoints", "http://a:1", "HOST:PORT"),
             ("--endpoints", "a", "the port is missing"),
             ("--timeout", "10", "a number with a unit"),
-            ("--timeout", "0s", "more than nothing"),
+            ("--timeout", "0s", "longer than zero"),
         ] {
             let error = Cli::try_parse_from(["primacy", "groups", flag, value]).unwrap_err().to_string();
             assert!(error.contains(says), "{value}: {error}");

@@ -1,11 +1,11 @@
-//! How a command ends: the exit codes of the contract, and failures that say what, why and what to do.
+//! The exit codes of the commands, and failures that say what failed, why and what to do.
 
 use std::fmt;
 
 /// The outcomes that a script can tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// It was tried and did not work.
+    /// The command was tried and failed.
     Failed,
     /// The command line, a file or a request is wrong.
     Usage,
@@ -13,7 +13,7 @@ pub(crate) enum Exit {
     Refused,
     /// No node answers, or none of them leads.
     NoLeader,
-    /// Time ran out after the request was sent: it may have happened or may yet happen.
+    /// Time ran out after the request was sent. It may have been executed, or may still be.
     Unknown,
 }
 
@@ -30,11 +30,11 @@ impl Exit {
     }
 }
 
-/// Why a command did not do what was asked.
+/// Why a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    /// What did not happen, and why. Several lines where there is a list.
+    /// What failed, and why. A list has several lines.
     pub(crate) message: String,
     /// The rule that refused it.
     pub(crate) rule: Option<String>,
@@ -91,7 +91,7 @@ impl fmt::Display for Failure {
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
-            // Whoever read the output has enough of it: nothing to say, and nobody to say it to.
+            // The reader has closed the output, so there is nothing more to print.
             std::io::ErrorKind::BrokenPipe => Failure::failed(""),
             _ => Failure::failed(format!("cannot write the output: {error}")),
         }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_codes_are_those_of_the_contract() {
+    fn the_exit_codes_are_those_of_the_help() {
         let all = [Exit::Failed, Exit::Usage, Exit::Refused, Exit::NoLeader, Exit::Unknown];
         assert_eq!(all.map(Exit::code), [1, 2, 3, 4, 5]);
     }

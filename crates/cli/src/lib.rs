@@ -1,13 +1,14 @@
 //! The one binary, `primacy`: `serve`, `demo` and the operator's commands.
 //!
-//! The problem: an operator in trouble must get the answer first, the remedy next to it, and a script must be able
-//! to tell the outcomes apart. The idea: each command is one file under `command` that asks the cluster through the
-//! SDK and turns the answer into a report of `show`; a report is printed as a table or as JSON from the same
-//! fields, and each failure is a `exit::Failure` that says what, why and what to do, and carries the exit code.
+//! The problem: an operator in trouble needs the answer first and the remedy next to it, and a script must
+//! tell the outcomes apart. The idea: each command is one file under `command`. It asks the cluster through
+//! the SDK and turns the answer into a report of `show`. A report is printed as a table or as JSON, from the
+//! same fields. Each failure is an `exit::Failure`: it says what failed, why and what to do, and has the exit
+//! code.
 //!
-//! This crate must not decide anything: the leader checks and acts, the command line asks and shows.
+//! This crate must not decide anything. The leader checks and acts; the command line asks and shows.
 
-// The form in which expect-test writes what it found.
+// expect-test writes its findings in this form.
 #![cfg_attr(test, allow(clippy::needless_raw_string_hashes))]
 
 mod args;
@@ -23,7 +24,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Runs one command line and returns what the process exits with. Usage errors and `--help` do not return.
+/// Runs one command line and returns the exit code of the process. Usage errors and `--help` do not return.
 pub fn run<I, T>(words: I) -> ExitCode
 where
     I: IntoIterator<Item = T>,
@@ -36,14 +37,14 @@ where
     match command::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            // Nobody is left to tell when standard error is closed.
+            // If standard error is closed, the failure cannot be shown.
             let _ = write!(std::io::stderr(), "{failure}");
             ExitCode::from(failure.exit.code())
         }
     }
 }
 
-/// The command line as clap sees it, for completions and for whoever prints a manual.
+/// The definition of the command line, for completions and for programs that print a manual.
 pub fn command() -> clap::Command {
     args::Cli::command().max_term_width(100)
 }

@@ -1,4 +1,4 @@
-//! What the operator's commands log: to standard error, and only what `-v` asks for.
+//! Logging of the operator's commands: to standard error, and only as much as `-v` asks for.
 
 use tracing_subscriber::EnvFilter;
 

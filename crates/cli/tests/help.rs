@@ -1,4 +1,4 @@
-//! The help of every command, as it is shown at 100 columns. `UPDATE_EXPECT=1 cargo test` writes the files anew.
+//! The help of every command at 100 columns. `UPDATE_EXPECT=1 cargo test` writes the files again.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use expect_test::expect_file;
@@ -14,14 +14,14 @@ fn check(mut command: clap::Command, name: &str) {
 }
 
 #[test]
-fn help_teaches() {
+fn help_matches_its_files() {
     let mut command = primacy_cli::command().term_width(100);
     command.build();
     check(command, "primacy");
 }
 
 #[test]
-fn every_command_of_the_contract_is_there() {
+fn every_documented_command_exists() {
     let contract = [
         "serve",
         "check",

@@ -35,7 +35,7 @@ fn object(line: &str) -> Value {
 }
 
 #[tokio::test]
-async fn an_operator_looks_around_and_switches() {
+async fn an_operator_reads_the_status_and_switches_over() {
     let deployment = deployment().await;
 
     let text = ok(&deployment, "primary features").await;
@@ -48,7 +48,7 @@ async fn an_operator_looks_around_and_switches() {
     );
     ok(&deployment, "primary features --consistency lease").await;
 
-    // The servers replicate; the leader sees it with its next look at them.
+    // The servers replicate already. The leader sees it with its next probe.
     wait_for("both standbys to be ready", PATIENCE, async || {
         let groups = deployment.cli(["groups"]).await?.success()?.stdout;
         anyhow::ensure!(groups.lines().nth(1).is_some_and(|line| line.contains("serving  2/2")), "{groups}");
@@ -64,9 +64,9 @@ async fn an_operator_looks_around_and_switches() {
     assert_eq!(status["groups"][0]["members"].as_array().unwrap().len(), 3);
     let nodes = ok(&deployment, "cluster status").await;
     assert!(nodes.contains("leader"), "{nodes}");
-    assert_eq!(nodes.matches(env!("CARGO_PKG_VERSION")).count(), 3, "each says what it runs: {nodes}");
+    assert_eq!(nodes.matches(env!("CARGO_PKG_VERSION")).count(), 3, "each node reports its version: {nodes}");
 
-    // Only the checks: nothing happens.
+    // A dry run checks and changes nothing.
     let checks = ok(&deployment, "switchover features --dry-run").await;
     assert!(checks.starts_with("checks    ") && checks.contains("  ok  "), "{checks}");
     let said = ok(&deployment, "switchover features --to north-a --reason drill").await;
@@ -98,12 +98,12 @@ async fn an_operator_looks_around_and_switches() {
     let to = 1 + before % 3;
     let nodes = ok(&deployment, &format!("cluster transfer --to {to}")).await;
     assert!(nodes.starts_with(&format!("testbed  3/3 nodes  leader n{to} ")), "{nodes}");
-    assert_eq!(nodes.matches(env!("CARGO_PKG_VERSION")).count(), 3, "the new leader has heard all: {nodes}");
+    assert_eq!(nodes.matches(env!("CARGO_PKG_VERSION")).count(), 3, "the new leader knows all: {nodes}");
     assert_eq!(deployment.cluster.leader().await.unwrap(), to);
 }
 
 #[tokio::test]
-async fn refusals_are_told_apart() {
+async fn refusals_have_different_exit_codes() {
     let deployment = deployment().await;
 
     let error = refused(&deployment, "switchover features --to east-a", 3).await;
@@ -121,7 +121,7 @@ async fn refusals_are_told_apart() {
         assert!(error.contains("nothing") && error.contains("primacy groups"), "{error}");
     }
 
-    // A group that shares a server with another is refused as a whole, and nothing is changed.
+    // A file is refused as a whole if its group shares a server with another group.
     deployment.wait_settled(PATIENCE).await.unwrap();
     let before = object(&ok(&deployment, "groups -o json").await);
     let groups = deployment.groups_toml().unwrap();
@@ -160,7 +160,7 @@ async fn refusals_are_told_apart() {
 }
 
 #[tokio::test]
-async fn who_asks_a_lone_founding_node_or_its_http_port_is_told_so() {
+async fn errors_name_a_missing_majority_and_a_wrong_port() {
     let dir = tempfile::tempdir().unwrap();
     let [grpc, http, second, third] =
         ports::free_many::<4>().unwrap().map(|port| format!("127.0.0.1:{port}"));
@@ -197,7 +197,7 @@ async fn who_asks_a_lone_founding_node_or_its_http_port_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_killed_primary_is_explained() {
+async fn the_history_explains_a_failover() {
     let deployment = deployment().await;
     deployment.group.member("east-a").unwrap().kill().unwrap();
     wait_for("the failover in the history", PATIENCE, async || {
@@ -216,7 +216,7 @@ async fn a_killed_primary_is_explained() {
     let status = ok(&deployment, "status features").await;
     assert!(status.contains("  dead  "), "{status}");
 
-    // What a watcher that was away missed, from the first revision on.
+    // The watch also prints earlier events, from the first revision on.
     let mut watch = tokio::process::Command::new(BINARY)
         .args(["watch", "features", "--from", "1", "-o", "json", "--endpoints"])
         .arg(deployment.cluster.endpoints().join(","))
@@ -238,7 +238,7 @@ async fn a_killed_primary_is_explained() {
 }
 
 #[tokio::test]
-async fn a_node_ends_in_order_and_a_watched_status_says_so() {
+async fn a_stopped_leader_hands_over_and_a_watched_status_shows_it() {
     let deployment = deployment().await;
     let leader = deployment.cluster.leader().await.unwrap();
     let mut watch = tokio::process::Command::new(BINARY)

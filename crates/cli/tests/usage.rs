@@ -1,4 +1,4 @@
-//! The command line as programs see it: exit codes and where things are printed.
+//! The command line as programs see it: the exit codes, standard output and standard error.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use assert_cmd::Command;
@@ -11,15 +11,15 @@ fn primacy() -> Command {
     command
 }
 
-/// Runs it and returns exit code, standard output and standard error.
+/// Runs the binary. Returns the exit code, standard output and standard error.
 fn run(args: &[&str]) -> (i32, String, String) {
     let output = primacy().args(args).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// An address where nobody listens.
-fn nobody() -> String {
+/// An address that refuses connections.
+fn unused_address() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
 }
@@ -65,7 +65,7 @@ fn bad_usage_exits_with_2_and_says_what_is_right() {
 
 #[test]
 fn no_node_reachable_exits_with_4_and_says_which_were_tried() {
-    let (one, other) = (nobody(), nobody());
+    let (one, other) = (unused_address(), unused_address());
     let endpoints = format!("{one},{other}");
     let on_a_group =
         ["primary", "history", "failback", "pause", "resume", "status", "switchover", "failover"];
@@ -81,7 +81,7 @@ fn no_node_reachable_exits_with_4_and_says_which_were_tried() {
 
 #[test]
 fn endpoints_come_from_the_environment_too() {
-    let address = nobody();
+    let address = unused_address();
     let output =
         primacy().env("PRIMACY_ENDPOINTS", &address).args(["groups", "--timeout", "300ms"]).output().unwrap();
     assert_eq!(output.status.code(), Some(4));
@@ -118,7 +118,7 @@ address = "10.0.0.2:6379"
 "#;
 
 #[test]
-fn valid_files_are_said_to_be_valid() {
+fn valid_files_are_reported_as_valid() {
     let dir = tempfile::tempdir().unwrap();
     let gates = [("features", 6_400), ("featurs", 6_401)]
         .map(|(group, port)| format!("[[gate]]\ngroup = \"{group}\"\nlisten = \"127.0.0.1:{port}\"\n"));
@@ -162,7 +162,7 @@ fn every_problem_of_a_file_is_listed_with_key_reason_and_remedy() {
 }
 
 #[test]
-fn a_bad_file_is_refused_before_anybody_is_asked() {
+fn a_bad_file_is_refused_before_any_node_is_asked() {
     let dir = tempfile::tempdir().unwrap();
     let bad = file(&dir, "bad.toml", "[[redis]]\nname = \"x\"\nflavour = \"sweet\"\n");
     let missing = dir.path().join("missing.toml");

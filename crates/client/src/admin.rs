@@ -6,15 +6,16 @@ use crate::error::Failed;
 use crate::pool::Pool;
 use crate::{ClientError, v1};
 use futures::{Stream, StreamExt, stream};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 use v1::admin_client::AdminClient;
 
-/// The operator's requests. Each goes to the leader, wherever it is; what can be repeated safely is, until the
-/// client's deadline.
+/// The operator's requests. The client finds the leader, and repeats a request until its deadline where
+/// repeating is safe.
 #[derive(Clone, Debug)]
 pub struct Admin {
     pool: Arc<Pool>,
@@ -22,7 +23,7 @@ pub struct Admin {
 
 type Node = AdminClient<Channel>;
 
-/// A request, how it may be repeated, and its answer.
+/// A request, whether it may be repeated, and its answer.
 macro_rules! unary {
     ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident, $nature:ident, $what:literal;)+) => {
         impl Admin {
@@ -30,7 +31,7 @@ macro_rules! unary {
                 $(#[$doc])*
                 ///
                 /// # Errors
-                /// A refusal of the cluster, or that it could not be reached: see [`ClientError`].
+                /// A refusal of the cluster, or a cluster that cannot be reached: see [`ClientError`].
                 pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, ClientError> {
                     let ask = |mut node: Node, request| async move { node.$name(request).await };
                     self.unary(Nature::$nature, $what, request, ask).await
@@ -41,11 +42,11 @@ macro_rules! unary {
 }
 
 unary! {
-    /// Makes the replicated groups equal to the given ones. Problems are part of the answer.
+    /// Replaces the replicated groups by the given ones. The answer lists problems; they are not errors.
     apply_groups(ApplyGroupsRequest) -> ApplyGroupsResponse, Repeatable, "apply";
     /// Stops automatic action for a group.
     pause(PauseRequest) -> RevisionResponse, Repeatable, "pause";
-    /// Lets automatic action go on.
+    /// Resumes automatic action for a group.
     resume(ResumeRequest) -> RevisionResponse, Repeatable, "resume";
     /// The transitions of a group, oldest first.
     history(HistoryRequest) -> HistoryResponse, Read, "history";
@@ -53,9 +54,9 @@ unary! {
     add_node(AddNodeRequest) -> ClusterStatusResponse, Once, "cluster add";
     /// Makes a learner a voter.
     promote_node(PromoteNodeRequest) -> ClusterStatusResponse, Once, "cluster promote";
-    /// Removes a node for ever.
+    /// Removes a node permanently.
     remove_node(RemoveNodeRequest) -> ClusterStatusResponse, Once, "cluster remove";
-    /// Hands leadership over.
+    /// Transfers leadership to another node.
     transfer_leadership(TransferLeadershipRequest) -> ClusterStatusResponse, Once, "cluster transfer";
     /// Takes a snapshot on the node that answers.
     snapshot(SnapshotRequest) -> SnapshotResponse, Once, "cluster snapshot";
@@ -66,13 +67,14 @@ impl Admin {
         Self { pool }
     }
 
-    /// A planned change of primary. Returns with the first news; a refused dry run is news, not an error.
+    /// Starts a switchover and streams its progress. The call returns with the first message. The result of a
+    /// dry run is a message, even when the cluster would refuse the switchover.
     ///
-    /// The deadline is that of the first news: how long to wait for the rest is the caller's choice.
+    /// The client's deadline covers the first message only. The caller decides how long to wait for the rest.
     ///
     /// # Errors
-    /// Before the first news as every request; after it an error ends the stream, as
-    /// [`ClientError::TimedOut`] with its outcome unknown where the connection broke.
+    /// Before the first message, as for every request. A later error ends the stream. When the connection
+    /// breaks, that error is [`ClientError::TimedOut`] with `outcome_unknown` set.
     pub async fn switchover(
         &self,
         request: v1::SwitchoverRequest,
@@ -83,7 +85,7 @@ impl Admin {
         self.progress(nature, "switchover", request, ask).await
     }
 
-    /// An unplanned change of primary, by hand. Otherwise as [`Admin::switchover`].
+    /// Starts a failover and streams its progress, like [`Admin::switchover`].
     ///
     /// # Errors
     /// As [`Admin::switchover`].
@@ -97,10 +99,10 @@ impl Admin {
         self.progress(nature, "failover", request, ask).await
     }
 
-    /// Nodes, groups and members, with what is seen of them.
+    /// Nodes, groups and members, with the latest observations of them.
     ///
     /// # Errors
-    /// A refusal of the cluster, or that it could not be reached: see [`ClientError`].
+    /// A refusal of the cluster, or a cluster that cannot be reached: see [`ClientError`].
     pub async fn status(&self, request: v1::StatusRequest) -> Result<v1::StatusResponse, ClientError> {
         let ask = |mut node: Node, request| async move { node.status(request).await };
         let led = |answer: &v1::StatusResponse| answer.cluster.as_ref().is_some_and(|c| c.leader.is_some());
@@ -110,7 +112,7 @@ impl Admin {
     /// The coordinator nodes alone.
     ///
     /// # Errors
-    /// A refusal of the cluster, or that it could not be reached: see [`ClientError`].
+    /// A refusal of the cluster, or a cluster that cannot be reached: see [`ClientError`].
     pub async fn cluster_status(
         &self,
         request: v1::ClusterStatusRequest,
@@ -119,8 +121,8 @@ impl Admin {
         self.best_informed("cluster status", request, ask, |answer| answer.leader.is_some()).await
     }
 
-    /// The answer of a node that knows a leader, for that one speaks for the cluster; what a node that knows none says
-    /// counts only once no other knows more: it may be cut off, or was removed and never heard of it.
+    /// Prefers the answer of a node that knows a leader. A node that knows none may be cut off or removed
+    /// from the cluster, so its answer counts only when no other node knows a leader.
     async fn best_informed<Q, A, F, Fut>(
         &self,
         what: &str,
@@ -137,8 +139,8 @@ impl Admin {
         let (request, ask, led, leaderless) = (&request, &ask, &led, &leaderless);
         let ask = |endpoint: Arc<Endpoint>| async move {
             let said = answer(ask(AdminClient::new(endpoint.channel()?), request.clone()).await)?;
-            let mut before = leaderless.lock().unwrap_or_else(PoisonError::into_inner);
-            // Asked a second time, all the others were asked as well.
+            let mut before = leaderless.lock();
+            // When a node is asked a second time, all the others were asked as well.
             if led(&said) || !before.insert(endpoint.address().to_owned()) {
                 return Ok(said);
             }
@@ -200,8 +202,8 @@ impl Admin {
         Ok(stream::iter(first.map(Ok)).chain(rest))
     }
 
-    /// What must not be repeated goes to the leader at the first attempt: a node that hangs would leave its outcome
-    /// unknown.
+    /// Finds the leader for a request that must not be repeated. A follower that hangs at the first attempt
+    /// would leave the outcome unknown.
     async fn aim(&self, nature: Nature) -> Result<(), ClientError> {
         match nature {
             Nature::Read | Nature::Repeatable => return Ok(()),

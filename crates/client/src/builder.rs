@@ -7,23 +7,23 @@ use primacy_core::Address;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long things may take.
+/// Time limits of calls.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// One call, with all its attempts.
+    /// One call, all attempts included.
     pub(crate) deadline: Duration,
-    /// One attempt of a call that changes nothing. What changes something is given the whole deadline, because giving
-    /// it up leaves its outcome unknown.
+    /// One attempt of a read. A request that changes something gets the whole deadline, because giving up
+    /// early leaves its outcome unknown.
     pub(crate) attempt_max: Duration,
-    /// A node that has not answered such a call for so long is not the only one that is asked any more.
+    /// After this time without an answer to a read, the client asks the next node as well.
     pub(crate) hedge_after: Duration,
     /// Opening a connection.
     pub(crate) connect_max: Duration,
-    /// The first pause after all nodes were tried; the next ones double, up to `backoff_max`.
+    /// The first pause after all nodes were tried. The pauses double, up to `backoff_max`.
     pub(crate) backoff_min: Duration,
     /// The longest pause.
     pub(crate) backoff_max: Duration,
-    /// How long a node that failed three times in a row is left alone; longer while it goes on failing.
+    /// How long a node is skipped after three failures in a row. The time grows while the node keeps failing.
     pub(crate) open_wait: Duration,
 }
 
@@ -41,7 +41,7 @@ impl Default for Settings {
     }
 }
 
-/// Describes a [`Client`].
+/// Configures a [`Client`].
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Builder {
@@ -54,36 +54,35 @@ impl Builder {
         Self { endpoints, settings: Settings::default() }
     }
 
-    /// How long a call may take, all attempts included; 10 s unless told otherwise.
+    /// Sets how long a call may take, all attempts included. The default is 10 s.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.settings.deadline = deadline;
         self
     }
 
-    /// How long one attempt of a call that changes nothing may take before another node is asked; 2 s unless told
-    /// otherwise.
+    /// Sets how long one attempt of a read may take before the client gives it up. The default is 2 s.
     pub fn attempt_max(mut self, attempt_max: Duration) -> Self {
         self.settings.attempt_max = attempt_max;
         self
     }
 
-    /// After how long without an answer to a call that changes nothing the next node is asked beside the first; 200 ms
-    /// unless told otherwise. Longer than a round trip between the farthest sites.
+    /// Sets after how long without an answer to a read the client asks the next node as well. The default is
+    /// 200 ms. Choose more than one round trip between the farthest sites.
     pub fn hedge_after(mut self, hedge_after: Duration) -> Self {
         self.settings.hedge_after = hedge_after;
         self
     }
 
-    /// How long opening a connection may take; 1 s unless told otherwise.
+    /// Sets how long opening a connection may take. The default is 1 s.
     pub fn connect_max(mut self, connect_max: Duration) -> Self {
         self.settings.connect_max = connect_max;
         self
     }
 
-    /// A client that connects with its first call.
+    /// Creates a client that connects with its first call.
     ///
     /// # Errors
-    /// [`ClientError::Invalid`] when no address is given, or one that is not `HOST:PORT`.
+    /// [`ClientError::Invalid`] when there is no address, or when one is not `HOST:PORT`.
     pub fn build(self) -> Result<Client, ClientError> {
         if self.endpoints.is_empty() {
             return Err(invalid("no node is given"));
@@ -98,11 +97,10 @@ impl Builder {
         Ok(Client { cache: Arc::new(Cache::new(Arc::clone(&pool))), pool })
     }
 
-    /// A client, once a node has answered.
+    /// Creates a client, and returns it when a node has answered.
     ///
-    /// # Errors
-    /// As [`Builder::build`], and [`ClientError::Unreachable`] or [`ClientError::TimedOut`] when no node answers within
-    /// the deadline. A cluster without a leader is no error here.
+    /// # Errors As [`Builder::build`], and [`ClientError::Unreachable`] or [`ClientError::TimedOut`] when no
+    /// node answers within the deadline. A cluster without a leader is no error here.
     pub async fn connect(self) -> Result<Client, ClientError> {
         let client = self.build()?;
         match client.list_groups(v1::Consistency::Local).await {
@@ -125,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_checked_before_anything_is_dialled() {
+    fn build_refuses_addresses_that_are_not_host_and_port() {
         for good in ["127.0.0.1:7101", "node-1.east:7101", "[::1]:7101"] {
             assert!(Client::builder([good]).build().is_ok(), "{good}");
         }

@@ -1,39 +1,42 @@
-//! The primaries that were asked for, kept fresh by one watch.
+//! A cache of primaries that one watch keeps fresh.
 //!
-//! The problem: a writer asks before each write, and the leader must not feel it. The idea: the first lookup of a
-//! group asks the leader; from then on a background watch of everything changes or drops what is kept. While the
-//! watch is out of touch, nothing kept is trusted. An answer that is older than an event of its group is not kept.
+//! The problem: a writer asks for the primary before each write, and the leader must not carry that load. The
+//! idea: the first lookup of a group asks the leader. From then on a background watch of all groups updates
+//! the cached answer or marks it as doubtful. While the watch is broken, lookups ask the leader. The cache
+//! does not keep an answer that is older than an event of its group.
 //!
-//! When no leader can be asked, what was known last is told, marked as such with its age: a writer that tries it does no
-//! harm, because a member that is primary no more refuses it, and the primary serves on while all nodes are down.
+//! When no leader answers, a lookup returns the last known primary with its age, marked as a local answer.
+//! Writing there is safe: a member that is no longer the primary refuses the write, and the primary serves on
+//! while all nodes are down.
 
 use crate::follow::{Follow, SILENCE_MAX, Step};
 use crate::pool::Pool;
 use crate::{Client, ClientError, v1};
+use parking_lot::Mutex;
 use primacy_core::{Event, EventBatch, Phase};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Who knows a primary of the past waits no longer than this for the leader.
+/// How long a lookup waits for the leader when it could return a last known primary.
 const LAST_KNOWN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Cache {
     kept: Arc<Kept>,
     pool: Arc<Pool>,
-    /// The background watch, once a group was asked for.
+    /// The background watch. It starts with the first lookup.
     feeder: Mutex<Option<AbortHandle>>,
 }
 
 #[derive(Debug)]
 struct Kept {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
-    /// When the watch last heard from its node; none while it never did.
+    /// When the watch last got a message. None before the first message and after an error.
     heard: Mutex<Option<Instant>>,
 }
 
@@ -41,18 +44,19 @@ struct Kept {
 #[derive(Debug)]
 struct Slot {
     known: watch::Sender<Option<Known>>,
-    /// The last event of this group that the watch delivered.
+    /// The revision of the group's last event that the watch delivered.
     newest: AtomicU64,
-    /// Held by the one lookup that asks the leader; when the last one that was answered began.
+    /// Held by the one lookup that asks the leader. The value says when the last answered request began.
     asking: tokio::sync::Mutex<Option<Instant>>,
 }
 
 #[derive(Clone, Debug)]
 struct Known {
     primary: v1::Primary,
-    /// When that was known to be so.
+    /// When this was last known to be true.
     at: Instant,
-    /// Whether the leader is to be asked before this is used: a caller reported it, or an event does not say enough.
+    /// Whether the next lookup must ask the leader: a caller reported a failure, or an event does not say
+    /// enough.
     doubted: bool,
 }
 
@@ -88,7 +92,7 @@ impl Cache {
         last_known.ok_or(out_of_reach)
     }
 
-    /// Asks the leader. Callers that come while another one asks wait for the question after it, and share its answer.
+    /// Asks the leader. Callers that arrive during a request wait for the next one, and share its answer.
     async fn ask(&self, client: &Client, group: &str, slot: &Slot) -> Result<v1::Primary, ClientError> {
         let called = Instant::now();
         let mut asked = slot.asking.lock().await;
@@ -101,7 +105,7 @@ impl Cache {
             let begun = Instant::now();
             let answer = client.get_primary(group, v1::Consistency::Linearizable).await;
             if let Err(ClientError::NotFound { .. }) = &answer {
-                lock(&self.kept.slots).remove(group);
+                self.kept.slots.lock().remove(group);
             }
             let primary = answer?;
             self.feed_from(primary.revision);
@@ -113,7 +117,7 @@ impl Cache {
     }
 
     pub(crate) fn report_failure(&self, group: &str, epoch: u64) {
-        let Some(slot) = lock(&self.kept.slots).get(group).cloned() else { return };
+        let Some(slot) = self.kept.slots.lock().get(group).cloned() else { return };
         slot.known.send_if_modified(|known| {
             if let Some(known) = known.as_mut().filter(|known| known.primary.epoch <= epoch) {
                 known.doubted = true;
@@ -122,18 +126,18 @@ impl Cache {
         });
     }
 
-    /// Returns when an event of the group came after `seen`, or after `within`.
+    /// Returns when the group has an event after `seen`, or after `within`.
     pub(crate) async fn news(&self, seen: &v1::Primary, within: Duration) {
         let mut known = self.kept.slot(&seen.group).known.subscribe();
         let newer =
             |now: &Option<Known>| now.as_ref().is_some_and(|now| now.primary.revision > seen.revision);
-        // Both ends of the wait are the same to the caller, who looks again.
+        // The caller looks the group up again in both cases.
         let _ = timeout(within, known.wait_for(newer)).await;
     }
 
-    /// Starts the background watch, if it does not run.
+    /// Starts the background watch if it does not run yet.
     fn feed_from(&self, revision: u64) {
-        let mut feeder = lock(&self.feeder);
+        let mut feeder = self.feeder.lock();
         if feeder.is_none() {
             let follow = Follow::new(Arc::clone(&self.pool), vec![], Some(revision));
             let task = tokio::spawn(feed(Arc::clone(&self.kept), follow, self.pool.settings.backoff_max));
@@ -144,7 +148,7 @@ impl Cache {
 
 impl Drop for Cache {
     fn drop(&mut self) {
-        if let Some(task) = lock(&self.feeder).take() {
+        if let Some(task) = self.feeder.lock().take() {
             task.abort();
         }
     }
@@ -157,7 +161,7 @@ async fn feed(kept: Arc<Kept>, mut follow: Follow, pause: Duration) {
             Ok(Step::Batch(batch)) => kept.take(&batch),
             Err(error) => {
                 tracing::debug!(%error, "the watch behind the cache is out of touch");
-                *lock(&kept.heard) = None;
+                *kept.heard.lock() = None;
                 match follow.relist().await {
                     Ok(list) => kept.replace(&list),
                     Err(_) => sleep(pause).await,
@@ -165,13 +169,13 @@ async fn feed(kept: Arc<Kept>, mut follow: Follow, pause: Duration) {
                 continue;
             }
         }
-        *lock(&kept.heard) = Some(Instant::now());
+        *kept.heard.lock() = Some(Instant::now());
     }
 }
 
 impl Kept {
     fn slot(&self, group: &str) -> Arc<Slot> {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         Arc::clone(slots.entry(group.to_owned()).or_insert_with(|| {
             Arc::new(Slot {
                 known: watch::Sender::new(None),
@@ -181,17 +185,17 @@ impl Kept {
         }))
     }
 
-    /// What is known of the group, while the watch is in touch and nobody doubts it.
+    /// The cached primary, if the watch works and the entry is not doubted.
     fn fresh(&self, slot: &Slot) -> Option<v1::Primary> {
-        let heard = (*lock(&self.heard))?;
+        let heard = (*self.heard.lock())?;
         let known = slot.known.borrow();
         let known = known.as_ref().filter(|known| !known.doubted && heard.elapsed() <= SILENCE_MAX);
         known.map(|known| known.primary.clone())
     }
 
-    /// What was known of the group, fresh or not, with its age.
+    /// The cached primary with its age, fresh or not.
     fn last_known(&self, slot: &Slot) -> Option<v1::Primary> {
-        let heard = *lock(&self.heard);
+        let heard = *self.heard.lock();
         let known = slot.known.borrow();
         let known = known.as_ref().filter(|known| known.primary.member.is_some())?;
         let at = heard.filter(|_| !known.doubted).map_or(known.at, |heard| known.at.max(heard));
@@ -204,17 +208,17 @@ impl Kept {
     fn take(&self, batch: &EventBatch) {
         for event in &batch.events {
             let Some(group) = event.group() else { continue };
-            let slot = lock(&self.slots).get(group.as_str()).cloned();
+            let slot = self.slots.lock().get(group.as_str()).cloned();
             if let Some(slot) = slot {
                 slot.take(batch.revision.0, event);
             }
         }
     }
 
-    /// Events were missed: takes what the list says.
+    /// Takes the primaries from the list, because events were missed.
     fn replace(&self, list: &v1::ListGroupsResponse) {
         let slots: Vec<(String, Arc<Slot>)> =
-            lock(&self.slots).iter().map(|(name, slot)| (name.clone(), Arc::clone(slot))).collect();
+            self.slots.lock().iter().map(|(name, slot)| (name.clone(), Arc::clone(slot))).collect();
         for (name, slot) in slots {
             slot.newest.fetch_max(list.revision, Ordering::SeqCst);
             let listed = list.groups.iter().find(|g| g.group == name).and_then(|g| g.primary.clone());
@@ -224,7 +228,7 @@ impl Kept {
 }
 
 impl Slot {
-    /// Keeps an answer of the leader, unless an event has overtaken it.
+    /// Keeps an answer of the leader, unless a newer event has arrived.
     fn keep(&self, answer: &v1::Primary) -> bool {
         self.known.send_if_modified(|known| {
             let current = answer.revision >= self.newest.load(Ordering::SeqCst);
@@ -254,7 +258,7 @@ impl Known {
         Known { primary, at: Instant::now(), doubted: false }
     }
 
-    /// Takes in an event of this group.
+    /// Applies an event of this group.
     fn take(&mut self, revision: u64, event: &Event) {
         self.primary.revision = revision;
         let state = match event {
@@ -267,7 +271,7 @@ impl Known {
                 v1::GroupState::Switching
             }
             Event::PhasePassed { phase: Phase::Redirect, .. } => v1::GroupState::Serving,
-            // Who keeps it open changes nothing of who it is.
+            // These events do not change which member is the primary.
             Event::PhasePassed { .. }
             | Event::LeadershipAssumed { .. }
             | Event::FenceChanged { .. }
@@ -290,9 +294,4 @@ impl Known {
         self.primary.reason = None;
         self.primary.state = state.into();
     }
-}
-
-/// What a panicking holder left behind is still whole: each change here is one assignment.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

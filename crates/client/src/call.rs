@@ -1,7 +1,8 @@
-//! One call: attempts at one node after the other until one works, one cannot, or the time is over.
+//! One call: attempts at one node after another until one succeeds, an error is final or the deadline passes.
 //!
-//! Nodes are asked in rounds, each once, the one that answered last first; a node that names the leader sends us
-//! there at once. Between rounds is a growing pause. What may have been done is repeated only where that is safe.
+//! The client asks nodes in rounds, each node once, the one that answered last first. When a node names the
+//! leader, the client asks that leader next. The pauses between rounds grow. The client repeats a request
+//! that may have been executed only where that is safe.
 
 use crate::ClientError;
 use crate::endpoint::{Attempt, Endpoint};
@@ -17,25 +18,25 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
-/// What a second attempt means.
+/// What it means to repeat a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Nature {
     /// It changes nothing.
     Read,
-    /// Done twice is done once.
+    /// Executed twice, it has the same effect as once.
     Repeatable,
-    /// It must not be repeated once it may have been done.
+    /// It must not be repeated once it may have been executed.
     Once,
 }
 
-/// What happened so far, for the error that ends it.
+/// The failed attempts so far, for the final error.
 #[derive(Default)]
 struct Record {
-    /// Something was sent whose outcome is not known.
+    /// A request was sent whose outcome is unknown.
     in_doubt: bool,
-    /// What a node said last.
+    /// The last failure that a node answered with.
     said: Option<Failed>,
-    /// How the last attempt failed that no node answered.
+    /// The last failure without an answer from a node.
     unheard: Option<Failed>,
 }
 
@@ -66,9 +67,10 @@ impl Pool {
         }
     }
 
-    /// Asks each node at most once; nothing when none of them did it. The next one is asked when one has failed, and for
-    /// what changes nothing also when it says nothing for [`Settings::hedge_after`](crate::builder::Settings), beside it:
-    /// a leader that was cut off answers nobody, and is asked first because it answered last.
+    /// Asks each node at most once. Returns nothing when all of them fail. The client asks the next node when
+    /// one has failed. For a read it also does so after [`Settings::hedge_after`](crate::builder::Settings)
+    /// without an answer: a leader that was cut off never answers, and is asked first because it answered
+    /// last.
     async fn round<T, F, Fut>(
         &self,
         nature: Nature,
@@ -146,14 +148,14 @@ impl Pool {
             let detail = format!("{what} was sent and not answered within {within:?} ({last})");
             return ClientError::TimedOut { outcome_unknown: true, detail };
         }
-        // What one node says tells more than the silence of another.
+        // An answer of one node says more than the silence of another.
         match record.said.or(record.unheard) {
             Some(Failed::Stale { age_ms, bound_ms }) => ClientError::Stale { age_ms, bound_ms },
             Some(Failed::Elsewhere(Some(hint))) => ClientError::NoLeader {
-                detail: format!("n{} at {} was named last, and did not take {what}", hint.id, hint.address),
+                detail: format!("n{} at {} was named as leader, but refused {what}", hint.id, hint.address),
             },
             Some(Failed::Elsewhere(None)) => {
-                ClientError::NoLeader { detail: format!("none of {nodes} knows who leads") }
+                ClientError::NoLeader { detail: format!("none of {nodes} knows the leader") }
             }
             Some(Failed::Later(message) | Failed::Unknown(message)) => {
                 ClientError::NoLeader { detail: message }
@@ -163,14 +165,14 @@ impl Pool {
             },
             Some(Failed::Final(error)) => error,
             None => ClientError::Unreachable {
-                detail: format!("all of {nodes} failed a moment ago and are left alone for now"),
+                detail: format!("all of {nodes} failed a moment ago; wait before you try again"),
             },
         }
     }
 }
 
 impl Record {
-    /// Remembers a failed attempt; an error when there must be no other.
+    /// Records a failed attempt. Returns an error when another attempt is not allowed.
     fn note(&mut self, nature: Nature, failed: Failed) -> Result<(), ClientError> {
         let (in_doubt, answered) = match &failed {
             Failed::Lost(_) => (true, false),

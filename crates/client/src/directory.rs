@@ -10,29 +10,34 @@ use std::time::Duration;
 use v1::directory_client::DirectoryClient;
 
 impl Client {
-    /// The primary of a group, from the cache where a watch keeps it fresh, else from the leader.
+    /// Returns the primary of a group: from the cache while a watch keeps it fresh, otherwise from the
+    /// leader.
     ///
-    /// The answer may be out of date by as long as an event takes to arrive. Whoever finds that out says so with
-    /// [`Client::report_failure`]. A group that has no primary, or is switching, answers with what is known: look at
-    /// `state`. When no leader answers within a second, the primary that was known last is the answer: its `consistency`
-    /// is then `LOCAL` and `age_ms` says how long ago it was known to be so. To try a write there is safe: a member that
-    /// is primary no more refuses it.
+    /// A cached answer is out of date for as long as an event takes to arrive. When the primary does not
+    /// work, call [`Client::report_failure`]: the next lookup then asks the leader. For a group that has no
+    /// primary or is switching, the answer holds what is known: check `state`.
+    ///
+    /// When no leader answers within 1 s, the answer is the last known primary. Then `consistency` is
+    /// `LOCAL`, and `age_ms` is the age of the answer in milliseconds. Writing there is safe: a member that
+    /// is no longer the primary refuses the write.
     ///
     /// # Errors
-    /// [`ClientError::NotFound`] for an unknown group, and the errors of an unreachable cluster when nothing is known yet.
+    /// [`ClientError::NotFound`] for an unknown group. When no leader answers and no primary is known yet,
+    /// [`ClientError::NoLeader`], [`ClientError::Unreachable`], [`ClientError::TimedOut`] or
+    /// [`ClientError::Stale`].
     pub async fn primary(&self, group: &str) -> Result<v1::Primary, ClientError> {
         self.cache.primary(self, group).await
     }
 
-    /// Says that the primary of this epoch does not do what a primary does, so that the next lookup asks the leader.
-    /// Does nothing when a later epoch is known already.
+    /// Reports that the primary of this epoch does not work, so that the next lookup asks the leader. Has no
+    /// effect when the client knows a later epoch.
     pub fn report_failure(&self, group: &str, epoch: u64) {
         self.cache.report_failure(group, epoch);
     }
 
-    /// Waits until more is known of the group than `seen` says, at most `within`; then looks it up.
+    /// Waits at most `within` for a change of the group after `seen`, then looks the group up.
     ///
-    /// For a writer whose write failed: it comes back as soon as the news of a new primary is here.
+    /// Use it after a failed write: it returns as soon as the client learns of a new primary.
     ///
     /// # Errors
     /// As [`Client::primary`].
@@ -45,10 +50,10 @@ impl Client {
         self.primary(&seen.group).await
     }
 
-    /// Asks for the primary of a group, past the cache.
+    /// Asks the cluster for the primary of a group, without the cache.
     ///
     /// # Errors
-    /// As [`Client::primary`]; [`ClientError::Stale`] for a local read that no node can answer.
+    /// As [`Client::primary`], and [`ClientError::Stale`] when no node is up to date enough for a local read.
     pub async fn get_primary(
         &self,
         group: &str,
@@ -62,7 +67,7 @@ impl Client {
         self.pool.call(Nature::Read, "the lookup", ask).await
     }
 
-    /// All groups, each in one line.
+    /// Lists all groups, with a summary of each.
     ///
     /// # Errors
     /// As [`Client::get_primary`].
@@ -73,11 +78,12 @@ impl Client {
         follow::list_groups(&self.pool, consistency).await
     }
 
-    /// Events as they are committed: after revision `from`, or from now on. Without a gap and without a repeat, across
-    /// reconnects and changes of leader. With `groups`, only of these and of the cluster as a whole.
+    /// Streams events as they are committed, after revision `from` or from now on. The stream has no gaps and
+    /// no repeats, also across reconnects and changes of leader. With `groups`, it holds only the events of
+    /// these groups and of the cluster as a whole.
     ///
-    /// An error that comes from nodes that cannot be reached does not end the stream: polled again, it goes on where
-    /// it was. [`ClientError::Compacted`] and a refusal end it.
+    /// When no node or no leader answers, the stream returns an error and does not end: poll it again, and it
+    /// continues. [`ClientError::Compacted`] and refusals end it.
     pub fn watch(
         &self,
         groups: Vec<String>,
@@ -86,8 +92,8 @@ impl Client {
         follow::batches(Follow::new(Arc::clone(&self.pool), groups, from))
     }
 
-    /// Like [`Client::watch`], but what was compacted ends nothing: a [`WatchItem::Relist`] carries the groups as they
-    /// are now, and the events after that list follow.
+    /// Like [`Client::watch`], but continues when events are compacted: a [`WatchItem::Relist`] carries the
+    /// current groups, and the events after that list follow.
     pub fn watch_or_relist(
         &self,
         groups: Vec<String>,

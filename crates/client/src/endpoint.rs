@@ -1,4 +1,4 @@
-//! One node: its lazily opened channel, and the breaker that leaves it alone while it fails.
+//! One node: its channel, and the circuit breaker that skips the node while it keeps failing.
 
 use crate::builder::Settings;
 use crate::error::Failed;
@@ -9,10 +9,11 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// A ping goes out when nothing was heard for so long, and as much later the connection is given up.
+/// After this time without data the client sends a ping. After the same time without an answer it closes the
+/// connection.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// While a node goes on failing, it is left alone for at most so many times `open_wait`.
+/// The longest time that a failing node is skipped, in multiples of `open_wait`.
 const OPEN_WAITS_MAX: u32 = 8;
 
 pub(crate) struct Endpoint {
@@ -26,13 +27,13 @@ pub(crate) struct Endpoint {
 pub(crate) enum Attempt<T> {
     Done(T),
     Failed(Failed),
-    /// The breaker is open: nothing was sent.
+    /// The circuit breaker is open: nothing was sent.
     LeftAlone,
 }
 
 impl Endpoint {
     pub(crate) fn new(address: String, settings: &Settings) -> Self {
-        // The last two results decide, once a third is there: three failures in a row open it.
+        // The breaker looks at the last two results once there is a third: three failures in a row open it.
         let breaker = Recloser::custom()
             .error_rate(0.9)
             .closed_len(2)
@@ -49,7 +50,7 @@ impl Endpoint {
         &self.address
     }
 
-    /// The connection; opened with the first request on it, and again after it broke.
+    /// The connection. It opens with the first request, and again after it broke.
     pub(crate) fn channel(&self) -> Result<Channel, Failed> {
         if let Some(channel) = self.channel.get() {
             return Ok(channel.clone());
@@ -65,7 +66,7 @@ impl Endpoint {
         Ok(self.channel.get_or_init(|| endpoint.connect_lazy()).clone())
     }
 
-    /// Runs `attempt` unless this node is being left alone, and remembers how it went.
+    /// Runs `attempt` unless the breaker skips this node, and records the result.
     pub(crate) async fn attempt<T>(&self, attempt: impl Future<Output = Result<T, Failed>>) -> Attempt<T> {
         match self.breaker.call_with(Failed::speaks_against_the_node, attempt).await {
             Ok(done) => Attempt::Done(done),
@@ -95,13 +96,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn three_failures_in_a_row_leave_a_node_alone_for_a_while() {
+    async fn a_node_is_skipped_for_a_while_after_three_failures_in_a_row() {
         let settings = Settings { open_wait: Duration::from_millis(50), ..Settings::default() };
         let node = Endpoint::new("a:1".to_owned(), &settings);
         let dead = || Err(Failed::Unreached("refused".to_owned()));
         let busy = || Err(Failed::Later("no quorum".to_owned()));
         for _ in 0..10 {
-            assert_eq!(attempt(&node, busy()).await, "failed", "what a node says does not speak against it");
+            assert_eq!(attempt(&node, busy()).await, "failed", "a busy node is not skipped");
         }
         for _ in 0..2 {
             assert_eq!(attempt(&node, dead()).await, "failed");

@@ -1,13 +1,13 @@
-//! What a caller is told, by what the caller can do about it.
+//! The errors of the client, sorted by what a caller can do about them.
 
 use primacy_wire::Refusal;
 use primacy_wire::refusal::LeaderHint;
 use tonic::{Code, ConnectError, Status};
 
-/// Why a call did not do what was asked.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// A rule of the cluster forbids it; nothing was changed.
+    /// A rule of the cluster forbids the request. Nothing was changed.
     #[error("{message}")]
     Refused {
         /// The rule's name, such as `transition_in_progress`.
@@ -15,7 +15,7 @@ pub enum ClientError {
         /// Why, and what to do.
         message: String,
     },
-    /// The request is wrong; nothing was changed.
+    /// The request is wrong. Nothing was changed.
     #[error("{field}: {reason}; {remedy}")]
     Invalid {
         /// The field or key.
@@ -28,12 +28,12 @@ pub enum ClientError {
     /// There is no such group, member or node.
     #[error("{message}")]
     NotFound {
-        /// Such as `unknown_group`.
+        /// The error code, such as `unknown_group`.
         code: String,
         /// What is missing.
         message: String,
     },
-    /// The events after the revision that a watch asked for are gone.
+    /// The events after the requested revision are compacted.
     #[error(
         "events are kept from revision {oldest}; list the groups, then watch from the revision of the list"
     )]
@@ -41,20 +41,21 @@ pub enum ClientError {
         /// The oldest revision from which a watch can begin.
         oldest: u64,
     },
-    /// Every node that answers is out of touch with the leader for too long to answer a local read.
+    /// No node that answers had contact with the leader recently enough for a local read.
     #[error(
-        "no node is in touch with a leader: {age_ms} ms ago, and local reads are answered within {bound_ms} ms"
+        "no node can answer: its last contact with a leader was {age_ms} ms ago, the limit is {bound_ms} ms"
     )]
     Stale {
-        /// Milliseconds since the node that was asked last was in touch.
+        /// Milliseconds since the node that was asked last had contact with the leader.
         age_ms: u64,
-        /// Up to how many milliseconds it answers.
+        /// The longest time in milliseconds without that contact after which the node still answers local
+        /// reads.
         bound_ms: u64,
     },
-    /// Nodes answer, and none of them leads or knows who does.
+    /// Nodes answer, but none of them leads or knows the leader.
     #[error("no leader within the deadline: {detail}")]
     NoLeader {
-        /// What was tried last.
+        /// What the last attempt returned.
         detail: String,
     },
     /// No node answers.
@@ -63,40 +64,40 @@ pub enum ClientError {
         /// Which nodes were tried, and how the last one failed.
         detail: String,
     },
-    /// Time ran out.
+    /// No answer arrived in time.
     #[error("{}{detail}", if *.outcome_unknown { "the outcome is unknown: " } else { "no answer in time: " })]
     TimedOut {
-        /// Whether it may have happened or may yet happen. Never set for reads.
+        /// Whether the request may have been executed, or may still be. Never set for reads.
         outcome_unknown: bool,
-        /// What was waited for, or how to find out.
+        /// What the client waited for, or how to find out the outcome.
         detail: String,
     },
-    /// Anything else that a node answered.
+    /// Any other error that a node returned.
     #[error("{}: {}", .0.code(), .0.message())]
     Other(Status),
 }
 
-/// Why one attempt failed, by what the next one may do.
+/// Why one attempt failed, sorted by what the next attempt may do.
 #[derive(Debug)]
 pub(crate) enum Failed {
-    /// No other attempt can do better.
+    /// No other attempt can succeed.
     Final(ClientError),
     /// The node does not lead. Nothing was done.
     Elsewhere(Option<LeaderHint>),
     /// The node is too far behind for a local read.
     Stale { age_ms: u64, bound_ms: u64 },
-    /// Nothing was done; the node says that another attempt may work.
+    /// Nothing was done. The node says that another attempt may succeed.
     Later(String),
     /// The node could not be reached. Nothing was done.
     Unreached(String),
-    /// The answer was lost: it may have been done.
+    /// The answer was lost. The request may have been executed.
     Lost(String),
-    /// The node itself does not know whether it was done.
+    /// The node does not know whether the request was executed.
     Unknown(String),
 }
 
 impl Failed {
-    /// Whether it speaks against the node, and not only against the request or the moment.
+    /// Whether the failure counts against the node, and not only against the request or the moment.
     pub(crate) fn speaks_against_the_node(&self) -> bool {
         match self {
             Failed::Unreached(_) | Failed::Lost(_) => true,
@@ -135,10 +136,11 @@ impl From<Refusal> for Failed {
     }
 }
 
-/// How tonic words an answer over HTTP that is none of gRPC. With this code it was 404: nothing was done.
+/// How tonic describes an HTTP answer that is not gRPC. With `Unimplemented` that answer was a 404: nothing
+/// was done.
 const NOT_GRPC: &str = "grpc-status header missing";
 
-/// A status that a node sent has no source; one that our own transport made has.
+/// A status that a node sent has no source. A status that the client's own transport made has one.
 fn of_transport(status: Status) -> Failed {
     if status.code() == Code::Unimplemented && status.message().starts_with(NOT_GRPC) {
         let why = "plain HTTP answers there: is it the `http` port of a node? its gRPC port is that of `listen`, usually 7101";
@@ -170,7 +172,7 @@ fn root(error: &dyn std::error::Error) -> String {
     root.to_string()
 }
 
-/// An error in the middle of a stream, where no other attempt is made.
+/// Converts an error in the middle of a stream, which is not repeated.
 impl From<Failed> for ClientError {
     fn from(failed: Failed) -> Self {
         match failed {

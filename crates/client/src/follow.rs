@@ -1,5 +1,5 @@
-//! A watch that outlives connections: it knows the last revision that was passed on and goes on from there, at
-//! whichever node answers.
+//! A watch that survives broken connections. It remembers the last revision that it delivered, and continues
+//! from there at any node that answers.
 
 use crate::call::{Nature, answer};
 use crate::endpoint::Endpoint;
@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Streaming;
 use v1::directory_client::DirectoryClient;
 
-/// A node sends a sign of life every 5 s. One that misses two is no good source.
+/// A node sends a progress message every 5 s. A watch leaves a node that misses two.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(12);
 
 /// What a watch delivers.
@@ -22,13 +22,14 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(12);
 pub enum WatchItem {
     /// The events of one committed entry.
     Batch(EventBatch),
-    /// Events were missed and are gone: this is how the groups are now. What follows comes after its revision.
+    /// Events were missed and are compacted. This is the current list of groups; the events after its
+    /// revision follow.
     Relist(v1::ListGroupsResponse),
 }
 
 /// One step of a watch.
 pub(crate) enum Step {
-    /// The source is alive.
+    /// The node sent a progress message.
     Alive,
     Batch(EventBatch),
 }
@@ -36,17 +37,18 @@ pub(crate) enum Step {
 pub(crate) struct Follow {
     pool: Arc<Pool>,
     groups: Vec<String>,
-    /// Everything up to here was passed on; none before the first sign of life of a watch that begins now.
+    /// The last revision that was delivered. None until the first progress message of a watch that starts
+    /// now.
     position: Option<u64>,
     source: Option<Source>,
-    /// How many sources in a row broke before they had said anything but that they stand.
+    /// How many sources in a row broke before their second message.
     breaks: u32,
 }
 
 struct Source {
     endpoint: Arc<Endpoint>,
     stream: Streaming<v1::WatchResponse>,
-    /// The response that was read to see that the watch stands.
+    /// The first response, read to see that the node serves the watch.
     first: Option<v1::WatchResponse>,
 }
 
@@ -55,7 +57,7 @@ impl Follow {
         Self { pool, groups, position: from, source: None, breaks: 0 }
     }
 
-    /// The next thing that is new. An error leaves the position as it is; the next call goes on from there.
+    /// Returns the next new step. After an error the next call continues from the same position.
     pub(crate) async fn step(&mut self) -> Result<Step, ClientError> {
         loop {
             let mut source = match self.source.take() {
@@ -83,7 +85,7 @@ impl Follow {
         }
     }
 
-    /// How the groups are now; the watch goes on after that.
+    /// Lists the groups. The watch continues after the revision of that list.
     pub(crate) async fn relist(&mut self) -> Result<v1::ListGroupsResponse, ClientError> {
         let list = list_groups(&self.pool, v1::Consistency::Linearizable).await?;
         self.source = None;
@@ -91,7 +93,8 @@ impl Follow {
         Ok(list)
     }
 
-    /// None after the first break, so that a dead node costs no time.
+    /// Waits before the next source. There is no pause after the first break, so that a dead node costs no
+    /// time.
     async fn pause(&mut self) {
         let settings = &self.pool.settings;
         if self.breaks > 0 {
@@ -101,7 +104,7 @@ impl Follow {
         self.breaks = self.breaks.saturating_add(1);
     }
 
-    /// A response that says nothing new is nothing.
+    /// Returns nothing for a response that the watch has delivered before.
     fn take(&mut self, response: v1::WatchResponse) -> Result<Option<Step>, ClientError> {
         if response.progress || response.events.is_empty() {
             self.position = self.position.max(Some(response.revision));
@@ -158,7 +161,7 @@ pub(crate) async fn list_groups(
     pool.call(Nature::Read, "the list of groups", ask).await
 }
 
-/// Whether a watch can go on after this error.
+/// Whether the watch can continue after this error.
 fn passing(error: &ClientError) -> bool {
     match error {
         ClientError::NoLeader { .. }

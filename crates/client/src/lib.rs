@@ -1,9 +1,9 @@
-//! The way into Primacy for programs: who is primary, what changes, and the operator's requests.
+//! The Rust client of Primacy: it looks up primaries, watches changes and sends the operator's requests.
 //!
-//! The problem: nodes die, leadership moves, and a caller wants an answer, not a lesson in Raft. The idea: a
-//! [`Client`] knows several nodes, asks the one that answered last, follows the leader's address where a node names
-//! it, repeats what is safe to repeat with backoff until one deadline, leaves nodes alone that fail in a row, and
-//! says in a typed [`ClientError`] what the caller can do. Lookups are cached and kept fresh by one watch.
+//! The problem: nodes die and leadership moves, but a caller wants one answer. The idea: a [`Client`] knows
+//! several nodes and asks the one that answered last. It follows the leader's address where a node names it,
+//! and skips nodes that fail three times in a row. It repeats what is safe to repeat, with backoff, until one
+//! deadline. A typed [`ClientError`] says what the caller can do. One watch keeps cached lookups fresh.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), primacy_client::ClientError> {
@@ -16,7 +16,7 @@
 //! # }
 //! ```
 //!
-//! This crate must not know rules: which member should be primary is not its business.
+//! This crate must not know the rules that choose a primary.
 
 mod admin;
 mod builder;
@@ -46,7 +46,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Describes a client of the nodes at these addresses, `HOST:PORT` each.
+    /// Configures a client of the nodes at these addresses, `HOST:PORT` each.
     pub fn builder<I>(endpoints: I) -> Builder
     where
         I: IntoIterator,
@@ -55,11 +55,11 @@ impl Client {
         Builder::new(endpoints.into_iter().map(Into::into).collect())
     }
 
-    /// A client with the usual settings, once a node has answered.
+    /// Creates a client with the default settings, and returns it when a node has answered.
     ///
     /// # Errors
-    /// [`ClientError::Invalid`] for an address that is none, [`ClientError::Unreachable`] when no node answers within
-    /// the deadline of [`Builder`].
+    /// [`ClientError::Invalid`] for an address that is not `HOST:PORT`. [`ClientError::Unreachable`] or
+    /// [`ClientError::TimedOut`] when no node answers within 10 s.
     pub async fn connect<I>(endpoints: I) -> Result<Self, ClientError>
     where
         I: IntoIterator,

@@ -5,13 +5,13 @@ use crate::endpoint::Endpoint;
 use arc_swap::ArcSwap;
 use std::sync::Arc;
 
-/// More nodes than any cluster has: a bound for what leader hints can add.
+/// More nodes than any cluster has. It limits how many nodes leader hints can add.
 const ENDPOINTS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Pool {
     pub(crate) settings: Settings,
-    /// The one to ask first is at the front: the node that answered last, or was named as leader.
+    /// In the order in which they are asked. The first is the node that answered last or was named as leader.
     endpoints: ArcSwap<Vec<Arc<Endpoint>>>,
 }
 
@@ -26,13 +26,13 @@ impl Pool {
         Self { settings, endpoints: ArcSwap::from_pointee(endpoints) }
     }
 
-    /// All of them, in the order in which they are to be asked.
+    /// All nodes, in the order in which they are asked.
     pub(crate) fn endpoints(&self) -> Arc<Vec<Arc<Endpoint>>> {
         self.endpoints.load_full()
     }
 
-    /// The node at this address, which a leader hint may name for the first time. Nothing when it is no address, or
-    /// there are too many already.
+    /// The node at this address, added if a leader hint names it for the first time. None if the text is no
+    /// address or the pool is full.
     pub(crate) fn known(&self, address: &str) -> Option<Arc<Endpoint>> {
         let find = |all: &[Arc<Endpoint>]| all.iter().find(|e| e.address() == address).cloned();
         if let Some(known) = find(&self.endpoints.load()) {
@@ -50,7 +50,7 @@ impl Pool {
         find(&self.endpoints.load())
     }
 
-    /// Asks this one first from now on.
+    /// Asks this node first from now on.
     pub(crate) fn prefer(&self, endpoint: &Arc<Endpoint>) {
         if self.endpoints.load().first().is_some_and(|first| Arc::ptr_eq(first, endpoint)) {
             return;
@@ -63,7 +63,7 @@ impl Pool {
         });
     }
 
-    /// Asks this one last from now on.
+    /// Asks this node last from now on.
     pub(crate) fn avoid(&self, endpoint: &Arc<Endpoint>) {
         self.endpoints.rcu(|all| {
             let (last, mut rest): (Vec<_>, Vec<_>) =
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_one_that_answered_is_asked_first() {
+    fn the_node_that_answered_last_is_asked_first() {
         let pool = Pool::new(&["a:1", "b:1", "a:1", "c:1"].map(str::to_owned), Settings::default());
         assert_eq!(order(&pool), ["a:1", "b:1", "c:1"]);
         let b = pool.known("b:1").unwrap();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_adds_a_node_once_and_only_an_address() {
+    fn a_leader_hint_adds_a_node_once_if_it_is_an_address() {
         let pool = Pool::new(&["a:1".to_owned()], Settings::default());
         assert!(pool.known("b:1").is_some() && pool.known("b:1").is_some());
         assert!(pool.known("nonsense").is_none());

@@ -1,4 +1,4 @@
-//! One call across nodes: who is asked, what is repeated, and what the caller is told.
+//! One call to several nodes: which node is asked, what is repeated, and which error the caller gets.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -18,12 +18,12 @@ fn client<const N: usize>(nodes: [&Node; N]) -> Builder {
 }
 
 /// An address that refuses connections.
-fn nobody() -> String {
+fn unused_address() -> String {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 #[tokio::test]
-async fn a_node_that_cannot_yet_is_asked_again() {
+async fn an_unavailable_node_is_asked_again() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     let later = || Refusal::Unavailable { message: "no quorum".to_owned() };
@@ -33,7 +33,7 @@ async fn a_node_that_cannot_yet_is_asked_again() {
 }
 
 #[tokio::test]
-async fn the_leaders_address_is_followed_to_a_node_that_was_not_named() {
+async fn a_leader_hint_leads_to_a_node_that_was_not_configured() {
     let world = World::new();
     let (follower, leader) = (Node::follower(&world, 2), Node::leader(&world, 1));
     let client = client([&follower]).build().unwrap();
@@ -63,16 +63,16 @@ async fn two_followers_that_name_each_other_do_not_make_a_loop() {
 }
 
 #[tokio::test]
-async fn a_dead_node_costs_no_more_than_its_refusal() {
+async fn a_node_that_refuses_connections_is_passed_over_at_once() {
     let world = World::new();
     let leader = Node::leader(&world, 1);
-    let client = Client::builder([nobody(), leader.address.clone()]).build().unwrap();
+    let client = Client::builder([unused_address(), leader.address.clone()]).build().unwrap();
     client.get_primary("features", Linearizable).await.unwrap();
     assert_eq!(leader.asked(), 1);
 }
 
 #[tokio::test]
-async fn a_read_leaves_a_node_that_hangs() {
+async fn a_read_moves_on_from_a_node_that_hangs() {
     let world = World::new();
     let (hung, leader) = (Node::follower(&world, 2), Node::leader(&world, 1));
     hung.behaviour.hangs.store(true, Ordering::SeqCst);
@@ -82,35 +82,39 @@ async fn a_read_leaves_a_node_that_hangs() {
 }
 
 #[tokio::test]
-async fn no_node_at_all_is_unreachable() {
-    let client = Client::builder([nobody(), nobody()]).deadline(Duration::from_millis(300)).build().unwrap();
+async fn without_any_node_the_error_is_unreachable() {
+    let client = Client::builder([unused_address(), unused_address()])
+        .deadline(Duration::from_millis(300))
+        .build()
+        .unwrap();
     let begun = Instant::now();
     let error = client.get_primary("features", Linearizable).await.unwrap_err();
     assert!(matches!(&error, ClientError::Unreachable { detail } if detail.contains("refused")), "{error}");
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
-    let error = Client::builder([nobody()]).deadline(Duration::from_millis(100)).connect().await.unwrap_err();
+    let error =
+        Client::builder([unused_address()]).deadline(Duration::from_millis(100)).connect().await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
 }
 
 #[tokio::test]
-async fn nodes_without_a_leader_say_so() {
+async fn without_a_leader_the_error_is_no_leader() {
     let world = World::new();
     let nodes = [Node::follower(&world, 1), Node::follower(&world, 2)];
     let client = client([&nodes[0], &nodes[1]]).deadline(Duration::from_millis(200)).connect().await.unwrap();
     let error = client.get_primary("features", Linearizable).await.unwrap_err();
     assert!(matches!(error, ClientError::NoLeader { .. }), "{error}");
 
-    // What one says counts more than the silence of the next.
+    // The answer of one node counts more than the silence of another.
     nodes[0].refuse((0..1_000).map(|_| Refusal::Unavailable { message: "too few".to_owned() }));
-    let endpoints = [nodes[0].address.clone(), nobody()];
+    let endpoints = [nodes[0].address.clone(), unused_address()];
     let client = Client::builder(endpoints).deadline(Duration::from_millis(300)).build().unwrap();
     let error = client.get_primary("features", Linearizable).await.unwrap_err();
     assert!(matches!(&error, ClientError::NoLeader { detail } if detail == "too few"), "{error}");
 }
 
 #[tokio::test]
-async fn a_node_that_knows_no_leader_speaks_only_when_no_other_knows_more() {
-    // Two worlds: the one node was removed from the cluster, and has heard nothing since.
+async fn status_prefers_the_answer_of_a_node_that_knows_a_leader() {
+    // Two worlds: the first node was removed from its cluster and knows no leader.
     let (removed, leader) = (Node::follower(&World::new(), 9), Node::leader(&World::new(), 1));
     let ask =
         async |client: Client| client.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap();
@@ -121,7 +125,7 @@ async fn a_node_that_knows_no_leader_speaks_only_when_no_other_knows_more() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_told_as_it_is() {
+async fn each_refusal_becomes_its_typed_error() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     let client = client([&node]).deadline(Duration::from_millis(300)).build().unwrap();
@@ -143,7 +147,7 @@ async fn a_refusal_is_told_as_it_is() {
 }
 
 #[tokio::test]
-async fn what_can_be_repeated_is_repeated_at_another_node() {
+async fn an_idempotent_request_is_repeated_at_another_node() {
     let world = World::new();
     let (mut old, new) = (Node::leader(&world, 1), Node::leader(&world, 2));
     old.behaviour.loses_answers.store(true, Ordering::SeqCst);
@@ -157,7 +161,7 @@ async fn what_can_be_repeated_is_repeated_at_another_node() {
 }
 
 #[tokio::test]
-async fn what_must_not_be_repeated_ends_in_doubt() {
+async fn a_lost_answer_to_add_node_leaves_its_outcome_unknown() {
     let world = World::new();
     let (spare, mut leader) = (Node::follower(&world, 2), Node::leader(&world, 1));
     leader.behaviour.loses_answers.store(true, Ordering::SeqCst);
@@ -172,7 +176,7 @@ async fn what_must_not_be_repeated_ends_in_doubt() {
 }
 
 #[tokio::test]
-async fn what_must_not_be_repeated_goes_past_a_follower_that_hangs() {
+async fn remove_node_reaches_the_leader_past_a_follower_that_hangs() {
     let world = World::new();
     let (hung, leader) = (Node::follower(&world, 2), Node::leader(&world, 1));
     hung.behaviour.hangs.store(true, Ordering::SeqCst);
@@ -182,7 +186,7 @@ async fn what_must_not_be_repeated_goes_past_a_follower_that_hangs() {
 }
 
 #[tokio::test]
-async fn the_news_of_a_switchover_come_in_order_from_the_leader() {
+async fn the_progress_of_a_switchover_arrives_in_order_from_the_leader() {
     let world = World::new();
     let (follower, _leader) = (Node::follower(&world, 2), Node::leader(&world, 1));
     let admin = client([&follower]).build().unwrap().admin();
@@ -196,7 +200,7 @@ async fn the_news_of_a_switchover_come_in_order_from_the_leader() {
 }
 
 #[tokio::test]
-async fn a_switchover_whose_leader_dies_is_in_doubt_and_not_repeated() {
+async fn a_switchover_is_not_repeated_when_its_leader_dies() {
     let world = World::new();
     let (follower, mut leader) = (Node::follower(&world, 2), Node::leader(&world, 1));
     leader.behaviour.breaks_news.store(true, Ordering::SeqCst);

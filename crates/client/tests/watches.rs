@@ -1,4 +1,4 @@
-//! A watch across nodes that die, and the cache that it feeds.
+//! Watches across nodes that die, and the cache that a watch keeps fresh.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -35,7 +35,7 @@ async fn revisions(
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_at_another_node_without_a_gap_or_a_repeat() {
+async fn a_watch_continues_at_another_node_without_gaps_or_repeats() {
     let world = World::new();
     let mut nodes = [Node::leader(&world, 1), Node::follower(&world, 2), Node::follower(&world, 3)];
     let client = client([&nodes[0], &nodes[1], &nodes[2]]);
@@ -56,7 +56,7 @@ async fn a_watch_goes_on_at_another_node_without_a_gap_or_a_repeat() {
 }
 
 #[tokio::test]
-async fn a_watch_from_now_begins_with_what_comes_next() {
+async fn a_watch_from_now_starts_with_the_next_event() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     world.commit_removal("before");
@@ -85,7 +85,7 @@ async fn a_watch_survives_an_outage_of_all_nodes() {
 }
 
 #[tokio::test]
-async fn what_is_compacted_is_said_or_listed() {
+async fn a_watch_of_compacted_events_fails_or_relists() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     for _ in 0..5 {
@@ -106,7 +106,7 @@ async fn what_is_compacted_is_said_or_listed() {
     assert_eq!(batch.revision.0, after);
 }
 
-/// A client whose cache is fed: the lookup no longer reaches the node.
+/// A client whose cache answers: its lookups no longer reach the node.
 async fn fed(node: &Node) -> Client {
     let client = client([node]);
     for _ in 0..1_000 {
@@ -121,7 +121,7 @@ async fn fed(node: &Node) -> Client {
 }
 
 #[tokio::test]
-async fn a_lookup_is_kept_and_changed_by_events() {
+async fn events_update_a_cached_lookup() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     let client = fed(&node).await;
@@ -147,7 +147,7 @@ async fn a_lookup_is_kept_and_changed_by_events() {
 }
 
 #[tokio::test]
-async fn a_reported_failure_asks_the_leader() {
+async fn the_lookup_after_a_reported_failure_asks_the_leader() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     let client = fed(&node).await;
@@ -163,7 +163,7 @@ async fn a_reported_failure_asks_the_leader() {
 }
 
 #[tokio::test]
-async fn an_unknown_group_is_not_kept() {
+async fn an_unknown_group_is_not_cached() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     let client = client([&node]);
@@ -174,7 +174,7 @@ async fn an_unknown_group_is_not_kept() {
 }
 
 #[tokio::test]
-async fn many_lookups_at_once_share_one_question() {
+async fn concurrent_lookups_share_one_request() {
     let world = World::new();
     let node = Node::leader(&world, 1);
     let client = client([&node]);
@@ -184,7 +184,7 @@ async fn many_lookups_at_once_share_one_question() {
 }
 
 #[tokio::test]
-async fn without_a_leader_the_last_known_primary_is_told_with_its_age() {
+async fn without_a_leader_a_lookup_returns_the_last_known_primary() {
     let world = World::new();
     let mut node = Node::leader(&world, 1);
     let client =
@@ -200,9 +200,10 @@ async fn without_a_leader_the_last_known_primary_is_told_with_its_age() {
     assert!(matches!(error, ClientError::Unreachable { .. } | ClientError::TimedOut { .. }), "{error}");
 }
 
-/// A leader whose site was cut off is reached by the client and answers nothing; it was asked last, so it is asked first.
+/// The old leader is cut off: it accepts requests and never answers. The client asks it first, because it
+/// answered last.
 #[tokio::test]
-async fn a_node_that_falls_silent_does_not_hide_the_next_leader() {
+async fn a_node_that_stops_answering_does_not_hide_the_new_leader() {
     let world = World::new();
     let (old, new) = (Node::leader(&world, 1), Node::leader(&world, 2));
     let client = Client::builder([old.address.clone(), new.address.clone()]).build().unwrap();
@@ -211,6 +212,6 @@ async fn a_node_that_falls_silent_does_not_hide_the_next_leader() {
     old.behaviour.hangs.store(true, Ordering::SeqCst);
     client.report_failure("features", before.epoch);
     let after = client.primary("features").await.unwrap();
-    assert_eq!(after.consistency(), v1::Consistency::Linearizable, "the last known would be told as local");
+    assert_eq!(after.consistency(), v1::Consistency::Linearizable, "a last known primary would be local");
     assert_eq!(new.asked(), 1);
 }

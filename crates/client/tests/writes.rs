@@ -1,4 +1,4 @@
-//! The writer of the example on real servers: a change of primary costs its callers latency, and nothing else.
+//! The example's writer on real servers: during a switchover its callers see latency and no error.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -29,7 +29,8 @@ async fn run(server: &RedisServer, words: &[&str]) {
     cmd(words).query_async::<redis::Value>(&mut server.connection().await.unwrap()).await.unwrap();
 }
 
-/// What the leader does: fence, drain, promote, publish, open, point the old primary at the new one.
+/// Acts as the leader: fences the old primary, waits for the standby to hold all writes, promotes it,
+/// publishes the change, opens the new primary and makes the old one its replica.
 async fn switch_over(world: &World, from: &RedisServer, to: &RedisServer, name: &str) {
     run(from, &["CONFIG", "SET", "min-replicas-to-write", "1000000"]).await;
     wait_for("the standby to hold all", Duration::from_secs(10), async || {
@@ -46,7 +47,7 @@ async fn switch_over(world: &World, from: &RedisServer, to: &RedisServer, name: 
     run(to, &["CONFIG", "SET", "min-replicas-to-write", "0"]).await;
     world.commit(v1::event::Kind::PhasePassed(v1::event::PhasePassed {
         group: "features".to_owned(),
-        epoch: world.primary.lock().unwrap().epoch,
+        epoch: world.primary.lock().epoch,
         phase: v1::Phase::Redirect.into(),
         ..Default::default()
     }));
@@ -61,7 +62,8 @@ async fn switch_over(world: &World, from: &RedisServer, to: &RedisServer, name: 
     .unwrap();
 }
 
-/// Writes 1, 2, 3, ... to one key until it is told to stop; returns the last number that was acknowledged, and by whom.
+/// Writes 1, 2, 3, ... to one key until `stop` is set. Returns the last acknowledged number, and the address
+/// of the server that acknowledged it.
 async fn write_on(client: Client, id: u64, stop: Arc<AtomicBool>, count: Arc<AtomicU64>) -> (u64, String) {
     let mut writer = Writer::new(client, "features".to_owned());
     let mut last = 0;
@@ -81,7 +83,7 @@ async fn two_switchovers_cost_writers_nothing_but_latency() {
     let b = RedisServer::start(RedisOptions::new("b", dir.subdir("b").unwrap())).await.unwrap();
     run(&b, &["REPLICAOF", "127.0.0.1", &a.port().to_string()]).await;
     let world = World::new();
-    world.primary.lock().unwrap().address = Some(a.address().to_owned());
+    world.primary.lock().address = Some(a.address().to_owned());
     let (leader, follower) = (Node::leader(&world, 1), Node::follower(&world, 2));
     let client = Client::connect([follower.address.clone(), leader.address.clone()]).await.unwrap();
 

@@ -1,4 +1,5 @@
-//! Clients: each asks one node after another, to write and to read in each of the ways that claim to be fresh.
+//! Clients. Each client writes to one node after another, and reads in each of the ways
+//! that promise fresh data.
 
 use crate::check::Kind;
 use crate::cluster::{Cluster, Living};
@@ -6,10 +7,10 @@ use primacy_core::{Command, NodeId, Term, WallTime};
 use primacy_sim::Dice;
 use std::time::Duration;
 
-/// What a client waits for an answer.
+/// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(4);
 
-/// A command that can be found again: each is proposed once.
+/// A command that can be recognised later. Each mark is proposed once.
 fn marked(mark: u64) -> Command {
     Command::AssumeLeadership {
         node: NodeId(mark),
@@ -23,9 +24,9 @@ fn marked(mark: u64) -> Command {
 /// What a client does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Habit {
-    /// It proposes changes of its own, and reads.
+    /// It proposes changes and reads.
     Writes,
-    /// It reads only: whole nodes propose for themselves.
+    /// It only reads, because whole nodes propose changes themselves.
     Reads,
 }
 
@@ -53,7 +54,7 @@ pub(crate) async fn run(cluster: Cluster, client: u64, habit: Habit, until_us: u
     }
 }
 
-/// Mostly who says that it leads, else anyone.
+/// The node to ask: usually one that claims to lead, otherwise a random one.
 fn whom(cluster: &Cluster, dice: &mut Dice) -> Option<Living> {
     let living = cluster.living();
     if dice.chance(75) {
@@ -66,7 +67,8 @@ fn whom(cluster: &Cluster, dice: &mut Dice) -> Option<Living> {
     if living.is_empty() { None } else { Some(living[dice.index(living.len())].clone()) }
 }
 
-/// Proposes `mark` at `node`. The answer counts where it is given, heard or not.
+/// Proposes `mark` at `node`. The checker records the result at the node, even if the
+/// client no longer waits for it.
 pub(crate) async fn propose(cluster: &Cluster, node: &Living, mark: u64, within: Duration) -> bool {
     let (there, consensus, at) = (cluster.clone(), node.consensus.clone(), node.place.node);
     let asked = cluster.within(node, async move {

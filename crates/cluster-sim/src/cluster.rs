@@ -1,4 +1,4 @@
-//! The nodes of a run: their disks, their processes, and what can be done to them.
+//! The nodes of a run: their disks, their processes, and the operations on them.
 
 use crate::check::Checker;
 use crate::defect::Defect;
@@ -7,22 +7,23 @@ use crate::executor::{Clock, Executor, Place, WORLD};
 use crate::net::Net;
 use crate::setup::Setup;
 use crate::whole::{self, Servers};
+use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::{Consensus, Halted, StartError};
 use primacy_core::NodeId;
 use primacy_runtime::watch;
 use primacy_sim::Dice;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// A process that has come up.
+/// A process that has started completely.
 #[derive(Clone)]
 pub(crate) struct Living {
-    /// Its place.
+    /// Its node, and the number of the process.
     pub(crate) place: Place,
-    /// Its handle.
+    /// Its consensus.
     pub(crate) consensus: Consensus,
-    /// Why it takes part no more.
+    /// Why it no longer takes part in the cluster.
     pub(crate) halted: watch::Receiver<Option<Halted>>,
 }
 
@@ -36,7 +37,7 @@ struct Shared {
     setup: Setup,
     defect: Option<Defect>,
     checker: Arc<Mutex<Checker>>,
-    /// What the nodes look after, where they are whole ones.
+    /// The Redis servers, in a run with whole nodes.
     servers: Option<Servers>,
     nodes: Mutex<Nodes>,
 }
@@ -45,20 +46,20 @@ struct Nodes {
     dice: Dice,
     disks: BTreeMap<u64, Platter>,
     living: BTreeMap<u64, Living>,
-    /// Started and not ended, whether or not they have come up.
+    /// Nodes whose process was started and has not ended, whether or not it has started completely.
     running: BTreeSet<u64>,
-    /// Never to be started again.
+    /// Nodes that must never start again.
     retired: BTreeSet<u64>,
-    /// Whose disk was emptied: they know that they must not take part.
+    /// Nodes whose disk was emptied. They notice that, and refuse to take part.
     emptied: BTreeSet<u64>,
-    /// When each frozen one was frozen.
+    /// When each frozen node was frozen.
     frozen_us: BTreeMap<u64, u64>,
-    /// The next id that was never used.
+    /// The next unused id.
     next: u64,
 }
 
 impl Cluster {
-    /// The nodes of `setup`, none of which runs.
+    /// The nodes of `setup`. No process runs yet.
     pub(crate) fn new(
         executor: Executor,
         net: Net,
@@ -81,7 +82,7 @@ impl Cluster {
     }
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {
-        self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.nodes.lock()
     }
 
     /// The executor.
@@ -94,7 +95,7 @@ impl Cluster {
         &self.0.net
     }
 
-    /// The servers, where there are any.
+    /// The Redis servers, in a run with whole nodes.
     pub(crate) fn servers(&self) -> Option<&Servers> {
         self.0.servers.as_ref()
     }
@@ -104,22 +105,22 @@ impl Cluster {
         &self.0.setup
     }
 
-    /// The mistake that is made.
+    /// The deliberate mistake of this run, if there is one.
     pub(crate) fn defect(&self) -> Option<Defect> {
         self.0.defect
     }
 
-    /// What is checked.
+    /// The checker.
     pub(crate) fn checker(&self) -> MutexGuard<'_, Checker> {
-        self.0.checker.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.checker.lock()
     }
 
-    /// Writes a line of the transcript.
+    /// Adds a line to the transcript.
     pub(crate) fn tell(&self, text: impl FnOnce() -> String) {
         self.checker().tell(self.executor().now_us(), text);
     }
 
-    /// An id that no node ever had.
+    /// A new node id.
     pub(crate) fn new_id(&self) -> u64 {
         let mut nodes = self.nodes();
         nodes.next += 1;
@@ -133,7 +134,7 @@ impl Cluster {
         self.nodes().disks.entry(node).or_insert_with(fresh).clone()
     }
 
-    /// Starts a process of `node`, unless there is one, or it is never to be started again.
+    /// Starts a process of `node`, unless one runs already or the node is retired.
     pub(crate) fn start(&self, node: u64) {
         let disk = self.disk(node);
         let mut nodes = self.nodes();
@@ -183,7 +184,7 @@ impl Cluster {
         }
     }
 
-    /// Ends the process of `node`; with `dark` its host goes off with it.
+    /// Kills the process of `node`. With `dark` its host loses power as well.
     pub(crate) fn kill(&self, node: u64, dark: bool) {
         let mut nodes = self.nodes();
         if !nodes.running.remove(&node) {
@@ -198,7 +199,7 @@ impl Cluster {
         self.executor().kill(node);
         self.checker().forget(node);
         if let Some(living) = living {
-            // What its end wakes belongs to a process that is over.
+            // Tasks that wake up when the handle is dropped belong to the ended process.
             self.executor().at(living.place, || drop(living.consensus));
         }
         if disk.is_some_and(|disk| disk.crash()) {
@@ -206,7 +207,7 @@ impl Cluster {
         }
     }
 
-    /// Stops `node` where it stands.
+    /// Freezes the process of `node`.
     pub(crate) fn freeze(&self, node: u64) {
         let now_us = self.executor().now_us();
         let mut nodes = self.nodes();
@@ -218,7 +219,7 @@ impl Cluster {
         }
     }
 
-    /// Lets it go on.
+    /// Resumes the process of `node`.
     pub(crate) fn thaw(&self, node: u64) {
         let frozen_us = self.nodes().frozen_us.remove(&node);
         let Some(frozen_us) = frozen_us else { return };
@@ -230,7 +231,7 @@ impl Cluster {
         self.executor().thaw(node);
     }
 
-    /// Ends all faults of network, disks and nodes.
+    /// Ends all faults of the network, the disks and the nodes.
     pub(crate) fn calm_down(&self) {
         self.tell(|| "-- calm".to_owned());
         self.net().mend_all();
@@ -241,14 +242,14 @@ impl Cluster {
         }
     }
 
-    /// Ends a node for good.
+    /// Stops a node for good.
     pub(crate) fn retire(&self, node: u64) {
         self.kill(node, false);
         self.nodes().retired.insert(node);
         self.tell(|| format!("node {node} is retired"));
     }
 
-    /// Takes everything from the disk of `node`, which is down.
+    /// Empties the disk of `node`, whose process does not run.
     pub(crate) fn empty(&self, node: u64) {
         let keeps_name = self.defect() == Some(Defect::EmptiedUnderItsName);
         self.disk(node).empty(keeps_name);
@@ -256,12 +257,12 @@ impl Cluster {
         self.tell(|| format!("the disk of node {node} is emptied"));
     }
 
-    /// Whether its disk was emptied.
+    /// Whether the disk of `node` was emptied.
     pub(crate) fn is_emptied(&self, node: u64) -> bool {
         self.nodes().emptied.contains(&node)
     }
 
-    /// Whether any disk was.
+    /// Whether any disk was emptied.
     pub(crate) fn any_emptied(&self) -> bool {
         !self.nodes().emptied.is_empty()
     }
@@ -272,29 +273,29 @@ impl Cluster {
         nodes.disks.keys().copied().filter(|node| !nodes.retired.contains(node)).collect()
     }
 
-    /// Those that have come up.
+    /// The processes that have started completely.
     pub(crate) fn living(&self) -> Vec<Living> {
         self.nodes().living.values().cloned().collect()
     }
 
-    /// The process of `node`, when it has come up.
+    /// The process of `node`, if it has started completely.
     pub(crate) fn process(&self, node: u64) -> Option<Living> {
         self.nodes().living.get(&node).cloned()
     }
 
-    /// The process that certainly leads.
+    /// The process that leads with a valid quorum lease.
     pub(crate) fn leader(&self) -> Option<Living> {
         self.living()
             .into_iter()
             .find(|living| self.executor().at(living.place, || living.consensus.has_authority()))
     }
 
-    /// The id of the process that certainly leads.
+    /// The id of the node that leads with a valid quorum lease.
     pub(crate) fn leading(&self) -> Option<NodeId> {
         self.leader().map(|living| NodeId(living.place.node))
     }
 
-    /// Runs `work` in the process of `living`; none when that ends first.
+    /// Runs `work` in the process of `living`. None if that process ends first.
     pub(crate) async fn within<T: Send + 'static>(
         &self,
         living: &Living,
@@ -302,13 +303,13 @@ impl Cluster {
     ) -> Option<T> {
         let (tell, told) = oneshot::channel();
         self.executor().spawn_at(living.place, async move {
-            // Who asked may be gone.
+            // The asking task may have ended.
             let _ = tell.send(work.await);
         });
         told.await.ok()
     }
 
-    /// Runs `work` in the world.
+    /// Runs `work` outside of all nodes.
     pub(crate) fn beside(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.executor().spawn_at(Place { node: WORLD, life: 0 }, work);
     }

@@ -1,30 +1,31 @@
-//! Once faults are over, the cluster is whole again within a bound: one leader, who commits, and nobody behind.
+//! `converges`: within a time limit after the last fault the cluster has one leader that commits,
+//! and no member lags behind.
 
 use crate::client;
 use crate::cluster::Cluster;
 use std::time::Duration;
 
-/// The bound, in microseconds. Elections after silence take two seconds; openraft backs off from a peer that was away,
-/// and a connection that was cut is given up after five.
+/// The time limit in microseconds. An election after silence takes two seconds, openraft backs off from a
+/// peer that was unreachable, and a node gives up a cut connection after five seconds.
 pub(crate) const WITHIN_US: u64 = 20_000_000;
 
-/// How often it is looked at.
+/// The interval between two checks.
 const EVERY: Duration = Duration::from_millis(100);
 
-/// How long one proposal may take.
+/// The time limit of one proposal.
 const PROPOSE_WITHIN: Duration = Duration::from_secs(1);
 
-/// The marks of this module.
+/// The first mark that this module proposes.
 const MARKS_FROM: u64 = 900_000_000;
 
-/// Ends all faults and waits until the cluster is whole.
+/// Ends all faults and waits until the cluster is healthy.
 pub(crate) async fn watch(cluster: &Cluster) {
     cluster.calm_down();
     let until_us = cluster.executor().now_us() + WITHIN_US;
     let mut mark = MARKS_FROM;
     loop {
         let missing = match cluster.leader() {
-            None => "nobody leads for certain".to_owned(),
+            None => "no leader has a valid quorum lease".to_owned(),
             Some(leader) => {
                 mark += 1;
                 if client::propose(cluster, &leader, mark, PROPOSE_WITHIN).await {
@@ -46,10 +47,10 @@ pub(crate) async fn watch(cluster: &Cluster) {
     }
     let now_us = cluster.executor().now_us();
     cluster.checker().all_there(now_us);
-    cluster.tell(|| "-- whole again".to_owned());
+    cluster.tell(|| "-- healthy again".to_owned());
 }
 
-/// Who is missing something, of those who belong to the cluster.
+/// Describes the first member of the cluster that lags behind, if there is one.
 fn behind(cluster: &Cluster) -> Option<String> {
     let leader = cluster.leader()?;
     let membership = cluster.executor().at(leader.place, || leader.consensus.membership());
@@ -62,7 +63,7 @@ fn behind(cluster: &Cluster) -> Option<String> {
             return Some(format!("node {id} has halted: {why}"));
         }
         let (holds, of) = cluster.checker().holds(id.0);
-        // The clients go on, so the last few may be on their way.
+        // The clients continue, so the last few changes may still be on their way.
         if holds + 20 < of {
             let voter = if member.voter { "voter" } else { "learner" };
             return Some(format!("node {id}, a {voter}, holds {holds} of {of} changes"));

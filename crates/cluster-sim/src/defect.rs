@@ -1,51 +1,55 @@
-//! Mistakes made on purpose around the code that ships, each of which must be found.
+//! Deliberate mistakes around the code that ships. An invariant must find each of them.
 
 use crate::net::Net;
 use primacy_core::NodeId;
 use primacy_wire::v1;
 use std::time::Duration;
 
-/// A mistake.
+/// A deliberate mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// A leader calls its followers fresh by its quorum's word before an entry of its own is committed.
+    /// A leader calls its followers fresh after a quorum has answered, before an entry of
+    /// its own term is committed.
     FreshBeforeCommit,
-    /// A leader sends its quorum's newest word beside an older commit.
+    /// A leader sends the newest confirmation of its quorum together with an older commit index.
     OlderCommit,
-    /// A follower dates a leader's word by its receipt.
+    /// A follower dates the message of a leader by the time of its arrival.
     DatedByReceipt,
-    /// Voters do not keep the promise that they gave a leader: each election passes for a hand-over.
+    /// Voters break their promise to a leader, because every vote request claims to be a transfer of
+    /// leadership.
     PromiseBroken,
-    /// A vote that was refused counts as granted.
+    /// A candidate counts a refused vote as granted.
     ForgedVote,
-    /// A vote is acknowledged before it is written.
+    /// A node acknowledges a vote before the vote is on disk.
     LostVote,
-    /// An entry is acknowledged before it is written.
+    /// A node acknowledges an entry before the entry is on disk.
     LostEntry,
-    /// A disk that was emptied passes for the one that it was.
+    /// A node does not notice that its disk was emptied.
     EmptiedUnderItsName,
-    /// A clock runs a tenth too slow.
+    /// A clock runs 10 % too slow.
     SlowClock,
-    /// A clock stands still while its process does, as CLOCK_MONOTONIC does in a suspended machine.
+    /// A clock stops while its process is frozen, like CLOCK_MONOTONIC on a suspended machine.
     ClockStopsWithProcess,
-    /// A line that ended is a leader that is gone; nobody asks whether it still listens.
+    /// A node takes the end of a connection for the death of the leader, without checking whether the leader
+    /// still accepts connections.
     EofIsDeath,
     /// Nodes keep leases for longer than the leader waits, so that a witness outlives its lease.
     LongLease,
-    /// A server says that it is fenced, refuses the write that asks, and accepts all others.
+    /// A server reports that it is fenced and refuses the write that tests the fence, but
+    /// accepts all other writes.
     FenceMadeUp,
-    /// A replica that is silent counts for ever.
+    /// A silent replica counts for ever.
     SilenceCounts,
-    /// A server that restarts is a primary, and open.
+    /// A server that restarts is a primary and accepts writes.
     BootsOpen,
-    /// Who goes on with a stream lacks a command of it.
+    /// A replica that continues a stream misses one command of it.
     GapInStream,
-    /// A primary says how far it was seconds ago.
+    /// A primary reports the offset that it had seconds ago.
     StaleOffset,
 }
 
 impl Defect {
-    /// Those around whole nodes.
+    /// The mistakes around whole nodes.
     pub const OF_WHOLE_NODES: [Defect; 6] = [
         Defect::LongLease,
         Defect::FenceMadeUp,
@@ -55,7 +59,7 @@ impl Defect {
         Defect::StaleOffset,
     ];
 
-    /// Those around consensus.
+    /// The mistakes around consensus.
     pub const ALL: [Defect; 11] = [
         Defect::FreshBeforeCommit,
         Defect::OlderCommit,
@@ -71,7 +75,7 @@ impl Defect {
     ];
 }
 
-/// How long ago a majority of the voters had last answered the leader `node`.
+/// The time since a majority of the voters last answered the leader `node`.
 fn quorum_age(net: &Net, node: u64) -> Option<Duration> {
     let membership = net.listener(node)?.membership();
     let voters = membership.nodes.iter().filter(|(_, member)| member.voter);
@@ -87,7 +91,7 @@ fn quorum_age(net: &Net, node: u64) -> Option<Duration> {
     ages.get(all / 2).copied()
 }
 
-/// What a leader sends, in its own process.
+/// Changes a request in the process of the leader that sends it.
 pub(crate) fn on_sending(net: &Net, from: u64, mut request: v1::AppendRequest) -> v1::AppendRequest {
     if net.defect() == Some(Defect::FreshBeforeCommit) && request.quorum_age_us.is_none() {
         request.quorum_age_us = quorum_age(net, from).map(|age| age.as_micros() as u64);
@@ -98,7 +102,7 @@ pub(crate) fn on_sending(net: &Net, from: u64, mut request: v1::AppendRequest) -
     request
 }
 
-/// What a follower takes in, in its own process.
+/// Changes a request in the process of the follower that receives it.
 pub(crate) fn on_arrival(defect: Option<Defect>, mut request: v1::AppendRequest) -> v1::AppendRequest {
     if defect == Some(Defect::DatedByReceipt)
         && let Some(time) = &mut request.follower_time
@@ -109,13 +113,13 @@ pub(crate) fn on_arrival(defect: Option<Defect>, mut request: v1::AppendRequest)
     request
 }
 
-/// What a candidate asks.
+/// Changes the vote request of a candidate.
 pub(crate) fn on_vote(defect: Option<Defect>, mut request: v1::VoteRequest) -> v1::VoteRequest {
     request.leadership_transfer |= defect == Some(Defect::PromiseBroken);
     request
 }
 
-/// What it makes of the answer.
+/// Changes the answer that a candidate receives.
 pub(crate) fn on_granted(
     defect: Option<Defect>,
     request: &v1::VoteRequest,

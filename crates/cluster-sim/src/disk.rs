@@ -1,33 +1,35 @@
-//! The disk of a node: what was synced stays, what was not may be lost, and a sync takes its time.
+//! The disk of a node. Synced data stays, other data may be lost, and a sync takes time.
 //!
-//! A batch is written whole or not at all, as `storage` promises of sled by its state record (`power_loss.rs` there
-//! holds it to that). What a crash finds under way may be on the disk or not: it was acknowledged to nobody.
+//! A batch is written completely or not at all, as `storage` guarantees for its segments
+//! (`engine/power_loss.rs` there cuts the power at every step of their files). After a crash, batches that
+//! were under way may be on the disk or not, because no caller had an acknowledgement for them.
 
 use crate::executor::Executor;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use primacy_sim::Dice;
 use primacy_storage::{
     Disk, DiskReader, Entry, Found, LogId, Mounted, SnapshotDisk, SnapshotMeta, StorageError, Vote, Wait,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-/// What a mistake, made on purpose, does to a disk.
+/// What a deliberate mistake does to a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lies {
-    /// A vote counts as written before it is.
+    /// The disk acknowledges a vote before it is written.
     pub(crate) about_votes: bool,
-    /// So does an entry.
+    /// The disk acknowledges an entry before it is written.
     pub(crate) about_entries: bool,
 }
 
-/// How long syncs take.
+/// The duration of a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Speed {
-    /// Microseconds, at least.
+    /// The shortest duration in microseconds.
     pub(crate) sync_min_us: u64,
-    /// Microseconds, at most.
+    /// The longest duration in microseconds.
     pub(crate) sync_max_us: u64,
 }
 
@@ -41,9 +43,9 @@ struct Content {
     speed: Speed,
     lies: Lies,
     log: Log,
-    /// Handed to the disk and not yet there.
+    /// Batches that the disk has received and not written yet.
     under_way: Vec<Change>,
-    /// What a disk that lies has acknowledged and not written.
+    /// Changes that a faulty disk has acknowledged and not written.
     cached: Vec<Change>,
     snapshot: Option<(SnapshotMeta, Bytes)>,
     store_id: u64,
@@ -65,11 +67,11 @@ enum Change {
     Committed(Option<LogId>),
 }
 
-/// How much of what it lies about such a disk keeps back.
+/// The number of acknowledged changes that a faulty disk keeps in its cache.
 const CACHED_MAX: usize = 8;
 
 impl Lies {
-    fn cover(self, change: &Change) -> bool {
+    fn affects(self, change: &Change) -> bool {
         match change {
             Change::Vote(_) => self.about_votes,
             Change::Append(_) | Change::Truncate(_) | Change::Purge(_) | Change::Committed(_) => {
@@ -104,7 +106,7 @@ impl Log {
 }
 
 impl Platter {
-    /// An empty disk, whose chance is the seed's for `node`.
+    /// An empty disk. Its random numbers depend on the seed and on `node`.
     pub(crate) fn new(executor: Executor, seed: u64, node: u64, speed: Speed, lies: Lies) -> Self {
         let mut dice = Dice::new(seed, 200 + node);
         let store_id = 1 + dice.below(1 << 40);
@@ -122,15 +124,16 @@ impl Platter {
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
-    /// Takes another pace.
+    /// Changes the speed of the disk.
     pub(crate) fn set_speed(&self, speed: Speed) {
         self.content().speed = speed;
     }
 
-    /// The process is gone, or the power: what was under way may be there or not. Says whether it took something.
+    /// The process or the power is lost. Batches under way may be written or not.
+    /// Returns whether any were lost.
     pub(crate) fn crash(&self) -> bool {
         let mut content = self.content();
         for changes in [std::mem::take(&mut content.cached), std::mem::take(&mut content.under_way)] {
@@ -138,7 +141,7 @@ impl Platter {
                 continue;
             }
             if !content.dice.chance(50) {
-                // What came after it is lost with it.
+                // Later batches are lost with it.
                 content.under_way.clear();
                 return true;
             }
@@ -149,7 +152,7 @@ impl Platter {
         false
     }
 
-    /// Everything is gone; `keeps_name` says whether the next process takes it for the same disk all the same.
+    /// Removes all data. With `keeps_name` the next process does not notice that.
     pub(crate) fn empty(&self, keeps_name: bool) {
         let mut content = self.content();
         content.log = Log::default();
@@ -161,7 +164,7 @@ impl Platter {
         }
     }
 
-    /// For a new process.
+    /// Opens the disk for a new process.
     pub(crate) fn mount(&self) -> Mounted {
         let content = self.content();
         let log = &content.log;
@@ -194,14 +197,14 @@ impl Platter {
     }
 }
 
-/// Writes on a disk, for one process.
+/// The writes of one process.
 struct Writer {
     platter: Platter,
     batch: Vec<Change>,
     bytes: usize,
 }
 
-/// About what an entry takes.
+/// The approximate size of an entry.
 const ENTRY_BYTES: usize = 64;
 
 impl Writer {
@@ -241,7 +244,7 @@ impl Disk for Writer {
         self.bytes = 0;
         let batch = std::mem::take(&mut self.batch);
         let mut content = self.platter.content();
-        let told_early = batch.iter().all(|change| content.lies.cover(change));
+        let told_early = batch.iter().all(|change| content.lies.affects(change));
         content.under_way.extend(batch);
         drop(content);
         if told_early {
@@ -256,7 +259,7 @@ impl Disk for Writer {
         let mut content = self.platter.content();
         content.under_way.extend(batch);
         for change in std::mem::take(&mut content.under_way) {
-            if content.lies.cover(&change) {
+            if content.lies.affects(&change) {
                 content.cached.push(change);
             } else {
                 content.log.apply(&change);

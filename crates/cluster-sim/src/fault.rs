@@ -1,5 +1,5 @@
-//! What goes wrong, drawn from the seed before the run: each kind may be left out of a seed altogether, so that the
-//! others meet in ever other company.
+//! The faults of a run, drawn from the seed before the run. A seed leaves out some kinds altogether, so that
+//! the others combine in different ways.
 
 use crate::cluster::Cluster;
 use crate::disk::Speed;
@@ -11,94 +11,94 @@ use primacy_sim::Dice;
 use std::fmt;
 use std::time::Duration;
 
-/// Whom a fault strikes.
+/// The target of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Whom {
-    /// Who leads at that moment, or the first node.
+    /// The current leader, or the first node if there is none.
     Leader,
     /// This founding node.
     Node(u64),
 }
 
-/// A fault, and for how long.
+/// A fault with its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub(crate) struct Fault {
     /// When it begins, in microseconds.
     pub(crate) at_us: u64,
     /// How long it lasts, in microseconds.
     pub(crate) lasts_us: u64,
-    /// Whom it strikes.
+    /// Its target.
     pub(crate) whom: Whom,
-    /// What it is.
+    /// The kind of the fault.
     pub(crate) kind: Kind,
 }
 
-/// What it is.
+/// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Cut off from all others, both ways, alone or with another.
+    /// The node is cut off from all others in both directions, alone or together with another node.
     Isolate {
-        /// With the node after it.
+        /// Whether the next node is cut off with it.
         with_next: bool,
     },
-    /// Nobody hears it, or it hears nobody.
+    /// The node is cut off in one direction.
     OneWay {
-        /// Whether it is the one that is not heard.
+        /// Whether its own messages are lost, instead of those to it.
         mute: bool,
     },
-    /// Cut and mended all the time.
+    /// The node is cut off and reconnected again and again.
     Flap {
-        /// Half a turn, in milliseconds.
+        /// Half the period in milliseconds.
         half_ms: u64,
     },
-    /// All its messages take so long.
+    /// All messages of the node are slow.
     Slow {
-        /// Milliseconds, at most.
+        /// The longest delay in milliseconds.
         ms: u64,
     },
-    /// So many of a hundred messages of all are sent again.
+    /// Packets between all nodes are lost and sent again.
     Loss {
-        /// Of a hundred.
+        /// The percentage of lost packets.
         percent: u64,
     },
-    /// Its process is killed, and started again at the end.
+    /// The process is killed, and starts again when the fault ends.
     Kill,
-    /// Its host loses its power.
+    /// The host loses power.
     PowerLoss,
-    /// All hosts do.
+    /// All hosts lose power.
     Blackout,
-    /// It stands still.
+    /// The process freezes.
     Freeze,
-    /// Each sync of its disk takes so long; of all disks, where `all`.
+    /// Each sync of the disk is slow.
     SlowDisk {
-        /// Milliseconds, at most.
+        /// The longest duration of a sync in milliseconds.
         ms: u64,
-        /// Every disk.
+        /// Whether all disks are slow.
         all: bool,
     },
-    /// Something in between ends all silent lines in order.
+    /// A middlebox closes all idle connections by EOF.
     EndLines,
-    /// Leadership is handed over.
+    /// The leader transfers its leadership.
     Transfer {
-        /// To the node struck, instead of whoever is closest.
+        /// Whether it names the node as its successor, instead of choosing the node with the most recent log.
         named: bool,
     },
-    /// Everyone takes a snapshot.
+    /// All nodes take a snapshot.
     Snapshot,
-    /// A new node takes its place.
+    /// A new node replaces this one.
     Replace,
-    /// Its disk is emptied, and a new node takes its place.
+    /// The disk of the node is emptied, and a new node replaces it.
     Empty,
-    /// It and one other hear each other no more; the rest hears both.
+    /// The connection between this node and one other node is cut. All other nodes reach both.
     Pair {
-        /// Instead, only the other hears it no more.
+        /// Whether only the messages to the other node are lost.
         one_way: bool,
     },
-    /// A server is struck, or asked for.
+    /// A fault of a Redis server, or a request of an operator.
     Server {
-        /// How.
+        /// The kind of the fault.
         kind: whole::fault::Kind,
-        /// The primary, instead of the one beside the node.
+        /// Whether it hits the primary, instead of the server at the node's site.
         primary: bool,
     },
 }
@@ -110,10 +110,11 @@ impl fmt::Display for Fault {
     }
 }
 
-/// How many kinds there are.
+/// The number of kinds.
 const KINDS: u64 = 16;
 
-/// Those that exchange nodes: a whole node's site would be left without one.
+/// The kinds that replace a node. Runs with whole nodes leave them out, because the site of the old node
+/// would have no node afterwards.
 const EXCHANGES: [u64; 2] = [13, 14];
 
 impl Kind {
@@ -139,7 +140,7 @@ impl Kind {
         }
     }
 
-    /// The name under which it is counted.
+    /// The name of its counter.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Isolate { .. } => "isolate",
@@ -163,7 +164,7 @@ impl Kind {
     }
 }
 
-/// When nothing has begun to go wrong yet, in microseconds.
+/// The time before the first fault, in microseconds.
 const QUIET_US: u64 = 2_000_000;
 
 /// The faults of a seed.
@@ -187,7 +188,7 @@ pub(crate) fn plan(setup: &Setup) -> Vec<Fault> {
     faults
 }
 
-/// Lets `fault` happen, and puts right what it did.
+/// Begins `fault` at its time, and repairs its damage when it ends.
 pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
     let executor = cluster.executor().clone();
     executor.sleep_until_us(fault.at_us).await;
@@ -315,7 +316,8 @@ async fn weathered(
     ways().for_each(|(from, to)| cluster.net().set_weather(from, to, None));
 }
 
-/// Only one in a run, and only one whom the cluster knows: before that nobody could tell.
+/// Empties the disk of only one node in a run, and only if the cluster has registered that node. Otherwise
+/// the cluster could not notice.
 async fn empty(cluster: &Cluster, node: u64) {
     if cluster.any_emptied() || !operator::is_registered(cluster, node).await {
         return;

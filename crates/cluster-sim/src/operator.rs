@@ -1,4 +1,4 @@
-//! What an operator does at a bad moment: hands leadership over, takes snapshots, exchanges nodes.
+//! Commands of an operator at random moments: transfers of leadership, snapshots and replacements of nodes.
 
 use crate::cluster::{Cluster, Living};
 use crate::setup::peer;
@@ -7,16 +7,16 @@ use primacy_core::NodeId;
 use primacy_wire::v1;
 use std::time::Duration;
 
-/// How long one command may take.
+/// The time limit of one command.
 const WITHIN: Duration = Duration::from_secs(4);
 
-/// How often a step is tried.
+/// The number of attempts for a step.
 const TRIES: u64 = 5;
 
-/// The pause before a step is tried again.
+/// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(700);
 
-/// Hands leadership over: to `to`, or to whoever is closest.
+/// Transfers leadership to `to`, or to the node with the most recent log.
 pub(crate) async fn transfer(cluster: &Cluster, to: Option<u64>) {
     let Some(leader) = cluster.leader() else { return };
     let consensus = leader.consensus.clone();
@@ -33,7 +33,7 @@ pub(crate) async fn transfer(cluster: &Cluster, to: Option<u64>) {
     }
 }
 
-/// Has `node` take a snapshot.
+/// Makes `node` take a snapshot.
 pub(crate) async fn snapshot(cluster: &Cluster, node: &Living) {
     let consensus = node.consensus.clone();
     let taken = cluster.within(node, async move { consensus.snapshot(WITHIN).await.is_ok() });
@@ -42,7 +42,7 @@ pub(crate) async fn snapshot(cluster: &Cluster, node: &Living) {
     }
 }
 
-/// Puts a new node in the place of `old`, and ends that one when it is certainly out.
+/// Replaces `old` by a new node, and stops the old one once it has certainly left the cluster.
 pub(crate) async fn replace(cluster: &Cluster, old: u64) {
     let new = cluster.new_id();
     cluster.tell(|| format!("node {new} is to take the place of node {old}"));
@@ -65,7 +65,7 @@ pub(crate) async fn replace(cluster: &Cluster, old: u64) {
     }
 }
 
-/// One command to whoever leads, again until it is done.
+/// Sends one command to the leader, and repeats it until it succeeds.
 async fn step<F>(cluster: &Cluster, name: &'static str, ask: impl Fn(Consensus) -> F) -> bool
 where
     F: Future<Output = Result<(), ChangeError>> + Send + 'static,
@@ -87,7 +87,7 @@ where
     false
 }
 
-/// Whether the cluster has tied `node` to its data directory, by its leader's word.
+/// Whether the leader has registered the data directory of `node`.
 pub(crate) async fn is_registered(cluster: &Cluster, node: u64) -> bool {
     let Some(leader) = cluster.leader() else { return false };
     if leader.place.node == node {

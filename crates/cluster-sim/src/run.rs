@@ -1,6 +1,6 @@
-//! One seed, from its first step to its verdict.
+//! One run of a seed, from the first step to the result.
 
-use crate::check::{Checker, Counts};
+use crate::check::Checker;
 use crate::client::{self, Habit};
 use crate::cluster::Cluster;
 use crate::converge;
@@ -11,51 +11,58 @@ use crate::net::{Net, SITES_MAX};
 use crate::setup::Setup;
 use crate::whole;
 use crate::world::World;
-use primacy_sim::Violation;
+use parking_lot::Mutex;
+use primacy_sim::driver::{Options, Outcome, Simulator};
 use std::cell::RefCell;
 use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Once};
 
-/// How a run is made.
-#[derive(Clone, Debug, Default)]
-pub struct Options {
-    /// A mistake that is to be found.
+/// Simulates clusters of the consensus that ships, or whole nodes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClusterSimulator {
+    /// A deliberate mistake that an invariant must find.
     pub defect: Option<Defect>,
-    /// Whether whole nodes run, with servers to look after, instead of consensus alone.
+    /// Whether to run whole nodes with Redis servers, instead of consensus alone.
     pub whole: bool,
-    /// Whether a transcript is kept.
-    pub told: bool,
-    /// The numbers of the faults that are left out.
-    pub without: Vec<usize>,
 }
 
-/// What came of a run.
-#[derive(Clone, Debug)]
-pub struct Outcome {
-    /// What must never be, and was.
-    pub violation: Option<Violation>,
-    /// Of the order of all steps.
-    pub hash: u64,
-    /// How many steps there were.
-    pub steps: u64,
-    /// How many messages between nodes.
-    pub messages: u64,
-    /// How much time passed in it, in microseconds.
-    pub took_us: u64,
-    /// What went wrong, by number.
-    pub faults: Vec<(usize, Fault)>,
-    /// What was exercised.
-    pub counts: Counts,
-    /// What happened, in words.
-    pub transcript: String,
+/// What must occur in hundreds of runs of consensus.
+const WANTED: &str = "acknowledged added batches_lost blackout emptied empty end_lines flap freeze isolate kill leaders \
+    lease_reads loss one_way outcome_unknown pair power_loss promoted quorum_reads reads_refused refused removed \
+    replace slow slow_disk snapshot snapshots_by_hand snapshots_sent transfer transferred unanswered";
+
+/// What must occur in hundreds of runs of whole nodes.
+const WANTED_OF_WHOLE_NODES: &str = "blackout failed_over flap freeze helped isolate kill losses one_way pair \
+    power_loss rescued server_freeze server_kill server_power_loss site_loss slow slow_disk snapshot suspend \
+    switched_over switchover transferred writes_acknowledged written written_after_thaw";
+
+impl Simulator for ClusterSimulator {
+    const RUNS_ENOUGH: u64 = 500;
+
+    fn task(&self) -> &'static str {
+        if self.whole { "node-sim" } else { "consensus-sim" }
+    }
+
+    fn wanted(&self) -> Vec<String> {
+        let wanted = if self.whole { WANTED_OF_WHOLE_NODES } else { WANTED };
+        wanted.split(' ').map(str::to_owned).collect()
+    }
+
+    fn run(&self, seed: u64, options: &Options) -> Outcome {
+        watch_panics();
+        RUNNING.with(|running| *running.borrow_mut() = true);
+        let outcome = run_watched(seed, *self, options);
+        RUNNING.with(|running| *running.borrow_mut() = false);
+        outcome
+    }
 }
 
 thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// A panic in a task is caught there; here is told what it was.
+/// The executor catches panics in tasks. This hook records their messages.
 fn watch_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -75,43 +82,34 @@ thread_local! {
     static RUNNING: RefCell<bool> = const { RefCell::new(false) };
 }
 
-/// Runs one seed.
-pub fn run(seed: u64, options: &Options) -> Outcome {
-    watch_panics();
-    RUNNING.with(|running| *running.borrow_mut() = true);
-    let outcome = run_watched(seed, options);
-    RUNNING.with(|running| *running.borrow_mut() = false);
-    outcome
-}
-
-fn run_watched(seed: u64, options: &Options) -> Outcome {
-    let setup = Setup::new(seed, options.whole, options.defect);
+fn run_watched(seed: u64, simulator: ClusterSimulator, options: &Options) -> Outcome {
+    let ClusterSimulator { defect, whole } = simulator;
+    let setup = Setup::new(seed, whole, defect);
     let executor = Executor::new(seed, setup.pace);
     let checker = Arc::new(Mutex::new(Checker::new(options.told)));
-    let net = Net::new(executor.clone(), seed, setup.weather, options.defect);
+    let net = Net::new(executor.clone(), seed, setup.weather, defect);
     let world = World { executor: executor.clone(), net: net.clone() };
     let _installed = primacy_runtime::install(Arc::new(world));
-    let cluster = Cluster::new(executor.clone(), net.clone(), setup.clone(), options.defect, checker.clone());
+    let cluster = Cluster::new(executor.clone(), net.clone(), setup.clone(), defect, checker.clone());
     let faults: Vec<(usize, Fault)> =
         fault::plan(&setup).into_iter().enumerate().filter(|(i, _)| !options.without.contains(i)).collect();
     let done = Arc::new(AtomicBool::new(false));
     begin(&cluster, &faults, &done);
     drive(&cluster, &checker, &done);
-    let took_us = executor.now_us();
-    let (steps, hash) = executor.trace();
+    let simulated_us = executor.now_us();
+    let (events, hash) = executor.trace();
     executor.end();
     net.end();
     let (messages, snapshots) = net.counts();
-    let checker = checker.lock().unwrap_or_else(PoisonError::into_inner);
+    let checker = checker.lock();
     let mut counts = checker.counts().clone();
-    counts.insert("snapshots_sent", snapshots);
+    counts.extend([("messages".to_owned(), messages), ("snapshots_sent".to_owned(), snapshots)]);
     Outcome {
         violation: checker.violation().cloned(),
         hash,
-        steps,
-        messages,
-        took_us,
-        faults,
+        events,
+        simulated_us,
+        faults: faults.iter().map(|(number, fault)| (*number, fault.to_string())).collect(),
         counts,
         transcript: checker.transcript(),
     }
@@ -152,13 +150,13 @@ fn drive(cluster: &Cluster, checker: &Arc<Mutex<Checker>>, done: &AtomicBool) {
         let mut found = match step {
             Step::Ran(place) if place.node != WORLD => {
                 if let Some(living) = cluster.process(place.node).filter(|living| living.place == place) {
-                    let mut checker = checker.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut checker = checker.lock();
                     checker.look(&executor, &living, || cluster.living());
                     if let Some(servers) = cluster.servers() {
                         living.consensus.read(|state| checker.follow_group(now_us, servers, state));
                     }
                 } else if let Some(servers) = cluster.servers().filter(|_| place.node > SITES_MAX) {
-                    let mut checker = checker.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut checker = checker.lock();
                     checker.look_at_servers(now_us, servers, place.node - SITES_MAX);
                 }
                 None
@@ -168,7 +166,7 @@ fn drive(cluster: &Cluster, checker: &Arc<Mutex<Checker>>, done: &AtomicBool) {
             Step::Spins => Some("tasks wake each other without end".to_owned()),
         };
         found = found.or_else(|| PANIC.with(|held| held.borrow_mut().take()));
-        let mut checker = checker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checker = checker.lock();
         if let Some(text) = found {
             checker.violate("runs", now_us, text);
         }
@@ -176,19 +174,4 @@ fn drive(cluster: &Cluster, checker: &Arc<Mutex<Checker>>, done: &AtomicBool) {
             return;
         }
     }
-}
-
-/// The same run with as few faults as will do.
-pub fn shrink(seed: u64, options: &Options) -> Options {
-    let fails = |options: &Options| run(seed, options).violation.map(|v| v.invariant);
-    let Some(wanted) = fails(options) else { return options.clone() };
-    let mut least = options.clone();
-    for (number, _) in run(seed, options).faults {
-        let mut fewer = least.clone();
-        fewer.without.push(number);
-        if fails(&fewer) == Some(wanted) {
-            least = fewer;
-        }
-    }
-    least
 }

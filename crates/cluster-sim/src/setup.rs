@@ -1,5 +1,5 @@
-//! What a seed draws before anything runs: how many nodes, how far apart, how slow their disks are, how their clocks
-//! drift, and how the executor takes its turns.
+//! What a seed draws before the run: the number of nodes, the delays between them, the speed of their disks,
+//! the drift of their clocks, and how the executor chooses tasks.
 
 use crate::defect::Defect;
 use crate::disk::{Lies, Speed};
@@ -13,7 +13,7 @@ use primacy_sim::Dice;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How far two clocks may differ in pace: the leases allow for one percent.
+/// The largest drift of a clock. Leases allow for one per cent between two clocks.
 const DRIFT_PPM_MAX: u64 = 4_000;
 
 /// The timings of all runs.
@@ -23,35 +23,35 @@ pub(crate) const TIMINGS: Timings = Timings {
     election_max: Duration::from_millis(800),
 };
 
-/// The world of one seed.
+/// The setup of one seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
     /// The seed.
     pub(crate) seed: u64,
-    /// Whether the whole node runs, with servers to look after.
+    /// Whether whole nodes run, with Redis servers.
     pub(crate) whole: bool,
-    /// How many nodes found the cluster.
+    /// The number of founding nodes.
     pub(crate) nodes: u64,
-    /// How the executor takes its turns.
+    /// How the executor chooses tasks.
     pub(crate) pace: Pace,
-    /// The network at its best.
+    /// The network without faults.
     pub(crate) weather: Weather,
-    /// The disks at their best.
+    /// The disks without faults.
     pub(crate) speed: Speed,
-    /// What disks lie about.
+    /// The deliberate mistakes of the disks.
     pub(crate) lies: Lies,
-    /// How many entries a snapshot is taken after.
+    /// The number of entries after which a node takes a snapshot.
     pub(crate) snapshot_every: u64,
-    /// How many clients there are.
+    /// The number of clients.
     pub(crate) clients: u64,
-    /// A client's longest pause, in milliseconds.
+    /// The longest pause of a client in milliseconds.
     pub(crate) pause_max_ms: u64,
-    /// When the faults are over, in microseconds.
+    /// When the faults end, in microseconds.
     pub(crate) calm_us: u64,
 }
 
 impl Setup {
-    /// The world of `seed`.
+    /// The setup of `seed`.
     pub(crate) fn new(seed: u64, whole: bool, defect: Option<Defect>) -> Self {
         let mut dice = Dice::new(seed, 100);
         let delay_min_us = dice.pick(&[50, 300, 2_000, 15_000]);
@@ -78,7 +78,7 @@ impl Setup {
         }
     }
 
-    /// What the consensus of `node` is told; by its configuration where it is a whole one.
+    /// The consensus configuration of `node`. For a whole node it comes from the node's own configuration.
     pub(crate) fn config(&self, node: u64, whole: Option<&NodeConfig>) -> Option<Config> {
         if let Some(whole) = whole {
             return Some(Config { snapshot_every: self.snapshot_every, ..consensus_config(whole) });
@@ -97,7 +97,7 @@ impl Setup {
         })
     }
 
-    /// How many millionths too fast the clock of `node` runs.
+    /// How much too fast the clock of `node` runs, in millionths.
     pub(crate) fn drift_ppm(&self, node: u64, defect: Option<Defect>) -> i64 {
         if defect == Some(Defect::SlowClock) && node == 1 {
             return -100_000;
@@ -107,7 +107,7 @@ impl Setup {
     }
 }
 
-/// A node as the others know it.
+/// A node as the other nodes know it.
 pub(crate) fn peer(node: u64) -> Option<Peer> {
     let site = SiteName::new(format!("site-{node}")).ok()?;
     Some(Peer { id: NodeId(node), site, address: format!("node-{node}:7000") })

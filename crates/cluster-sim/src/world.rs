@@ -1,4 +1,5 @@
-//! The world that a run lives in, as the runtime seam takes it: the executor's time and tasks, the network's connections.
+//! The implementation of the runtime seam for a simulation: time and tasks of the executor, and
+//! connections of the network.
 
 use crate::executor::Executor;
 use crate::net::Net;

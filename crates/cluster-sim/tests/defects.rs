@@ -1,23 +1,25 @@
-//! Mistakes made on purpose around the consensus that ships are found within a few seeds. A change of what ships changes
-//! what a seed does, so a range is searched instead of a seed that is known; `seeds.rs` says that the same code without
-//! a mistake is clean.
+//! Deliberate mistakes around the consensus that ships violate an invariant within a few seeds. Every change
+//! of the shipped code changes the runs of all seeds, so the test searches a range of seeds instead of known
+//! ones. `seeds.rs` checks that the code without a mistake passes.
 
-use primacy_cluster_sim::many::{Span, many};
-use primacy_cluster_sim::{Defect, Options};
+use primacy_cluster_sim::{ClusterSimulator, Defect};
+use primacy_sim::driver::Options;
+use primacy_sim::many::{Span, many};
 
-/// Seeds in which each is to be found.
+/// The number of seeds that may be needed to find each mistake.
 const SEEDS: u64 = 150;
 
-/// Not found in so many: what it would take is not drawn yet, so it proves nothing.
+/// Not found within that number of seeds, because no seed draws the necessary situation yet.
+/// These mistakes prove nothing.
 const NOT_FOUND_YET: [Defect; 1] = [Defect::PromiseBroken];
 
 #[test]
-fn each_is_found() {
+fn every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for defect in Defect::ALL.into_iter().filter(|defect| !NOT_FOUND_YET.contains(defect)) {
-        let options = Options { defect: Some(defect), ..Options::default() };
+        let simulator = ClusterSimulator { defect: Some(defect), whole: false };
         let span = Span { from: 0, seeds: SEEDS, jobs: 2, violations_max: 1, within: None };
-        if many(&span, &options).violations.is_empty() {
+        if many(&span, &simulator, &Options::default()).violations.is_empty() {
             missed.push(defect);
         }
     }

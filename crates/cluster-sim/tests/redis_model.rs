@@ -1,4 +1,5 @@
-//! What the simulated Redis assumes is what a real one does: both are told the same, and say the same.
+//! Compares the simulated Redis with a real one: both receive the same commands and must give the same
+//! answers.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use anyhow::{Context, Result};
@@ -11,7 +12,8 @@ use std::fmt::Write;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Said to the servers a, b and c; `wait` waits for a field of `INFO replication`, `until` for the answer after `=`.
+/// The commands for the servers a, b and c. `wait` waits for a field of `INFO replication`, `until`
+/// for the answer after `=`.
 const SCRIPT: &str = "\
 a SET k 1
 a CONFIG SET min-replicas-to-write 1
@@ -58,7 +60,7 @@ a CONFIG GET min-replicas-to-write
 a PUBSUB NUMSUB x
 ";
 
-/// Of `INFO replication`, what is the same wherever and whenever it is asked for.
+/// The fields of `INFO replication` that do not depend on time or addresses.
 const FIELDS: [&str; 9] = [
     "role",
     "master_link_status",
@@ -73,7 +75,7 @@ const FIELDS: [&str; 9] = [
 
 const LINES: &str = "min-replicas-max-lag 10\nrepl-timeout 60\nrepl-ping-replica-period 3600\n";
 
-/// Tells servers the script, over whatever the runtime seam connects.
+/// Runs the script on the servers, over the connections of the runtime seam.
 async fn play(addresses: BTreeMap<&'static str, String>) -> Result<String> {
     let mut connections = BTreeMap::new();
     for (name, address) in &addresses {
@@ -133,7 +135,7 @@ impl Connection {
     }
 }
 
-/// The first answer in `input`, in words, and how long it is; of a refusal the code alone.
+/// The first answer in `input` as text, and its length. For an error only its code.
 fn answer(input: &[u8]) -> Option<(String, usize)> {
     let end = input.windows(2).position(|bytes| bytes == b"\r\n")?;
     let (line, mut at) = (String::from_utf8_lossy(&input[..end]).into_owned(), end + 2);
@@ -167,7 +169,7 @@ async fn wait(connection: &mut Connection, question: &[&str], there: impl Fn(&st
     anyhow::bail!("waited in vain")
 }
 
-/// The fields that can be compared; ids by the order in which they appear.
+/// The fields that can be compared, with replication ids numbered by their first appearance.
 fn shown(info: &str, ids: &mut Vec<String>) -> String {
     let mut text = String::new();
     for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
@@ -214,7 +216,7 @@ async fn by_real_servers() -> Result<String> {
 }
 
 #[tokio::test]
-async fn it_says_what_a_real_one_says() {
+async fn the_model_answers_like_a_real_server() {
     let model = std::thread::spawn(by_the_model).join().unwrap();
     let real = by_real_servers().await.unwrap();
     for (model, real) in model.lines().zip(real.lines()) {

@@ -1,16 +1,17 @@
-//! Seeds without a mistake are clean, and a seed is the same run each time.
+//! Seeds without a deliberate mistake pass, and a seed always gives the same run.
 #![allow(clippy::print_stdout)]
 
-use primacy_cluster_sim::many::{Span, many};
-use primacy_cluster_sim::{Options, run};
+use primacy_cluster_sim::ClusterSimulator;
+use primacy_sim::driver::{Options, Simulator};
+use primacy_sim::many::{Span, many};
 use std::time::Duration;
 
-/// As many as fit: how many is a matter of the machine, what each finds is not.
+/// The number of seeds depends on the speed of the machine, but the result of each seed does not.
 #[test]
-fn seeds_are_clean() {
+fn seeds_violate_no_invariant() {
     let span =
         Span { from: 0, seeds: 300, jobs: 2, violations_max: 3, within: Some(Duration::from_secs(30)) };
-    let summary = many(&span, &Options::default());
+    let summary = many(&span, &ClusterSimulator::default(), &Options::default());
     println!("{summary}");
     assert!(
         summary.violations.is_empty(),
@@ -22,14 +23,15 @@ fn seeds_are_clean() {
 }
 
 #[test]
-fn a_seed_is_the_same_run_again() {
+fn a_seed_always_gives_the_same_run() {
     for seed in [1, 2, 3] {
         let told = Options { told: true, ..Options::default() };
-        let (one, other) = (run(seed, &told), run(seed, &told));
+        let run = || ClusterSimulator::default().run(seed, &told);
+        let (one, other) = (run(), run());
         assert_eq!(one.transcript, other.transcript, "seed {seed}");
         assert_eq!(
-            (one.hash, one.steps, one.took_us),
-            (other.hash, other.steps, other.took_us),
+            (one.hash, one.events, one.simulated_us),
+            (other.hash, other.events, other.simulated_us),
             "seed {seed}"
         );
     }

@@ -1,42 +1,41 @@
-//! Whole nodes with the servers that they look after: seeds without a mistake are clean, and a seed is the same run each
-//! time.
+//! Whole nodes with Redis servers: seeds without a deliberate mistake pass, and a seed
+//! always gives the same run.
 #![allow(clippy::print_stdout)]
 
-use primacy_cluster_sim::many::{Span, many};
-use primacy_cluster_sim::{Options, run};
+use primacy_cluster_sim::ClusterSimulator;
+use primacy_sim::driver::{Options, Simulator};
+use primacy_sim::many::{Span, many};
 use std::time::Duration;
 
-fn whole() -> Options {
-    Options { whole: true, ..Options::default() }
-}
+const WHOLE: ClusterSimulator = ClusterSimulator { defect: None, whole: true };
 
-/// As many as fit: how many is a matter of the machine, what each finds is not.
+/// The number of seeds depends on the speed of the machine, but the result of each seed does not.
 #[test]
-fn seeds_are_clean() {
+fn seeds_violate_no_invariant() {
     let span = Span { from: 0, seeds: 60, jobs: 2, violations_max: 3, within: Some(Duration::from_secs(20)) };
-    let summary = many(&span, &whole());
+    let summary = many(&span, &WHOLE, &Options::default());
     println!("{summary}");
     assert!(summary.violations.is_empty(), "cargo xtask node-sim --seed N --trace: {:?}", summary.violations);
     assert!(summary.counts.get("writes_acknowledged").is_some_and(|count| *count > 0), "{summary}");
 }
 
-/// Seeds that found something in what ships:
-/// - 137: a group that rested after a refused command was due meanwhile, and the leader's loop turned without a pause until
-///   it had rested; here, where time stands still while a task runs, for ever.
+/// Seeds that once found a mistake in the shipped code:
+/// - 137: a group was due while it rested after a refused command. The leader's loop then ran without a pause
+///   until the rest was over. In virtual time that never ends, because time stands still while a task runs.
 const FOUND: [u64; 1] = [137];
 
 #[test]
-fn what_was_found_is_not_there_any_more() {
+fn seeds_that_once_failed_pass() {
     for seed in FOUND {
-        let violation = run(seed, &whole()).violation;
+        let violation = WHOLE.run(seed, &Options::default()).violation;
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
     }
 }
 
 #[test]
-fn a_seed_is_the_same_run_again() {
-    let told = Options { told: true, ..whole() };
-    let (one, other) = (run(1, &told), run(1, &told));
+fn a_seed_always_gives_the_same_run() {
+    let told = Options { told: true, ..Options::default() };
+    let (one, other) = (WHOLE.run(1, &told), WHOLE.run(1, &told));
     assert_eq!(one.transcript, other.transcript);
-    assert_eq!((one.hash, one.steps, one.took_us), (other.hash, other.steps, other.took_us));
+    assert_eq!((one.hash, one.events, one.simulated_us), (other.hash, other.events, other.simulated_us));
 }

@@ -1,22 +1,24 @@
-//! Mistakes made on purpose around whole nodes are found within a few seeds; `whole.rs` says that the same nodes without a
-//! mistake are clean.
+//! Deliberate mistakes around whole nodes violate an invariant within a few seeds. `whole.rs` checks that the
+//! nodes without a mistake pass.
 
-use primacy_cluster_sim::many::{Span, many};
-use primacy_cluster_sim::{Defect, Options};
+use primacy_cluster_sim::{ClusterSimulator, Defect};
+use primacy_sim::driver::Options;
+use primacy_sim::many::{Span, many};
 
-/// Seeds in which each is to be found.
+/// The number of seeds that may be needed to find each mistake.
 const SEEDS: u64 = 25;
 
-/// Not found in so many, so they prove nothing: the nodes have a second guard against each.
+/// Not found within that number of seeds, because the nodes have a second guard against each.
+/// These mistakes prove nothing.
 const NOT_FOUND_YET: [Defect; 3] = [Defect::LongLease, Defect::SilenceCounts, Defect::StaleOffset];
 
 #[test]
-fn each_is_found() {
+fn every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for defect in Defect::OF_WHOLE_NODES.into_iter().filter(|defect| !NOT_FOUND_YET.contains(defect)) {
-        let options = Options { defect: Some(defect), whole: true, ..Options::default() };
+        let simulator = ClusterSimulator { defect: Some(defect), whole: true };
         let span = Span { from: 0, seeds: SEEDS, jobs: 2, violations_max: 1, within: None };
-        if many(&span, &options).violations.is_empty() {
+        if many(&span, &simulator, &Options::default()).violations.is_empty() {
             missed.push(defect);
         }
     }

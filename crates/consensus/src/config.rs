@@ -1,59 +1,61 @@
-//! What a node is told about itself and the cluster.
+//! The configuration of one node's consensus.
 
 use primacy_core::{NodeId, SiteName};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How many entries a node may lack and still count as caught up.
+/// A node that lacks at most this many entries counts as caught up.
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 10;
 
-/// What a node needs to take part.
+/// What a node needs to take part in the cluster.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
+    /// The id of this node.
     pub node: NodeId,
-    /// Its site.
+    /// The site of this node.
     pub site: SiteName,
-    /// Where other nodes reach it, `host:port`.
+    /// The address at which other nodes reach this node, `host:port`.
     pub address: String,
-    /// The cluster's name; nodes of another one are refused.
+    /// The name of the cluster. This node refuses nodes of another cluster.
     pub cluster: String,
-    /// The nodes that found the cluster, the same on each of them. A node that is not among them waits to be added.
+    /// The nodes that found the cluster, the same list on each of them. A node that is not in the list waits
+    /// until the leader adds it.
     pub founding: Vec<Peer>,
-    /// How fast a dead leader is noticed.
+    /// How fast the nodes replace a dead leader.
     pub timings: Timings,
-    /// Where the log is kept.
+    /// The directory of the log and the snapshots.
     pub data_dir: PathBuf,
-    /// A snapshot is taken, and the log before it dropped, after so many entries.
+    /// After so many entries this node takes a snapshot and drops the log entries that it covers.
     pub snapshot_every: u64,
 }
 
-/// Another node, or this one, as the cluster is to know it.
+/// A node as the membership describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id, never used again for another data directory.
+    /// Its id. No other data directory ever gets the same id.
     pub id: NodeId,
     /// Its site.
     pub site: SiteName,
-    /// Where it is reached, `host:port`.
+    /// Its address, `host:port`.
     pub address: String,
 }
 
-/// The timings of elections. A dead leader is replaced after `election_max` plus a random time between
-/// `election_min` and `election_max`.
+/// The timings of elections. The followers replace a silent leader after `election_max` plus a random time
+/// between `election_min` and `election_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
-    /// How often the leader is heard. Longer than the round trip to the farthest site; a third of `election_min` at
-    /// most.
+    /// The interval of the leader's heartbeats. It must be longer than the round trip to the farthest site,
+    /// and at most a third of `election_min`.
     pub heartbeat: Duration,
-    /// The least patience with a silent leader.
+    /// The shortest random wait of a follower after the leader's lease has ended.
     pub election_min: Duration,
-    /// The most patience, and the length of the leader's lease.
+    /// The longest such wait, and the length of the leader's lease.
     pub election_max: Duration,
 }
 
 impl Timings {
-    /// How long an answer to a request on an open stream may take before the stream is given up.
+    /// How long a peer may take to answer a request on an open stream. After that this node closes the
+    /// stream.
     pub(crate) fn stall(&self) -> Duration {
         self.election_max.max(Duration::from_millis(500))
     }
@@ -72,17 +74,19 @@ impl Config {
             election_timeout_min: ms(election_min),
             election_timeout_max: ms(election_max),
             install_snapshot_timeout: 60_000,
-            // A follower that lags further than this takes a snapshot; it must be more than a snapshot leaves behind.
+            // A follower that lags by more entries gets a snapshot. Must exceed `snapshot_every`. Otherwise the
+            // follower could lag as much after the snapshot.
             replication_lag_threshold: self.snapshot_every.saturating_mul(2).max(5_000),
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every.max(1)),
             max_in_snapshot_log_to_keep: (self.snapshot_every / 2).min(1_000),
             purge_batch_size: 64,
             enable_pre_vote: Some(true),
-            // Two voters that see each other, but not all of the leader's quorum, get the time to elect another.
+            // A leader that has lost its quorum stops its heartbeats for this time, again and again. So the
+            // voters that it still reaches can elect another leader.
             quorum_loss_probe_interval: Some(2 * ms(election_max)),
-            // Long enough for the commit to reach the others before the removed leader hands over.
+            // Long enough for the commit to reach the other nodes before the removed leader steps down.
             removed_leader_step_down: openraft::StepDownPolicy::After(ms(heartbeat)),
-            // A restarted leader has lost its lease with its memory: it asks for votes like everyone else.
+            // A restarted leader has lost its lease, which is kept in memory, so it must ask for votes.
             enable_leader_restore: Some(false),
             backoff: "20ms 50ms 100ms ...500ms".to_owned(),
             ..openraft::Config::default()

@@ -1,4 +1,4 @@
-//! The handle: what the rest of the node sees.
+//! The interface of this crate for the rest of the node.
 
 use crate::context::{Core, Identity};
 use crate::leadership::LeadershipView;
@@ -14,22 +14,23 @@ use crate::{
 use crate::{founding, leadership, promise, succession, upkeep};
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use primacy_core::{Command, NodeId, Revision, State};
 use primacy_runtime::{Task, watch};
 use primacy_storage::{Opened, Proposal};
 use primacy_wire::v1::raft_server::RaftServer;
 use std::fmt;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a leader that shuts down tries to hand over.
+/// How long a leader that shuts down tries to transfer leadership.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
 
-/// How long a snapshot is waited for before it is asked for again.
+/// How long to wait for a snapshot before requesting it again.
 const SNAPSHOT_AGAIN: Duration = Duration::from_millis(100);
 
-/// This node's part in the cluster. Cheap to clone. When the last clone is gone its tasks end; better is
+/// This node's part in the cluster. Cheap to clone. Its tasks end when the last clone is dropped; prefer
 /// [`Consensus::shutdown`].
 #[derive(Clone)]
 pub struct Consensus(Arc<Inner>);
@@ -48,29 +49,30 @@ impl fmt::Debug for Consensus {
 }
 
 impl Consensus {
-    /// Opens the data directory and takes part in the cluster, over gRPC. It returns before the cluster is founded,
-    /// because the others need this node's answers for that: serve [`Consensus::raft_service`] at once.
+    /// Opens the data directory and joins the cluster over gRPC. Returns before the cluster is founded,
+    /// because the other nodes need this node's answers to found it: serve [`Consensus::raft_service`] at
+    /// once.
     ///
     /// # Errors
-    /// A data directory that cannot be used, or that is known to be an emptied one.
+    /// [`StartError`] when the data directory cannot be used, or when the cluster knows that it was emptied.
     pub async fn start(config: Config) -> Result<Consensus, StartError> {
         Self::start_over(config, Arc::new(Grpc)).await
     }
 
-    /// The same over another transport.
+    /// Like [`Consensus::start`], over another transport.
     ///
     /// # Errors
     /// As [`Consensus::start`].
     pub async fn start_over(config: Config, transport: Arc<dyn Transport>) -> Result<Consensus, StartError> {
         let fatal = |reason: String| StartError::Fatal { reason };
-        // Looked at before anything is created.
+        // Checked before anything is created on disk.
         config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;
         let (dir, cluster, node) = (config.data_dir.clone(), config.cluster.clone(), config.node);
         let opened = primacy_runtime::blocking(move || primacy_storage::open(&dir, &cluster, node)).await;
         Self::start_on(config, transport, opened.map_err(|e| fatal(e.to_string()))??).await
     }
 
-    /// The same on a store that is open already, whatever disk it lies on; the data directory is not looked at.
+    /// Like [`Consensus::start_over`], on a store that is already open. Does not touch `config.data_dir`.
     ///
     /// # Errors
     /// As [`Consensus::start`].
@@ -111,95 +113,108 @@ impl Consensus {
         Consensus(Arc::new(Inner { core, reads, leadership, tasks: Mutex::new(tasks) }))
     }
 
-    /// The service for the other nodes.
+    /// The gRPC service for the other nodes.
     pub fn raft_service(&self) -> RaftServer<RaftService> {
         RaftServer::new(RaftService(Service::new(self.0.core.clone())))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// The same for a [`Transport`] within this process.
+    /// The same service for a [`Transport`] within this process.
     pub fn service(&self) -> Arc<dyn Link> {
         Arc::new(Service::new(self.0.core.clone()))
     }
 
-    /// Why this node no longer takes part; none while it does. The process should end when this is set.
+    /// The id of this node's data directory.
+    pub fn store_id(&self) -> u64 {
+        self.0.core.identity.store_id
+    }
+
+    /// Whether the data directory with that id belongs, or once belonged, to a node of this cluster.
+    pub fn knows_store(&self, store_id: u64) -> bool {
+        store_id == self.store_id() || self.0.core.replica().knows_store(store_id)
+    }
+
+    /// Why this node stopped taking part; none while it takes part. The process should end when this is set.
     pub fn halted(&self) -> watch::Receiver<Option<Halted>> {
         self.0.core.halted()
     }
 
-    /// What the founding of the cluster lacks, in words; none once this node takes part, or when it founds nothing.
+    /// What is missing to found the cluster, in words. None once this node takes part, and for a node that
+    /// founds nothing.
     pub fn waiting(&self) -> Option<String> {
         self.0.core.waiting()
     }
 
-    /// Proposes `command` as leader and waits until it is applied here.
+    /// Proposes `command` as leader and waits until this node has applied it.
     ///
     /// # Errors
-    /// See [`ProposeError`]. Only [`ProposeError::OutcomeUnknown`] may have been committed, or be committed later.
+    /// See [`ProposeError`]. The command may be committed only after [`ProposeError::OutcomeUnknown`].
     pub async fn propose(&self, command: Command, within: Duration) -> Result<Committed, ProposeError> {
         self.0.core.propose(Proposal::from(command), within).await
     }
 
-    /// Looks at the state as applied here, however old. Keep `f` short: entries wait for it.
+    /// Reads the state as this node has applied it, which may be old. Keep `f` short: it blocks the
+    /// application of entries.
     pub fn read<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         self.0.core.replica().read(f)
     }
 
-    /// The revision of the state as applied here, bumped after each batch that changed something.
+    /// The revision of the applied state. Changes after each batch of entries that changed the state.
     pub fn revision_watch(&self) -> watch::Receiver<Revision> {
         self.0.core.replica().revisions()
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub fn leadership(&self) -> watch::Receiver<LeadershipView> {
         self.0.leadership.clone()
     }
 
-    /// After this, [`Consensus::read`] sees all that was committed before the call, anywhere. Asks a quorum.
+    /// After this call, [`Consensus::read`] sees every entry that any node had committed before the call.
+    /// Asks a quorum.
     ///
     /// # Errors
-    /// [`ReadError`] when this node does not lead, or no quorum confirms it within the time given.
+    /// [`ReadError`] when this node does not lead, or when no quorum confirms in time that it does.
     pub async fn linearizable(&self, within: Duration) -> Result<(), ReadError> {
         self.0.reads.linearizable(within).await
     }
 
-    /// The same by the leader's lease, without asking: right as long as no clock of the cluster runs one percent
-    /// faster than this one.
+    /// Gives the same guarantee by the leader's lease, without a message. Holds as long as no clock of the
+    /// cluster runs more than one percent faster than this node's clock.
     ///
     /// # Errors
-    /// [`ReadError`] when this node does not lead, or its lease is over.
+    /// [`ReadError`] when this node does not lead, or when its lease has ended.
     pub fn lease(&self) -> impl Future<Output = Result<(), ReadError>> + Send + 'static {
         std::future::ready(self.0.core.lease().map(drop))
     }
 
-    /// Whether this node is certainly the only leader at this moment, and has applied what came before it. Asked
-    /// before each action on the outside world; costs a look at a clock.
+    /// Whether this node is certainly the only leader now and has applied the entries of earlier terms. The
+    /// leader asks this before each action on servers. Costs one read of the clock.
     pub fn has_authority(&self) -> bool {
         self.0.core.lease().is_ok()
     }
 
-    /// How long ago this node certainly held all that was committed, anywhere in the cluster; none when it never did.
-    /// About a heartbeat and a round trip where all is well; on the far side of a cut it grows, also beside a leader
-    /// that was cut off too.
+    /// How long ago this node certainly held every committed entry of the cluster; none when it never did. In
+    /// a healthy cluster that is about a heartbeat and a round trip. It grows on a node that is cut off, also
+    /// when the old leader is cut off together with it.
     pub fn staleness(&self) -> Option<Duration> {
         self.0.core.staleness()
     }
 
-    /// Who belongs to the cluster, and, on the leader, how each one keeps up.
+    /// The nodes of the cluster. On the leader also how far each node has replicated the log.
     pub fn membership(&self) -> Membership {
         self.0.core.membership()
     }
 
-    /// Adds a node without a vote, and waits until it holds the log. The node must run already.
+    /// Adds a node without a vote, and waits until it has caught up with the log. The node must already run.
     ///
     /// # Errors
-    /// [`ChangeError`]; the node may be a learner already when it only did not catch up in time.
+    /// [`ChangeError`]. When the node only did not catch up in time, it may already be a learner.
     pub async fn add_learner(&self, node: Peer, within: Duration) -> Result<(), ChangeError> {
         change::add_learner(self.0.core.clone(), node, within).await
     }
 
-    /// Gives a learner a vote, once it holds the log.
+    /// Gives a learner a vote after it has caught up with the log.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -207,7 +222,8 @@ impl Consensus {
         change::promote(self.0.core.clone(), node, within).await
     }
 
-    /// Removes a node, dead or alive; a leader that removes itself hands over. Its id is never used again.
+    /// Removes a node, dead or alive. A leader that removes itself steps down. No other node ever gets the
+    /// id.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -215,7 +231,7 @@ impl Consensus {
         change::remove(self.0.core.clone(), node, within).await
     }
 
-    /// Hands leadership to `to`, or to the voter that keeps up best; returns the leader that came of it.
+    /// Transfers leadership to `to`, or to the voter with the most recent log. Returns the new leader.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -223,10 +239,11 @@ impl Consensus {
         self.0.core.transfer(to, within).await
     }
 
-    /// Takes a snapshot of what is applied here and drops the log that it covers. Returns the last index in it.
+    /// Takes a snapshot of the applied state and drops the log entries that it covers. Returns the last index
+    /// in the snapshot.
     ///
     /// # Errors
-    /// [`ChangeError`] when it is not there in time.
+    /// [`ChangeError`] when the snapshot is not finished in time.
     pub async fn snapshot(&self, within: Duration) -> Result<u64, ChangeError> {
         let core = &self.0.core;
         let wanted = core.replica().progress_now().next;
@@ -238,34 +255,35 @@ impl Consensus {
                 if let Some(index) = covered.filter(|index| index + 1 >= wanted) {
                     return Ok(index);
                 }
-                // Asked for again: openraft ignores it while it builds one that covers less.
+                // Repeated, because openraft ignores a request while it builds an older snapshot.
                 core.raft.trigger().snapshot().await.map_err(|e| stopped(e.to_string()))?;
                 let changed = primacy_runtime::timeout(SNAPSHOT_AGAIN, metrics.changed()).await;
                 changed.unwrap_or(Ok(())).map_err(|e| stopped(e.to_string()))?;
             }
         };
-        let late = || Err(stopped(format!("the snapshot is not there after {within:?}")));
+        let late = || Err(stopped(format!("the snapshot is not finished after {within:?}")));
         primacy_runtime::timeout(within, taken).await.unwrap_or_else(|_| late())
     }
 
-    /// Hands leadership over when leading, then stops. The data directory can be opened again afterwards.
+    /// Transfers leadership if this node leads, then stops. The data directory can be opened again
+    /// afterwards.
     pub async fn shutdown(&self) {
         let core = &self.0.core;
         if core.lease().is_ok() && core.membership().nodes.values().filter(|member| member.voter).count() > 1
         {
-            // It was logged; the others elect one by themselves.
+            // `transfer` logs a failure. The other nodes then elect a leader after their timeout.
             let _ = core.transfer(None, HAND_OVER_WITHIN).await;
         }
         self.stop().await;
     }
 
-    /// Stops at once, as a crash would, but with everything closed.
+    /// Stops without a leadership transfer, and closes everything.
     pub async fn stop(&self) {
         let core = &self.0.core;
-        let tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *self.0.tasks.lock());
         for task in tasks {
             task.abort();
-            // Cancelled, which was asked for.
+            // The result is the cancellation that `abort` requested.
             let _ = task.await;
         }
         if let Err(error) = core.raft.shutdown().await {

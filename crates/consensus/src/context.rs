@@ -1,6 +1,7 @@
 //! What all parts of one node's consensus share.
 
 use crate::authority::{Knowledge, knowledge};
+use crate::confirmed::Confirmations;
 use crate::echo::{Echo, Heard};
 use crate::machine::{Machine, Replica};
 use crate::transport::Line;
@@ -9,21 +10,23 @@ use openraft::Raft;
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftMetrics;
+use parking_lot::Mutex;
 use primacy_core::{Moment, NodeId, SiteName, Term};
 use primacy_runtime::watch;
 use primacy_storage::{Membership, NodeInfo, TypeConfig, Vote};
 use primacy_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 pub(crate) type Metrics = RaftMetrics<TypeConfig>;
 
-/// The link to each peer, and the address it leads to.
+/// The link to each peer, with the peer's address.
 type Links = BTreeMap<NodeId, (String, Arc<dyn Link>)>;
 
-/// Who this node is, and how it reaches the others. Made before Raft runs, which needs it.
+/// The identity of this node and its links to the peers. Created before openraft starts, because openraft's
+/// network uses it.
 pub(crate) struct Identity {
     pub(crate) config: Config,
     pub(crate) store_id: u64,
@@ -31,9 +34,10 @@ pub(crate) struct Identity {
     transport: Arc<dyn Transport>,
     links: Mutex<Links>,
     pub(crate) echo: Echo,
-    /// The newest time of each follower.
+    /// The newest answer of each follower.
     heard: Mutex<BTreeMap<NodeId, Heard>>,
-    /// What openraft says of itself, once it runs.
+    pub(crate) confirmed: Confirmations,
+    /// The metrics of openraft, once openraft runs.
     metrics: OnceLock<WatchReceiverOf<TypeConfig, Metrics>>,
 }
 
@@ -52,43 +56,44 @@ impl Identity {
             links: Mutex::default(),
             echo: Echo::new(),
             heard: Mutex::default(),
+            confirmed: Confirmations::default(),
             metrics: OnceLock::new(),
         }
     }
 
-    /// A follower answered: it told its time, and for how long it elects nobody else.
+    /// Records the time that a follower sent with its answer, and for how long it refuses other candidates.
     pub(crate) fn hear(&self, follower: NodeId, answer: &v1::AppendResponse) {
         if let Some(time) = answer.time {
-            let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut heard = self.heard.lock();
             heard.insert(follower, Heard::new(time, answer.patience_us, primacy_runtime::now()));
         }
     }
 
-    /// How long after a quorum's answer a leader is the only one: each follower that was heard elects nobody else for as
-    /// long as it says, by its own clock, which may run one percent faster.
+    /// How long a leader is certainly the only one after a quorum's answer. Each follower refuses other
+    /// candidates for the time that it reports, by its own clock. That clock may run one percent faster.
     pub(crate) fn lease(&self) -> Duration {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.lock();
         let patience = heard.values().filter_map(Heard::patience);
         patience.fold(self.config.timings.election_max, Duration::min) * 99 / 100
     }
 
-    /// The newest time of a follower.
+    /// The newest answer of a follower.
     pub(crate) fn heard(&self, follower: NodeId) -> Option<Heard> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner).get(&follower).copied()
+        self.heard.lock().get(&follower).copied()
     }
 
     /// What this node knows as leader of `term`.
     pub(crate) fn knowledge(&self, term: u64, now: Moment) -> Option<Knowledge> {
-        knowledge(&self.metrics.get()?.borrow_watched(), term, now)
+        knowledge(&self.metrics.get()?.borrow_watched(), &self.confirmed, term, now)
     }
 
     pub(crate) fn node(&self) -> NodeId {
         self.config.node
     }
 
-    /// The one link to `peer`, made anew when its address changed.
+    /// The link to `peer`. Opened again when the peer's address has changed.
     pub(crate) fn link(&self, peer: &Peer) -> Arc<dyn Link> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         match links.get(&peer.id) {
             Some((address, link)) if *address == peer.address => link.clone(),
             _ => {
@@ -99,12 +104,12 @@ impl Identity {
         }
     }
 
-    /// A silent connection to `peer`, if it can be opened.
+    /// Opens a silent connection to `peer`; none when that fails. See [`Transport::line`].
     pub(crate) async fn line(&self, peer: &Peer) -> Option<Line> {
         self.transport.line(peer).await
     }
 
-    /// Whether a connection to `peer` is refused: its host is there, and no process of it listens.
+    /// Whether the host of `peer` answers and refuses a connection, because no process listens there.
     pub(crate) async fn nobody_listens(&self, peer: &Peer) -> bool {
         self.transport.nobody_listens(peer).await
     }
@@ -120,7 +125,7 @@ impl Identity {
     }
 }
 
-/// A peer as the membership has it; none when its site's name is none, which nothing of ours writes.
+/// Converts a node of the membership; none when its site's name is invalid, which this program never writes.
 pub(crate) fn peer(id: u64, info: &NodeInfo) -> Option<Peer> {
     let site = SiteName::new(&info.site).ok()?;
     Some(Peer { id: NodeId(id), site, address: info.address.clone() })
@@ -129,24 +134,25 @@ pub(crate) fn peer(id: u64, info: &NodeInfo) -> Option<Peer> {
 pub(crate) struct Core {
     pub(crate) identity: Arc<Identity>,
     pub(crate) raft: Raft<TypeConfig, Machine>,
-    /// Whether this node answers to Raft: its data directory is known to be the right one.
+    /// Whether this node answers Raft requests. False until its data directory is known to be the right one.
     open: AtomicBool,
-    /// Until when this process may owe a leader its vote; none when this node never took part before it.
+    /// Until when a leader may rely on a promise that this node gave before its restart. None for a new node.
     pub(crate) promised_until: Option<Moment>,
     halted: watch::Sender<Option<Halted>>,
-    /// What the founding lacks, by the last look around.
+    /// What is missing to found the cluster, as of the last round of questions.
     waits_for: Mutex<Option<String>>,
-    /// The term whose leadership this node is handing over; it must not rely on its lease any more.
+    /// The term whose leadership this node is transferring. Its lease no longer counts in that term.
     pub(crate) handing_over: AtomicU64,
-    /// The leader whose line to this node ended by EOF, until another is open.
+    /// The leader that closed its silent connection to this node by EOF; none once another such connection is
+    /// open.
     pub(crate) line_lost: Mutex<Option<LeaderHint>>,
-    /// One change of the membership at a time.
+    /// Allows one membership change at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }
 
 impl Core {
     pub(crate) fn new(identity: Arc<Identity>, raft: Raft<TypeConfig, Machine>, open: bool) -> Self {
-        // Only this one is made for an identity.
+        // Cannot fail: each identity gets one `Core`.
         let _ = identity.metrics.set(raft.metrics());
         let promised_until = open.then(|| primacy_runtime::now().after(identity.config.timings.election_max));
         Self {
@@ -185,12 +191,12 @@ impl Core {
     }
 
     pub(crate) fn waits_for(&self, lacking: Option<String>) {
-        *self.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = lacking;
+        *self.waits_for.lock() = lacking;
     }
 
-    /// What this node waits for until it takes part.
+    /// What this node waits for before it takes part.
     pub(crate) fn waiting(&self) -> Option<String> {
-        let lacking = || self.waits_for.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let lacking = || self.waits_for.lock().clone();
         if self.is_open() { None } else { lacking() }
     }
 
@@ -215,22 +221,22 @@ impl Core {
         });
     }
 
-    /// Looks at openraft's view of this moment. Keep it short: openraft waits for it.
+    /// Reads openraft's metrics. Keep `f` short: it blocks openraft.
     pub(crate) fn metrics<R>(&self, f: impl FnOnce(&Metrics) -> R) -> R {
         f(&self.raft.metrics().borrow_watched())
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub(crate) fn leader_hint(&self) -> Option<LeaderHint> {
         self.metrics(|m| leader_in(&m.vote, m.membership_config.membership()))
     }
 
-    /// Another node that leads, as far as this node knows.
+    /// The leader, as far as this node knows, when it is another node.
     pub(crate) fn other_leader(&self) -> Option<LeaderHint> {
         self.leader_hint().filter(|leader| leader.id != self.node())
     }
 
-    /// Whether this node knows that there ever was a leader. The founding alone writes entry 0.
+    /// Whether this node knows that the cluster ever had a leader. Founding a cluster writes entry 0 only.
     pub(crate) fn knows_leader(&self) -> bool {
         self.metrics(|m| m.last_log_index.is_some_and(|index| index > 0) || m.last_applied.is_some())
     }
@@ -238,7 +244,7 @@ impl Core {
 
 /// The leader that a committed vote names.
 pub(crate) fn leader_in(vote: &Vote, membership: &Membership) -> Option<LeaderHint> {
-    // The founding writes a committed vote of term 0, which nobody leads.
+    // Founding the cluster writes a committed vote of term 0, which has no leader.
     if !vote.committed || vote.leader_id.term == 0 {
         return None;
     }

@@ -1,19 +1,20 @@
-//! How old the word of a leader is.
+//! How old a message of the leader is.
 //!
-//! The problem: a leader's request may have waited for seconds on its way, in a cut network or before a frozen process,
-//! and whoever dates it by its receipt takes old news for fresh. The idea: a follower gives its time with each answer,
-//! the leader gives the newest one back with each request, and says how long ago it came. The request was made no
-//! earlier than that, so the follower dates it then: it may look older than it is, by one way of the network and
-//! back, and never fresher.
+//! The problem: a request of the leader may be delayed for seconds, by a cut network or a frozen process. A
+//! follower that dates it by its receipt takes old news for fresh. The idea: a follower sends the time of its
+//! own clock with each answer. The leader returns the newest of these times with each request, and says how
+//! long ago it received it. The leader cannot have made the request before that, so the follower dates the
+//! request to that moment. The request may look older than it is, by the time that the answer took to reach
+//! the leader. It never looks fresher.
 
 use primacy_core::Moment;
 use primacy_wire::v1::FollowerTime;
 use std::time::Duration;
 
-/// The follower's side.
+/// The follower's side: its own clock.
 #[derive(Debug)]
 pub(crate) struct Echo {
-    /// Tells the clock of this process from that of another process of the same node.
+    /// A random id of this process, because each process of a node has its own clock.
     process: u64,
 }
 
@@ -22,19 +23,19 @@ impl Echo {
         Self { process: primacy_runtime::random_u64() }
     }
 
-    /// This moment, for a leader to give back.
+    /// The present time, for the leader to return.
     pub(crate) fn time(&self, now: Moment) -> FollowerTime {
         FollowerTime { process: self.process, at_us: now.0 }
     }
 
-    /// When a request was made at the earliest that gives `time` back, `age` after it came. None when the time is
-    /// that of an earlier process.
+    /// The earliest moment at which the leader can have made a request that returns `time`, which the leader
+    /// received `age` before. None when `time` comes from an earlier process.
     pub(crate) fn made_at(&self, time: FollowerTime, age: Duration, now: Moment) -> Option<Moment> {
         (time.process == self.process).then(|| Moment(time.at_us).after(age).min(now))
     }
 }
 
-/// The leader's side: a follower's time, and when it came.
+/// The leader's side: the time that a follower sent, and when the leader received it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heard {
     time: FollowerTime,
@@ -47,7 +48,7 @@ impl Heard {
         Self { time, patience_us, received: now }
     }
 
-    /// For how long the follower elects nobody else; none where it did not say.
+    /// For how long the follower refuses other candidates; none when it did not say.
     pub(crate) fn patience(&self) -> Option<Duration> {
         (self.patience_us > 0).then(|| Duration::from_micros(self.patience_us))
     }
@@ -74,9 +75,10 @@ mod tests {
     }
 
     #[test]
-    fn what_waited_on_its_way_is_as_old_as_it_is() {
+    fn a_delayed_request_counts_as_old() {
         let follower = Echo::new();
-        // Answered at 1,000 by the follower's clock; the leader's clock shows 70 when it comes, and 95 at its next request.
+        // The follower answers at 1,000 ms by its own clock. The leader receives the answer at 70 ms by its
+        // clock, and sends its next request at 95 ms.
         let heard = Heard::new(follower.time(at(1_000)), 0, at(70));
         let (time, age) = (heard.time(), heard.age(at(95)));
         assert_eq!(age, ms(25));
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_was_not_made_after_its_receipt() {
+    fn a_request_is_never_newer_than_its_receipt() {
         let follower = Echo::new();
         assert_eq!(follower.made_at(follower.time(at(1_000)), ms(500), at(1_200)), Some(at(1_200)));
         assert_eq!(
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_another_process_says_nothing() {
+    fn the_time_of_an_earlier_process_is_ignored() {
         let before = Echo { process: 1 };
         let after = Echo { process: 2 };
         assert_eq!(after.made_at(before.time(at(1_000)), ms(0), at(2_000)), None);

@@ -1,16 +1,16 @@
-//! Why something was not done, so that callers can tell "no" from "not now" from "nobody knows".
+//! The errors of this crate. They tell a refusal from a temporary failure and from an unknown outcome.
 
 use primacy_core::{NodeId, Rejected, SiteName, Term};
 use primacy_storage::StorageError;
 
-/// Who leads, as far as this node knows.
+/// The leader, as far as this node knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderHint {
-    /// The leader.
+    /// Its id.
     pub id: NodeId,
     /// Its site.
     pub site: SiteName,
-    /// Where it is reached.
+    /// Its address, `host:port`.
     pub address: String,
     /// Its term.
     pub term: Term,
@@ -19,19 +19,19 @@ pub struct LeaderHint {
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory was refused.
+    /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The timings contradict each other.
     #[error("cluster.timings: {reason}")]
     Timings {
-        /// How.
+        /// The contradiction.
         reason: String,
     },
-    /// The cluster knows better.
+    /// The cluster has registered another data directory for this node.
     #[error(transparent)]
     Halted(#[from] Halted),
-    /// Consensus could not begin.
+    /// openraft did not start.
     #[error("consensus cannot start: {reason}")]
     Fatal {
         /// Why.
@@ -39,16 +39,16 @@ pub enum StartError {
     },
 }
 
-/// Why a running node stopped taking part. It answers nothing any more; the process should end.
+/// Why a running node stopped taking part. It answers no more requests; the process should end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Halted {
-    /// The data directory was emptied or exchanged. What this node once voted is forgotten.
-    #[error("node {node} is known under another data directory; join under a new id")]
+    /// The data directory was emptied or exchanged, so this node has forgotten its votes.
+    #[error("the cluster registered another data directory for node {node}; join under a new id")]
     KnownElsewhere {
         /// This node.
         node: NodeId,
     },
-    /// The disk failed, or openraft did.
+    /// The disk or openraft failed.
     #[error("consensus stopped: {reason}")]
     Fatal {
         /// Why.
@@ -56,25 +56,26 @@ pub enum Halted {
     },
 }
 
-/// Why a command was not committed, or is not known to be.
+/// Why a command was not committed, or may not be committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not proposed: another node leads.
+    /// Not proposed, because another node leads.
     #[error("this node does not lead{}", hint(leader.as_ref()))]
     NotLeader {
-        /// Who does, where known.
+        /// The leader, if known.
         leader: Option<LeaderHint>,
     },
-    /// Committed, and refused by the rules; nothing changed.
+    /// Committed, but refused by the rules of the state. Nothing changed.
     #[error(transparent)]
     Rejected(#[from] Rejected),
-    /// It may be committed or not, now or later. Proposing it again is safe: commands are idempotent.
-    #[error("not known to be committed: {reason}; look before trying again")]
+    /// The command may be committed or not, now or later. Proposing it again is safe, because commands are
+    /// idempotent.
+    #[error("not known to be committed: {reason}; check the state before you try again")]
     OutcomeUnknown {
         /// Why.
         reason: String,
     },
-    /// Not proposed.
+    /// Not proposed, because this node cannot commit now.
     #[error("not proposed: {reason}")]
     Unavailable {
         /// Why.
@@ -82,16 +83,16 @@ pub enum ProposeError {
     },
 }
 
-/// Why this node cannot vouch for what it holds.
+/// Why this node cannot guarantee a fresh read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Another node leads.
     #[error("this node does not lead{}", hint(leader.as_ref()))]
     NotLeader {
-        /// Who does, where known.
+        /// The leader, if known.
         leader: Option<LeaderHint>,
     },
-    /// It leads, or did, but has no quorum's word for it.
+    /// No quorum confirms that this node leads.
     #[error("{reason}")]
     Unavailable {
         /// Why.
@@ -105,10 +106,10 @@ pub enum ChangeError {
     /// Another node leads.
     #[error("this node does not lead{}", hint(leader.as_ref()))]
     NotLeader {
-        /// Who does, where known.
+        /// The leader, if known.
         leader: Option<LeaderHint>,
     },
-    /// Refused; asking again changes nothing.
+    /// Refused. The same request is refused again.
     #[error("{message}")]
     Refused {
         /// The rule, for programs.
@@ -116,13 +117,13 @@ pub enum ChangeError {
         /// What is wrong and what to do.
         message: String,
     },
-    /// Not now.
+    /// Not possible now; try again later.
     #[error("{reason}")]
     Unavailable {
         /// Why.
         reason: String,
     },
-    /// Begun, and not known to have ended.
+    /// Begun, but it may not have ended.
     #[error("not known to be done: {reason}; `primacy cluster status` shows what is true")]
     OutcomeUnknown {
         /// Why.

@@ -1,10 +1,11 @@
-//! How a cluster begins, and how an empty node finds out what it is.
+//! Founds the cluster, and tells a new node from one that lost its data directory.
 //!
-//! The problem: the nodes of a new cluster are started in any order from the same list, and each must found the same
-//! cluster once; and a node whose data directory was emptied looks just as new, but has forgotten its votes. The
-//! idea: an empty node takes no part until it knows. Either a majority of the list, itself included, answers that
-//! there is no cluster yet; then each of them writes the same first entry. Or a node that holds the cluster's state
-//! calls it by its data directory. One that calls it by another has found an emptied one.
+//! The problem: operators start the nodes of a new cluster in any order, and the nodes must found one
+//! cluster, once. A node whose data directory was emptied looks just as new, but has forgotten its votes. The
+//! idea: a node with an empty data directory takes no part until it knows which of the two it is. Either a
+//! majority of the founding nodes, this node included, answers that there is no cluster yet. Then each of
+//! them writes the same first entry. Or a node that holds the cluster's state sends a request that names this
+//! node's data directory. If the request names another directory, this one was emptied.
 
 use crate::context::{Core, Identity};
 use crate::{Halted, Peer};
@@ -17,32 +18,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a peer may take to say who it is.
+/// How long a peer may take to answer who it is.
 const IDENTIFY_WITHIN: Duration = Duration::from_secs(1);
 
-/// The wait between two rounds of questions, at least and at most.
+/// The shortest and the longest pause between two rounds of questions.
 const ROUND_MIN: Duration = Duration::from_millis(50);
 const ROUND_MAX: Duration = Duration::from_millis(500);
 
-/// How many rounds pass until an operator is told what is waited for.
+/// After so many rounds this node logs what it waits for.
 const ROUNDS_QUIET: u32 = 20;
 
 pub(crate) fn node_to(peer: &Peer) -> v1::RaftNode {
     v1::RaftNode { id: peer.id.0, site: peer.site.to_string(), address: peer.address.clone() }
 }
 
-/// What is known after a round of questions.
+/// The result of one round of questions.
 #[derive(Debug, PartialEq, Eq)]
 enum Finding {
-    /// A majority of the list answered, and there is no cluster yet.
+    /// A majority of the founding nodes answered, and there is no cluster yet.
     Found,
-    /// There is a cluster; its leader will call.
+    /// There is a cluster. Its leader will contact this node.
     Founded,
-    /// Not enough of them answered.
+    /// No majority of the founding nodes answered.
     Unclear { answered: usize },
-    /// The cluster knows this node under another data directory.
+    /// The cluster has registered another data directory for this node.
     Emptied,
-    /// A peer has another list.
+    /// A peer has another list of founding nodes.
     Differs { peer: NodeId },
 }
 
@@ -58,13 +59,13 @@ impl Identity {
         Ok(answer)
     }
 
-    /// Asks every other node of the list.
+    /// Asks every other founding node.
     async fn ask_around(&self) -> Finding {
         let others = self.config.founding.iter().filter(|peer| peer.id != self.node());
         let answers = join_all(others.map(|peer| async { (peer.id, self.identify(peer).await) })).await;
         for (peer, answer) in &answers {
             if let Err(status) = answer {
-                tracing::debug!(%peer, code = ?status.code(), "did not identify itself: {}", status.message());
+                tracing::debug!(%peer, code = ?status.code(), "does not say who it is: {}", status.message());
             }
         }
         let answers: Vec<_> =
@@ -99,7 +100,8 @@ impl Identity {
         }
     }
 
-    /// One quick look before an empty node starts, so that an emptied one is refused at once where that is known.
+    /// Asks once before an empty node starts, so that a node with an emptied data directory fails at its
+    /// start.
     pub(crate) async fn refuse_emptied(&self) -> Result<(), Halted> {
         match self.ask_around().await {
             Finding::Emptied => Err(Halted::KnownElsewhere { node: self.node() }),
@@ -108,7 +110,7 @@ impl Identity {
     }
 }
 
-/// Asks until this node knows what it is.
+/// Asks until this node knows whether to found the cluster or to wait for its leader.
 pub(crate) async fn settle(core: Arc<Core>) {
     let mut pause = ROUND_MIN;
     let mut round = 0_u32;
@@ -130,7 +132,7 @@ pub(crate) async fn settle(core: Arc<Core>) {
     }
 }
 
-/// What the founding lacks, for whoever asks this node meanwhile.
+/// What is missing to found the cluster: the reason that this node gives while it is not ready.
 fn lacking(core: &Core, finding: &Finding) -> Option<String> {
     let (node, listed) = (core.node(), core.config().founding.len());
     match finding {
@@ -149,11 +151,11 @@ fn tell_waiting(core: &Core, finding: &Finding) {
     if let Some(lacking) = lacking(core, finding) {
         tracing::warn!(%node, "{lacking}");
     } else {
-        tracing::info!(%node, "waits to be added to the cluster, or to be called by its leader");
+        tracing::info!(%node, "waits until the leader of the cluster contacts this node or an operator adds it");
     }
 }
 
-/// Writes the first entry. Every node of the list that does so writes the same.
+/// Writes the first entry. Every founding node writes the same one.
 async fn found(core: &Core) {
     let peers = core.config().founding.iter();
     let members: BTreeMap<u64, NodeInfo> = peers
@@ -161,7 +163,7 @@ async fn found(core: &Core) {
         .collect();
     match core.raft.initialize(members).await {
         Ok(()) => tracing::info!(node = %core.node(), "founds the cluster"),
-        // A leader called in between.
+        // A leader has contacted this node in the meantime.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
         Err(error) => return core.halt(Halted::Fatal { reason: error.to_string() }),
     }

@@ -1,4 +1,4 @@
-//! Who leads, for those who follow it.
+//! Publishes the present leader to the rest of the node.
 
 use crate::context::{Core, leader_in};
 use crate::{Halted, LeaderHint};
@@ -10,14 +10,15 @@ use primacy_runtime::watch;
 use primacy_storage::TypeConfig;
 use std::sync::Arc;
 
-/// Who leads, as far as this node knows. No authority: a leader that was cut off goes on believing that it leads.
+/// The leader, as far as this node knows. This view gives no authority: a leader that is cut off still
+/// believes that it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeadershipView {
-    /// The leader, this node included.
+    /// The leader, which may be this node.
     pub leader: Option<LeaderHint>,
     /// The highest term this node knows.
     pub term: Term,
-    /// Whether it is this node.
+    /// Whether this node leads.
     pub leading: bool,
 }
 
@@ -28,7 +29,7 @@ fn view(metrics: &RaftServerMetrics<TypeConfig>) -> LeadershipView {
     LeadershipView { leader, term: Term(metrics.vote.leader_id.term), leading }
 }
 
-/// Publishes the leader until openraft ends, and halts the node then.
+/// Publishes each change of the leader. When openraft ends, halts the node.
 pub(crate) async fn publish(core: Arc<Core>, views: watch::Sender<LeadershipView>) {
     let mut metrics = core.raft.server_metrics();
     loop {

@@ -1,8 +1,8 @@
 //! openraft's network over [`Link`]s.
 //!
-//! openraft bounds no stream in time, so an answer that does not come within [`stall`](crate::Timings) ends it here.
-//! A stream of one request, as a heartbeat is, is sent as a plain call. What a peer did not say is an error, never a
-//! granted vote.
+//! openraft sets no time limit for a stream, so this module ends a stream when an answer takes longer than
+//! [`stall`](crate::Timings). A stream of a single request, such as a heartbeat, is sent as a plain call. A
+//! missing field in an answer is an error, never a granted vote.
 
 use crate::Link;
 use crate::codec;
@@ -16,8 +16,8 @@ use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use primacy_core::{Moment, NodeId};
 use primacy_storage::{NodeInfo, TypeConfig};
@@ -29,10 +29,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
-/// How many requests may be under way on one stream.
+/// How many unanswered requests one stream may have.
 const PIPELINE_MAX: usize = 64;
 
-/// The size of a part of a snapshot, small enough to let heartbeats pass between.
+/// The size of one part of a snapshot. Small enough to let heartbeats pass between two parts.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 type Failure = RPCError<TypeConfig>;
@@ -50,11 +50,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// One of openraft's uses of the link to a peer; all of them share the link.
+/// openraft's client for one peer. All clients for a peer share one link.
 pub(crate) struct Lane {
     identity: Arc<Identity>,
     to: NodeId,
-    /// None only for a membership that nothing of ours writes.
+    /// None only when the membership holds an invalid address, which this program never writes.
     link: Option<Arc<dyn Link>>,
 }
 
@@ -93,18 +93,24 @@ impl Lane {
         codec::append_to(request, header, knowledge, self.identity.heard(self.to), now)
     }
 
-    fn answered(&self, answer: v1::AppendResponse) -> AppendResult {
+    /// Takes in the answer to a request of the leader of `term` that was sent at `sent`.
+    fn answered(&self, answer: v1::AppendResponse, term: u64, sent: Moment) -> AppendResult {
         self.identity.hear(self.to, &answer);
-        codec::append_response_from(answer).map_err(|e| nonsense(&e))
+        let result = codec::append_response_from(answer).map_err(|e| nonsense(&e))?;
+        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            self.identity.confirmed.note(self.to, term, sent);
+        }
+        Ok(result)
     }
 
-    /// The same way for another owner.
+    /// A copy for another owner.
     fn twin(&self) -> Self {
         Self { identity: self.identity.clone(), to: self.to, link: self.link.clone() }
     }
 }
 
-/// A peer that cannot be reached, or does not take part yet, is left alone for a moment.
+/// `Unreachable` makes openraft pause before it tries again. Used for a peer that is down or does not take
+/// part yet.
 fn failure(status: &Status) -> Failure {
     match status.code() {
         Code::Unavailable | Code::FailedPrecondition | Code::Unknown | Code::Cancelled => {
@@ -119,7 +125,7 @@ fn describe(status: &Status) -> String {
 }
 
 fn nonsense(error: &WireError) -> Failure {
-    RPCError::Network(NetworkError::from_string(format!("the answer makes no sense: {error}")))
+    RPCError::Network(NetworkError::from_string(format!("invalid answer: {error}")))
 }
 
 impl RaftNetworkV2<TypeConfig> for Lane {
@@ -141,7 +147,7 @@ impl RaftNetworkV2<TypeConfig> for Lane {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        // Nothing is awaited before the stream is handed out: openraft can leave a stream, but not this call.
+        // Returns the stream before it is open: openraft can cancel a stream, but not this call.
         let answers = futures::stream::once(open_append(self.twin(), input, option.hard_ttl())).flatten();
         async move { Ok(answers.boxed() as BoxStream<'s, AppendResult>) }.boxed()
     }
@@ -219,15 +225,16 @@ async fn append_once(
     request: &AppendEntriesRequest<TypeConfig>,
     hard_ttl: Duration,
 ) -> AppendResult {
-    // Entries must reach a disk, which may take longer than a heartbeat is given.
+    // The follower must write entries to its disk, which may take longer than the limit for a heartbeat.
     let stall = lane.identity.config.timings.stall();
     let within = if request.entries.is_empty() { hard_ttl } else { stall };
+    let sent = primacy_runtime::now();
     let reply = lane.link()?.append_once(lane.message(request, Some(lane.header())));
     let answer = lane.call(RPCTypes::AppendEntries, within, reply).await?;
-    lane.answered(answer)
+    lane.answered(answer, request.vote.leader_id.term, sent)
 }
 
-/// A plain call for a single request, else a stream.
+/// Sends a single request as a plain call, and several requests as a stream.
 async fn open_append<S>(lane: Lane, mut input: S, hard_ttl: Duration) -> BoxStream<'static, AppendResult>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
@@ -255,15 +262,15 @@ where
     }
 }
 
-/// Requests on their way, and their answers. It owns the source of requests, so that dropping it leaves none behind
-/// in the connection.
+/// The requests that are on their way, and their answers. Owns the source of requests, so that dropping the
+/// pipeline leaves no request in the connection.
 struct Pipeline<S> {
     lane: Lane,
     input: Option<S>,
     requests: mpsc::UnboundedSender<v1::AppendRequest>,
     answers: BoxStream<'static, Result<v1::AppendResponse, Status>>,
-    /// When each unanswered request was sent.
-    unanswered: VecDeque<Moment>,
+    /// Each unanswered request: the leader's term, and when it was sent.
+    unanswered: VecDeque<(u64, Moment)>,
 }
 
 impl<S> Pipeline<S>
@@ -281,9 +288,9 @@ where
         let header = Some(lane.header());
         for (request, header) in [(Some(first), header), (second, None)] {
             if let Some(request) = request {
-                // The receiver is held below.
+                unanswered.push_back((request.vote.leader_id.term, primacy_runtime::now()));
+                // Cannot fail: `queue` still lives.
                 let _ = requests.send(lane.message(&request, header));
-                unanswered.push_back(primacy_runtime::now());
             }
         }
         let queue = futures::stream::poll_fn(move |cx| queue.poll_recv(cx)).boxed();
@@ -299,7 +306,7 @@ where
             if self.input.is_none() && self.unanswered.is_empty() {
                 return None;
             }
-            let deadline = self.unanswered.front().map(|sent| sent.after(stall));
+            let deadline = self.unanswered.front().map(|(_, sent)| sent.after(stall));
             let room = self.unanswered.len() < PIPELINE_MAX;
             let request = async {
                 match &mut self.input {
@@ -316,18 +323,19 @@ where
             tokio::select! {
                 biased;
                 answer = self.answers.next() => {
-                    self.unanswered.pop_front();
-                    return Some(match answer? {
-                        Ok(answer) => self.lane.answered(answer),
-                        Err(status) => Err(failure(&status)),
+                    let request = self.unanswered.pop_front();
+                    return Some(match (answer?, request) {
+                        (Ok(answer), Some((term, sent))) => self.lane.answered(answer, term, sent),
+                        (Ok(_), None) => Err(failure(&Status::internal("an answer without a request"))),
+                        (Err(status), _) => Err(failure(&status)),
                     });
                 }
                 request = request => match request {
                     Some(request) => {
+                        self.unanswered.push_back((request.vote.leader_id.term, primacy_runtime::now()));
                         if self.requests.send(self.lane.message(&request, None)).is_err() {
                             return Some(Err(failure(&Status::unavailable("the connection is gone"))));
                         }
-                        self.unanswered.push_back(primacy_runtime::now());
                     }
                     None => self.input = None,
                 },
@@ -336,3 +344,6 @@ where
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,8 +1,8 @@
-//! Commands to the log, with an end in time and an answer that says what is known.
+//! Proposes commands, with a deadline and an answer that says what is known about the outcome.
 //!
-//! A proposal is tied to the leadership it was made under: a leader that was replaced meanwhile, even by itself, does
-//! not write what it planned before. Once it was handed to openraft it may be committed whatever happens here, so
-//! what ends after that, without an answer, has an unknown outcome.
+//! A proposal is bound to the term in which it was made: a leader that lost its leadership in the meantime
+//! does not write the command, even if it leads again. After openraft has accepted a command, the command may
+//! be committed whatever happens here. If no answer follows, the outcome is unknown.
 
 use crate::ProposeError;
 use crate::context::Core;
@@ -13,23 +13,24 @@ use primacy_core::{Event, Moment, Revision, Term};
 use primacy_storage::{Applied, Proposal, TypeConfig};
 use std::time::Duration;
 
-/// The first wait before a leader without its quorum's word is asked again, and the longest.
+/// The first and the longest pause before a leader that no quorum answers tries again.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(50);
 
-/// A command is committed and applied here.
+/// The result of a command that is committed and applied on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Who reads at this revision or later sees what the command did. Where nothing changed, the revision as it was.
+    /// A read at this revision or a later one sees what the command did. The unchanged revision when nothing
+    /// changed.
     pub revision: Revision,
-    /// What happened; nothing, when it was true already.
+    /// What happened. Empty when the state already was as requested.
     pub events: Vec<Event>,
 }
 
-/// What one attempt came to.
+/// The result of one attempt.
 enum Attempt {
     Applied(Applied),
-    /// Not written: the leader has no quorum's word at the moment.
+    /// Not written: no quorum answers the leader at the moment.
     NoLease,
     Failed(ProposeError),
 }
@@ -64,7 +65,7 @@ impl Core {
 
     async fn attempt(&self, proposal: Proposal, term: Term, deadline: Moment) -> Attempt {
         if self.quorum_is_old() {
-            // What is written now nobody may ever hear of, and who asked could not be told what became of it.
+            // A command written now might never be committed, and its caller could not learn the outcome.
             return Attempt::NoLease;
         }
         let unknown =
@@ -95,7 +96,7 @@ impl Core {
             ClientWriteError::LogEntryDiscarded(_) => Attempt::Failed(ProposeError::OutcomeUnknown {
                 reason: "another node became leader before it was committed".to_owned(),
             }),
-            // Only a change of the membership is refused so.
+            // openraft returns these errors only for membership changes.
             ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
                 Attempt::Failed(ProposeError::Unavailable { reason: error.to_string() })
             }

@@ -1,8 +1,9 @@
-//! Linearizable reads: a quorum confirms the leader, then it must have applied what was committed by then.
-//! (ReadIndex, Ongaro's dissertation, 6.4.)
+//! Linearizable reads: a quorum confirms the leader, then the leader applies everything that was committed by
+//! then. Source: ReadIndex, Ongaro's dissertation, 6.4.
 //!
-//! A round costs one heartbeat to each peer, whoever asked. So at most one is under way, and whoever comes while it
-//! is waits for the next: a round may only serve readers that came before it began.
+//! One round costs one heartbeat to each peer and can serve many readers. At most one round is under way. A
+//! reader that arrives during a round waits for the next one, because a round may only serve readers that
+//! arrived before it began.
 
 use crate::ReadError;
 use crate::context::Core;
@@ -15,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 type Answer = Result<(), ReadError>;
 
-/// Asks for the next round.
+/// Registers readers for the next round.
 #[derive(Clone)]
 pub(crate) struct Reads(mpsc::UnboundedSender<oneshot::Sender<Answer>>);
 
@@ -51,7 +52,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut waiting: Waiting) {
     while waiting.0.recv_many(&mut readers, usize::MAX).await > 0 {
         let answer = core.confirm().await;
         for reader in readers.drain(..) {
-            // Its time may be over.
+            // The reader may have given up.
             let _ = reader.send(answer.clone());
         }
     }

@@ -1,15 +1,16 @@
-//! The leader's process is gone: its voters elect another at once, instead of waiting for its lease to end.
+//! Elects a new leader as soon as the old leader's process is gone, instead of waiting until its lease ends.
 //!
-//! The problem: a voter promises a leader not to elect another for `election_max` after it heard it, which is most of
-//! the time that the loss of a leader costs. The idea: that promise is owed to a process that may still act on it. A
-//! killed one does not, and its kernel says so. Each voter holds a connection to the leader on which nothing is said;
-//! when that ends by EOF and a new one is refused, the process is gone. A reset says nothing, because firewalls reset.
-//! A candidate begins only when a majority of the voters has found the same, each by itself, so that a healthy leader
-//! is not deposed by one voter's broken network. (The same exception as for a hand-over: Ongaro's dissertation, 4.2.3
+//! The problem: after each message of the leader, a voter refuses other candidates for `election_max`. That
+//! wait is most of the time that the loss of a leader costs. The idea: the wait protects a process that may
+//! still act as leader. A killed process does not act, and its kernel says so. Each voter holds a silent
+//! connection to the leader. When that connection ends by EOF and the host refuses a new one, the process is
+//! gone. A reset proves nothing, because firewalls send resets. A voter stands for election only when a
+//! majority of the voters has found the same, each by itself, so that one voter's broken network does not
+//! depose a healthy leader. (The same exception as for a leadership transfer: Ongaro's dissertation, 4.2.3
 //! and 6.4.1.)
 //!
-//! Who has the longest log of those begins: the others would be refused, and a candidate that was refused has voted for
-//! itself, which stands in the way of the next one in the same term.
+//! Of these voters, one with the longest log stands for election. The others would refuse a shorter log, and
+//! a refused candidate has voted for itself, so the next candidate in the same term lacks that vote.
 
 use crate::context::{Core, peer};
 use crate::{LeaderHint, LeadershipView, Peer};
@@ -17,25 +18,26 @@ use futures::FutureExt;
 use futures::future::{Either, join_all, select};
 use primacy_core::{Moment, NodeId};
 use primacy_runtime::watch;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-/// How much later each next voter begins, in the order of their ids: two candidates at once elect nobody.
+/// Each voter waits this much longer than the voter with the next lower id. Two candidates at once would
+/// split the votes.
 pub(crate) const TURN: Duration = Duration::from_millis(40);
 
-/// The pause before the others are asked again whether they see it, too.
+/// The pause before this node asks the other voters again.
 const ROUND_PAUSE: Duration = Duration::from_millis(10);
 
-/// What an election may take before another one is begun.
+/// How long an election may take before this node stands again.
 const ELECTION_WITHIN: Duration = Duration::from_millis(200);
 
-/// So long it is tried; after that the timeout of elections decides.
+/// After so long this node gives up, and the election timeout decides.
 const TRIED_FOR: Duration = Duration::from_secs(2);
 
-/// A line that ended, or could not be opened, is opened again so long after it was opened before, at the earliest.
+/// The shortest time between two attempts to open a silent connection to the leader.
 const LINE_AGAIN: Duration = Duration::from_millis(200);
 
-/// Holds a line to whoever leads, and looks into each end of it.
+/// Holds a silent connection to the leader, and stands for election when the leader is gone.
 pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<LeadershipView>) {
     let mut stood_at = None;
     loop {
@@ -45,7 +47,7 @@ pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<Leaders
             match (other, core.lost_leader()) {
                 (Some(leader), _) => return core.hold_line(&leader, &mut stood_at).await,
                 (None, Some(lost)) if !core.leads_itself() => {
-                    // A vote was cast, here or for another: that election is given its time first.
+                    // An election is under way, of this node or of another one. Give it its time first.
                     stood_at.get_or_insert_with(primacy_runtime::now);
                     core.succeed(&lost, &mut stood_at).await;
                 }
@@ -60,11 +62,11 @@ pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<Leaders
 }
 
 impl Core {
-    /// The term of the leader whose process this node knows to be gone; none while it may be there. A vote that was
-    /// cast since does not make it forget: the others may still need its word.
+    /// The term of the leader whose process is known to be gone; none while the process may live. A vote that
+    /// this node has cast since does not change the answer, because other voters may still ask for it.
     ///
-    /// Who is asked for a vote waits for this, and so does the candidate: a refusal takes a round trip, which a
-    /// heartbeat is longer than, and what takes longer is no refusal.
+    /// A candidate waits for this answer, so it takes one heartbeat at most. A refused connection takes one
+    /// round trip, and a heartbeat is longer than that.
     pub(crate) async fn leader_gone(&self) -> Option<u64> {
         let lost = self.lost_leader()?;
         let peer = peer_of(&lost);
@@ -73,7 +75,7 @@ impl Core {
         gone.unwrap_or(false).then_some(lost.term.0)
     }
 
-    /// Whether this node owes a leader the promise not to elect another, although that leader is gone.
+    /// Whether this node's promise not to vote for others was made to a leader that is gone.
     pub(crate) async fn promised_to_one_gone(&self) -> bool {
         let Some(promised) = self.other_leader().map(|leader| leader.term.0) else { return false };
         self.lost_leader().is_some_and(|lost| lost.term.0 == promised)
@@ -86,18 +88,18 @@ impl Core {
     }
 
     fn lost_leader(&self) -> Option<LeaderHint> {
-        self.line_lost.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.line_lost.lock().clone()
     }
 
     fn lose_line(&self, to: Option<LeaderHint>) {
-        *self.line_lost.lock().unwrap_or_else(PoisonError::into_inner) = to;
+        *self.line_lost.lock() = to;
     }
 
     fn leads_itself(&self) -> bool {
         self.leader_hint().is_some_and(|leader| leader.id == self.node())
     }
 
-    /// Opens a line to the leader and waits for its end.
+    /// Opens a silent connection to the leader and waits until it ends.
     async fn hold_line(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
         let again = primacy_runtime::now().after(LINE_AGAIN);
         if let Some(line) = self.identity.line(&peer_of(leader)).await {
@@ -111,8 +113,8 @@ impl Core {
         primacy_runtime::sleep_until(again).await;
     }
 
-    /// Stands for election in its turn, when a majority of the voters finds the leader gone. Ends when nothing comes of
-    /// it; what comes of it is seen like any other election, and ends the wait for this.
+    /// Stands for election in its turn, when a majority of the voters finds the leader gone. Returns when
+    /// that fails. When a new leader is elected, `run` sees the change and cancels this future.
     async fn succeed(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
         let Some((turn, voters)) = self.turn(leader.id) else { return };
         let until = primacy_runtime::now().after(TRIED_FOR);
@@ -125,7 +127,7 @@ impl Core {
                 return;
             }
             if self.is_next(leader, &voters).await {
-                tracing::warn!(node = %self.node(), leader = %leader.id, term = %leader.term, "the leader is gone: stands for election");
+                tracing::warn!(node = %self.node(), leader = %leader.id, term = %leader.term, "the leader's process is gone: this node stands for election");
                 *stood_at = Some(primacy_runtime::now());
                 if self.raft.trigger().elect(false).await.is_err() {
                     return;
@@ -136,7 +138,8 @@ impl Core {
         }
     }
 
-    /// Whether a majority finds the leader gone, and none of those has a longer log than this node.
+    /// Whether a majority of the voters finds the leader gone, and none of them has a longer log than this
+    /// node.
     async fn is_next(&self, leader: &LeaderHint, voters: &Voters) -> bool {
         let asked = join_all(voters.others.iter().map(|peer| self.identity.identify(peer))).await;
         let agree: Vec<_> =
@@ -145,7 +148,7 @@ impl Core {
         agree.len() + 1 > voters.total / 2 && agree.iter().all(|answer| answer.last_log_index <= log)
     }
 
-    /// This node's place among the voters that are left; none when it has no vote.
+    /// The position of this node among the remaining voters, by id; none when it has no vote.
     fn turn(&self, gone: NodeId) -> Option<(u32, Voters)> {
         self.metrics(|metrics| {
             let membership = metrics.membership_config.membership();
@@ -166,8 +169,8 @@ fn peer_of(leader: &LeaderHint) -> Peer {
 }
 
 struct Voters {
-    /// All of them, the one that is gone included.
+    /// The number of all voters, with the lost leader.
     total: usize,
-    /// Those that are left, without this node.
+    /// The remaining voters, without this node.
     others: Vec<Peer>,
 }

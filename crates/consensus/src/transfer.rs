@@ -1,7 +1,7 @@
-//! Handing leadership over on purpose.
+//! Transfers leadership on request.
 //!
-//! openraft does not take a hand-over back: the leader refuses proposals until another one is elected. So the
-//! successor is looked at first, and one that is not in touch and caught up is refused.
+//! openraft cannot cancel a transfer: the old leader refuses proposals until another node is elected. So the
+//! successor is checked first. A successor that does not answer or lags behind the log is refused.
 
 use crate::config::CAUGHT_UP_ENTRIES;
 use crate::context::{Core, leader_in, peer};
@@ -20,7 +20,7 @@ fn unreachable(node: NodeId) -> ChangeError {
 }
 
 impl Core {
-    /// Hands over to `to`, or to the voter that is closest to this node's log; returns who leads then.
+    /// Transfers leadership to `to`, or to the voter with the most recent log. Returns the new leader.
     pub(crate) async fn transfer(
         &self,
         to: Option<NodeId>,
@@ -38,7 +38,8 @@ impl Core {
             }),
             Err(fatal) => Err(ChangeError::Unavailable { reason: fatal.to_string() }),
         };
-        // The lease of this term stays given up: the successor may still be elected without waiting for it.
+        // The lease of this term stays void: the voters may still elect the successor without waiting for it
+        // to end.
         match &outcome {
             Ok(leader) => {
                 tracing::info!(leader = %leader.id, term = %leader.term, "leadership is handed over");
@@ -61,7 +62,7 @@ impl Core {
                 let best = fit.max_by_key(|(_, member)| member.matched_index);
                 best.map(|(id, _)| *id).ok_or_else(|| {
                     let message =
-                        "no other voter is in touch and caught up; `primacy cluster status` shows them";
+                        "no other voter answers and has caught up; `primacy cluster status` shows them";
                     refused("no_successor", message.to_owned())
                 })
             }
@@ -89,19 +90,19 @@ impl Core {
         Ok(())
     }
 
-    /// Its last answer may be older than its death.
+    /// Asks the successor now, because it may have died after its last answer.
     async fn reach(&self, to: NodeId) -> Result<(), ChangeError> {
         let peer = self.metrics(|m| peer(to.0, m.membership_config.membership().get_node(&to.0)?));
         let peer = peer.ok_or_else(|| unreachable(to))?;
         self.identity.identify(&peer).await.map(drop).map_err(|_| unreachable(to))
     }
 
-    /// The leader of a later term.
+    /// Waits for the leader of a later term.
     async fn next_leader(&self, term: Term, within: Duration) -> Result<LeaderHint, ChangeError> {
         let mut metrics = self.raft.server_metrics();
         let found = async {
             loop {
-                // These metrics themselves: the others are published a moment later.
+                // Read from these metrics, because `leadership` publishes the same change a moment later.
                 let leader = {
                     let seen = metrics.borrow_and_update();
                     leader_in(&seen.vote, seen.membership_config.membership())

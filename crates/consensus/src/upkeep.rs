@@ -1,5 +1,5 @@
-//! What a leader does for its cluster beside the log: it registers the data directories of the nodes, and ends a
-//! change of the membership that the leader before it left half-way.
+//! Two periodic tasks of the leader: it registers the data directories of the nodes, and finishes a
+//! membership change that an earlier leader began.
 
 use crate::context::{Core, peer};
 use crate::{LeadershipView, Peer};
@@ -11,13 +11,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the leader looks.
+/// The interval of the two tasks.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// How long one command of upkeep may take.
+/// How long one command of these tasks may take.
 const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 
-/// Runs as long as the node does; does something while it leads.
+/// Runs as long as the node does, but acts only on the leader.
 pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<LeadershipView>) {
     loop {
         if leadership.wait_for(|view| view.leading).await.is_err() {
@@ -53,14 +53,14 @@ impl Core {
         }
     }
 
-    /// The nodes whose data directory the cluster does not know.
+    /// The nodes without a registered data directory.
     fn unregistered(&self) -> Vec<Peer> {
         let membership = self.metrics(|m| m.membership_config.clone());
         let nodes = membership.membership().nodes().filter_map(|(id, info)| peer(*id, info));
         nodes.filter(|node| self.replica().store_of(node.id).is_none()).collect()
     }
 
-    /// Ties `node` to its data directory, for ever.
+    /// Registers the data directory of `node`. The registration never changes.
     pub(crate) async fn register(&self, node: NodeId, store_id: u64) -> Result<(), crate::ProposeError> {
         self.propose(Proposal::RegisterNode { node, store_id }, COMMIT_WITHIN).await?;
         tracing::info!(%node, store_id = format!("{store_id:016x}"), "data directory registered");
@@ -75,13 +75,13 @@ impl Core {
         if !half_way {
             return;
         }
-        tracing::info!("ends a change of the membership that was left half-way");
+        tracing::info!("finishes a membership change that an earlier leader began");
         let no_more = ChangeMembers::AddVoterIds(BTreeSet::new());
         let finish = self.raft.change_membership(no_more, false);
         match primacy_runtime::timeout(COMMIT_WITHIN, finish).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::warn!("a change of the membership is half-way: {error}"),
-            Err(_) => tracing::warn!("a change of the membership is half-way: no quorum answered in time"),
+            Ok(Err(error)) => tracing::warn!("a membership change is not finished yet: {error}"),
+            Err(_) => tracing::warn!("a membership change is not finished yet: no quorum answered in time"),
         }
     }
 }

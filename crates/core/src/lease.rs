@@ -1,8 +1,9 @@
-//! Who may hold a lease on a group's primary.
+//! Which nodes may hold a lease on a group's primary.
 //!
-//! A lease is the leader's promise not to promote another member before a time. A guard asks at its local time `t`
-//! and may rely on the answer until `t + ttl` (Burrows, "The Chubby lock service", section 2.8). The leader grants under its own quorum lease
-//! alone, which the caller checks; and it remembers when, to wait as long before it promotes somebody else.
+//! A lease is the leader's promise not to promote another member before a given time. A node that asks at its
+//! local time `t` may rely on the answer until `t + ttl` (Burrows, "The Chubby lock service", section 2.8).
+//! The leader grants leases only under its own quorum lease, which the caller checks. It remembers the time
+//! of each grant, and waits until the lease has expired before it promotes another member.
 
 use crate::view::{View, WitnessGrant, WitnessReport};
 use crate::{Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, State, Transition};
@@ -15,25 +16,26 @@ pub enum NoLease {
     /// The group has no primary under that epoch.
     #[error("the epoch is not that of the primary")]
     StaleEpoch,
-    /// A transition has begun: its intent may rest on this lease not being granted.
+    /// A transition has begun, and may rely on this lease not being granted.
     #[error("a transition has begun")]
     Intent,
-    /// Another node is the witness, or its lease may not be over yet.
+    /// Another node is the witness, or its lease may not have expired.
     #[error("another node is the witness")]
     NotWitness,
-    /// Another node runs the mirror into the member, or its lease may not be over yet; or there is nothing to run.
+    /// Another node runs the mirror into the member, or its lease may not have expired; or the member has no
+    /// mirror.
     #[error("another node runs the mirror")]
     NotMirror,
 }
 
-/// How long a lease may hold that this leader grants now: no longer than is committed, because that is what the next
-/// leader waits for.
+/// The longest lease that this leader may grant now. It is never longer than the committed one, because the
+/// next leader waits for that.
 pub fn ttl(state: &State, view: &View) -> Duration {
     let committed = state.leadership.map(|l| l.lease_ttl_us).filter(|us| *us > 0);
     committed.map_or(view.times.lease_ttl, |us| view.times.lease_ttl.min(Duration::from_micros(us)))
 }
 
-/// Whether `node` may rely on the primary of `epoch` staying the primary.
+/// Whether the leader may grant a lease on the primary of `epoch`.
 ///
 /// # Errors
 /// [`NoLease`] says why not.
@@ -47,8 +49,8 @@ pub fn may_grant(group: &Group, epoch: Epoch) -> Result<(), NoLease> {
     }
 }
 
-/// Whether a transition is under way that will make the primary of `epoch`, unless it is rolled back: a lease on that one
-/// may be granted soon.
+/// Whether a transition is running that makes the primary of `epoch`, unless it is rolled back. Then a lease
+/// on that primary may be granted soon.
 pub fn may_come(group: &Group, epoch: Epoch) -> bool {
     group.blocked.is_none()
         && group.transition.as_ref().is_some_and(|t| match t.phase {
@@ -57,7 +59,8 @@ pub fn may_come(group: &Group, epoch: Epoch) -> bool {
         })
 }
 
-/// Whether `node` may besides be the witness now: one at a time, so another one's last lease must be over.
+/// Whether `node` may also be the witness now. There is one at a time, so the last lease of every other node
+/// must be over.
 ///
 /// # Errors
 /// [`NoLease`] says why not.
@@ -70,16 +73,16 @@ pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Res
     let fresh = group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
     let holds = view.witness(group).is_some_and(|(_, r)| r.attached && r.at >= view.leading_since);
     if !(settled || fresh || holds) {
-        // A leader before this one may have granted it to another node.
+        // An earlier leader may have granted the lease to another node.
         return Err(NoLease::NotWitness);
     }
-    // The witness of an earlier primary was attached to that one: it cannot be counted by this one, and that it is closed
-    // says nothing of its node, which may have been granted a lease for this one before.
+    // The present primary does not count the witness of an earlier one. If that witness is closed, its node
+    // may still hold a lease for the present primary.
     let epoch = group.primary.as_ref().map(|p| p.epoch);
     let closed = |other: NodeId, grant: &WitnessGrant| {
         let report = view.witnesses.get(&(group.spec.name.clone(), other));
-        // A closing ends each lease that was asked for before it, also one whose answer is still under way; a report from before
-        // the asking may come after the grant.
+        // Closing the witness ends each lease that was requested before, even if the answer is still on its
+        // way. A report from before the request may arrive after the grant.
         let ends = |r: &WitnessReport| r.closed_at.is_some_and(|at| at > grant.closed_before);
         let let_go = report.is_some_and(|r| Some(r.epoch) == epoch && r.at >= grant.at && ends(r));
         let_go || now >= view.times.lease_over(grant.at)
@@ -89,8 +92,9 @@ pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Res
     if others.all(|((_, other), grant)| closed(*other, grant)) { Ok(()) } else { Err(NoLease::NotWitness) }
 }
 
-/// Whether `node` may besides run the mirror into `member`, or watch it where somebody else runs it, now: one node at a
-/// time, at the member's site while one is heard there that reaches both clusters, whatever the epoch of the mirror before.
+/// Whether `node` may also run the mirror into `member` now, or watch it if another program runs it. One node
+/// at a time may, whatever the epoch of the previous mirror. It is a node at the member's site while one
+/// reports there that reaches both clusters.
 ///
 /// # Errors
 /// [`NoLease`] says why not.
@@ -111,15 +115,15 @@ pub fn may_mirror(
         let clusters = [member, &primary.member];
         clusters.iter().any(|m| view.is_cut_off(id, (&group.spec.name, *m), patience, now))
     };
-    // One that works is better than one that does not, and then one beside the member.
+    // Prefer a node that reaches both clusters, then a node at the member's site.
     let rank = |id: NodeId| (cut_off(id), !beside(id));
     let key = (group.spec.name.clone(), member.clone());
-    // Who held a lease when this leader was alone able to grant one, held the only one.
+    // A node whose lease was valid after this leader began holds the only lease.
     let reports = view.mirrors.get(&key);
     let holds = reports
         .and_then(|r| r.get(&node))
         .is_some_and(|r| r.running && r.epoch == primary.epoch && r.at >= view.leading_since);
-    // One that is at work is not stopped for a node that this leader has never heard.
+    // A node that runs the mirror is not stopped for a node that has never reported to this leader.
     let may_be_there = |id: &NodeId| !over(view.heard_at(*id)) && (!holds || view.heard.contains_key(id));
     let heard = || view.nodes.keys().copied().filter(may_be_there);
     let better = || {
@@ -137,17 +141,18 @@ pub fn may_mirror(
     }
 }
 
-/// From when no guard relies on a lease on the group's primary, whichever leader granted it.
+/// When all leases on the group's primary are over, whichever leader granted them.
 pub fn over_at(group: &Group, view: &View) -> Moment {
     last_over_at(group, view, |_| true)
 }
 
-/// The same for gates: those that were shut for a transition rely on none any more.
+/// The same for gates. A node that closed its gates for the transition relies on no lease.
 pub fn gates_over_at(group: &Group, t: &Transition, view: &View) -> Moment {
     last_over_at(group, view, |node| !gates_shut(group, t, view, node))
 }
 
-/// The same for witnesses, of whichever epoch: who holds a lease for its gates alone is attached to no primary.
+/// The same for witnesses, of any epoch. A node that holds a lease only for its gates is not attached to the
+/// primary.
 pub fn witness_over_at(group: &Group, view: &View) -> Moment {
     let granted = view.witness_granted.iter().filter(|((name, _), _)| *name == group.spec.name);
     last_of(view, granted.map(|(_, grant)| grant.at))
@@ -158,28 +163,28 @@ fn last_over_at(group: &Group, view: &View, relies: impl Fn(NodeId) -> bool) -> 
     last_of(view, granted.map(|(_, at)| *at))
 }
 
-/// When the last of these grants is over, and all that a leader before this one may have made.
+/// When the last of these leases is over, and every lease that an earlier leader may have granted.
 fn last_of(view: &View, granted: impl Iterator<Item = Moment>) -> Moment {
     view.times.lease_over(granted.max().unwrap_or_default().max(view.leading_since))
 }
 
-/// Whether a node that knows of the intent says that nothing passes its gates. Grants end with the intent, so what it
-/// says cannot be undone by a restart.
+/// Whether a node that knows of the transition reports its gates closed. No lease is granted after the
+/// transition has begun, so a restarted node cannot open them again.
 pub fn gates_shut(group: &Group, t: &Transition, view: &View, node: NodeId) -> bool {
     let report = view.gates.get(&(group.spec.name.clone(), node));
     report.is_some_and(|r| r.epoch >= t.epoch && !r.open)
 }
 
-/// The nodes that may rely on a lease on the group's primary at `now`: those to which this leader granted one, and in
-/// its first time every node, because a leader before it may have.
-pub fn holders(group: &Group, view: &View, now: Moment) -> BTreeSet<NodeId> {
+/// The nodes that may rely on a lease on the group's primary at `now`: those to which this leader granted
+/// one. While a lease of an earlier leader may hold, that is every node.
+pub fn leased_nodes(group: &Group, view: &View, now: Moment) -> BTreeSet<NodeId> {
     let relies = |at: Moment| now < view.times.lease_over(at);
     let granted = view.granted.iter().filter(|((name, _), at)| *name == group.spec.name && relies(**at));
-    let mut holders: BTreeSet<NodeId> = granted.map(|((_, node), _)| *node).collect();
+    let mut leased_nodes: BTreeSet<NodeId> = granted.map(|((_, node), _)| *node).collect();
     if relies(view.leading_since) {
-        holders.extend(view.nodes.keys().chain(view.learners.keys()));
+        leased_nodes.extend(view.nodes.keys().chain(view.learners.keys()));
     }
-    holders
+    leased_nodes
 }
 
 #[cfg(test)]
@@ -225,6 +230,7 @@ mod tests {
                 fence: FencePolicy::Witness,
                 tail_max_bytes: 0,
                 may_kill: false,
+                busy_max_ms: GroupSpec::BUSY_MAX_MS,
                 durability: Durability::Local,
                 on_no_site: OnNoSite::Refuse,
                 mirror: Some(mirror),
@@ -237,7 +243,7 @@ mod tests {
                 since: WallTime(0),
                 fence: FenceQuorum::default(),
                 witness: None,
-                holder: None,
+                copy_node: None,
                 degraded: false,
             }),
             transition: None,
@@ -279,28 +285,36 @@ mod tests {
         );
         let key = (group.spec.name.clone(), west.clone());
         view.mirror_granted.insert(key, (NodeId(2), LATER));
-        assert_eq!(may(&view, 3, LATER), Err(NoLease::NotMirror), "the other one has it");
-        assert_eq!(may(&view, 2, LATER), Ok(()), "and keeps it");
+        assert_eq!(may(&view, 3, LATER), Err(NoLease::NotMirror), "n2 holds the lease");
+        assert_eq!(may(&view, 2, LATER), Ok(()), "n2 keeps it");
         let over = LATER.after(view.times.lease_ttl + view.times.lease_margin);
-        assert_eq!(may(&view, 3, over), Ok(()), "until its lease is over");
-        assert_eq!(may(&view, 1, over), Ok(()), "anybody, when no node beside it has been heard for as long");
+        assert_eq!(may(&view, 3, over), Ok(()), "the lease of n2 is over");
+        assert_eq!(may(&view, 1, over), Ok(()), "any node, when none at its site has reported for as long");
         view.heard.insert(NodeId(3), over);
         assert_eq!(may(&view, 1, over), Err(NoLease::NotMirror), "one is back");
         let status = MemberStatus::cluster("A".to_owned(), String::new(), ClusterStatus::default(), 0);
         let sees = |reach| Observation { at: over, reach, last_up: None, rate_peak_bytes: None };
         let since = LATER;
-        let down = Reach::Down { since, ended: None, connect: None, exited_pid: None, detail: String::new() };
+        let down = Reach::Down {
+            since,
+            ended: None,
+            connect: None,
+            exited_pid: None,
+            access: None,
+            busy_since: None,
+            detail: String::new(),
+        };
         let seen = [(NodeId(1), sees(Reach::Up(Arc::new(status)))), (NodeId(3), sees(down))];
         view.seen.insert((group.spec.name.clone(), west.clone()), seen.into());
         let over = Moment(over.0 + 1);
-        assert_eq!(may(&view, 3, over), Ok(()), "nobody else is heard who reaches the cluster");
+        assert_eq!(may(&view, 3, over), Ok(()), "no other node that reports reaches the cluster");
         view.heard.insert(NodeId(1), over);
         assert_eq!(may(&view, 3, over), Err(NoLease::NotMirror), "n1 does");
         assert_eq!(may(&view, 1, over), Ok(()));
     }
 
     #[test]
-    fn a_new_leader_lets_the_owner_go_on_and_makes_others_wait() {
+    fn a_new_leader_keeps_the_node_that_runs_the_mirror() {
         let (group, mut view) = (group(7), view());
         let west = MemberName::new("west").unwrap();
         (view.leading_since, view.mirror_granted) = (LATER, std::collections::BTreeMap::new());
@@ -315,9 +329,9 @@ mod tests {
             view.mirrors.entry(key.clone()).or_default().insert(NodeId(2), report);
         };
         tell(&mut view, running(LATER.0 - 1, 7));
-        assert_eq!(may(&view, 2, LATER), Err(NoLease::NotMirror), "that was before");
+        assert_eq!(may(&view, 2, LATER), Err(NoLease::NotMirror), "the report is older than this leader");
         tell(&mut view, running(LATER.0 + 1, 6));
-        assert_eq!(may(&view, 2, LATER), Err(NoLease::NotMirror), "that was another primary's");
+        assert_eq!(may(&view, 2, LATER), Err(NoLease::NotMirror), "the report is of another epoch");
         tell(&mut view, running(LATER.0 + 1, 7));
         assert_eq!(may(&view, 2, LATER), Ok(()));
         assert_eq!(may(&view, 3, LATER), Err(NoLease::NotMirror));
@@ -325,16 +339,16 @@ mod tests {
         view.mirrors.clear();
         assert_eq!(may(&view, 2, LATER), Ok(()), "this leader granted it to n2 itself");
 
-        // It runs at n1, and nobody beside the standby has been heard yet.
+        // The mirror runs at n1, and no node at the standby's site has reported yet.
         (view.mirror_granted, view.heard) = Default::default();
         view.mirrors.insert(key, [(NodeId(1), running(LATER.0 + 1, 7))].into());
         assert_eq!(may(&view, 1, LATER), Ok(()));
         view.heard.insert(NodeId(3), LATER);
-        assert_eq!(may(&view, 1, LATER), Err(NoLease::NotMirror), "n3 is there");
+        assert_eq!(may(&view, 1, LATER), Err(NoLease::NotMirror), "n3 is at the standby's site");
     }
 
     #[test]
-    fn a_gates_lease_keeps_no_primary_open() {
+    fn a_lease_for_gates_does_not_keep_the_primary_open() {
         let (group, mut view) = (group(7), view());
         let lease = view.times.lease_ttl + view.times.lease_margin;
         let name = group.spec.name.clone();
@@ -347,7 +361,7 @@ mod tests {
         view.grant_witness(&name, NodeId(1), granted(Moment(5)));
         view.granted.extend([((name.clone(), NodeId(1)), LATER), ((name, NodeId(3)), LATER)]);
         assert_eq!(witness_over_at(&group, &view), Moment(5).after(lease));
-        assert_eq!(over_at(&group, &view), LATER.after(lease), "a gate relies on it all the same");
+        assert_eq!(over_at(&group, &view), LATER.after(lease), "gates rely on the later lease");
     }
 
     fn granted(at: Moment) -> WitnessGrant {
@@ -355,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_witness_of_an_earlier_primary_that_is_closed_lets_nothing_go() {
+    fn closing_the_witness_of_an_earlier_primary_ends_no_present_lease() {
         let (mut group, mut view) = (group(7), view());
         group.spec.fence = FencePolicy::Witness;
         group.primary.as_mut().unwrap().witness = Some(NodeId(3));
@@ -383,10 +397,10 @@ mod tests {
         );
         view.witnesses.insert(key, closed(7, 50));
         assert_eq!(may_witness(&group, NodeId(3), &view, now), Ok(()));
-        // It asked again after that closing, and the answer is under way.
+        // n2 asked again after it had closed the witness, and the answer is on its way.
         view.grant_witness(&name, NodeId(2), WitnessGrant { closed_before: Moment(50), ..granted(LATER) });
         assert_eq!(may_witness(&group, NodeId(3), &view, now), Err(NoLease::NotWitness));
         view.grant_witness(&name, NodeId(2), granted(LATER));
-        assert_eq!(may_witness(&group, NodeId(3), &view, now), Err(NoLease::NotWitness), "an older question");
+        assert_eq!(may_witness(&group, NodeId(3), &view, now), Err(NoLease::NotWitness), "an older request");
     }
 }

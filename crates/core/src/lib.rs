@@ -10,11 +10,12 @@
 pub mod apply;
 pub mod check;
 pub mod detect;
+pub mod hindered;
 pub mod lease;
 pub mod placement;
 pub mod plan;
+pub mod stale_replicas;
 pub mod types;
-pub mod unheard;
 pub mod view;
 
 pub use apply::{Rejected, State};

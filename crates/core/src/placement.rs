@@ -1,16 +1,18 @@
-//! Which node had better lead.
+//! Which node should lead.
 //!
-//! The problem: where a primary's site is cut off together with the leader, an election comes first, and then the next
-//! leader waits for a whole lease more, because it does not know what was granted before it. The idea: the leader is at a
-//! site without a primary as far as there is one, beside the member that would be promoted next, which also saves a
-//! promotion the way there and back.
+//! The problem: if the primary's site is cut off together with the leader, a failover first waits for an
+//! election. Then the next leader waits for a whole lease, because it does not know which leases were granted
+//! before. The idea: the leader is at a site without a primary, if there is one. It is beside the member that
+//! would be promoted next, which also saves a round trip between sites.
 //!
-//! A leader that does not reach a Redis primary can neither open it nor set how many replicas keep it open, and it cannot shut who
-//! accepts writes beside that: it hands over to one that does, also in the middle of a transition.
+//! A leader that does not reach a Redis primary can neither make it accept writes nor set its `min_replicas`.
+//! A leader that does not reach another member that accepts writes cannot fence it. Such a leader hands over
+//! to a node that reaches them, even during a transition.
 //!
-//! A move is an election and makes the next leader forget what it saw, so it is made only while nothing is the matter,
-//! never for a site that is as good, nor to a node that sees less than the leader does. Where the nodes at other sites are
-//! no majority the leader stays: without its site nobody leads, wherever it was.
+//! Each move costs an election, and the next leader starts without observations. So the leader moves only
+//! while no group is in trouble, only to a site with fewer primaries, and only to a node that reaches every
+//! member that it reaches itself. It stays if the nodes at other sites are no majority: without its site they
+//! could not elect a leader anyway.
 
 use crate::detect::{CURRENT_WITHIN, Health, verdict};
 use crate::view::{Observation, View};
@@ -19,12 +21,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A leader stays for at least so long: leases that another one granted before it are over then.
+/// A leader stays for at least this long: then all leases that an earlier leader granted are over.
 pub const STAYS: Duration = Duration::from_secs(10);
-/// How long it may miss a primary that another node reaches.
+/// How long the leader may fail to reach a primary that another node reaches.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The voter that had better lead than this node; none while it is in the right place, or something is the matter.
+/// The voter that should lead instead of this node; none if this node is in the right place or a group is in
+/// trouble.
 pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> {
     if let Some(node) = in_its_place(state, view, now) {
         return Some(node);
@@ -46,7 +49,8 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     (primaries(state, best.1) < here).then_some(*best.0)
 }
 
-/// Who can do what this leader cannot: it misses a member that it has to open or shut, and the other reaches all of them.
+/// A node that can act where this leader cannot. The leader misses a member that it has to open or to fence,
+/// and that node reaches all of them.
 fn in_its_place(state: &State, view: &View, now: Moment) -> Option<NodeId> {
     if now < view.leading_since.after(PATIENCE) {
         return None;
@@ -55,11 +59,11 @@ fn in_its_place(state: &State, view: &View, now: Moment) -> Option<NodeId> {
     let primaries: Vec<_> = redis().filter_map(|group| Some((&group.spec.name, to_open(group)?))).collect();
     let open = redis().flat_map(|group| to_shut(group, view, now).map(|member| (&group.spec.name, member)));
     let all: Vec<_> = primaries.iter().copied().chain(open).collect();
-    // Where nobody reaches all of them, primaries count more.
+    // If no node reaches all of them, the primaries count more.
     who_reaches(&all, view, now).or_else(|| who_reaches(&primaries, view, now))
 }
 
-/// Another node that reaches all these members, where this one misses any of them.
+/// Another node that reaches all these members, if this node misses any of them.
 fn who_reaches(needed: &[(&GroupName, &MemberName)], view: &View, now: Moment) -> Option<NodeId> {
     let misses = |member: &(&GroupName, &MemberName)| view.is_cut_off(view.me, *member, PATIENCE, now);
     if !needed.iter().any(misses) {
@@ -77,13 +81,13 @@ fn who_reaches(needed: &[(&GroupName, &MemberName)], view: &View, now: Moment) -
     others.find(|id| needed.iter().all(|member| reaches(*id, member)))
 }
 
-/// The present or next primary, which the leader opens.
+/// The present or next primary, which the leader makes accept writes.
 fn to_open(group: &Group) -> Option<&MemberName> {
     let next = group.transition.as_ref().filter(|t| t.phase != Phase::RollBack).map(|t| &t.to);
     next.or_else(|| group.primary.as_ref().map(|p| &p.member))
 }
 
-/// Who accepts writes beside the present primary, which the leader shuts.
+/// The members that accept writes besides the present primary, and that the leader fences.
 fn to_shut<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<Item = &'a MemberName> {
     let present =
         group.primary.as_ref().map(|p| &p.member).filter(|present| to_open(group) == Some(*present));
@@ -95,7 +99,7 @@ fn to_shut<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<I
     })
 }
 
-/// One whose primary is down is calm while it waits for an operator, and not for the leader.
+/// A group whose primary is down is calm only while it waits for an operator, not for the leader.
 fn is_calm(group: &Group, view: &View, now: Moment) -> bool {
     let serves = |member| verdict(group, member, view, now).health == Health::Up;
     let up = group.primary.as_ref().is_none_or(|primary| serves(&primary.member));
@@ -105,7 +109,9 @@ fn is_calm(group: &Group, view: &View, now: Moment) -> bool {
 
 fn waits_for_operator(reason: &BlockReason) -> bool {
     match reason {
-        BlockReason::ManualFailover { .. } | BlockReason::ClusterDown { .. } => true,
+        BlockReason::ManualFailover { .. }
+        | BlockReason::PrimaryHindered { .. }
+        | BlockReason::ClusterDown { .. } => true,
         BlockReason::FenceUnproven { .. }
         | BlockReason::LossOverBudget { .. }
         | BlockReason::NoCandidate { .. }
@@ -113,7 +119,8 @@ fn waits_for_operator(reason: &BlockReason) -> bool {
     }
 }
 
-/// Whether a node reaches each member that this one does: whoever is cut off from a site leads it badly.
+/// Whether a node reaches each member that this leader reaches. A node that is cut off from a site cannot act
+/// there.
 fn sees_as_much(view: &View, node: NodeId) -> bool {
     let up = |seen: &BTreeMap<NodeId, Observation>, by| {
         seen.get(&by).is_some_and(|observation| observation.status().is_some())
@@ -130,12 +137,12 @@ fn primaries(state: &State, site: &SiteName) -> usize {
     state.groups.values().filter(at).count()
 }
 
-/// How many groups have there the member that comes next by priority.
+/// How many groups have the next member by priority at a site.
 fn successors(state: &State, site: &SiteName) -> usize {
     let at = |group: &&Group| {
         let primary = group.primary.as_ref().map(|p| &p.member);
         let others = group.spec.members.iter().filter(|m| Some(&m.name) != primary && m.priority > 0);
-        // The first of those that are equal, as in the order of the file.
+        // Among members of equal priority the first one in the file counts.
         others.min_by_key(|m| Reverse(m.priority)).is_some_and(|member| member.site == *site)
     };
     state.groups.values().filter(at).count()

@@ -1,4 +1,4 @@
-//! Groups that cannot work are refused with the key, the reason and the remedy, and nothing changes.
+//! Groups that cannot work are refused with the key, the reason and the remedy. The state does not change.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -57,7 +57,7 @@ fn kafka() -> GroupSpec {
     }
 }
 
-/// What is said of it.
+/// The refusal, as text.
 fn refusal(state: &State, groups: &[GroupSpec]) -> String {
     match check_groups(state, groups, false) {
         Err(Rejected::InvalidGroup { key, reason, remedy }) => format!("{key}: {reason}; {remedy}"),
@@ -65,7 +65,8 @@ fn refusal(state: &State, groups: &[GroupSpec]) -> String {
     }
 }
 
-/// The refusal of a group that is sound but for one change begins with `key` and has these words.
+/// Checks that `of` is accepted. After `change` it is refused, and the refusal begins with `key` and contains
+/// these words.
 fn refused(of: GroupSpec, change: impl FnOnce(&mut GroupSpec), key: &str, words: &str) {
     assert_eq!(check_groups(&State::default(), std::slice::from_ref(&of), false), Ok(()));
     let mut changed = of;
@@ -75,7 +76,7 @@ fn refused(of: GroupSpec, change: impl FnOnce(&mut GroupSpec), key: &str, words:
 }
 
 #[test]
-fn members_are_two_or_more_each_with_its_own_name_and_one_may_be_chosen() {
+fn a_group_needs_two_members_with_unique_names_and_a_candidate() {
     refused(redis(), |g| g.members.truncate(1), "redis.features.member", "1 member(s)");
     refused(
         redis(),
@@ -83,8 +84,8 @@ fn members_are_two_or_more_each_with_its_own_name_and_one_may_be_chosen() {
         "redis.features.member",
         "named twice",
     );
-    let nobody = |g: &mut GroupSpec| g.members.iter_mut().for_each(|m| m.priority = 0);
-    refused(redis(), nobody, "redis.features.member", "priority 0");
+    let all_at_zero = |g: &mut GroupSpec| g.members.iter_mut().for_each(|m| m.priority = 0);
+    refused(redis(), all_at_zero, "redis.features.member", "priority 0");
     let mut one = redis();
     one.members[0].priority = 0;
     assert_eq!(check_groups(&State::default(), &[one], false), Ok(()));
@@ -92,7 +93,7 @@ fn members_are_two_or_more_each_with_its_own_name_and_one_may_be_chosen() {
 }
 
 #[test]
-fn redis_servers_keep_to_what_a_witness_can_do() {
+fn redis_groups_refuse_settings_that_a_witness_cannot_serve() {
     refused(redis(), |g| g.members[1].probe = Probe::Tcp, "redis.features.member.west.probe", "own protocol");
     refused(redis(), |g| g.tail_max_bytes = (64 << 10) - 1, "redis.features.tail_max", "out of range");
     refused(redis(), |g| g.tail_max_bytes = (16 << 30) + 1, "redis.features.tail_max", "16 GiB");
@@ -108,11 +109,11 @@ fn redis_servers_keep_to_what_a_witness_can_do() {
 }
 
 #[test]
-fn endpoints_are_probed_from_outside_and_led_to_under_a_lease() {
+fn endpoint_groups_refuse_bad_probes_and_redis_settings() {
     let probe = |probe: Probe| move |g: &mut GroupSpec| g.members[0].probe = probe;
     let http = |path: &str| probe(Probe::Http { path: path.to_owned() });
     let key = "endpoint.model.member.north.probe";
-    refused(endpoint(), probe(Probe::Native), key, "no protocol of its own");
+    refused(endpoint(), probe(Probe::Native), key, "by TCP or HTTP");
     refused(endpoint(), http("healthz"), key, "slash");
     for (path, named) in [("/a b", "' '"), ("/a\u{7}", "\\u{7}"), ("/ä", "'ä'")] {
         refused(endpoint(), http(path), key, named);
@@ -128,7 +129,7 @@ fn endpoints_are_probed_from_outside_and_led_to_under_a_lease() {
 }
 
 #[test]
-fn kafka_clusters_are_entered_by_brokers_and_mirrored() {
+fn kafka_groups_need_brokers_and_topics() {
     let key = "kafka.events.member.dallas.bootstrap";
     refused(kafka(), |g| g.members[0].probe = Probe::Native, key, "names no broker");
     let tls = |g: &mut GroupSpec| {
@@ -139,14 +140,14 @@ fn kafka_clusters_are_entered_by_brokers_and_mirrored() {
     let automatic = |g: &mut GroupSpec| g.failover = FailoverMode::Automatic;
     refused(kafka(), automatic, "kafka.events.failover", "by itself");
     refused(kafka(), |g| g.durability = Durability::Site, "kafka.events.durability", "no Kafka gate");
-    refused(kafka(), |g| g.mirror = None, "kafka.events.topics", "what is mirrored");
+    refused(kafka(), |g| g.mirror = None, "kafka.events.topics", "no topics");
     let mirror = |change: fn(&mut MirrorSpec)| move |g: &mut GroupSpec| change(g.mirror.as_mut().unwrap());
     refused(kafka(), mirror(|m| m.topics.clear()), "kafka.events.topics", "no topic");
     refused(kafka(), mirror(|m| m.rate_max_bytes = Some(0)), "kafka.events.mirror_rate", "ever be copied");
 }
 
 #[test]
-fn a_name_and_an_address_belong_to_one() {
+fn names_and_addresses_are_unique() {
     let said = refusal(&State::default(), &[redis(), redis()]);
     assert!(said.starts_with("redis.features: the group is named twice"), "{said}");
 
@@ -159,11 +160,11 @@ fn a_name_and_an_address_belong_to_one() {
         ),
         "{said}"
     );
-    // Also where only one of them is asked for now, unless the other goes.
+    // Groups that are not in the request count too, unless `prune` removes them.
     let state = configured(&[redis()]);
     assert!(refusal(&state, std::slice::from_ref(&other)).contains("as well"));
     assert_eq!(check_groups(&state, &[other], true), Ok(()));
-    // What is asked for again is not in its own way.
+    // A group does not conflict with itself.
     assert_eq!(check_groups(&state, &[redis()], false), Ok(()));
 }
 
@@ -175,7 +176,7 @@ fn configured(groups: &[GroupSpec]) -> State {
     state
 }
 
-/// A transition to the first member of `of` has come to that phase.
+/// A state in which a transition to the first member of `of` has reached that phase.
 fn with_primary(of: &GroupSpec, phase: Phase) -> State {
     let mut state = configured(std::slice::from_ref(of));
     let start = StartTransition::first(of.name.clone(), of.members[0].name.clone(), None, WallTime(0));
@@ -202,7 +203,7 @@ fn with_primary(of: &GroupSpec, phase: Phase) -> State {
 }
 
 #[test]
-fn the_primary_stays_and_so_does_whoever_takes_part_in_a_transition() {
+fn the_primary_and_the_members_of_a_transition_cannot_be_changed() {
     let slower = GroupSpec { down_after_ms: 2_000, ..redis() };
     let busy = check_groups(&with_primary(&redis(), Phase::Promote), std::slice::from_ref(&slower), false);
     assert!(matches!(busy, Err(Rejected::TransitionInProgress { .. })), "{busy:?}");
@@ -224,7 +225,7 @@ fn the_primary_stays_and_so_does_whoever_takes_part_in_a_transition() {
     moved.members[1].address = "10.0.0.9:1".parse().unwrap();
     let said = refusal(&state, &[moved]);
     assert!(said.contains("give the server at the new address a name of its own"), "{said}");
-    // Brokers may move: the cluster is known by its id.
+    // Brokers may move: the cluster is known by its cluster id.
     let mut moved = kafka();
     moved.members[0].address = "10.0.0.9:1".parse().unwrap();
     moved.members[0].probe = Probe::Cluster { bootstrap: vec![moved.members[0].address.clone()] };
@@ -237,9 +238,9 @@ fn the_primary_stays_and_so_does_whoever_takes_part_in_a_transition() {
     assert!(refusal(&state, &[kind]).contains("of kind redis, which never changes"));
 }
 
-/// A server that accepts writes is pointed at the primary at once, and the primary may admit it already.
+/// A new member that accepts writes follows the primary at once, and the primary may already admit it.
 #[test]
-fn a_new_member_counts_as_one_that_keeps_the_primary_open() {
+fn a_new_member_joins_the_fence_quorum() {
     let mut state = with_primary(&redis(), Phase::Settle);
     let mut wider = redis();
     wider.members.push(member("south", "south", "10.0.0.9:1", Probe::Native));
@@ -251,20 +252,21 @@ fn a_new_member_counts_as_one_that_keeps_the_primary_open() {
     assert!(fence.replicas.contains(&MemberName::new("south").unwrap()), "{fence:?}");
 }
 
-/// It opens when every other member was seen shut, and one may be gone for good.
+/// The first primary opens only when every other member was seen fenced, and one of them may be gone for
+/// good.
 #[test]
-fn a_member_that_keeps_the_first_primary_shut_can_be_replaced() {
+fn a_member_that_keeps_the_first_primary_fenced_can_be_replaced() {
     let state = with_primary(&redis(), Phase::Redirect);
     let mut other = redis();
     other.members[1] = member("south", "south", "10.0.0.9:1", Probe::Native);
     assert_eq!(check_groups(&state, &[other], false), Ok(()));
-    assert_eq!(check_groups(&state, &[], true), Ok(()), "or all of them given up");
+    assert_eq!(check_groups(&state, &[], true), Ok(()), "the group can be removed");
     let mut moved = redis();
     moved.members[0].address = "10.0.0.9:1".parse().unwrap();
     let said = refusal(&state, &[moved]);
     assert!(said.contains("east is the primary and its address differs"), "{said}");
 
-    // So it is for a later one that a member keeps shut which nobody can shut.
+    // The same holds for a later primary, if a member that no leader can fence keeps it fenced.
     let mut later = state.clone();
     let group = later.groups.get_mut(&redis().name).unwrap();
     group.transition.as_mut().unwrap().from = Some(redis().members[1].name.clone());
@@ -276,7 +278,7 @@ fn a_member_that_keeps_the_first_primary_shut_can_be_replaced() {
     group.blocked = Some(Blocked { reason, since: WallTime(0) });
     assert_eq!(check_groups(&later, &[other], false), Ok(()));
 
-    // It took over from another one, and who is shut now is the server at that address.
+    // The first member has replaced this one. The fence is proven for the server at the old address.
     let mut state = state;
     let group = state.groups.get_mut(&redis().name).unwrap();
     group.history.extend(group.transition.clone());

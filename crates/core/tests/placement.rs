@@ -1,4 +1,4 @@
-//! Where the leader goes, and when it stays.
+//! Where the leader moves, and when it stays.
 
 mod common;
 
@@ -16,7 +16,7 @@ type Result = std::result::Result<(), Box<dyn std::error::Error>>;
 
 const NOW: Moment = Moment(100_000_000);
 
-/// Node 1 leads at east, 2 is at north and 3 at west; all are heard.
+/// Node 1 leads at east, node 2 is at north and node 3 at west. All of them report.
 fn view() -> std::result::Result<View, Box<dyn std::error::Error>> {
     let mut view = View { me: NodeId(1), ..View::default() };
     for (id, site) in [(1, "east"), (2, "north"), (3, "west")] {
@@ -26,7 +26,8 @@ fn view() -> std::result::Result<View, Box<dyn std::error::Error>> {
     Ok(view)
 }
 
-/// A group whose members are at these sites, with their priorities. The first is the primary, and all answer.
+/// Adds a group with members at these sites and with these priorities. The first is the primary, and all
+/// answer.
 fn add(
     state: &mut State,
     view: &mut View,
@@ -51,7 +52,7 @@ fn add(
         since: WallTime(0),
         fence: FenceQuorum::default(),
         witness: None,
-        holder: None,
+        copy_node: None,
         degraded: false,
     };
     let name = GroupName::new(name)?;
@@ -76,17 +77,17 @@ fn add(
 }
 
 #[test]
-fn a_leader_beside_the_primary_goes_to_the_member_that_is_next() -> Result {
+fn a_leader_at_the_primarys_site_moves_to_the_site_of_the_next_candidate() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     add(&mut state, &mut view, "a", &[("east", 100), ("north", 50), ("west", 90)])?;
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)));
     view.heard.insert(NodeId(3), Moment(NOW.0 - 1_000_000));
-    assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "the other one is not heard");
+    assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "node 3 does not report");
     Ok(())
 }
 
 #[test]
-fn a_leader_that_misses_a_redis_primary_goes_to_who_reaches_it() -> Result {
+fn a_leader_that_misses_a_redis_primary_moves_to_a_node_that_reaches_it() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     let a = add(&mut state, &mut view, "a", &[("north", 100), ("east", 10)])?;
     let b = add(&mut state, &mut view, "b", &[("west", 100), ("east", 10)])?;
@@ -94,12 +95,20 @@ fn a_leader_that_misses_a_redis_primary_goes_to_who_reaches_it() -> Result {
         let seen = view.seen.get_mut(&(group.clone(), MemberName::new(site)?)).ok_or("never seen")?;
         let since = Moment(NOW.0 - 2_000_001);
         let detail = String::new();
-        let reach = Reach::Down { since, ended: None, connect: None, exited_pid: None, detail };
+        let reach = Reach::Down {
+            since,
+            ended: None,
+            connect: None,
+            exited_pid: None,
+            access: None,
+            busy_since: None,
+            detail,
+        };
         seen.insert(NodeId(node), Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None });
         Ok(())
     };
     miss(&mut view, 1, &a, "north")?;
-    assert_eq!(better_leader(&state, &view, NOW), None, "gates lead to an endpoint, and not the leader");
+    assert_eq!(better_leader(&state, &view, NOW), None, "the leader need not reach an endpoint");
     for group in state.groups.values_mut() {
         group.spec.kind = GroupKind::Redis;
     }
@@ -107,19 +116,27 @@ fn a_leader_that_misses_a_redis_primary_goes_to_who_reaches_it() -> Result {
     miss(&mut view, 2, &b, "west")?;
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)), "node 2 would miss another one");
     miss(&mut view, 3, &a, "north")?;
-    assert_eq!(better_leader(&state, &view, NOW), None, "nobody reaches both");
+    assert_eq!(better_leader(&state, &view, NOW), None, "no node reaches both");
     Ok(())
 }
 
-/// It cannot shut it, and who is to be the primary stays shut until somebody has.
+/// The leader cannot fence that member, and the next primary stays fenced until a leader has done so.
 #[test]
-fn a_leader_that_misses_a_member_that_accepts_writes_goes_to_who_reaches_it() -> Result {
+fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     let name = add(&mut state, &mut view, "a", &[("east", 100), ("north", 10)])?;
     let group = state.groups.get_mut(&name).ok_or("it was just added")?;
     group.spec.kind = GroupKind::Redis;
     let since = Moment(NOW.0 - 2_000_001);
-    let down = Reach::Down { since, ended: None, connect: None, exited_pid: None, detail: String::new() };
+    let down = Reach::Down {
+        since,
+        ended: None,
+        connect: None,
+        exited_pid: None,
+        access: None,
+        busy_since: None,
+        detail: String::new(),
+    };
     let mut sees = |node, reach| {
         let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
         view.record(group, &group.spec.members[1].name, NodeId(node), seen);
@@ -135,61 +152,76 @@ fn a_leader_that_misses_a_member_that_accepts_writes_goes_to_who_reaches_it() ->
     group.spec.kind = GroupKind::Redis;
     let since = Moment(NOW.0 - 2_000_001);
     for node in [1, 2] {
-        let down = Reach::Down { since, ended: None, connect: None, exited_pid: None, detail: String::new() };
+        let down = Reach::Down {
+            since,
+            ended: None,
+            connect: None,
+            exited_pid: None,
+            access: None,
+            busy_since: None,
+            detail: String::new(),
+        };
         let seen = Observation { at: NOW, reach: down, last_up: None, rate_peak_bytes: None };
         view.record(group, &group.spec.members[0].name, NodeId(node), seen);
     }
     assert_eq!(
         better_leader(&state, &view, NOW),
         Some(NodeId(3)),
-        "nobody reaches both, and that is a primary"
+        "no node reaches both, and west is a primary"
     );
     Ok(())
 }
 
 #[test]
-fn a_leader_stays_where_no_other_site_is_better() -> Result {
+fn a_leader_stays_if_no_other_site_has_fewer_primaries() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     assert_eq!(better_leader(&state, &view, NOW), None, "there is no group");
     add(&mut state, &mut view, "a", &[("north", 100), ("east", 10), ("west", 90)])?;
-    assert_eq!(better_leader(&state, &view, NOW), None, "it is beside no primary");
+    assert_eq!(better_leader(&state, &view, NOW), None, "its site has no primary");
     add(&mut state, &mut view, "b", &[("east", 100), ("north", 90)])?;
     add(&mut state, &mut view, "c", &[("west", 100), ("north", 90)])?;
     assert_eq!(better_leader(&state, &view, NOW), None, "each site has a primary");
     add(&mut state, &mut view, "d", &[("east", 100), ("west", 90)])?;
-    assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "its own has two");
+    assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "its own site has two");
     Ok(())
 }
 
 #[test]
-fn a_leader_stays_where_the_others_are_no_majority() -> Result {
+fn a_leader_stays_if_the_other_sites_have_no_majority() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     add(&mut state, &mut view, "a", &[("east", 100), ("west", 90)])?;
     view.nodes.insert(NodeId(2), SiteName::new("east")?);
-    assert_eq!(better_leader(&state, &view, NOW), None, "without the two at east nobody leads");
+    assert_eq!(better_leader(&state, &view, NOW), None, "east has two of three nodes");
     Ok(())
 }
 
 #[test]
-fn nobody_leads_who_does_not_reach_each_member() -> Result {
+fn a_leader_moves_only_to_a_node_that_reaches_each_member() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     let name = add(&mut state, &mut view, "a", &[("east", 100), ("north", 50), ("west", 90)])?;
     let group = state.groups.get(&name).ok_or("it was just added")?.clone();
     let mut sees_north = |node: u64, up: bool| {
-        let down =
-            Reach::Down { since: NOW, ended: None, connect: None, exited_pid: None, detail: String::new() };
+        let down = Reach::Down {
+            since: NOW,
+            ended: None,
+            connect: None,
+            exited_pid: None,
+            access: None,
+            busy_since: None,
+            detail: String::new(),
+        };
         let reach = if up { Reach::Up(Arc::new(MemberStatus::endpoint(100))) } else { down };
         let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
         view.record(&group, &group.spec.members[1].name, NodeId(node), seen);
         better_leader(&state, &view, NOW)
     };
     assert_eq!(sees_north(3, false), Some(NodeId(2)), "west is cut off from north");
-    assert_eq!(sees_north(1, false), Some(NodeId(3)), "nobody else sees more");
+    assert_eq!(sees_north(1, false), Some(NodeId(3)), "no other node sees more");
     Ok(())
 }
 
 #[test]
-fn nobody_moves_while_something_is_the_matter() -> Result {
+fn a_leader_stays_while_a_group_is_in_trouble() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     let name = add(&mut state, &mut view, "a", &[("east", 100), ("north", 90)])?;
     let early = View { leading_since: Moment(NOW.0 - 1), ..view.clone() };
@@ -197,7 +229,7 @@ fn nobody_moves_while_something_is_the_matter() -> Result {
     assert_eq!(
         better_leader(&state, &early, early.leading_since.after(STAYS)),
         None,
-        "nothing was heard since"
+        "no node has reported since"
     );
 
     let late = NOW.after(Duration::from_secs(5));
@@ -208,14 +240,10 @@ fn nobody_moves_while_something_is_the_matter() -> Result {
     let group = state.groups.get_mut(&name).ok_or("it was just added")?;
     let no_candidate = BlockReason::NoCandidate { detail: "north loads its data".to_owned() };
     group.blocked = Some(Blocked { reason: no_candidate, since: WallTime(0) });
-    assert_eq!(better_leader(&state, &view, late), None, "that may be over in a moment");
+    assert_eq!(better_leader(&state, &view, late), None, "north may be ready soon");
     let group = state.groups.get_mut(&name).ok_or("it was just added")?;
     let by_hand = BlockReason::ManualFailover { member: MemberName::new("east")? };
     group.blocked = Some(Blocked { reason: by_hand, since: WallTime(0) });
-    assert_eq!(
-        better_leader(&state, &view, late),
-        Some(NodeId(2)),
-        "that is known, and waits for an operator"
-    );
+    assert_eq!(better_leader(&state, &view, late), Some(NodeId(2)), "the group waits for an operator");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What must hold of `apply` for any sequence of commands, fitting or not.
+//! Properties of `apply` that hold for every sequence of commands, whether or not they fit the state.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -142,7 +142,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
     }
 }
 
-/// Applies the draws and hands every step to `check`.
+/// Applies the draws and passes every step to `check`.
 fn run(
     draws: &[Draw],
     mut check: impl FnMut(&State, &Command, &Result<Vec<primacy_core::Event>, Rejected>, &State),
@@ -164,7 +164,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn the_log_alone_decides(draws in draws(), cut in 0..120_usize) {
+    fn the_state_follows_from_the_log_alone(draws in draws(), cut in 0..120_usize) {
         let (state, log) = run(&draws, |_, _, _, _| {});
         let mut again = State::default();
         let mut snapshot = None;
@@ -210,11 +210,11 @@ proptest! {
     }
 
     #[test]
-    fn who_guards_stays_as_it_is_from_intent_to_promotion(draws in draws()) {
+    fn the_fence_quorum_is_unchanged_from_intent_to_promotion(draws in draws()) {
         run(&draws, |before, command, _, after| {
             for (name, group) in &after.groups {
                 let closing = |g: &Group| g.transition.as_ref().is_some_and(|t| {
-                    t.phase.closes_the_door() && Some(t.epoch) != g.primary.as_ref().map(|p| p.epoch)
+                    t.phase.refuses_writes() && Some(t.epoch) != g.primary.as_ref().map(|p| p.epoch)
                 });
                 let Some(was) = before.groups.get(name).filter(|g| closing(g)) else { continue };
                 if !matches!(command, Command::ConfirmPromotion { .. }) {
@@ -245,7 +245,7 @@ proptest! {
     }
 
     #[test]
-    fn nobody_is_promoted_without_proof_nor_opened_without_promotion(draws in draws()) {
+    fn no_member_is_promoted_without_proof_or_opened_without_promotion(draws in draws()) {
         run(&draws, |before, command, result, after| {
             if let (Command::ConfirmPromotion { group, .. }, Ok(_)) = (command, result) {
                 let t = before.groups[group].transition.as_ref().unwrap();
@@ -275,7 +275,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_true_already_is_no_news(draws in draws()) {
+    fn a_repeated_command_has_no_events(draws in draws()) {
         run(&draws, |_, command, result, after| {
             let wish = matches!(
                 command,

@@ -1,5 +1,5 @@
-//! The words and figures of history, status and events that people's programs read (`contract.md`): a change of one breaks
-//! them.
+//! The words and figures in history, status and events that programs of users read. A change breaks those
+//! programs.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_core::view::{MirrorMode, MirrorReport};
@@ -37,6 +37,7 @@ fn kinds_causes_and_settings() {
     let words = ["initial", "death", "silence", "demotion", "operator", "failback"];
     assert_eq!(causes.map(Cause::word), words);
     assert_eq!(causes.map(Cause::automatic), [true, true, true, true, false, false]);
+    assert_eq!((Cause::Refusal.word(), Cause::Refusal.automatic()), ("refusal", true));
 }
 
 #[test]
@@ -54,7 +55,7 @@ fn why_a_group_is_blocked() {
 }
 
 #[test]
-fn events_have_a_name_and_say_whom_they_are_about() {
+fn events_have_a_name_and_a_group() {
     let of_group = |event: Event, word| assert_eq!((event.word(), event.group()), (word, Some(&group())));
     of_group(Event::GroupConfigured { group: group() }, "group_configured");
     of_group(Event::GroupRemoved { group: group() }, "group_removed");

@@ -1,8 +1,10 @@
-//! What a gate costs: a real redis-server reached directly, through a gate, through a gate that holds replies, and
-//! through a relay by splice(2); then a plain stream of bytes through each.
+//! Measures what a gate costs. A load reaches a real redis-server directly, through a gate, through a gate
+//! that holds replies, and through a relay that uses splice(2). Then a plain stream of bytes takes each of
+//! these ways.
 //!
-//! `cargo run --release -p primacy-gate --example gate_cost -- [rounds [threads]]` needs `redis-server` and `redis-benchmark`.
-//! The four share the machine's cores with the server and the load, so compare the rows and not machines.
+//! `cargo run --release -p primacy-gate --example gate_cost -- [rounds [threads]]` needs `redis-server` and
+//! `redis-benchmark`. The four ways share the machine's cores with the server and the load, so compare the
+//! rows of one run, not runs on different machines.
 
 #![allow(clippy::print_stdout)]
 
@@ -10,9 +12,9 @@
 mod common;
 
 use anyhow::{Context, Result, bail};
-use common::cover::Asking;
+use common::tracker::Asking;
 use common::{Stand, door_to, held_door_to};
-use primacy_gate::Door;
+use primacy_gate::Upstream;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with, splice};
 use rustix::time::{ClockId, clock_gettime};
@@ -51,8 +53,8 @@ async fn compare(rounds: usize) -> Result<()> {
     let redis: SocketAddr = server.address().parse()?;
     let sink = sink().await;
     let mut stands = Vec::new();
-    let mut gate = async |door| {
-        let stand = Stand::new(Some(door)).await;
+    let mut gate = async |upstream| {
+        let stand = Stand::new(Some(upstream)).await;
         let address = stand.address;
         stands.push(stand);
         address
@@ -80,10 +82,10 @@ async fn compare(rounds: usize) -> Result<()> {
     Ok(())
 }
 
-/// How long after the end of the lease the gate has closed both sockets of so many connections. Neither client nor target
-/// has a task of its own here, so that the machine does the gate's work alone.
+/// How long after the end of the lease the gate has closed both sockets of `connections` connections. Clients
+/// and targets run no tasks here, so the gate alone uses the CPU.
 async fn closing(connections: usize) -> Result<()> {
-    // Client, gate and target are in this process.
+    // The sockets of clients, gate and targets are all in this process.
     let permitted = common::raise_open_files(4 * connections as u64 + 500) as usize;
     let connections = connections.min((permitted - 500) / 4);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -94,7 +96,7 @@ async fn closing(connections: usize) -> Result<()> {
         ends.push((std::net::TcpStream::connect(stand.address)?, listener.accept().await?.0.into_std()?));
     }
     let until = common::in_time(Duration::from_millis(300));
-    stand.door.send(Some(Door { until: Some(until), ..door_to(target) }));
+    stand.upstream.send(Some(Upstream { until: Some(until), ..door_to(target) }));
     let closed = tokio::task::spawn_blocking(move || {
         let ms = || primacy_runtime::now().since(until).as_secs_f64() * 1_000.0;
         let mut first = None;
@@ -142,7 +144,7 @@ async fn measure(at: usize, way: &Way, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-/// What this process, which is the relay, has used.
+/// CPU time that this process, which runs the relays, has used.
 fn cpu_ns() -> f64 {
     let used = clock_gettime(ClockId::ProcessCPUTime);
     used.tv_sec as f64 * 1e9 + used.tv_nsec as f64
@@ -168,7 +170,7 @@ async fn benchmark(
     Ok((rps.parse()?, p50_ms.parse()?))
 }
 
-/// A server that swallows what comes and says a byte at the end.
+/// A server that discards what it receives and sends one byte when the client has finished.
 async fn sink() -> SocketAddr {
     let serve = |mut stream: TcpStream| async move {
         let mut buffer = vec![0; 1 << 18];
@@ -196,7 +198,7 @@ async fn bulk(to: SocketAddr, streams: usize) -> Result<f64> {
     Ok(BULK_BYTES as f64 / (1_u64 << 30) as f64 / began.elapsed().as_secs_f64())
 }
 
-/// A relay to `target` that moves pages through pipes, as plain as it can be made.
+/// The simplest relay to `target` that moves bytes through pipes with splice(2).
 async fn spliced(target: SocketAddr) -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;

@@ -1,30 +1,34 @@
-//! Who comes in.
+//! Accepts or refuses new connections.
 
 use crate::connection::Connection;
-use crate::door::Doorway;
 use crate::gate::GateOptions;
 use crate::stats::{Counters, add};
+use crate::upstream::UpstreamController;
 use primacy_runtime::sleep;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
-/// The pause after the system refuses to accept, which it does at once again while file descriptors are short.
+/// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct Entrance {
     options: Arc<GateOptions>,
-    doorway: Arc<Doorway>,
+    controller: Arc<UpstreamController>,
     counters: Arc<Counters>,
 }
 
 impl Entrance {
-    pub(crate) fn new(options: GateOptions, doorway: Arc<Doorway>, counters: Arc<Counters>) -> Self {
-        Self { options: Arc::new(options), doorway, counters }
+    pub(crate) fn new(
+        options: GateOptions,
+        controller: Arc<UpstreamController>,
+        counters: Arc<Counters>,
+    ) -> Self {
+        Self { options: Arc::new(options), controller, counters }
     }
 
-    /// Takes in what comes, for ever.
+    /// Accepts connections for ever.
     pub(crate) async fn accept(self, listener: TcpListener) {
         loop {
             match listener.accept().await {
@@ -38,19 +42,19 @@ impl Entrance {
         }
     }
 
-    /// Leads `client` to the target, or closes it at once.
+    /// Connects `client` to the target, or closes the connection at once.
     fn admit(&self, client: TcpStream) {
-        let seat = self.counters.seat(self.options.connections_max);
-        let (Some(opening), Some(seat)) = (self.doorway.opening(), seat) else {
+        let slot = self.counters.slot(self.options.connections_max);
+        let (Some(session), Some(slot)) = (self.controller.session(), slot) else {
             return add(&self.counters.refused, 1);
         };
         add(&self.counters.accepted, 1);
-        let connection = Connection { client, opening: opening.clone(), seat };
-        opening.run(connection.serve(self.options.clone()));
+        let connection = Connection { client, session: session.clone(), slot };
+        session.run(connection.serve(self.options.clone()));
     }
 }
 
-/// Whether the connection went away before it was accepted, which concerns nobody else.
+/// Whether the client closed the connection before it was accepted. That is no fault of the gate.
 fn is_the_peers(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)
 }

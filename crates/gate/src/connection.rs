@@ -1,11 +1,11 @@
-//! One connection, from its client to the target of its opening.
+//! One connection, from its client to the target of its upstream session.
 
 use crate::gate::GateOptions;
-use crate::opening::Opening;
 use crate::proxy_protocol;
 use crate::relay;
-use crate::stats::{Seat, add};
-use primacy_runtime::timeout;
+use crate::session::UpstreamSession;
+use crate::stats::{ConnectionSlot, add};
+use primacy_runtime::{connect_tcp, timeout};
 use rustix::net::sockopt;
 use std::io;
 use std::sync::Arc;
@@ -13,45 +13,45 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// When a silent peer is asked whether it is still there, and how often before it counts as gone: as Redis has it.
+/// When a silent peer is probed, how often, and how many unanswered probes close the connection: the values
+/// of Redis.
 const KEEPALIVE_AFTER: Duration = Duration::from_mins(5);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
 const KEEPALIVE_PROBES: u32 = 3;
 
 pub(crate) struct Connection {
     pub(crate) client: TcpStream,
-    pub(crate) opening: Arc<Opening>,
-    /// Kept until both sockets are closed.
-    pub(crate) seat: Seat,
+    pub(crate) session: Arc<UpstreamSession>,
+    /// Freed when both sockets are closed.
+    pub(crate) slot: ConnectionSlot,
 }
 
 impl Connection {
     /// Connects to the target and relays until either side is done.
     pub(crate) async fn serve(self, options: Arc<GateOptions>) {
-        let Connection { client, opening, seat } = self;
-        let connecting =
-            timeout(options.connect_within, TcpStream::connect(opening.target().authority())).await;
+        let Connection { client, session, slot } = self;
+        let connecting = timeout(options.connect_within, connect_tcp(&session.target().authority())).await;
         let connected = connecting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let mut target = match connected {
             Ok(target) => target,
             Err(error) => {
-                add(&opening.counters().unreachable, 1);
-                tracing::debug!(target = %opening.target(), %error, "the gate's target cannot be reached");
+                add(&session.counters().unreachable, 1);
+                tracing::debug!(target = %session.target(), %error, "the gate's target cannot be reached");
                 return;
             }
         };
-        if prepare(&client, &mut target, &opening, options.proxy_protocol).await.is_ok() {
-            // How a connection ends is its peers' business: both have seen it.
-            let _ = relay::run(client, target, opening, options.left_open_max).await;
+        if prepare(&client, &mut target, &session, options.proxy_protocol).await.is_ok() {
+            // The error needs no log: both peers see how the connection ends.
+            let _ = relay::run(client, target, session, options.left_open_max).await;
         }
-        drop(seat);
+        drop(slot);
     }
 }
 
 async fn prepare(
     client: &TcpStream,
     target: &mut TcpStream,
-    opening: &Opening,
+    session: &UpstreamSession,
     proxy_protocol: bool,
 ) -> io::Result<()> {
     for socket in [client, &*target] {
@@ -63,7 +63,7 @@ async fn prepare(
     }
     if proxy_protocol {
         let header = proxy_protocol::header(client.peer_addr()?, client.local_addr()?);
-        opening.check()?;
+        session.check()?;
         target.write_all(&header).await?;
     }
     Ok(())

@@ -1,66 +1,67 @@
-//! One gate: its tasks, and their end.
+//! One gate: its tasks, and how they end.
 
 use crate::accept::Entrance;
-use crate::door::{Door, Doorway};
 use crate::stats::{Counters, GateStats};
+use crate::upstream::{Upstream, UpstreamController};
 use primacy_runtime::{Task, spawn, watch};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 
-/// How a gate is set up.
+/// How a gate is configured.
 #[derive(Clone, Debug)]
 pub struct GateOptions {
-    /// What the log calls it.
+    /// The gate's name in the log.
     pub name: String,
-    /// Whether the target is told the client's address, by a PROXY protocol v2 header before the first byte.
+    /// Whether the gate sends the client's address to the target, in a PROXY protocol v2 header before the
+    /// first byte.
     pub proxy_protocol: bool,
-    /// More connections at a time are refused.
+    /// The gate refuses further connections above this number.
     pub connections_max: usize,
     /// How long connecting to the target may take, name resolution included.
     pub connect_within: Duration,
-    /// How long a client that says nothing may keep a connection open that its target has closed, as pools of connections
-    /// do that nobody uses.
+    /// How long a connection stays open after its target closed it while the client sends nothing. Connection
+    /// pools leave unused connections like that.
     pub left_open_max: Duration,
 }
 
-/// A gate that is open as long as its door says so. Dropping it closes the listener and every connection.
+/// A gate, open while its upstream says so. Dropping it closes the listener and every connection.
 pub struct Gate {
-    doorway: Arc<Doorway>,
+    controller: Arc<UpstreamController>,
     counters: Arc<Counters>,
     tasks: [Task<()>; 2],
 }
 
 impl Gate {
-    /// Takes in what comes to `listener` and leads it where `door` says at the time. While `door` is `None`, over, or has
-    /// no sender any more, a new connection is closed at once.
+    /// Accepts connections on `listener` and relays them to the current `upstream`. The gate closes a new
+    /// connection at once while `upstream` is `None`, has expired, or has lost its sender.
     pub fn spawn(
         listener: TcpListener,
-        mut door: watch::Receiver<Option<Door>>,
+        mut upstream: watch::Receiver<Option<Upstream>>,
         options: GateOptions,
     ) -> Gate {
         let counters = Arc::new(Counters::default());
-        let doorway = Arc::new(Doorway::new(options.name.clone(), counters.clone()));
-        // At once, so that whoever waits in the listener's queue is not refused.
-        doorway.follow(&mut door);
-        let entrance = Entrance::new(options, doorway.clone(), counters.clone());
-        let keeping = spawn(doorway.clone().keep(door));
+        let controller = Arc::new(UpstreamController::new(options.name.clone(), counters.clone()));
+        // Before the first accept, so that clients already in the listener's queue are not refused.
+        controller.follow(&mut upstream);
+        let entrance = Entrance::new(options, controller.clone(), counters.clone());
+        let keeping = spawn(controller.clone().keep(upstream));
         let accepting = spawn(entrance.accept(listener));
-        Gate { doorway, counters, tasks: [keeping, accepting] }
+        Gate { controller, counters, tasks: [keeping, accepting] }
     }
 
-    /// What it has done so far.
+    /// What the gate has counted so far.
     pub fn stats(&self) -> GateStats {
         self.counters.snapshot()
     }
 
-    /// Whether nothing passes and every connection is closed. Asked after its door was made `None`, it stays so until
-    /// there is another door.
-    pub fn is_shut(&self) -> bool {
-        self.doorway.is_shut() && self.counters.open() == 0
+    /// Whether the gate relays no request, and no reply except held ones whose writes are durable. Once the
+    /// upstream is `None`, this stays true until there is another upstream, and every connection is closed.
+    pub fn is_closed(&self) -> bool {
+        self.controller.is_closed()
     }
 
-    /// The connections that are open now.
+    /// The number of open connections.
     pub fn connections(&self) -> usize {
         self.counters.open()
     }
@@ -69,6 +70,6 @@ impl Gate {
 impl Drop for Gate {
     fn drop(&mut self) {
         self.tasks.iter().for_each(Task::abort);
-        self.doorway.close();
+        self.controller.close();
     }
 }

@@ -1,27 +1,29 @@
-//! A TCP door that leads to the primary and to nobody else.
+//! A TCP relay that leads to the primary and to no other member.
 //!
-//! The problem: whoever reaches a member directly can write to a primary that has been replaced without knowing it, and
-//! any member can be reached by somebody. The idea: a relay at each site with one [`Door`], which says where it leads and
-//! until when. It shuts by itself when its lease ends, cutting every connection that went through it: fence, eviction
-//! and redirection in one, for any client and any protocol over TCP. Where the door has a [`Cover`], replies are held
-//! until the writes that they acknowledge are safe.
+//! The problem: a client that connects to a member directly may write to a primary that has been replaced.
+//! The idea: a relay at each site with one [`Upstream`], which says where the relay leads and until when. The
+//! relay closes by itself when its lease ends, and cuts every connection through it. That fences the old
+//! primary, evicts its clients and redirects them in one step, for any client and any protocol over TCP. If
+//! the upstream has a [`DurabilityTracker`], the gate holds each reply until the writes that it acknowledges
+//! are safe.
 //!
-//! This crate must not know what is spoken over the connections, who decides about doors, or what a cover consists of.
+//! This crate must not know which protocol the connections carry, who decides about the upstream, or what
+//! makes a write safe.
 //!
-//! What must hold, whatever the machine does: no byte is passed on, either way, at or after [`Door::until`], and a held
-//! reply that was not covered reaches nobody.
+//! What must hold, whatever the machine does: the gate passes on no byte, in either direction, at or after
+//! [`Upstream::until`], and no client receives a held reply whose writes are not durable.
 
 mod accept;
 mod connection;
-mod door;
 mod gate;
-mod hold;
-mod opening;
+mod held_replies;
 mod proxy_protocol;
 mod queue;
 mod relay;
+mod session;
 mod stats;
+mod upstream;
 
-pub use door::{Cover, Door};
 pub use gate::{Gate, GateOptions};
 pub use stats::GateStats;
+pub use upstream::{DurabilityTracker, EVERYTHING, Passing, StreamEnd, Upstream};

@@ -1,18 +1,18 @@
-//! The header by which a target learns who its client is: PROXY protocol, version 2, as HAProxy specifies it.
+//! The PROXY protocol header, version 2 as HAProxy specifies it. It tells a target the address of its client.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// Version 2, on behalf of somebody else.
+/// Version 2, command PROXY: the connection is relayed for another client.
 const VERSION_AND_COMMAND: u8 = 0x21;
 const TCP_OVER_IPV4: u8 = 0x11;
 const TCP_OVER_IPV6: u8 = 0x21;
 
-/// The header for a client at `source` that came to us at `destination`.
+/// The header for a client at `source` that connected to the gate at `destination`.
 pub(crate) fn header(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
     let mut header = SIGNATURE.to_vec();
     header.push(VERSION_AND_COMMAND);
-    // A listener for both families sees IPv4 clients in IPv6 clothes.
+    // A listener for both families reports IPv4 clients as IPv4-mapped IPv6 addresses.
     match (source.ip().to_canonical(), destination.ip().to_canonical()) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
             header.extend([TCP_OVER_IPV4, 0, 12]);

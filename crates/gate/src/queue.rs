@@ -1,41 +1,42 @@
 //! The held replies of one connection.
 //!
-//! The problem: a reply is read by the connection's task and released by the gate's, and a thousand connections must not be
-//! woken for each release. The idea: a queue under a lock, into which the connection's task reads and from which the
-//! gate's task writes straight to the client; the connection's own task is woken only where there is something left for
-//! it to do: a slow client, an end to pass on, room to read again.
+//! The problem: the connection's task reads replies and the gate's task releases them, and one release must
+//! not wake a thousand connections. The idea: a queue under a lock. The connection's task reads into it, and
+//! the gate's task writes from it straight to the client. It wakes the connection's task only when that has
+//! something to do: a slow client to serve, an end of stream to pass on, or room to read again.
 
-use crate::hold::Hold;
-use crate::opening::Opening;
+use crate::held_replies::HeldReplies;
 use crate::relay::poll_read;
+use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::AsyncRead;
 use tokio::net::tcp::OwnedWriteHalf;
 
-/// What the gate's task sees of a connection.
+/// The part of a connection that the gate's task sees.
 pub(crate) struct Queue {
     content: Mutex<Content>,
 }
 
 #[derive(Default)]
 struct Content {
-    /// `None` once nothing more goes to the client.
+    /// `None` once nothing more is sent to the client.
     to: Option<OwnedWriteHalf>,
     bytes: BytesMut,
-    /// How many bytes at the front of `bytes` may go.
+    /// How many bytes at the front of `bytes` are released.
     released: usize,
-    /// What follows them, in order.
+    /// The bytes behind the released ones, in order.
     parts: VecDeque<Part>,
-    /// The last generation in which the gate's task was told of this queue.
+    /// The last generation in which this queue was registered.
     enlisted: Option<u64>,
-    /// Why the client can be written to no more.
+    /// The error that ended writing to the client.
     broken: Option<io::Error>,
-    /// The connection's task, and whether it waits for a word from the gate's.
+    /// The waker of the connection's task, and whether that task waits for the gate's task.
     waker: Option<Waker>,
     parked: bool,
 }
@@ -47,13 +48,13 @@ struct Part {
 }
 
 impl Queue {
-    /// Releases what was read up to `generation` and writes what the client takes at once.
-    pub(crate) fn release(&self, generation: u64, hold: &Hold, opening: &Opening) {
+    /// Releases what was read up to `generation`, and writes as much as the client takes at once.
+    pub(crate) fn release(&self, generation: u64, hold: &HeldReplies, session: &UpstreamSession) {
         let mut content = self.content();
         while let Some(part) = content.parts.pop_front_if(|part| part.generation <= generation) {
             content.released += part.bytes;
         }
-        content.write(hold, opening);
+        content.write(hold, session);
         if (content.parked || content.released > 0 || content.broken.is_some())
             && let Some(waker) = content.waker.clone()
         {
@@ -63,23 +64,55 @@ impl Queue {
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        self.content.lock()
     }
 }
 
 impl Content {
-    /// Writes what is released until the client takes no more. The door is asked before each write.
-    fn write(&mut self, hold: &Hold, opening: &Opening) {
+    /// Wakes the task of `cx` from now on.
+    fn follow(&mut self, cx: &Context<'_>) {
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+            self.waker = Some(cx.waker().clone());
+        }
+        self.parked = false;
+    }
+
+    /// Releases everything that is held.
+    fn release_all(&mut self) {
+        self.released = self.bytes.len();
+        self.parts.clear();
+    }
+
+    /// Drops the held bytes from `at` on. Returns how many.
+    fn truncate(&mut self, at: usize) -> usize {
+        let dropped = self.bytes.len() - at;
+        let mut left = dropped;
+        while left > 0
+            && let Some(last) = self.parts.back_mut()
+        {
+            let of_last = last.bytes.min(left);
+            last.bytes -= of_last;
+            left -= of_last;
+            if last.bytes == 0 {
+                self.parts.pop_back();
+            }
+        }
+        self.bytes.truncate(at);
+        dropped
+    }
+
+    /// Writes released bytes until the client takes no more. Checks the session before each write.
+    fn write(&mut self, hold: &HeldReplies, session: &UpstreamSession) {
         while self.released > 0
             && self.broken.is_none()
             && let Some(to) = &self.to
         {
-            let outcome = opening.check().and_then(|()| to.try_write(&self.bytes[..self.released]));
+            let outcome = session.check().and_then(|()| to.try_write(&self.bytes[..self.released]));
             match outcome {
                 Ok(written) => {
                     self.bytes.advance(written);
                     self.released -= written;
-                    add(&opening.counters().received_bytes, written);
+                    add(&session.counters().received_bytes, written);
                     hold.forget(written);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -87,75 +120,145 @@ impl Content {
             }
         }
         if self.bytes.is_empty() {
-            // Memory is for connections that have something to say.
+            // Idle connections keep no buffer.
             self.bytes = BytesMut::new();
         }
     }
 }
 
-/// The connection's own end of its queue. Dropping it drops what is held.
+/// The end of the queue that the connection's task owns. Dropping it drops the held replies.
 pub(crate) struct Replies {
     queue: Arc<Queue>,
-    hold: Arc<Hold>,
-    opening: Arc<Opening>,
-    /// What ended the way from the target: `Ok` where it said so itself.
+    hold: Arc<HeldReplies>,
+    session: Arc<UpstreamSession>,
+    /// How the stream from the target ended: `Ok` when the target closed it.
     target_end: Option<io::Result<()>>,
+    /// Whether the held replies were searched for refusals of a target that is being replaced.
+    searched: bool,
 }
 
 impl Replies {
-    pub(crate) fn new(to: OwnedWriteHalf, hold: Arc<Hold>, opening: Arc<Opening>) -> Self {
+    pub(crate) fn new(to: OwnedWriteHalf, hold: Arc<HeldReplies>, session: Arc<UpstreamSession>) -> Self {
         let content = Content { to: Some(to), ..Content::default() };
-        Self { queue: Arc::new(Queue { content: Mutex::new(content) }), hold, opening, target_end: None }
+        let queue = Arc::new(Queue { content: Mutex::new(content) });
+        Self { queue, hold, session, target_end: None, searched: false }
     }
 
-    /// Reads what there is into the queue, while there is room; ready when the target's end has been passed on.
+    /// Reads available bytes into the queue while there is room. Ready when the target's end of stream has
+    /// been passed on, which does not happen while the target is being replaced.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         from: &mut (impl AsyncRead + Unpin),
+        stage: Stage,
     ) -> Poll<io::Result<()>> {
+        match stage {
+            Stage::Draining if !self.searched => self.drop_refusals(),
+            Stage::Finishing => self.queue.content().release_all(),
+            Stage::Serving => self.searched = false,
+            Stage::Draining | Stage::Closing => {}
+        }
         loop {
-            let room = ready!(self.poll_room(cx))?;
+            let room = ready!(self.poll_room(cx, stage))?;
             if room == 0 {
                 return Poll::Ready(Ok(()));
             }
-            let queue = &self.queue;
-            let hold = &self.hold;
-            let read = ready!(poll_read(cx, from, room, |_, read| {
-                if !read.is_empty() {
-                    append(queue, hold, read);
-                }
-                read.len()
-            }));
+            let read = ready!(poll_read(cx, from, room, |_, read| self.take_in(read, stage)));
             match read {
-                Ok(0) => self.target_end = Some(Ok(())),
-                Ok(_) => {}
-                // What was answered before may still be covered.
+                Ok(Read::Some) => {}
+                Ok(Read::End) => self.target_end = Some(Ok(())),
+                // Replies that were read before may still become durable.
                 Err(error) => self.target_end = Some(Err(error)),
             }
         }
     }
 
-    /// Serves a slow client, then says how much may be read; 0 when the end has been passed on.
-    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut content = self.queue.content();
-        if !content.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
-            content.waker = Some(cx.waker().clone());
+    fn take_in(&self, read: &[u8], stage: Stage) -> Read {
+        if read.is_empty() {
+            return Read::End;
         }
-        content.parked = false;
+        let refused = if stage == Stage::Draining { self.hold.protocol().refusal(read) } else { None };
+        let said = &read[..refused.unwrap_or(read.len())];
+        if !said.is_empty() {
+            self.append(said, stage);
+        }
+        if refused.is_some() { Read::End } else { Read::Some }
+    }
+
+    fn append(&self, said: &[u8], stage: Stage) {
+        let mut content = self.queue.content();
+        content.bytes.extend_from_slice(said);
+        self.hold.remember(said.len());
+        if stage == Stage::Finishing || (content.parts.is_empty() && self.hold.protocol().needs_none(said)) {
+            content.release_all();
+            content.write(&self.hold, &self.session);
+            return;
+        }
+        // Registered after the read: the barrier of this generation is sent after the generation ends, so it
+        // covers this read.
+        let generation = self.hold.enlist(&self.queue, content.enlisted);
+        content.enlisted = Some(generation);
+        match content.parts.back_mut() {
+            Some(part) if part.generation == generation => part.bytes += said.len(),
+            _ => content.parts.push_back(Part { generation, bytes: said.len() }),
+        }
+    }
+
+    /// Drops the refusals of a target that is being replaced, and what follows them. The client asks the next
+    /// target.
+    fn drop_refusals(&mut self) {
+        self.searched = true;
+        let mut content = self.queue.content();
+        let released = content.released;
+        if let Some(at) = self.hold.protocol().refusal(&content.bytes[released..]) {
+            self.hold.forget(content.truncate(released + at));
+            self.target_end = Some(Ok(()));
+        }
+    }
+
+    /// Passes on the held replies that may still become durable, when nothing more is read. Then closes the
+    /// stream to the client.
+    pub(crate) fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            let mut content = self.queue.content();
+            content.follow(cx);
+            content.write(&self.hold, &self.session);
+            if let Some(error) = content.broken.take() {
+                return Poll::Ready(Err(error));
+            }
+            let awaited = content.parts.front().is_some_and(|part| self.hold.awaits(part.generation));
+            match &content.to {
+                Some(to) if content.released > 0 => ready!(to.as_ref().poll_write_ready(cx))?,
+                Some(_) if awaited => {
+                    content.parked = true;
+                    return Poll::Pending;
+                }
+                Some(_) | None => {
+                    content.to = None;
+                    return Poll::Ready(Ok(()));
+                }
+            }
+        }
+    }
+
+    /// Writes to a slow client first, then returns how many bytes may be read; 0 when the end of stream has
+    /// been passed on.
+    fn poll_room(&mut self, cx: &mut Context<'_>, stage: Stage) -> Poll<io::Result<usize>> {
+        let mut content = self.queue.content();
+        content.follow(cx);
         while content.released > 0
             && content.broken.is_none()
             && let Some(to) = &content.to
         {
             ready!(to.as_ref().poll_write_ready(cx))?;
-            content.write(&self.hold, &self.opening);
+            content.write(&self.hold, &self.session);
         }
         if let Some(error) = content.broken.take() {
             return Poll::Ready(Err(error));
         }
         if self.target_end.is_some() {
-            if content.bytes.is_empty() {
-                // Dropping this half says so to the client.
+            if content.bytes.is_empty() && stage != Stage::Draining {
+                // Dropping this half closes the stream to the client.
                 content.to = None;
                 return Poll::Ready(self.target_end.replace(Ok(())).unwrap_or(Ok(())).map(|()| 0));
             }
@@ -170,17 +273,10 @@ impl Replies {
     }
 }
 
-fn append(queue: &Arc<Queue>, hold: &Hold, read: &[u8]) {
-    let mut content = queue.content();
-    // After the read: a barrier for this generation is sent after it ends, so it covers what was read in it.
-    let generation = hold.enlist(queue, content.enlisted);
-    content.enlisted = Some(generation);
-    content.bytes.extend_from_slice(read);
-    hold.remember(read.len());
-    match content.parts.back_mut() {
-        Some(part) if part.generation == generation => part.bytes += read.len(),
-        _ => content.parts.push_back(Part { generation, bytes: read.len() }),
-    }
+/// The result of a read.
+enum Read {
+    Some,
+    End,
 }
 
 impl Drop for Replies {
@@ -188,7 +284,8 @@ impl Drop for Replies {
         let left = std::mem::take(&mut *self.queue.content());
         self.hold.forget(left.bytes.len());
         if let Some(to) = left.to {
-            // The other half closes the socket, and thousands may be closed at once: not each twice.
+            // Dropping the read half closes the socket. A shutdown here would be a second system call for
+            // each of thousands of connections.
             to.forget();
         }
     }

@@ -1,16 +1,21 @@
-//! Bytes between two sockets, as they come.
+//! Copies bytes between two sockets.
 //!
-//! The problem: many connections, most of them idle, each of which must be fast when it is not. The idea: one task for
-//! both directions, and one buffer for each thread, filled and emptied within one poll; only what a slow reader leaves is
-//! kept, and nothing more is read until it is gone. Why no splice(2): ADR 0012.
+//! The problem: there are many connections. Most of them are idle, and each must be fast when it is not. The
+//! idea: one task for both directions, and one buffer for each thread, filled and emptied within one poll.
+//! Only what a slow reader leaves is kept, and nothing more is read until that is gone. ADR 0012 says why
+//! splice(2) is not used.
+//!
+//! If replies are held, a replaced or lost target does not end its connections at once: see [`Stage`].
 
-use crate::opening::Opening;
 use crate::queue::Replies;
+use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, Bytes};
 use primacy_runtime::{Sleep, sleep};
 use rustix::net::sockopt::set_socket_linger;
 use std::cell::RefCell;
+use std::error::Error;
+use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
@@ -22,66 +27,87 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 
-/// The most that is read at once, and so the most that is kept of each direction.
+/// The most bytes that one read takes, and so the most that is buffered for each direction.
 const READ_BYTES_MAX: usize = 64 * 1024;
 
 thread_local! {
     static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BYTES_MAX].into_boxed_slice());
 }
 
-/// Relays until both directions are at their end, or one fails, or the opening has ended; and no longer than `left_open_max`
-/// after the target's end while the client says nothing.
+/// Relays until both directions have ended, one fails, or the session ends. After the target's end of stream,
+/// a client that sends nothing loses its connection after `left_open_max`.
 ///
 /// # Errors
-/// The first of either side.
+/// The first error of either side.
 pub(crate) async fn run(
     client: TcpStream,
     target: TcpStream,
-    opening: Arc<Opening>,
+    session: Arc<UpstreamSession>,
     left_open_max: Duration,
 ) -> io::Result<()> {
     let mut target = Target::new(target);
-    let mut client = Client::new(client, &opening);
+    let mut client = Client::new(client, &session);
     let mut requests = Pump::default();
-    let counters = opening.counters();
+    let counters = session.counters();
     let (sent, received) = (&counters.sent_bytes, &counters.received_bytes);
     let mut left_open = LeftOpen { max: left_open_max, timer: None };
-    poll_fn(|cx| {
+    let mut follower = session.follow();
+    let ended = poll_fn(|cx| {
+        let stage = follower.stage(cx);
         let (mut from_target, mut to_target) = target.0.split();
         let (forth, back) = match &mut client {
             Client::Plain { stream, replies } => {
                 let (mut from, mut to) = stream.split();
                 (
-                    requests.poll(cx, &mut from, &mut to_target, &opening, sent)?,
-                    replies.poll(cx, &mut from_target, &mut to, &opening, received)?,
+                    requests.poll(cx, &mut from, &mut to_target, &session, sent)?,
+                    replies.poll(cx, &mut from_target, &mut to, &session, received)?,
                 )
             }
-            Client::Held { from, replies } => (
-                requests.poll(cx, from, &mut to_target, &opening, sent)?,
-                replies.poll(cx, &mut from_target)?,
-            ),
+            Client::Held { .. } if stage == Stage::Closing => return Poll::Ready(Ok(Ended::Replaced)),
+            Client::Held { from, replies } => {
+                let forth = match stage {
+                    Stage::Serving => requests.poll_held(cx, from, &mut to_target, &session, sent)?,
+                    Stage::Draining | Stage::Closing => Poll::Pending,
+                    Stage::Finishing => requests.poll_end(cx, &mut to_target),
+                };
+                (forth, replies.poll(cx, &mut from_target, stage)?)
+            }
         };
         match (forth, back) {
-            (Poll::Ready(()), Poll::Ready(())) => Poll::Ready(io::Result::Ok(())),
-            (Poll::Pending, Poll::Ready(())) => left_open.poll(cx).map(Ok),
+            (_, Poll::Ready(())) if stage == Stage::Finishing => Poll::Ready(Ok(Ended::Replaced)),
+            (Poll::Ready(()), Poll::Ready(())) => Poll::Ready(io::Result::Ok(Ended::ByBoth)),
+            (Poll::Pending, Poll::Ready(())) => left_open.poll(cx).map(|()| Ok(Ended::ByBoth)),
             (_, Poll::Pending) => Poll::Pending,
         }
     })
     .await?;
-    if opening.is_open() {
-        target.has_all();
+    match ended {
+        Ended::ByBoth if session.is_open() => target.has_all(),
+        Ended::ByBoth => {}
+        Ended::Replaced => {
+            drop(target);
+            client.finish().await?;
+        }
     }
     Ok(())
 }
 
-/// How long a client has said nothing since its target said all.
+/// Why the relay ended.
+enum Ended {
+    /// Both sides closed their streams.
+    ByBoth,
+    /// The target is no longer the primary.
+    Replaced,
+}
+
+/// How long the client has sent nothing since the target closed its stream.
 struct LeftOpen {
     max: Duration,
     timer: Option<Sleep>,
 }
 
 impl LeftOpen {
-    /// Ready when that is too long. Whatever else woke the relay begins the time anew.
+    /// Ready when `max` has passed. Any other event that wakes the relay restarts the timer.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.timer.as_mut().is_some_and(|timer| Pin::new(timer).poll(cx).is_ready()) {
             return Poll::Ready(());
@@ -90,29 +116,39 @@ impl LeftOpen {
     }
 }
 
-/// The client's socket, the way back of which a hold shares.
+/// The client's socket. If replies are held, the queue owns its write half.
 enum Client {
     Plain { stream: TcpStream, replies: Pump },
     Held { from: OwnedReadHalf, replies: Replies },
 }
 
 impl Client {
-    fn new(stream: TcpStream, opening: &Arc<Opening>) -> Client {
-        let Some(hold) = opening.hold() else {
+    fn new(stream: TcpStream, session: &Arc<UpstreamSession>) -> Client {
+        let Some(hold) = session.hold() else {
             return Client::Plain { stream, replies: Pump::default() };
         };
         let (from, to) = stream.into_split();
-        Client::Held { from, replies: Replies::new(to, hold.clone(), opening.clone()) }
+        Client::Held { from, replies: Replies::new(to, hold.clone(), session.clone()) }
+    }
+
+    /// Passes on the last replies and takes no further request. What the client still sends is read and
+    /// discarded: otherwise the kernel would answer it with a reset, which may overtake the replies.
+    async fn finish(self) -> io::Result<()> {
+        let Client::Held { mut from, mut replies } = self else { return Ok(()) };
+        poll_fn(|cx| replies.poll_rest(cx)).await?;
+        while poll_fn(|cx| poll_read(cx, &mut from, READ_BYTES_MAX, |_, read| !read.is_empty())).await? {}
+        Ok(())
     }
 }
 
-/// The target's socket. What our kernel still holds for it must not arrive after the end of the opening, nor once this process is
-/// gone: any close but one in order resets the connection and discards that.
+/// The target's socket. Bytes that the kernel still buffers for the target must not arrive after the end of
+/// the session or of this process. So the socket is reset when it is closed, which discards them, unless the
+/// relay ended in order.
 struct Target(TcpStream);
 
 impl Target {
     fn new(stream: TcpStream) -> Target {
-        // It fails only on a socket that is gone already.
+        // Fails only on a socket that is closed already.
         let _ = stream.set_zero_linger();
         Target(stream)
     }
@@ -122,7 +158,8 @@ impl Target {
     }
 }
 
-/// Reads into the buffer of this thread, at most `bytes_max`, and hands what came to `take`; nothing at the end.
+/// Reads at most `bytes_max` into this thread's buffer and gives the bytes to `take`; an empty slice at the
+/// end of stream.
 pub(crate) fn poll_read<T>(
     cx: &mut Context<'_>,
     from: &mut (impl AsyncRead + Unpin),
@@ -136,35 +173,81 @@ pub(crate) fn poll_read<T>(
     })
 }
 
-/// One direction.
+/// An error of the side that is written to, not of the side that is read.
+#[derive(Debug)]
+struct TakesNoMore(io::Error);
+
+impl fmt::Display for TakesNoMore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Error for TakesNoMore {}
+
+fn takes_no_more(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), TakesNoMore(error))
+}
+
+/// One direction of a relay.
 #[derive(Default)]
 struct Pump {
-    /// What was read and not yet taken by the other side.
+    /// Bytes that were read and that the other side has not taken yet.
     rest: Bytes,
     at_end: bool,
     done: bool,
 }
 
 impl Pump {
-    /// Moves what there is; ready when the end has been passed on.
+    /// [`Pump::poll`] for a connection whose replies are held. When the target takes no more requests, only
+    /// this direction ends: the target may still have answered earlier ones.
+    fn poll_held(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: &mut OwnedReadHalf,
+        to: &mut (impl AsyncWrite + Unpin),
+        session: &UpstreamSession,
+        counter: &AtomicU64,
+    ) -> Poll<io::Result<()>> {
+        let polled = self.poll(cx, from, to, session, counter);
+        if let Poll::Ready(Err(error)) = &polled
+            && error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<TakesNoMore>)
+        {
+            self.done = true;
+            return Poll::Ready(Ok(()));
+        }
+        polled
+    }
+
+    /// Closes the stream to the target, and drops requests that were not passed on yet.
+    fn poll_end(&mut self, cx: &mut Context<'_>, to: &mut (impl AsyncWrite + Unpin)) -> Poll<()> {
+        if !self.done {
+            // Fails only if the target is gone already.
+            let _ = ready!(Pin::new(to).poll_shutdown(cx));
+            self.done = true;
+        }
+        Poll::Ready(())
+    }
+
+    /// Copies available bytes. Ready when the end of stream has been passed on.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
-        opening: &Opening,
+        session: &UpstreamSession,
         counter: &AtomicU64,
     ) -> Poll<io::Result<()>> {
         while !self.done {
-            ready!(self.poll_rest(cx, to, opening, counter))?;
+            ready!(self.poll_rest(cx, to, session, counter))?;
             if self.at_end {
-                ready!(Pin::new(&mut *to).poll_shutdown(cx))?;
+                ready!(Pin::new(&mut *to).poll_shutdown(cx)).map_err(takes_no_more)?;
                 self.done = true;
                 break;
             }
             self.rest = ready!(poll_read(cx, from, READ_BYTES_MAX, |cx, read| {
                 self.at_end = read.is_empty();
-                write_now(cx, read, to, opening, counter)
+                write_now(cx, read, to, session, counter)
             }))??;
         }
         Poll::Ready(Ok(()))
@@ -174,19 +257,19 @@ impl Pump {
         &mut self,
         cx: &mut Context<'_>,
         to: &mut (impl AsyncWrite + Unpin),
-        opening: &Opening,
+        session: &UpstreamSession,
         counter: &AtomicU64,
     ) -> Poll<io::Result<()>> {
         if self.rest.is_empty() {
             return Poll::Ready(Ok(()));
         }
         while !self.rest.is_empty() {
-            opening.check()?;
-            let written = ready!(Pin::new(&mut *to).poll_write(cx, &self.rest))?;
+            session.check()?;
+            let written = ready!(Pin::new(&mut *to).poll_write(cx, &self.rest)).map_err(takes_no_more)?;
             add(counter, written);
             self.rest.advance(written);
         }
-        // An emptied `Bytes` keeps its memory.
+        // An emptied `Bytes` would keep its memory.
         self.rest = Bytes::new();
         Poll::Ready(Ok(()))
     }
@@ -197,15 +280,15 @@ fn write_now(
     cx: &mut Context<'_>,
     bytes: &[u8],
     to: &mut (impl AsyncWrite + Unpin),
-    opening: &Opening,
+    session: &UpstreamSession,
     counter: &AtomicU64,
 ) -> io::Result<Bytes> {
     if bytes.is_empty() {
         return Ok(Bytes::new());
     }
-    opening.check()?;
+    session.check()?;
     let written = match Pin::new(to).poll_write(cx, bytes) {
-        Poll::Ready(written) => written?,
+        Poll::Ready(written) => written.map_err(takes_no_more)?,
         Poll::Pending => 0,
     };
     add(counter, written);

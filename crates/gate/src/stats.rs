@@ -6,29 +6,29 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 /// What a gate has done so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GateStats {
-    /// Connections that are open now, those whose target is still being connected included.
+    /// Open connections, including those whose target is still being connected.
     pub open: usize,
-    /// Connections taken in.
+    /// Connections that were accepted.
     pub accepted_total: u64,
-    /// Connections closed at once: no open door, or too many of them.
+    /// Connections that were closed at once: the gate was closed, or too many connections were open.
     pub refused_total: u64,
     /// Connections closed because the target could not be reached.
     pub unreachable_total: u64,
-    /// Connections cut because the door ended.
+    /// Connections that were cut because the upstream session ended.
     pub cut_total: u64,
     /// Bytes passed on to the target.
     pub sent_bytes_total: u64,
     /// Bytes passed on to clients.
     pub received_bytes_total: u64,
-    /// Bytes of replies that wait, for their cover or for a slow client.
+    /// Bytes of replies that wait, until their writes are durable or for a slow client.
     pub held_bytes: u64,
-    /// Barriers asked for.
+    /// Barriers that were sent.
     pub barriers_total: u64,
-    /// Barriers that failed, each of which cut every connection.
+    /// Barriers that failed. Each of them cut every connection.
     pub barriers_failed_total: u64,
 }
 
-/// The same, as it is counted.
+/// The live counters behind [`GateStats`].
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     open: AtomicUsize,
@@ -48,13 +48,13 @@ impl Counters {
         self.open.load(Ordering::SeqCst)
     }
 
-    /// A place for one more connection, unless `max` are taken.
-    pub(crate) fn seat(self: &Arc<Self>, max: usize) -> Option<Seat> {
+    /// Reserves a slot for one more connection, unless `max` are taken.
+    pub(crate) fn slot(self: &Arc<Self>, max: usize) -> Option<ConnectionSlot> {
         let one_more = |open: usize| (open < max).then_some(open + 1);
         self.open
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more)
             .ok()
-            .map(|_| Seat { counters: self.clone() })
+            .map(|_| ConnectionSlot { counters: self.clone() })
     }
 
     pub(crate) fn snapshot(&self) -> GateStats {
@@ -78,13 +78,13 @@ pub(crate) fn add(counter: &AtomicU64, by: usize) {
     counter.fetch_add(by as u64, Ordering::Relaxed);
 }
 
-/// The place of one open connection, free again when dropped.
+/// The slot of one open connection, freed when dropped.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct ConnectionSlot {
     counters: Arc<Counters>,
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.counters.open.fetch_sub(1, Ordering::SeqCst);
     }

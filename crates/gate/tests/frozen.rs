@@ -1,17 +1,19 @@
-//! A process that freezes and wakes long after its lease has ended passes nothing on, although no timer has run yet.
+//! A process that freezes and wakes long after its lease has ended passes nothing on, even before any timer
+//! has run.
 //!
-//! The clock is the test's, and timers never fire: what holds the bytes back is the look at the clock before each write.
+//! The test sets the clock, and timers never fire. Only the check of the clock before each write holds the
+//! bytes back.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
-use common::cover::Steered;
+use common::tracker::Steered;
 use common::{Stand, door_to, held_door_to, read_to_the_end, soon};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_core::{Moment, WallTime};
-use primacy_gate::Door;
+use primacy_gate::{StreamEnd, Upstream};
 use primacy_runtime::{Backend, Job, Stream, install};
 use std::io;
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 const LEASE_END: Moment = Moment(1_000_000);
 
-/// tokio, but for a clock that stands still until it is set.
+/// tokio with a clock that stands still until the test sets it.
 #[derive(Default)]
 struct Stopped {
     now_us: AtomicU64,
@@ -54,11 +56,11 @@ impl Backend for Stopped {
     }
 }
 
-/// A client and its target with a gate between them, through which a byte has gone.
-async fn connected(door: impl FnOnce(std::net::SocketAddr) -> Door) -> (Stand, TcpStream, TcpStream) {
+/// A client and its target with a gate between them, after one byte has passed.
+async fn connected(upstream: impl FnOnce(std::net::SocketAddr) -> Upstream) -> (Stand, TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let door = Door { until: Some(LEASE_END), ..door(listener.local_addr().unwrap()) };
-    let stand = Stand::new(Some(door)).await;
+    let upstream = Upstream { until: Some(LEASE_END), ..upstream(listener.local_addr().unwrap()) };
+    let stand = Stand::new(Some(upstream)).await;
     let mut client = stand.client().await;
     client.write_all(b"a").await.unwrap();
     let (mut target, _) = soon("the gate", listener.accept()).await.unwrap();
@@ -68,7 +70,7 @@ async fn connected(door: impl FnOnce(std::net::SocketAddr) -> Door) -> (Stand, T
 }
 
 #[tokio::test]
-async fn a_request_that_was_read_before_the_end_is_not_written_after_it() {
+async fn a_request_is_not_relayed_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
     let (stand, mut client, mut target) = connected(door_to).await;
@@ -80,7 +82,7 @@ async fn a_request_that_was_read_before_the_end_is_not_written_after_it() {
 }
 
 #[tokio::test]
-async fn a_reply_is_not_written_after_the_end_either() {
+async fn a_reply_is_not_relayed_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
     let (_stand, mut client, mut target) = connected(door_to).await;
@@ -90,23 +92,23 @@ async fn a_reply_is_not_written_after_the_end_either() {
 }
 
 #[tokio::test]
-async fn a_held_reply_is_not_released_after_the_end() {
+async fn a_held_reply_is_not_released_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
-    let (cover, mut questions) = Steered::new();
-    let held = cover.clone();
+    let (tracker, mut questions) = Steered::new();
+    let held = tracker.clone();
     let (stand, mut client, mut target) = connected(|target| held_door_to(target, held)).await;
     target.write_all(b"written").await.unwrap();
     let answer = soon("a barrier", questions.recv()).await.unwrap();
     clock.wake_after_ten_seconds();
-    cover.cover_up_to(100);
-    answer.send(Ok(100)).unwrap();
+    tracker.cover_up_to(100);
+    answer.send(Ok(StreamEnd::At(100))).unwrap();
     assert_eq!(read_to_the_end(&mut client).await, b"");
     assert_eq!(stand.gate.stats().received_bytes_total, 0);
 }
 
 #[tokio::test]
-async fn a_new_connection_is_refused_after_the_end() {
+async fn a_new_connection_is_refused_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
     let (stand, _client, _target) = connected(door_to).await;

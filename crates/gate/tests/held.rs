@@ -1,11 +1,13 @@
-//! Replies wait for their cover. The target is the test's, and so is every answer of the cover.
+//! The gate holds each reply until its writes are durable. The test plays the target and the durability
+//! tracker.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
-use common::cover::{Asked, Steered};
+use common::tracker::{Asked, Steered};
 use common::{Stand, door_to, eventually, held_door_to, read_to_the_end, soon};
+use primacy_gate::StreamEnd;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,15 +17,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// A gate that holds, and both ends of one connection through it.
+/// A gate that holds replies, and both ends of one connection through it.
 struct Scene {
     stand: Stand,
-    cover: Arc<Steered>,
+    tracker: Arc<Steered>,
     questions: UnboundedReceiver<Asked>,
     listener: TcpListener,
     client: TcpStream,
     target: TcpStream,
-    /// Bytes that targets have said, and that clients have heard.
+    /// Bytes that targets have sent, and that clients have received.
     said: u64,
     heard: u64,
 }
@@ -33,13 +35,13 @@ impl Scene {
         Self::of(Steered::new()).await
     }
 
-    async fn of((cover, questions): (Arc<Steered>, UnboundedReceiver<Asked>)) -> Scene {
+    async fn of((tracker, questions): (Arc<Steered>, UnboundedReceiver<Asked>)) -> Scene {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let door = held_door_to(listener.local_addr().unwrap(), cover.clone());
-        let stand = Stand::new(Some(door)).await;
+        let upstream = held_door_to(listener.local_addr().unwrap(), tracker.clone());
+        let stand = Stand::new(Some(upstream)).await;
         let client = stand.client().await;
         let (target, _) = soon("the gate", listener.accept()).await.unwrap();
-        Scene { stand, cover, questions, listener, client, target, said: 0, heard: 0 }
+        Scene { stand, tracker, questions, listener, client, target, said: 0, heard: 0 }
     }
 
     fn address(&self) -> SocketAddr {
@@ -52,7 +54,8 @@ impl Scene {
                 let client = self.stand.client().await;
                 tokio::select! {
                     accepted = self.listener.accept() => return (client, accepted.unwrap().0),
-                    // Refused: a gate whose barrier has failed takes a moment to open again.
+                    // The gate refused the connection: after a failed barrier it takes a moment to open
+                    // again.
                     _ = client.readable() => {}
                 }
             }
@@ -60,14 +63,15 @@ impl Scene {
         .await
     }
 
-    /// The target says `bytes`, and the gate has read them.
+    /// The target sends `bytes`, and the gate has read them.
     async fn target_says(&mut self, bytes: &[u8]) {
         self.target.write_all(bytes).await.unwrap();
         self.said += bytes.len() as u64;
         self.all_is_counted().await;
     }
 
-    /// What clients have heard is counted as passed on, and the rest of what targets have said as held.
+    /// Waits until the gate counts what clients have received as passed on, and the rest of what targets have
+    /// sent as held.
     async fn all_is_counted(&self) {
         eventually("the gate to count what was said", async || {
             let stats = self.stand.gate.stats();
@@ -88,7 +92,8 @@ impl Scene {
         self.all_is_counted().await;
     }
 
-    /// Nothing is on its way: what was released arrived, and a byte that was released wrongly would have, too.
+    /// The client has received every released byte. A byte that was released wrongly would have arrived as
+    /// well.
     fn client_hears_nothing(&self) {
         let error = self.client.try_read(&mut [0]).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
@@ -107,7 +112,7 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_pass_at_once_and_a_reply_waits_for_its_cover() {
+async fn a_reply_is_held_until_its_offset_is_durable_and_requests_pass_at_once() {
     let mut scene = Scene::new().await;
     scene.client.write_all(b"set").await.unwrap();
     let mut request = [0; 3];
@@ -115,22 +120,22 @@ async fn requests_pass_at_once_and_a_reply_waits_for_its_cover() {
     scene.target_says(b"done").await;
     let asked = scene.barrier().await;
     scene.client_hears_nothing();
-    asked.send(Ok(100)).unwrap();
-    scene.cover.cover_up_to(99);
+    asked.send(Ok(StreamEnd::At(100))).unwrap();
+    scene.tracker.cover_up_to(99);
     scene.target_says(b"!").await;
-    // It is asked after what 99 covers was released.
-    scene.barrier().await.send(Ok(101)).unwrap();
+    // This barrier is sent after the replies up to offset 99 were released.
+    scene.barrier().await.send(Ok(StreamEnd::At(101))).unwrap();
     scene.client_hears_nothing();
-    scene.cover.cover_up_to(100);
+    scene.tracker.cover_up_to(100);
     scene.client_hears(b"done").await;
     scene.client_hears_nothing();
-    scene.cover.cover_up_to(101);
+    scene.tracker.cover_up_to(101);
     scene.client_hears(b"!").await;
     assert_eq!(scene.stand.gate.stats().received_bytes_total, 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_barrier_is_in_flight_and_covers_what_was_read_before_it_was_sent() {
+async fn one_barrier_at_a_time_covers_only_replies_read_before_it() {
     let mut scene = Scene::new().await;
     let (mut other, mut other_target) = scene.another().await;
     scene.target_says(b"first").await;
@@ -140,113 +145,113 @@ async fn one_barrier_is_in_flight_and_covers_what_was_read_before_it_was_sent() 
     scene.said += 5;
     scene.all_is_counted().await;
     assert!(scene.questions.is_empty());
-    // Whatever is covered: the first barrier says nothing of what was read after it was sent.
-    scene.cover.cover_up_to(1_000);
-    first.send(Ok(10)).unwrap();
+    // Whatever is durable: the first barrier says nothing about replies that were read after it was sent.
+    scene.tracker.cover_up_to(1_000);
+    first.send(Ok(StreamEnd::At(10))).unwrap();
     scene.client_hears(b"first").await;
     let second = scene.barrier().await;
     assert_eq!(scene.stand.gate.stats().held_bytes, 11);
-    second.send(Ok(20)).unwrap();
+    second.send(Ok(StreamEnd::At(20))).unwrap();
     let mut heard = [0; 5];
     soon("the other's reply", other.read_exact(&mut heard)).await.unwrap();
     assert_eq!(&heard, b"other");
     scene.heard += 5;
     scene.client_hears(b"second").await;
     assert_eq!(scene.stand.gate.stats().barriers_total, 2);
-    assert_eq!(scene.cover.in_flight_max.load(Ordering::SeqCst), 1);
+    assert_eq!(scene.tracker.in_flight_max.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_that_is_covered_already_releases_at_once() {
+async fn a_reply_at_a_durable_offset_is_released_at_once() {
     let mut scene = Scene::new().await;
-    scene.cover.cover_up_to(50);
+    scene.tracker.cover_up_to(50);
     for _ in 0..3 {
         scene.target_says(b"value").await;
-        scene.barrier().await.send(Ok(50)).unwrap();
+        scene.barrier().await.send(Ok(StreamEnd::At(50))).unwrap();
         scene.client_hears(b"value").await;
     }
     assert_eq!(scene.stand.gate.stats().held_bytes, 0);
-    // Silence asks nothing.
+    // Without new replies the gate sends no barrier.
     assert!(scene.questions.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_barrier_drops_what_is_held_and_the_next_connection_begins_anew() {
+async fn a_failed_barrier_drops_held_replies_and_the_next_connection_works() {
     let mut scene = Scene::new().await;
     scene.target_says(b"never heard").await;
     scene.barrier().await.send(Err(io::Error::other("the primary is gone"))).unwrap();
     let mut scene = scene.cut().await;
-    scene.cover.cover_up_to(1_000);
+    scene.tracker.cover_up_to(1_000);
     assert_eq!(scene.stand.gate.stats().barriers_failed_total, 1);
     (scene.client, scene.target) = scene.another().await;
     scene.target_says(b"anew").await;
-    scene.barrier().await.send(Ok(1)).unwrap();
+    scene.barrier().await.send(Ok(StreamEnd::At(1))).unwrap();
     scene.client_hears(b"anew").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reply_that_nobody_covers_is_given_up() {
+async fn a_held_reply_whose_offset_never_becomes_durable_times_out() {
     let mut scene = Scene::of(Steered::patient_for(Duration::from_millis(300))).await;
     scene.target_says(b"done").await;
-    scene.barrier().await.send(Ok(100)).unwrap();
+    scene.barrier().await.send(Ok(StreamEnd::At(100))).unwrap();
     scene.cut().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_the_door_drops_what_is_held() {
+async fn closing_the_gate_drops_held_replies() {
     let mut scene = Scene::new().await;
     scene.target_says(b"never heard").await;
     let asked = scene.barrier().await;
-    scene.stand.door.send(None);
+    scene.stand.upstream.send(None);
     let scene = scene.cut().await;
-    scene.cover.cover_up_to(1_000);
-    let _ = asked.send(Ok(1));
+    scene.tracker.cover_up_to(1_000);
+    let _ = asked.send(Ok(StreamEnd::At(1)));
     assert_eq!(scene.stand.gate.stats().received_bytes_total, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_goes_back_is_a_failure() {
+async fn a_stream_offset_that_goes_back_cuts_the_connection() {
     let mut scene = Scene::new().await;
     scene.target_says(b"one").await;
-    scene.barrier().await.send(Ok(100)).unwrap();
+    scene.barrier().await.send(Ok(StreamEnd::At(100))).unwrap();
     scene.target_says(b"two").await;
-    scene.barrier().await.send(Ok(60)).unwrap();
+    scene.barrier().await.send(Ok(StreamEnd::At(60))).unwrap();
     scene.cut().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_cover_decides_about_what_is_held_and_holding_itself_cannot_end() {
+async fn a_new_tracker_releases_held_replies_and_an_upstream_without_one_cuts_the_connection() {
     let mut scene = Scene::new().await;
     scene.target_says(b"written").await;
-    scene.barrier().await.send(Ok(100)).unwrap();
+    scene.barrier().await.send(Ok(StreamEnd::At(100))).unwrap();
     let (nearer, mut questions) = Steered::new();
     nearer.cover_up_to(100);
-    scene.stand.door.send(Some(held_door_to(scene.address(), nearer.clone())));
+    scene.stand.upstream.send(Some(held_door_to(scene.address(), nearer.clone())));
     scene.client_hears(b"written").await;
     scene.target_says(b"again").await;
     let asked = soon("a barrier", questions.recv()).await.unwrap();
     scene.client_hears_nothing();
-    drop(asked.send(Ok(100)));
+    drop(asked.send(Ok(StreamEnd::At(100))));
     scene.client_hears(b"again").await;
     scene.target_says(b"never heard").await;
-    scene.stand.door.send(Some(door_to(scene.address())));
+    scene.stand.upstream.send(Some(door_to(scene.address())));
     scene.cut().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_target_said_before_its_end_is_heard_once_covered() {
+async fn replies_sent_before_the_target_closed_are_released_once_durable() {
     let mut scene = Scene::new().await;
     scene.target_says(b"last words").await;
     let asked = scene.barrier().await;
     scene.target.shutdown().await.unwrap();
     scene.client_hears_nothing();
-    asked.send(Ok(100)).unwrap();
-    scene.cover.cover_up_to(100);
+    asked.send(Ok(StreamEnd::At(100))).unwrap();
+    scene.tracker.cover_up_to(100);
     assert_eq!(read_to_the_end(&mut scene.client).await, b"last words");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_held_is_bounded_and_stops_the_target() {
+async fn held_replies_are_bounded_and_the_target_has_to_wait() {
     let mut scene = Scene::new().await;
     let block = vec![7; 1 << 16];
     let mut said = 0;
@@ -257,11 +262,11 @@ async fn what_is_held_is_bounded_and_stops_the_target() {
     }
     let held = scene.stand.gate.stats().held_bytes as usize;
     assert!(held <= 1 << 20 && held < said, "{held} of {said} held");
-    scene.cover.cover_up_to(u64::MAX);
+    scene.tracker.cover_up_to(u64::MAX);
     let Scene { stand, mut client, mut target, mut questions, .. } = scene;
     let answering = tokio::spawn(async move {
         while let Some(asked) = questions.recv().await {
-            let _ = asked.send(Ok(1));
+            let _ = asked.send(Ok(StreamEnd::At(1)));
         }
     });
     target.shutdown().await.unwrap();
@@ -271,14 +276,14 @@ async fn what_is_held_is_bounded_and_stops_the_target() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_read_holds_up_nobody_else() {
+async fn a_client_that_does_not_read_does_not_delay_other_clients() {
     let mut scene = Scene::new().await;
     let (mut other, mut other_target) = scene.another().await;
-    scene.cover.cover_up_to(u64::MAX);
+    scene.tracker.cover_up_to(u64::MAX);
     let mut questions = std::mem::replace(&mut scene.questions, tokio::sync::mpsc::unbounded_channel().1);
     let answering = tokio::spawn(async move {
         while let Some(asked) = questions.recv().await {
-            let _ = asked.send(Ok(1));
+            let _ = asked.send(Ok(StreamEnd::At(1)));
         }
     });
     let block = vec![7; 1 << 16];

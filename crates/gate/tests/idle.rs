@@ -1,4 +1,4 @@
-//! Ten thousand idle connections are cheap and in nobody's way.
+//! Ten thousand idle connections need little memory and do not slow down the others.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
@@ -7,12 +7,12 @@ mod common;
 use common::{Stand, door_to, eventually, exchange, raise_open_files, thrifty_echo};
 
 const CONNECTIONS: usize = 10_000;
-/// The client's, the gate's two, and the target's: all of them are in this process.
+/// One of the client, two of the gate and one of the target: all of them are in this process.
 const FILES_EACH: usize = 4;
-/// With the tasks and sockets of client, gate and target; far less than one buffer.
+/// Includes the tasks and sockets of client, gate and target. Far less than one buffer.
 const BYTES_EACH_MAX: usize = 8 * 1024;
 
-/// What this process holds in memory.
+/// The resident memory of this process.
 fn resident_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
@@ -28,7 +28,7 @@ async fn ten_thousand_idle_connections_hold_no_buffers() {
         println!("{files} open files are permitted here: tested with {connections} connections");
     }
     let stand = Stand::new(Some(door_to(thrifty_echo().await))).await;
-    // The first ones bring what is there once: threads' buffers, tables.
+    // The first connection allocates what exists once: buffers of threads, tables.
     let mut clients = vec![stand.echoed_client().await];
     let before = resident_bytes();
     while clients.len() < connections {
@@ -41,7 +41,7 @@ async fn ten_thousand_idle_connections_hold_no_buffers() {
         assert_eq!(exchange(client, b"awake").await.unwrap(), b"awake");
     }
     assert_eq!(stand.gate.connections(), connections);
-    stand.door.send(None);
+    stand.upstream.send(None);
     eventually("all to be closed", async || stand.gate.connections() == 0).await;
     assert_eq!(stand.gate.stats().cut_total, connections as u64);
 }

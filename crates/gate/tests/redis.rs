@@ -1,11 +1,12 @@
-//! A real Redis behind a gate that holds replies, and the stock commands that such a gate must not disturb.
+//! A real Redis behind a gate that holds replies, and the standard commands that must keep working through
+//! it.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
-use common::cover::Asking;
 use common::resp::{Reply, Resp};
+use common::tracker::Asking;
 use common::{Stand, door_to, eventually, held_door_to, soon};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::net::SocketAddr;
@@ -14,25 +15,26 @@ use std::time::Duration;
 
 struct Scene {
     stand: Stand,
-    cover: Arc<Asking>,
+    tracker: Arc<Asking>,
     redis: SocketAddr,
     server: RedisServer,
     workdir: Workdir,
 }
 
 impl Scene {
-    /// With `steered`, nothing is covered until the test says so; otherwise each barrier covers what it covers.
+    /// With `steered`, no offset is durable until the test says so. Otherwise each barrier's offset is
+    /// durable at once.
     async fn new(steered: bool, config: &[&str]) -> Scene {
         let workdir = Workdir::create().unwrap();
         let mut options = RedisOptions::new("primary", workdir.subdir("primary").unwrap());
         options.config = config.iter().map(|&line| line.to_owned()).collect();
-        // An idle stream, so that offsets move with the test's writes alone.
+        // No pings, so that the offset moves only with the test's writes.
         options.config.push("repl-ping-replica-period 3600".to_owned());
         let server = RedisServer::start(options).await.unwrap();
         let redis = server.address().parse().unwrap();
-        let cover = Asking::new(redis, !steered).await;
-        let stand = Stand::new(Some(held_door_to(redis, cover.clone()))).await;
-        Scene { stand, cover, redis, server, workdir }
+        let tracker = Asking::new(redis, !steered).await;
+        let stand = Stand::new(Some(held_door_to(redis, tracker.clone()))).await;
+        Scene { stand, tracker, redis, server, workdir }
     }
 
     async fn client(&self) -> Resp {
@@ -49,7 +51,7 @@ impl Scene {
         let replica = RedisServer::start(options).await.unwrap();
         let mut direct = self.direct().await;
         eventually("the replica to attach", async || match call(&mut direct, "ROLE").await {
-            // Only those that are online are listed.
+            // Redis lists only replicas that are online.
             Reply::Array(role) => matches!(role.get(2), Some(Reply::Array(replicas)) if !replicas.is_empty()),
             other => panic!("{other:?} is no role"),
         })
@@ -68,7 +70,7 @@ async fn reply(client: &mut Resp) -> Reply {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_is_answered_once_the_stream_is_covered_up_to_it() {
+async fn a_write_is_acknowledged_once_the_stream_is_durable_up_to_it() {
     let scene = Scene::new(true, &[]).await;
     let _replica = scene.replica().await;
     let mut client = scene.client().await;
@@ -76,13 +78,13 @@ async fn a_write_is_answered_once_the_stream_is_covered_up_to_it() {
     eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
     let mut direct = scene.direct().await;
     assert_eq!(call(&mut direct, "GET key").await, Reply::bulk("value"));
-    let end = scene.cover.offset().await;
+    let end = scene.tracker.offset().await;
     assert!(end > 0);
-    scene.cover.covered.send(end - 1);
+    scene.tracker.covered.send(end - 1);
     assert!(tokio::time::timeout(Duration::from_millis(50), client.reply()).await.is_err());
-    scene.cover.covered.send(end);
+    scene.tracker.covered.send(end);
     assert_eq!(reply(&mut client).await, Reply::ok());
-    // A read behind it is covered already.
+    // The read adds nothing to the stream, so its offset is durable already.
     assert_eq!(call(&mut client, "GET key").await, Reply::bulk("value"));
 }
 
@@ -91,7 +93,7 @@ async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
     let scene = Scene::new(true, &[]).await;
     let replica = scene.replica().await;
     let address: SocketAddr = replica.address().parse().unwrap();
-    let covered = scene.cover.covered.clone();
+    let covered = scene.tracker.covered.clone();
     let following = tokio::spawn(async move {
         let mut connection = Resp::connect(address).await.unwrap();
         while let Ok(Reply::Array(role)) = connection.call(&["ROLE"]).await {
@@ -115,29 +117,29 @@ async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_is_killed_leaves_its_replies_to_the_cover() {
+async fn held_replies_of_a_killed_primary_are_released_only_if_durable() {
     let scene = Scene::new(true, &[]).await;
     let _replica = scene.replica().await;
     let mut clients = [scene.client().await, scene.client().await];
     let [covered, uncovered] = &mut clients;
     covered.send(&["SET", "key", "value"]).await.unwrap();
     eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
-    let end = scene.cover.offset().await;
+    let end = scene.tracker.offset().await;
     uncovered.send(&["SET", "key", "other"]).await.unwrap();
     eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 10).await;
     eventually("its barrier", async || scene.stand.gate.stats().barriers_total == 2).await;
-    // So that it has been answered, too.
-    assert!(scene.cover.offset().await > end);
+    // By the time this call returns, the barrier has been answered as well.
+    assert!(scene.tracker.offset().await > end);
     scene.server.kill().unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(50), uncovered.reply()).await.is_err());
-    scene.cover.covered.send(end);
+    scene.tracker.covered.send(end);
     assert_eq!(reply(covered).await, Reply::ok());
-    scene.stand.door.send(None);
+    scene.stand.upstream.send(None);
     assert!(soon("the end", uncovered.reply()).await.is_err());
     assert_eq!(scene.stand.gate.stats().received_bytes_total, 5);
 }
 
-/// The commands that answer late, much, or not at all.
+/// Commands whose replies are late, large or absent.
 async fn stock_commands(scene: &Scene) {
     let mut client = scene.client().await;
     let mut other = scene.client().await;
@@ -186,7 +188,7 @@ async fn stock_commands(scene: &Scene) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_commands_work_held() {
+async fn standard_commands_work_while_replies_are_held() {
     let scene = Scene::new(false, &[]).await;
     let _replica = scene.replica().await;
     stock_commands(&scene).await;
@@ -194,14 +196,14 @@ async fn stock_commands_work_held() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_commands_work_held_with_io_threads() {
+async fn standard_commands_work_with_held_replies_and_io_threads() {
     let scene = Scene::new(false, &["io-threads 3", "io-threads-do-reads yes"]).await;
     let _replica = scene.replica().await;
     stock_commands(&scene).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_commands_work_plain() {
+async fn standard_commands_work_without_held_replies() {
     let scene = Scene::new(false, &[]).await;
     let scene = Scene { stand: Stand::new(Some(door_to(scene.redis))).await, ..scene };
     stock_commands(&scene).await;
@@ -209,7 +211,7 @@ async fn stock_commands_work_plain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_clients_at_once_each_hear_their_own_in_order() {
+async fn concurrent_clients_each_receive_their_own_replies_in_order() {
     let scene = Scene::new(false, &[]).await;
     let _replica = scene.replica().await;
     let clients = (0..64).map(|client| {

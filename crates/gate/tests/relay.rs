@@ -1,4 +1,4 @@
-//! That a relay does what TCP does: ends of one direction, slow readers, and who the client is.
+//! A relay behaves as TCP does: half-closed streams, slow readers, and the address of the client.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_has_said_all_still_hears_the_answer() {
+async fn a_half_closed_client_still_receives_the_answer() {
     let (target, _) = server(|mut stream| async move {
         let mut all = Vec::new();
         stream.read_to_end(&mut all).await.unwrap();
@@ -31,7 +31,7 @@ async fn a_client_that_has_said_all_still_hears_the_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_target_that_has_said_all_still_hears_the_client() {
+async fn a_half_closed_target_still_receives_from_the_client() {
     let heard = Arc::new(AtomicUsize::new(0));
     let count = heard.clone();
     let (target, _) = server(move |mut stream: TcpStream| {
@@ -53,9 +53,9 @@ async fn a_target_that_has_said_all_still_hears_the_client() {
     eventually("the target to hear it", async || heard.load(Ordering::SeqCst) == 10).await;
 }
 
-/// Redis closes idle clients, and a pool that uses none of its connections does not notice.
+/// Redis closes idle clients. A connection pool does not notice that on connections that it does not use.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_ignores_the_end_of_its_target_loses_its_place() {
+async fn an_idle_client_is_disconnected_after_its_target_closed() {
     let (target, _) = server(move |stream: TcpStream| async move { drop(stream) }).await;
     let options = GateOptions { left_open_max: Duration::from_millis(100), ..options() };
     let stand = Stand::with(Some(door_to(target)), options).await;
@@ -64,7 +64,7 @@ async fn a_client_that_ignores_the_end_of_its_target_loses_its_place() {
     eventually("its place to be free", async || stand.gate.connections() == 0).await;
 }
 
-/// Writes until a write has waited for half a second, and says how much went.
+/// Writes until one write has blocked for half a second. Returns how many bytes were written.
 async fn write_until_stuck(stream: &mut TcpStream) -> usize {
     let block = vec![1; 1 << 16];
     let mut sent = 0;
@@ -76,7 +76,7 @@ async fn write_until_stuck(stream: &mut TcpStream) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_target_stops_the_client_and_loses_nothing() {
+async fn a_slow_target_throttles_the_client_and_no_byte_is_lost() {
     let go = Arc::new(Notify::new());
     let going = go.clone();
     let (target, _) = server(move |mut stream: TcpStream| {
@@ -98,7 +98,7 @@ async fn a_slow_target_stops_the_client_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_client_stops_the_target_and_loses_nothing() {
+async fn a_slow_client_throttles_the_target_and_no_byte_is_lost() {
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = sent.clone();
     let (target, _) = server(move |mut stream: TcpStream| {
@@ -131,7 +131,7 @@ async fn read_header(stream: &mut TcpStream) -> (SocketAddr, SocketAddr) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_target_learns_who_the_client_is() {
+async fn the_target_receives_the_client_address_in_a_proxy_header() {
     let (target, _) = server(|mut stream| async move {
         let (source, destination) = read_header(&mut stream).await;
         let mut said = [0; 5];

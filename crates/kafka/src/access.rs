@@ -1,34 +1,36 @@
-//! How a cluster is reached, and as whom. Secrets stay here and out of every message.
+//! How to reach a cluster, and as which user. Messages never contain secrets.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Where a cluster is entered, and how.
+/// The addresses of a cluster, and how to log in there.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterAccess {
-    /// `host:port` of some of its brokers; one that answers is enough.
+    /// `host:port` of some of its brokers. One that answers is enough.
     pub bootstrap: Vec<String>,
     /// Encryption and identity.
     pub security: Security,
-    /// What the brokers' logs and quotas call us.
+    /// The client id, for the logs and quotas of the brokers.
     pub client_id: String,
 }
 
-/// What protects the connections to a cluster; the default is neither encryption nor a login.
+/// How connections to a cluster are protected. The default is no encryption and no login.
 #[derive(Clone, Default)]
 pub struct Security {
-    /// TLS, where the listener speaks it: whom to trust, and what to show to brokers that ask.
+    /// TLS, where the listener uses it: the trusted authorities, and a client certificate for brokers that
+    /// ask for one.
     pub tls: Option<Arc<rustls::ClientConfig>>,
-    /// SASL, where the listener wants it.
+    /// SASL, where the listener requires it.
     pub sasl: Option<Sasl>,
-    /// As whom mirrors write, one owner after the other, where an authorizer runs; none means that all write as `sasl`.
+    /// The users that mirrors write as, one after another, on a cluster with an authorizer. If there are
+    /// none, every mirror writes as `sasl`.
     pub writers: Vec<Sasl>,
 }
 
 /// A login.
 #[derive(Clone)]
 pub struct Sasl {
-    /// How the password is proved.
+    /// How the client proves the password.
     pub mechanism: Mechanism,
     /// The user.
     pub username: String,
@@ -36,10 +38,10 @@ pub struct Sasl {
     pub password: String,
 }
 
-/// The SASL mechanisms that are spoken.
+/// The supported SASL mechanisms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// The password itself: for encrypted listeners.
+    /// Sends the password itself. It is meant for encrypted listeners.
     Plain,
     /// SCRAM-SHA-256 (RFC 7677).
     ScramSha256,
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_secret_is_shown() {
+    fn debug_output_hides_passwords() {
         let sasl =
             Sasl { mechanism: Mechanism::Plain, username: "primacy".into(), password: "s3cret".into() };
         let shown = format!("{:?}", Security { writers: vec![sasl.clone()], sasl: Some(sasl), tls: None });

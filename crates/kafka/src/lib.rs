@@ -1,12 +1,13 @@
-//! Kafka as Primacy sees it.
+//! Kafka: connections to brokers, and the mirror that copies the active cluster to a standby.
 //!
-//! The problem: a failover of Kafka is worth nothing when the other cluster lacks records or numbers them
-//! differently. The idea: a mirror that copies whole record batches from the active cluster to a standby, so that each
-//! record has the same offset there, and that checks the offset of every acknowledgement; with it go topics, their
-//! configurations and the offsets of consumer groups, and at every moment the lag says what would be lost.
+//! The problem: a failover of Kafka is worthless when the standby lacks records or numbers them differently.
+//! The idea: a mirror copies whole record batches from the active cluster to a standby. It checks the offset
+//! of every acknowledgement, so that each record has the same offset on both clusters. It also copies topics,
+//! their configurations and the offsets of consumer groups. Its lag says at every moment what a failover
+//! would lose.
 //!
-//! This crate must not know which cluster ought to be active, nor who decides that: it is told source and target, and
-//! asks before each write whether it still may.
+//! This crate must not know which cluster should be active, nor how that is decided. A node gives it source
+//! and target, and it asks before each write whether it still may write.
 
 mod access;
 mod batch;

@@ -1,14 +1,14 @@
-//! Which topics and which consumer groups are meant.
+//! Patterns that select topics and consumer groups.
 //!
-//! Regular expressions, anchored: `orders` is that topic alone. Kafka's own topics are never meant, and neither is
-//! what the mirror itself keeps on a standby.
+//! They are anchored regular expressions: `orders` selects that topic alone. They never select Kafka's own
+//! topics, nor what the mirror keeps for itself on a standby.
 
 use regex::RegexSet;
 
-/// What the mirror keeps on the standby begins with this.
+/// The prefix of all names that the mirror keeps for itself on a standby.
 pub(crate) const OWN_PREFIX: &str = "primacy.mirror.";
 
-/// Topics that Kafka and its tools keep for themselves.
+/// Internal topics of Kafka and its tools.
 const INTERNAL: [&str; 5] = [
     "__consumer_offsets",
     "__transaction_state",
@@ -21,25 +21,27 @@ const INTERNAL: [&str; 5] = [
 #[derive(Clone, Debug)]
 pub struct Patterns {
     set: RegexSet,
+    /// The beginnings with which every name is selected: `clicks-` for the pattern `clicks-.*`.
+    beginnings: Vec<String>,
 }
 
 /// A pattern that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the pattern \"{pattern}\": {reason}")]
 pub struct PatternError {
-    /// What was given.
+    /// The pattern.
     pub pattern: String,
     /// Why it cannot be used.
     pub reason: String,
 }
 
 impl Patterns {
-    /// Reads patterns.
+    /// Compiles patterns.
     ///
     /// # Errors
-    /// One that is no regular expression, and one that names nothing but what is internal.
+    /// A pattern that is empty, is no regular expression or names an internal topic.
     pub fn new<S: AsRef<str>>(patterns: impl IntoIterator<Item = S>) -> Result<Patterns, PatternError> {
-        let mut anchored = Vec::new();
+        let (mut anchored, mut beginnings) = (Vec::new(), Vec::new());
         for pattern in patterns {
             let pattern = pattern.as_ref();
             let refused =
@@ -53,19 +55,27 @@ impl Patterns {
             let expression = format!("^(?:{pattern})$");
             regex::Regex::new(&expression).map_err(|e| refused(&last_line(&e.to_string())))?;
             anchored.push(expression);
+            let is_literal =
+                |start: &&str| start.chars().all(|c| c.is_alphanumeric() || c == '-' || c == '_');
+            beginnings.extend(pattern.strip_suffix(".*").filter(is_literal).map(str::to_owned));
         }
         let refused =
             |e: regex::Error| PatternError { pattern: anchored.join(" "), reason: last_line(&e.to_string()) };
         let set = RegexSet::new(&anchored).map_err(refused)?;
-        Ok(Patterns { set })
+        Ok(Patterns { set, beginnings })
     }
 
-    /// Whether a topic is meant.
+    /// Whether the patterns select this topic.
     pub fn match_topic(&self, name: &str) -> bool {
         !is_internal(name) && self.set.is_match(name)
     }
 
-    /// Whether a consumer group is meant.
+    /// Whether the patterns certainly select every name that begins like this, but for internal ones.
+    pub(crate) fn match_all_with(&self, beginning: &str) -> bool {
+        self.beginnings.iter().any(|known| beginning.starts_with(known))
+    }
+
+    /// Whether the patterns select this consumer group.
     pub fn match_group(&self, name: &str) -> bool {
         !name.starts_with(OWN_PREFIX) && self.set.is_match(name)
     }
@@ -94,7 +104,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_internal_never_matches() {
+    fn every_name_with_a_beginning_is_selected_only_if_the_pattern_ends_open() {
+        let patterns = Patterns::new(["orders", "clicks-.*", "a.b.*"]).unwrap();
+        assert!(patterns.match_all_with("clicks-") && patterns.match_all_with("clicks-eu"));
+        assert!(["", "orders", "clicks", "a.b"].iter().all(|beginning| !patterns.match_all_with(beginning)));
+        assert!(Patterns::new([".*"]).unwrap().match_all_with(""));
+    }
+
+    #[test]
+    fn internal_names_never_match() {
         let all = Patterns::new([".*"]).unwrap();
         for name in INTERNAL.iter().copied().chain(["primacy.mirror.events"]) {
             assert!(!all.match_topic(name), "{name}");
@@ -103,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused_by_name() {
+    fn the_error_names_the_pattern_that_cannot_be_used() {
         let error = Patterns::new(["fine", "br(oken"]).unwrap_err();
         assert_eq!((error.pattern.as_str(), error.reason.as_str()), ("br(oken", "unclosed group"));
         assert!(Patterns::new(["__consumer_offsets"]).is_err());

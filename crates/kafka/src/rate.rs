@@ -1,11 +1,12 @@
-//! How fast records may cross between the sites, shared by all mirrors of a node.
+//! Limits how many bytes a second the mirrors of a node copy between sites.
 //!
-//! A token bucket that may fall into debt: how much a fetch brings is known only afterwards, so a fetch may start
-//! while the balance is above zero, and what it brought is charged then. Fair because whoever waits is served in the
-//! order of asking, one fetch at a time, and each mirror waits with one fetch at a time, whatever the number of
-//! partitions and connections behind it.
+//! The limit is a token bucket that may go into debt. The size of a fetch is known only afterwards, so a
+//! fetch may start while the balance is above zero, and pays when it ends. Waiting mirrors take turns in the
+//! order in which they asked. Each mirror waits with one fetch at a time, so a mirror with more partitions
+//! and connections gets no larger share.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -13,20 +14,20 @@ use tokio::time::Instant;
 #[derive(Clone, Debug)]
 pub struct RateLimit {
     shared: Arc<Shared>,
-    /// Held by the one fetch of a mirror that waits.
+    /// Held by the one fetch of this mirror that waits.
     asking: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
 struct Shared {
     bucket: Mutex<Bucket>,
-    /// Held by whoever waits at the head; the others queue here, first come first served.
+    /// Held by the mirror whose turn it is. The others queue here, first come, first served.
     turn: tokio::sync::Mutex<()>,
     started: Instant,
 }
 
 impl RateLimit {
-    /// A limit of so many bytes a second, at least 1 KiB.
+    /// A limit in bytes a second, at least 1 KiB.
     pub fn new(bytes_per_second: u64) -> RateLimit {
         let bucket = Mutex::new(Bucket::new(bytes_per_second.max(1024)));
         RateLimit {
@@ -35,17 +36,18 @@ impl RateLimit {
         }
     }
 
-    /// The same limit for another mirror, which waits for itself.
+    /// The same limit for another mirror, which queues separately.
     pub(crate) fn for_a_mirror(&self) -> RateLimit {
         RateLimit { shared: self.shared.clone(), asking: Arc::default() }
     }
 
-    /// The most that one fetch should ask for: a fifth of a second's worth, so that others have their turn soon.
+    /// The most bytes that one fetch should ask for: what the limit allows in 0.2 s, so that other mirrors
+    /// get their turn soon.
     pub(crate) fn portion_bytes(&self) -> u64 {
         self.with(|bucket, _| bucket.rate / 5)
     }
 
-    /// Waits until more may cross.
+    /// Waits until a fetch may start.
     pub(crate) async fn admit(&self) {
         let _asking = self.asking.lock().await;
         let _turn = self.shared.turn.lock().await;
@@ -58,14 +60,14 @@ impl RateLimit {
         }
     }
 
-    /// Says how much has crossed.
+    /// Deducts the bytes that a fetch brought.
     pub(crate) fn charge(&self, bytes: u64) {
         self.with(|bucket, now| bucket.charge(now, bytes));
     }
 
     fn with<R>(&self, act: impl FnOnce(&mut Bucket, Duration) -> R) -> R {
         let now = self.shared.started.elapsed();
-        act(&mut self.shared.bucket.lock().unwrap_or_else(PoisonError::into_inner), now)
+        act(&mut self.shared.bucket.lock(), now)
     }
 }
 
@@ -74,7 +76,7 @@ impl RateLimit {
 struct Bucket {
     /// Bytes a second.
     rate: u64,
-    /// Millionths of a byte: what may cross, or the debt.
+    /// Millionths of a byte. Below zero it is a debt.
     balance: i128,
     at: Duration,
 }
@@ -87,7 +89,7 @@ impl Bucket {
     fn settle(&mut self, now: Duration) {
         let passed = now.saturating_sub(self.at);
         self.at = self.at.max(now);
-        // What is not used within a tenth of a second is lost, so that a pause earns no burst.
+        // The credit is at most what the limit allows in 0.1 s, so that a pause permits no burst.
         let most = i128::from(self.rate) * 100_000;
         let earned = i128::from(self.rate) * i128::try_from(passed.as_micros()).unwrap_or(i128::MAX >> 64);
         self.balance = (self.balance + earned).min(most);
@@ -115,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_crosses_is_the_rate_whatever_the_size_of_the_fetches() {
+    fn the_throughput_is_the_limit_for_every_size_of_fetch() {
         for size in [100, 10_000, 3_000_000_u64] {
             let mut bucket = Bucket::new(1_000_000);
             let (mut now, mut crossed) = (Duration::ZERO, 0);
@@ -129,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_earns_no_burst() {
+    fn a_pause_permits_no_burst() {
         let mut bucket = Bucket::new(1_000_000);
         bucket.charge(Duration::from_hours(1), 100_000);
         assert!(bucket.wait(Duration::from_hours(1)) <= Duration::from_micros(1));
@@ -139,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn those_who_ask_for_more_get_no_more() {
+    async fn a_mirror_with_more_connections_gets_no_larger_share() {
         let limit = RateLimit::new(1_000_000);
         let until = Instant::now() + Duration::from_secs(30);
         let take = |limit: RateLimit, size: u64| async move {
@@ -152,7 +154,7 @@ mod tests {
             }
             crossed
         };
-        // Each mirror asks for its portion at a time, one by one connection and one by two.
+        // Each mirror fetches one portion at a time, the first over one connection and the second over two.
         let portion = limit.portion_bytes();
         let (few, many) = (limit.for_a_mirror(), limit.for_a_mirror());
         let both = async { tokio::join!(take(many.clone(), portion), take(many.clone(), portion)) };

@@ -1,4 +1,4 @@
-//! The lag of a real MirrorMaker 2, from what it writes down.
+//! The lag of a real MirrorMaker 2, computed from its own topics.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -7,20 +7,23 @@ use common::{DEADLINE, Pair, access, consume, create_topic, write};
 use primacy_kafka::Patterns;
 use primacy_kafka::external::{External, ExternalPlan, ExternalStatus};
 use primacy_testbed::kafka::{Jvm, java};
-use primacy_testbed::{KafkaVersion, Process, Workdir};
+use primacy_testbed::{KafkaCluster, KafkaOptions, KafkaVersion, Process, Workdir};
 use std::time::{Duration, Instant};
 
-fn mirror_maker(pair: &Pair, dir: &Workdir) -> Process {
+/// Copies from the first cluster to the two others.
+fn mirror_maker(pair: &Pair, other: &KafkaCluster, dir: &Workdir) -> Process {
     let properties = format!(
-        "clusters = a, b\na.bootstrap.servers = {}\nb.bootstrap.servers = {}\na->b.enabled = true\n\
-         a->b.topics = x-.*\na->b.groups = x-.*\nb->a.enabled = false\nreplication.factor = 1\n\
+        "clusters = a, b, c\na.bootstrap.servers = {}\nb.bootstrap.servers = {}\nc.bootstrap.servers = {}\n\
+         a->b.enabled = true\na->c.enabled = true\na->b.emit.heartbeats.enabled = true\n\
+         a->c.emit.heartbeats.enabled = true\nemit.heartbeats.enabled = false\ntopics = x-.*\ngroups = x-.*\nreplication.factor = 1\n\
          checkpoints.topic.replication.factor = 1\noffset-syncs.topic.replication.factor = 1\n\
          heartbeats.topic.replication.factor = 1\noffset.storage.replication.factor = 1\n\
          status.storage.replication.factor = 1\nconfig.storage.replication.factor = 1\n\
-         emit.heartbeats.enabled = false\nemit.checkpoints.interval.seconds = 1\n\
+         emit.heartbeats.interval.seconds = 1\nemit.checkpoints.interval.seconds = 1\n\
          refresh.groups.interval.seconds = 1\na.consumer.auto.offset.reset = earliest\n",
         pair.a.bootstrap().join(","),
         pair.b.bootstrap().join(","),
+        other.bootstrap().join(","),
     );
     let file = dir.path().join("mm2.properties");
     std::fs::write(&file, properties).unwrap();
@@ -46,9 +49,11 @@ async fn until(external: &mut External, what: &str, holds: impl Fn(&ExternalStat
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lag_of_mirror_maker_is_an_upper_bound_of_what_the_target_lacks() {
-    let pair = Pair::start().await;
-    let dir = Workdir::create().unwrap();
+async fn the_lag_of_mirror_maker_is_an_upper_bound() {
+    let (dir, north) = (Workdir::create().unwrap(), Workdir::create().unwrap());
+    let other = KafkaCluster::start(KafkaOptions::new("north", north.path()));
+    let (pair, other) = tokio::join!(Pair::start(), other);
+    let other = other.unwrap();
     create_topic(&pair.a, "x-orders", 1, &[]).await;
     write(&pair.a, "x-orders", 0, 500, 50, &[]).await;
     consume(&pair.a, "x-orders", "x-group", "classic", 100).await;
@@ -56,14 +61,15 @@ async fn the_lag_of_mirror_maker_is_an_upper_bound_of_what_the_target_lacks() {
         source: access(&pair.a),
         target: access(&pair.b),
         topics: Patterns::new(["x-.*"]).unwrap(),
-        target_alias: None,
-        source_alias: None,
+        source_name: "east".into(),
+        target_name: "west".into(),
     };
+    let to_other = ExternalPlan { target: access(&other), target_name: "north".into(), ..plan.clone() };
     let mut external = External::new(plan).unwrap();
     let error = external.look().await.unwrap_err().to_string();
     assert!(error.contains("MirrorMaker 2 does not run"), "{error}");
 
-    let maker = mirror_maker(&pair, &dir);
+    let maker = mirror_maker(&pair, &other, &dir);
     let orders = ("x-orders".to_owned(), 0);
     until(&mut external, "a sync and a checkpoint", |status| {
         let synced =
@@ -72,7 +78,14 @@ async fn the_lag_of_mirror_maker_is_an_upper_bound_of_what_the_target_lacks() {
     })
     .await;
 
-    // It is frozen: all that is written meanwhile is missing.
+    // MirrorMaker 2 has other names for the clusters, and a topic of offset syncs for each standby.
+    let mut beside = External::new(to_other).unwrap();
+    until(&mut beside, "a sync to the other standby", |status| {
+        status.partitions.get(&orders).is_some_and(|p| p.synced.is_some())
+    })
+    .await;
+
+    // MirrorMaker is frozen, so the target lacks all records that are written now.
     maker.stop().unwrap();
     write(&pair.a, "x-orders", 0, 1_000, 50, &[]).await;
     until(&mut external, "a lag", |status| {

@@ -1,4 +1,4 @@
-//! Whatever is killed, frozen or restarted, each record arrives once, at its own offset.
+//! Each record arrives once and at its own offset, whatever is killed, frozen or restarted.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_target_whose_brokers_die_in_turns_goes_on_taking() {
+async fn copying_continues_while_the_target_s_brokers_die_in_turns() {
     let mut pair = Pair::start_with(3).await;
     create_topic(&pair.a, "l-orders", 3, &[]).await;
     create_replicated(&pair.b, "l-orders", 3, 3, &[]).await;
@@ -28,7 +28,7 @@ async fn a_target_whose_brokers_die_in_turns_goes_on_taking() {
         broker.spawn().unwrap();
         broker.wait_ready().await.unwrap();
         progressed(&mirror).await;
-        // The owner dies while followers may lag.
+        // The owner dies while followers may lag behind.
         drop(mirror);
         mirror = Mirror::start(pair.plan("l-"));
         progressed(&mirror).await;
@@ -41,14 +41,14 @@ async fn a_target_whose_brokers_die_in_turns_goes_on_taking() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_lost_doubled_or_misplaced_by_kills_and_freezes() {
+async fn kills_and_freezes_lose_repeat_or_misplace_no_record() {
     let mut pair = Pair::start().await;
     create_topic(&pair.a, "f-orders", 3, &[]).await;
     let load = Load::start(&pair.a, "f-orders", 3);
     let mut mirror = Mirror::start(pair.plan("f-"));
     progressed(&mirror).await;
 
-    // The owner is gone without a word, and another begins.
+    // The owner dies, and another one starts.
     drop(mirror);
     mirror = Mirror::start(pair.plan("f-"));
     progressed(&mirror).await;
@@ -60,7 +60,7 @@ async fn nothing_is_lost_doubled_or_misplaced_by_kills_and_freezes() {
 
     pair.b.freeze().unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    // The owner dies with requests in the frozen broker's hands, which it will carry out when it wakes.
+    // The owner dies with requests in flight to the frozen broker, which executes them when it wakes up.
     drop(mirror);
     mirror = Mirror::start(pair.plan("f-"));
     pair.b.thaw().unwrap();
@@ -85,7 +85,7 @@ async fn nothing_is_lost_doubled_or_misplaced_by_kills_and_freezes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retention_that_passes_by_a_waiting_mirror_is_made_up_for() {
+async fn copying_continues_after_retention_deleted_records_that_were_not_copied() {
     let pair = Pair::start().await;
     create_topic(&pair.a, "p-orders", 1, &[]).await;
     write(&pair.a, "p-orders", 0, 100, 10, &[]).await;
@@ -98,7 +98,7 @@ async fn retention_that_passes_by_a_waiting_mirror_is_made_up_for() {
     });
     until_copied(&mirror, &pair.a, "p-orders").await;
 
-    // It may not write, and holds less than what comes meanwhile.
+    // The mirror may not write, and its buffer is smaller than what is written now.
     held.store(false, Ordering::Relaxed);
     write(&pair.a, "p-orders", 0, 200, 50_000, &[("compression.type", "none")]).await;
     until(&mirror, "it does not write", |s| s.stopped.is_some()).await;
@@ -114,10 +114,10 @@ async fn retention_that_passes_by_a_waiting_mirror_is_made_up_for() {
     assert_eq!(mirror.status().unaligned().count(), 0, "{:?}", mirror.status());
 }
 
-/// As an unclean election leaves it: the last records are gone that were copied, and by the time that anybody looks others are at
-/// their offsets.
+/// As after an unclean election: the last copied records are gone, and other records have taken their offsets
+/// before the mirror looks again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_that_lost_its_end_and_grew_past_it_is_noticed() {
+async fn a_source_that_lost_its_end_and_grew_past_it_is_detected() {
     let mut pair = Pair::start().await;
     create_topic(&pair.a, "l-orders", 1, &[]).await;
     for _ in 0..10 {
@@ -137,11 +137,11 @@ async fn a_source_that_lost_its_end_and_grew_past_it_is_noticed() {
     write(&pair.a, "l-orders", 0, 101, 1_000, &[]).await;
 
     let why = common::until_unaligned(&Mirror::start(pair.plan("l-")), "l-orders").await;
-    assert!(why.contains("another one now"), "{why}");
+    assert!(why.contains("a copied record differs now"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_older_owner_ends_when_a_newer_one_writes() {
+async fn an_older_owner_stops_when_a_newer_one_writes() {
     let pair = Pair::start().await;
     create_topic(&pair.a, "o-orders", 1, &[]).await;
     let held = Arc::new(AtomicBool::new(true));
@@ -152,16 +152,16 @@ async fn an_older_owner_ends_when_a_newer_one_writes() {
     write(&pair.a, "o-orders", 0, 100, 10, &[]).await;
     until_copied(&older, &pair.a, "o-orders").await;
 
-    // Its lease is gone: it holds what it has fetched, like one that is frozen.
+    // The older owner has no lease any more. It holds the records that it has fetched, like a frozen one.
     held.store(false, Ordering::Relaxed);
     write(&pair.a, "o-orders", 0, 100, 10, &[]).await;
     until(&older, "it does not write", |s| s.stopped.is_some()).await;
     let newer = Mirror::start(MirrorPlan { epoch: 2, ..pair.plan("o-") });
     until_copied(&newer, &pair.a, "o-orders").await;
 
-    // It wakes up and takes itself for the owner.
+    // The older owner wakes up and believes that it still owns the mirror.
     held.store(true, Ordering::Relaxed);
-    let ended = until(&older, "it is shut out", |s| {
+    let ended = until(&older, "the older owner stops", |s| {
         s.stopped.as_deref().is_some_and(|why| why.contains("newer owner")) || s.unaligned().count() > 0
     });
     let ended = ended.await;

@@ -1,5 +1,6 @@
-//! An owner of the mirror is frozen between its look at the lease and its write, a newer one begins, and the older one
-//! wakes up before the newer one has written anything: the window of ADR 0022, with an authorizer and without.
+//! An owner of the mirror is frozen between its check of the lease and its write. A newer owner starts, and
+//! the older one wakes up before the newer one has written anything. ADR 0027 describes this window. The
+//! tests run with an authorizer and without.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -19,25 +20,25 @@ use primacy_testbed::{KafkaCluster, wait_for};
 use std::sync::{Arc, Condvar, Mutex};
 use tokio::sync::watch;
 
-/// What an owner is told of its lease.
+/// The answer to an owner that checks its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Word {
     Holds,
     Lost,
-    /// It holds until all is ready for the first record, and not for that one.
+    /// It holds until the owner is ready to write its first record, and is lost then.
     UntilItBegan,
-    /// Whoever asks gets no answer, and nothing of the owner goes on: it is frozen right after its look at the lease.
+    /// There is no answer, and the owner's thread stops: it is frozen right after its check of the lease.
     Frozen,
 }
 
 struct Told {
     word: Word,
-    /// Asked while it was frozen.
+    /// The owner checked its lease while it was frozen.
     asleep: bool,
     status: Option<watch::Receiver<MirrorStatus>>,
 }
 
-/// An owner on a thread of its own, like a process.
+/// An owner in a thread of its own, like a process.
 struct Owner {
     mirror: Mirror,
     lease: Arc<(Mutex<Told>, Condvar)>,
@@ -62,11 +63,11 @@ impl Owner {
         self.lease.1.notify_all();
     }
 
-    /// Freezes it with records in its hands, which it asked to write.
+    /// Freezes the owner with fetched records that it was about to write.
     async fn freeze(&self) {
         self.tell(Word::Frozen);
         wait_for("the owner to be frozen", DEADLINE, async || {
-            anyhow::ensure!(self.lease.0.lock().unwrap().asleep, "it does not ask");
+            anyhow::ensure!(self.lease.0.lock().unwrap().asleep, "it does not check its lease");
             Ok(())
         })
         .await
@@ -99,7 +100,8 @@ fn holds_no_lease(status: &MirrorStatus) -> bool {
     status.stopped.as_deref().is_some_and(|why| why.contains("no lease"))
 }
 
-/// An older owner that is frozen with the next records in its hands, and a newer one that could write the same now.
+/// Returns an older owner that is frozen before it writes the next records, and a newer one that could write
+/// the same records now.
 async fn two_owners(pair: &Pair, topic: &str, plan: impl Fn() -> MirrorPlan, older: Owner) -> (Owner, Owner) {
     older.tell(Word::Lost);
     write(&pair.a, topic, 0, 100, 10, &[]).await;
@@ -112,7 +114,7 @@ async fn two_owners(pair: &Pair, topic: &str, plan: impl Fn() -> MirrorPlan, old
     wait_for("the newer owner to have begun", DEADLINE, async || {
         let status = newer.mirror.status();
         anyhow::ensure!(newer.lease.0.lock().unwrap().word == Word::Lost, "{status:?}");
-        anyhow::ensure!(holds_no_lease(&status), "it has nothing in its hands: {status:?}");
+        anyhow::ensure!(holds_no_lease(&status), "it has fetched nothing: {status:?}");
         Ok(())
     })
     .await
@@ -121,7 +123,7 @@ async fn two_owners(pair: &Pair, topic: &str, plan: impl Fn() -> MirrorPlan, old
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_an_authorizer_what_an_older_owner_writes_is_found_and_repaired() {
+async fn without_an_authorizer_writes_of_an_older_owner_are_detected() {
     let pair = Pair::start().await;
     create_topic(&pair.a, "q-orders", 1, &[]).await;
     let older = Owner::start(pair.plan("q-"), Word::Holds);
@@ -147,7 +149,7 @@ async fn without_an_authorizer_what_an_older_owner_writes_is_found_and_repaired(
     assert_same(&pair, "q-orders").await;
 }
 
-/// By the numbers of the protocol.
+/// The numbers of the protocol.
 const TOPIC: i8 = 2;
 const GROUP: i8 = 3;
 const CLUSTER: i8 = 4;
@@ -187,7 +189,8 @@ async fn allow(cluster: &KafkaCluster, user: &str, (kind, name, pattern): (i8, &
     assert_eq!(answer.results[0].error_code, 0, "{answer:?}");
 }
 
-/// Takes back what the mirror denied a user, as an operator may who does not know why it is there.
+/// Deletes the ACLs with which the mirror denied write access to a user, as an operator may who does not know
+/// their purpose.
 async fn take_back_denials(cluster: &KafkaCluster, user: &str) {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPIC)
@@ -212,7 +215,7 @@ fn told(status: &MirrorStatus) -> String {
     status.stopped.iter().cloned().chain(problems).collect::<Vec<_>>().join("\n")
 }
 
-/// An authorizer on one source broker and three target brokers.
+/// Clusters with an authorizer: one broker at the source, three at the target.
 async fn guarded() -> Pair {
     let pair = Pair::start_as(|options| {
         options.authorize(&USERS.map(|user| (user, "secret")), &["root-1", "root-2"]);
@@ -247,7 +250,7 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     };
     let plan = || plan_as(&["m1", "m2", "m3"]);
 
-    // Rights that are missing are named, and without them nothing is written.
+    // The status names missing rights, and without them the mirror writes nothing.
     let older = Owner::start(plan(), Word::Holds);
     for (operation, name) in [(DESCRIBE, "Describe"), (ALTER, "Alter")] {
         let needed = format!("{name} on cluster kafka-cluster is needed");
@@ -266,7 +269,7 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     older.tell(Word::Holds);
     let refused = format!("Write on topic p-orders is needed on the standby by User:{first}");
     until(&older.mirror, "a broker refuses it", |s| told(s).contains(&refused)).await;
-    // It finds out who is right before it changes anything, and ends.
+    // The older owner asks the coordinator before it changes any ACL, and stops.
     until(&older.mirror, "it ends", |s| s.superseded).await;
     assert_eq!(ends(&pair.b, "p-orders").await, before);
     drop(older);
@@ -274,14 +277,15 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     until_copied(&newer.mirror, &pair.a, "p-orders").await;
     assert_same(&pair, "p-orders").await;
 
-    // Whoever gives an earlier user its right back is told, and it is shut out again before anything is written.
+    // An operator allows an earlier user to write. The status reports it, and the mirror denies this user
+    // again before it writes.
     take_back_denials(&pair.b, &first).await;
     let allowed = format!("User:{first} was allowed to write");
     let status = until(&newer.mirror, "the change is told", |s| {
         told(s).contains(&allowed) && s.writes_as.as_ref().is_some_and(|user| *user != second)
     });
-    assert_ne!(status.await.writes_as.as_ref(), Some(&first), "who wrote before is last in turn");
-    // Leaders move to brokers that are asked first.
+    assert_ne!(status.await.writes_as.as_ref(), Some(&first), "the user that wrote before is chosen last");
+    // Partitions move to other leaders, which must confirm first.
     pair.b.broker(3).unwrap().kill().unwrap();
     write_to(&pair.a, "p-orders", &[0, 1, 2], 300, 10, &[]).await;
     until_copied(&newer.mirror, &pair.a, "p-orders").await;
@@ -290,13 +294,13 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     broker.wait_ready().await.unwrap();
     newer.tell(Word::Lost);
 
-    // A node that knows of no such users is shut out like an older owner.
+    // A node that knows no users of the mirror is refused like an older owner.
     let unaware = Mirror::start(plan_as(&[]));
     write(&pair.a, "p-orders", 0, 10, 10, &[]).await;
     let refused = "Write on topic p-orders is needed on the standby";
     until(&unaware, "it is refused", |s| told(s).contains(refused)).await;
     drop(unaware);
-    // Denials do not hold for super users: nothing is written as one.
+    // Deny ACLs do not apply to super users, so the mirror writes nothing as one.
     let before = ends(&pair.b, "p-orders").await;
     let rooted = Mirror::start(MirrorPlan { group: "rooted".into(), ..plan_as(&["root-1", "root-2"]) });
     until(&rooted, "super users are refused", |s| told(s).contains("take it out of super.users")).await;

@@ -1,4 +1,4 @@
-//! What a real cluster answers: brokers, partitions, rights, and what a frozen or a wrong one does not.
+//! Probes of real clusters: brokers, partitions and rights, also with a frozen broker or a wrong password.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_mins(2);
 const WITHIN: Duration = Duration::from_secs(10);
-/// A question to a frozen broker is given up after so long, as the node does.
+/// How long to wait for a frozen broker, as the node does.
 const GIVE_UP: Duration = Duration::from_secs(1);
 
 fn access(cluster: &KafkaCluster, user: Option<(&str, &str)>) -> ClusterAccess {
@@ -63,7 +63,7 @@ async fn allow(access: ClusterAccess, user: &str, topic: &str, operations: &[i8]
     assert!(answer.results.iter().all(|r| r.error_code == 0), "{answer:?}");
 }
 
-/// An answer with what is asked for now and then.
+/// An answer that includes partitions and rights.
 async fn whole(probe: &mut ClusterProbe) -> Result<ClusterAnswer, LinkError> {
     probe.ask().await?;
     if let Some(question) = probe.more(now())
@@ -75,18 +75,25 @@ async fn whole(probe: &mut ClusterProbe) -> Result<ClusterAnswer, LinkError> {
 }
 
 #[tokio::test]
-async fn a_cluster_says_who_it_is_and_what_its_partitions_lack() {
+async fn a_probe_reports_the_cluster_and_partitions_without_enough_replicas() {
     let dir = Workdir::create().unwrap();
     let mut options = KafkaOptions::new("east", dir.path());
     options.brokers = 3;
     let mut cluster = KafkaCluster::start(options).await.unwrap();
     create_topic(access(&cluster, None), "orders", 6, 3).await;
     let topics = || Some(Patterns::new([".*"]).unwrap());
-    let answer = whole(&mut ClusterProbe::new(access(&cluster, None), topics())).await.unwrap();
+    // A broker learns of a new topic after the controller has answered.
+    let answer = wait_for("every partition to be whole", DEADLINE, async || {
+        let answer = whole(&mut ClusterProbe::new(access(&cluster, None), topics())).await?;
+        let status = &answer.status;
+        anyhow::ensure!((status.brokers, status.topics, status.partitions) == (3, 1, 6), "{status:?}");
+        anyhow::ensure!(!status.is_degraded(), "{status:?}");
+        Ok(answer)
+    })
+    .await
+    .unwrap();
     assert_eq!((answer.cluster_id.as_str(), answer.version.as_str()), (cluster.cluster_id(), "4.1 or later"));
-    let status = &answer.status;
-    assert_eq!((status.brokers, status.topics, status.partitions, status.end_records), (3, 1, 6, 0));
-    assert_eq!((status.is_degraded(), status.problems.as_slice()), (false, &[][..]), "{status:?}");
+    assert_eq!((answer.status.end_records, answer.status.problems.as_slice()), (0, &[][..]), "{answer:?}");
 
     cluster.broker(3).unwrap().kill().unwrap();
     wait_for("partitions to lack a replica", DEADLINE, async || {
@@ -101,7 +108,7 @@ async fn a_cluster_says_who_it_is_and_what_its_partitions_lack() {
     cluster.broker_mut(3).unwrap().spawn().unwrap();
     cluster.wait_ready().await.unwrap();
 
-    // A frozen broker is not the cluster.
+    // The probe moves on from a frozen broker.
     let mut probe = ClusterProbe::new(access(&cluster, None), None);
     probe.ask().await.unwrap();
     cluster.broker(1).unwrap().freeze().unwrap();
@@ -152,7 +159,7 @@ async fn missing_rights_are_named_and_a_wrong_password_is_refused() {
 }
 
 #[tokio::test]
-async fn the_version_before_is_told_from_this_one() {
+async fn the_previous_version_of_kafka_is_recognised() {
     if !KafkaVersion::V3_9.is_installed() {
         eprintln!("left out: Kafka {} could not be fetched", KafkaVersion::V3_9.number());
         return;

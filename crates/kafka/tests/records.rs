@@ -20,7 +20,7 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     create_topic(&pair.a, "r-many", 200, &[]).await;
     create_topic(&pair.a, "r-trimmed", 2, &[]).await;
     create_topic(&pair.a, "other", 1, &[]).await;
-    // Backlogs of small batches, which are joined, unless the topic takes no larger ones.
+    // Backlogs of small batches. They are joined, unless the topic accepts no larger batches.
     create_topic(&pair.a, "r-small", 1, &[]).await;
     create_topic(&pair.a, "r-limited", 1, &[("max.message.bytes", "5000")]).await;
     for topic in ["r-small", "r-limited"] {
@@ -33,7 +33,7 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     write(&pair.a, "r-large", 0, 20, 0, &[]).await;
     write(&pair.a, "r-append-time", 0, 100, 50, &[]).await;
     common::write_to(&pair.a, "r-many", &(0..200).collect::<Vec<_>>(), 2_000, 50, &[]).await;
-    // The source begins above zero: inside of a batch in one partition, with nothing left in the other.
+    // The source begins above zero: inside a batch in one partition, and with no records left in the other.
     for partition in 0..2 {
         write(&pair.a, "r-trimmed", partition, 1_000, 20, &[]).await;
     }
@@ -49,9 +49,9 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     for topic in ["r-codecs", "r-large", "r-many", "r-small", "r-limited"] {
         assert_same(&pair, topic).await;
     }
-    assert_eq!(partitions(&pair.b, "other").await, 0, "a topic that is not meant");
+    assert_eq!(partitions(&pair.b, "other").await, 0, "a topic that is not selected");
 
-    // Live, with partitions added on the way.
+    // The mirror is live, and partitions are added.
     let admin = common::admin(&pair.a);
     admin.create_partitions([&NewPartitions::new("r-codecs", 7)], &AdminOptions::new()).await.unwrap();
     for partition in [0, 6] {
@@ -68,7 +68,7 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     assert_eq!(wanted, trimmed[trimmed.len() - wanted.len()..], "from where the source begins");
     assert_eq!(common::read(&pair.a, "r-trimmed", 1).await, common::read(&pair.b, "r-trimmed", 1).await);
 
-    // Brokers set these timestamps themselves; all else is equal.
+    // Brokers set these timestamps themselves. Everything else is equal.
     let (a, b) =
         (common::read(&pair.a, "r-append-time", 0).await, common::read(&pair.b, "r-append-time", 0).await);
     let plain = |seen: &[common::Seen]| -> Vec<_> {
@@ -76,7 +76,7 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     };
     assert_eq!(plain(&a), plain(&b));
 
-    // Offsets of groups go with them, never beyond what the standby holds, of both kinds.
+    // The offsets of groups of both protocols are copied, but never beyond the standby's end.
     for (group, protocol) in [("r-classic", "classic"), ("r-consumer", "consumer")] {
         common::consume(&pair.a, "r-codecs", group, protocol, 50).await;
     }
@@ -89,9 +89,9 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
         assert_eq!(a, b, "{group}");
         assert!(a.values().sum::<i64>() >= 50, "{group}: {a:?}");
     }
-    // A member of a group of the newer kind finds it there, and goes on where it was.
+    // A consumer of the newer protocol finds its group on the standby, and continues where it was.
     common::consume(&pair.b, "r-codecs", "r-consumer", "consumer", 10).await;
-    // One that is deleted at the source and on the standby stays away.
+    // A group that is deleted on both clusters is not created again.
     for cluster in [&pair.a, &pair.b] {
         let deleted = common::admin(cluster).delete_groups(&["r-classic"], &AdminOptions::new()).await;
         deleted.unwrap().remove(0).unwrap();
@@ -105,7 +105,7 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     assert!(status.problems.is_empty(), "{:?}", status.problems);
     mirror.stop().await;
 
-    // Another mirror finds what is written down, and goes on.
+    // Another mirror finds the saved progress, and continues from there.
     write(&pair.a, "r-codecs", 1, 100, 100, &[]).await;
     let mirror = Mirror::start(pair.plan("r-"));
     until_copied(&mirror, &pair.a, "r-codecs").await;

@@ -1,4 +1,4 @@
-//! Logins and certificates, on real brokers.
+//! Logins, certificates and rights on real brokers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -64,7 +64,7 @@ async fn each_mechanism_logs_in_and_a_wrong_password_does_not() {
         assert!(matches!(error, LinkError::Authentication { .. }), "{mechanism:?}: {error}");
         assert!(!error.to_string().contains("wrong"), "{error}");
     }
-    // Who does not log in is told what may be wrong.
+    // The error of a client that does not log in hints at the login.
     let error = topology(&cluster, Security::default()).await.unwrap_err();
     assert!(error.remedy().contains("login"), "{error}; {}", error.remedy());
 }
@@ -124,11 +124,11 @@ async fn certificates_are_checked_on_both_sides() {
     let found = topology(&cluster, tls(&ca, Some(issue()))).await.unwrap();
     assert_eq!(found.cluster_id, cluster.cluster_id());
     let error = topology(&cluster, tls(&other_ca, Some(issue()))).await.unwrap_err();
-    assert!(matches!(error, LinkError::Tls { .. }), "a broker that we do not trust: {error}");
+    assert!(matches!(error, LinkError::Tls { .. }), "a broker that the client does not trust: {error}");
     assert!(topology(&cluster, tls(&ca, None)).await.is_err(), "the broker wants a certificate");
 }
 
-/// Operations and types of resources, by their numbers in the protocol.
+/// The numbers of operations and resource types in the protocol.
 const OPERATIONS: [(&str, i8); 8] = [
     ("Read", 3),
     ("Write", 4),
@@ -141,15 +141,15 @@ const OPERATIONS: [(&str, i8); 8] = [
 ];
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
-const RESOURCES: [(&str, i8); 3] = [("topic", 2), ("group", 3), ("transactional id", 5)];
+const RESOURCES: [(&str, i8); 4] = [("topic", 2), ("group", 3), ("cluster", 4), ("transactional id", 5)];
 
-/// A right that is said to be missing.
+/// A right that the status names as missing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Right {
     operation: String,
     resource: String,
     name: String,
-    /// Where: on both clusters, unless it is said.
+    /// The cluster where it is missing: both, unless the text names one.
     source: bool,
     standby: bool,
 }
@@ -205,7 +205,7 @@ impl Right {
     }
 }
 
-/// All that a mirror complains of.
+/// All problems that a mirror reports.
 fn complaints(status: &MirrorStatus) -> String {
     let sides = [&status.stopped, &status.source.error, &status.target.error];
     let sides = sides.into_iter().flatten().cloned();
@@ -214,7 +214,7 @@ fn complaints(status: &MirrorStatus) -> String {
     sides.chain(problems).chain(groups).collect::<Vec<_>>().join("\n")
 }
 
-/// Gives the mirror each right that it names, one after the other, until `done`.
+/// Grants the mirror each right that its status names, one after another, until `done`.
 async fn grant_what_is_named(
     pair: &Pair,
     mirror: &Mirror,
@@ -248,9 +248,10 @@ fn is_copied(status: &MirrorStatus, topics: &[&str]) -> bool {
     topics.iter().all(aligned) && status.lag.records == 0
 }
 
-/// A mirror whose user may do nothing names right after right, by the ACL that it needs; with those it does all its work.
+/// A mirror whose user has no rights names one missing right after another, by the ACL that it needs. With
+/// these rights it does all its work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_mirror_without_rights_names_each_that_it_needs() {
+async fn a_mirror_names_each_right_that_it_lacks() {
     let pair = Pair::start_as(|options| options.authorize(&[("primacy", "secret")], &[])).await;
     create_topic(&pair.a, "w-orders", 1, &[]).await;
     create_topic(&pair.a, "w-trimmed", 1, &[]).await;
@@ -269,7 +270,7 @@ async fn a_mirror_without_rights_names_each_that_it_needs() {
         plan
     };
     let mirror = Mirror::start(plan());
-    // What brokers hide from a user nobody can name.
+    // The status cannot name topics that the brokers hide from the user.
     let right = |operation: &str, resource: &str, name: &str| Right {
         operation: operation.into(),
         resource: resource.into(),
@@ -292,7 +293,7 @@ async fn a_mirror_without_rights_names_each_that_it_needs() {
                 == common::group(&pair.a, "w-orders", "w-readers").await
     })
     .await;
-    // Later changes need their own.
+    // Later changes need rights of their own.
     let admin = common::admin(&pair.a);
     admin.create_partitions([&NewPartitions::new("w-orders", 2)], &AdminOptions::new()).await.unwrap();
     set_on_topic(&pair.a, "w-orders", "retention.ms", "3600000").await;
@@ -304,7 +305,7 @@ async fn a_mirror_without_rights_names_each_that_it_needs() {
         .await,
     );
     drop(mirror);
-    // Nobody wrote down for this one what is equal, so it compares what both sides hold.
+    // This mirror finds no saved progress, so it compares the records of both clusters.
     let mirror = Mirror::start(MirrorPlan { group: "another".into(), ..plan() });
     let written = async |status: &MirrorStatus| {
         let noted = common::group(&pair.b, "w-orders", "primacy.mirror.another").await;
@@ -324,13 +325,14 @@ async fn a_mirror_without_rights_names_each_that_it_needs() {
         "Delete on topic w-trimmed",
         "Read on group w-readers",
         "Write on transactional id primacy.mirror.another",
+        "Describe on cluster kafka-cluster",
     ] {
         assert!(granted.contains(needed), "{needed} is missing in {granted:#?}");
     }
     let status = common::until(&mirror, "nothing is missing", |s| complaints(s).is_empty()).await;
     assert_eq!(status.unaligned().count(), 0);
 
-    // A topic that is hidden later is not taken for one that was deleted.
+    // A topic that is hidden later is not taken for a deleted one.
     right("Describe", "topic", "w-orders").set(&pair, DENY).await;
     let hidden = |s: &MirrorStatus| complaints(s).contains("hides w-orders from our user");
     let status = common::until(&mirror, "the hidden topic is named", hidden).await;

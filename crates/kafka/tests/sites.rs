@@ -1,5 +1,5 @@
-//! What lies between and beneath the clusters: a network that is cut, a rate that must be held, a disk that is full, and
-//! topics whose settings change.
+//! Conditions around the clusters: a network that is cut, a rate limit, a full disk, and topics whose
+//! settings change.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 
 mod common;
@@ -16,11 +16,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Bytes a second that may cross, and what is to cross in each of two topics.
+/// The rate limit in bytes a second, and the bytes to copy of each of two topics.
 const RATE: u64 = 1 << 20;
 const BYTES: usize = 4 << 20;
 
-/// A mirror that runs at a host of a WAN.
+/// A mirror that runs on one host of a WAN.
 struct AtHost {
     mirror: Mirror,
     runtime: Option<tokio::runtime::Runtime>,
@@ -34,7 +34,7 @@ impl AtHost {
             let mirror = runtime.block_on(async { Mirror::start(plan) });
             AtHost { mirror, runtime: Some(runtime) }
         };
-        // A thread that waits for no runtime of its own.
+        // Tokio does not allow waiting for a runtime on a thread of another runtime.
         std::thread::scope(|scope| scope.spawn(|| host.enter(start).unwrap()).join().unwrap())
     }
 }
@@ -48,7 +48,7 @@ impl Drop for AtHost {
 }
 
 #[test]
-fn a_cut_between_the_sites_is_outlived() {
+fn copying_continues_after_a_cut_between_the_sites() {
     let mut options = WanOptions::with_rtt(Duration::from_millis(20));
     options.hosts = vec!["west/kafka".to_owned()];
     Wan::run(&options, async |wan| {
@@ -64,8 +64,8 @@ fn a_cut_between_the_sites_is_outlived() {
         let mirror = &at_west.mirror;
         progressed(mirror).await;
 
-        // Nobody hears that the network is gone: packets are lost, and that is all. The lab, and so the writer and the
-        // judge, is not cut off.
+        // Packets are lost, and no connection is closed. The test itself, with its producer and its
+        // comparison, is not cut off.
         wan.cut("east", "west").unwrap();
         let cut = until(mirror, "the source is missed", |s| !s.source.reachable).await;
         assert!(cut.target.reachable, "{:?}", cut.target);
@@ -77,7 +77,7 @@ fn a_cut_between_the_sites_is_outlived() {
         wan.heal("east", "west").unwrap();
         progressed(mirror).await;
 
-        // In one direction: requests arrive, and no answer does.
+        // Cut in one direction: requests arrive, but no response does.
         wan.cut_one_way("east", "west").unwrap();
         until(mirror, "the source is missed again", |s| !s.source.reachable).await;
         wan.heal("east", "west").unwrap();
@@ -102,7 +102,7 @@ fn a_cut_between_the_sites_is_outlived() {
     .unwrap();
 }
 
-/// A small disk, gone when it is dropped.
+/// A small disk. Dropping it unmounts it.
 struct Disk(PathBuf);
 
 impl Disk {
@@ -113,7 +113,7 @@ impl Disk {
         Ok(Disk(path.to_owned()))
     }
 
-    /// Writes until nothing more goes in.
+    /// Writes until the disk is full.
     fn fill(&self) {
         let mut ballast = std::fs::File::create(self.0.join("ballast")).unwrap();
         for size in [1 << 20, 4096, 1] {
@@ -133,10 +133,10 @@ impl Drop for Disk {
     }
 }
 
-/// The standby's broker has two disks, of which one fills up: partitions on it stop, say why, and go on when there is room
-/// again; the others never stop.
+/// The standby's broker has two disks, and one fills up. Partitions on that disk stop, report why, and
+/// continue when there is space again. The others never stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_at_the_standby_stops_what_is_on_it_and_nothing_else() {
+async fn a_full_disk_of_the_standby_stops_only_the_partitions_on_it() {
     let dir = primacy_testbed::Workdir::create().unwrap();
     let disk = match Disk::mount(&dir.path().join("small"), 96 << 20) {
         Ok(disk) => disk,
@@ -153,7 +153,7 @@ async fn a_full_disk_at_the_standby_stops_what_is_on_it_and_nothing_else() {
     })
     .await;
     create_topic(&pair.a, "d-orders", 6, &[]).await;
-    // Less than what is written to the full disk below.
+    // Smaller than what is written to the full disk below.
     let mirror = Mirror::start(MirrorPlan { buffer_bytes_max: 1 << 20, ..pair.plan("d-") });
     write_to(&pair.a, "d-orders", &[0, 1, 2, 3, 4, 5], 600, 100, &[]).await;
     until_copied(&mirror, &pair.a, "d-orders").await;
@@ -182,13 +182,14 @@ async fn a_full_disk_at_the_standby_stops_what_is_on_it_and_nothing_else() {
     let status = until(&mirror, "all is well", |s| s.problems.is_empty()).await;
     assert_eq!(status.topics["d-orders"].state, TopicState::Aligned);
     drop(mirror);
-    // Before the disk is taken away beneath it.
+    // Stop the broker before its disk is unmounted.
     pair.b.kill().unwrap();
 }
 
-/// Settings that are changed at the source come over, and what they allow is copied, however soon it comes.
+/// Settings that change at the source are copied. Records that only the new settings allow are copied too,
+/// however soon they arrive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changed_settings_are_followed_and_the_rate_is_held_and_shared() {
+async fn changed_settings_are_copied_and_mirrors_share_the_rate_limit() {
     let pair = Pair::start().await;
     create_topic(&pair.a, "s-orders", 1, &[("retention.ms", "7200000"), ("max.message.bytes", "1000000")])
         .await;
@@ -210,7 +211,7 @@ async fn changed_settings_are_followed_and_the_rate_is_held_and_shared() {
     .unwrap();
     mirror.stop().await;
 
-    // One topic with one partition, one with twelve, of equal size, through one limit.
+    // Two topics of equal size share one limit: one has one partition, the other twelve.
     create_topic(&pair.a, "few-orders", 1, &[]).await;
     create_topic(&pair.a, "many-orders", 12, &[]).await;
     let none = [("compression.type", "none")];
@@ -225,8 +226,8 @@ async fn changed_settings_are_followed_and_the_rate_is_held_and_shared() {
         status.topics.values().flat_map(|t| t.partitions.values()).filter_map(|p| p.target_end).sum()
     };
     let all = i64::try_from(BYTES / 1_000).unwrap();
-    // From when both have begun they take turns, until the first has everything; a turn brings a batch at least, and the
-    // batches of one partition are larger than those of twelve.
+    // Once both mirrors have started, they take turns until the first is done. Each turn copies at least one
+    // batch, and the batches of one partition are larger than those of twelve.
     let mut begun = None;
     let (first, other) = loop {
         let (few, many) = (copied(&few), copied(&many));
@@ -245,7 +246,8 @@ async fn changed_settings_are_followed_and_the_rate_is_held_and_shared() {
     assert!(other * 3 > first, "{other} of {first}");
     until_copied(&few, &pair.a, "few-orders").await;
     until_copied(&many, &pair.a, "many-orders").await;
-    // Six of seven values are there; keys and headers come on top. A slow machine takes longer, never less.
+    // Six of seven records have a value, and keys and headers add to that. A slow machine takes longer, never
+    // less.
     let least = Duration::from_secs_f64(2.0 * BYTES as f64 * 6.0 / 7.0 / RATE as f64 * 0.9);
     let took = started.elapsed();
     eprintln!("{} bytes at {RATE} bytes/s took {took:?}", 2 * BYTES);

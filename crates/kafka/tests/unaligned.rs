@@ -1,11 +1,11 @@
-//! What cannot be copied to its own offset is not copied, and the report says what, where, why and what to do.
+//! Topics that cannot be copied exactly: the status says where, why and what to do.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
 use common::{
     DEADLINE, Pair, Seen, assert_same, client, consume, create_topic, delete_topic, group, read,
-    read_committed, set_on_topic, until, until_copied, until_unaligned, write,
+    read_committed, set_on_topic, topic_settings, until, until_copied, until_unaligned, write,
 };
 use primacy_kafka::mirror::{Mode, TopicState};
 use primacy_kafka::{Gaps, Mirror, MirrorPlan};
@@ -13,12 +13,12 @@ use primacy_testbed::{KafkaCluster, wait_for};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use std::time::Duration;
 
-/// Records without what is another one on the standby: their offsets.
+/// The records without their offsets, which differ on the standby.
 fn contents(records: &[Seen]) -> Vec<Seen> {
     records.iter().map(|seen| Seen { offset: 0, ..seen.clone() }).collect()
 }
 
-/// Where a consumer of each side goes on, in records that it has not seen yet, of one partition.
+/// The records that a consumer of one partition reads next on this cluster.
 async fn ahead(cluster: &KafkaCluster, topic: &str, readers: &str) -> Vec<Seen> {
     let from = group(cluster, topic, readers).await[&0];
     contents(
@@ -51,7 +51,7 @@ async fn transactions(pair: &Pair, topic: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_cannot_be_exact_is_left_alone_and_says_why() {
+async fn a_topic_that_cannot_be_copied_exactly_is_reported_with_the_reason() {
     let pair = Pair::start().await;
     for topic in ["u-stranger", "u-again", "u-foreign", "u-retention", "u-fine"] {
         create_topic(&pair.a, topic, 1, &[]).await;
@@ -59,11 +59,11 @@ async fn a_topic_that_cannot_be_exact_is_left_alone_and_says_why() {
     }
     create_topic(&pair.a, "u-transactions", 1, &[]).await;
     transactions(&pair, "u-transactions", 5).await;
-    // The standby holds other records already.
+    // The standby has other records already.
     create_topic(&pair.b, "u-foreign", 1, &[]).await;
     write(&pair.b, "u-foreign", 0, 20, 11, &[]).await;
 
-    // Or the same ones, as another copy may have brought them.
+    // Or it has the same records, as another copy may have written them.
     create_topic(&pair.a, "u-batches", 1, &[]).await;
     create_topic(&pair.b, "u-batches", 1, &[]).await;
     let stamped = |index: i64, codec: &'static str| (1_700_000_000_000 + index, codec);
@@ -77,7 +77,8 @@ async fn a_topic_that_cannot_be_exact_is_left_alone_and_says_why() {
     for topic in ["u-stranger", "u-again", "u-retention", "u-fine"] {
         until_copied(&mirror, &pair.a, topic).await;
     }
-    // A topic that is deleted on the standby takes the offsets of groups with it; they come back though nobody reads.
+    // A topic that is deleted on the standby takes the offsets of groups with it. They are written again
+    // although no consumer is active.
     mirror.copy_offsets().await.unwrap();
     let readers = async |cluster| group(cluster, "u-fine", "u-readers").await;
     assert_eq!(readers(&pair.b).await, [(0, 30)].into());
@@ -94,37 +95,47 @@ async fn a_topic_that_cannot_be_exact_is_left_alone_and_says_why() {
     .unwrap();
 
     let why = until_unaligned(&mirror, "u-foreign").await;
-    assert!(why.contains("partition 0, offset 0") && why.contains("not what the source holds"), "{why}");
+    assert!(why.contains("partition 0, offset 0") && why.contains("standby and source differ"), "{why}");
     let why = until_unaligned(&mirror, "u-transactions").await;
     assert!(why.contains("transactions") && why.contains("gaps = \"fill\""), "{why}");
 
-    // The same records in other batches are the same records, up to the middle of a batch of the source.
+    // The same records in other batches count as the same, up to the middle of a batch of the source.
     until_copied(&mirror, &pair.a, "u-batches").await;
     assert_same(&pair, "u-batches").await;
     until(&mirror, "to be live beside topics that are left alone", |s| s.mode == Mode::Live).await;
-    assert!(mirror.status().lag.records > 0, "they are missing all the same");
+    assert!(mirror.status().lag.records > 0, "they are still missing on the standby");
 
-    // Somebody writes to the standby.
+    // Another producer writes to the standby.
     write(&pair.b, "u-stranger", 0, 3, 10, &[]).await;
     let why = until_unaligned(&mirror, "u-stranger").await;
     assert!(
-        why.contains("offset 50") && why.contains("somebody else") && why.contains("delete the topic"),
+        why.contains("offset 50") && why.contains("another producer") && why.contains("delete the topic"),
         "{why}"
     );
 
     // The topic is deleted and created again at the source.
     delete_topic(&pair.a, "u-again").await;
     until(&mirror, "the topic is gone", |s| !s.topics.contains_key("u-again")).await;
-    create_topic(&pair.a, "u-again", 1, &[]).await;
+    create_topic(&pair.a, "u-again", 1, &[("retention.ms", "3600000")]).await;
     write(&pair.a, "u-again", 0, 70, 10, &[]).await;
     let why = until_unaligned(&mirror, "u-again").await;
     assert!(why.contains("created again"), "{why}");
-    // The remedy heals.
+    // The old copy may be the only one left. So it does not get the settings of the new topic.
+    set_on_topic(&pair.a, "u-fine", "retention.ms", "7200000").await;
+    wait_for("the settings to be compared", DEADLINE, async || {
+        let settings = topic_settings(&pair.b, "u-fine").await;
+        anyhow::ensure!(settings.contains_key("retention.ms"), "{settings:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert_eq!(topic_settings(&pair.b, "u-again").await.get("retention.ms"), None);
+    // The remedy works.
     delete_topic(&pair.b, "u-again").await;
     until_copied(&mirror, &pair.a, "u-again").await;
     assert_same(&pair, "u-again").await;
 
-    // Retention passes by while the mirror is away.
+    // Retention deletes records while no mirror runs.
     mirror.stop().await;
     write(&pair.a, "u-retention", 0, 500, 10, &[]).await;
     let mut trim = rdkafka::TopicPartitionList::new();
@@ -134,12 +145,12 @@ async fn a_topic_that_cannot_be_exact_is_left_alone_and_says_why() {
     let mirror = Mirror::start(plan());
     until_copied(&mirror, &pair.a, "u-retention").await;
     assert_same(&pair, "u-retention").await;
-    // What was found before is found again by whoever looks.
+    // Another mirror finds the same problem again.
     until_unaligned(&mirror, "u-stranger").await;
     until_copied(&mirror, &pair.a, "u-fine").await;
     mirror.stop().await;
 
-    // With fillers accepted, committed records keep their offsets and aborted ones are gone.
+    // With `Gaps::Fill`, committed records keep their offsets, and aborted ones are replaced by fillers.
     delete_topic(&pair.b, "u-transactions").await;
     let mirror = Mirror::start(MirrorPlan { gaps: Gaps::Fill, ..plan() });
     until_copied(&mirror, &pair.a, "u-transactions").await;
@@ -161,7 +172,7 @@ async fn a_topic_with_gaps_is_copied_and_offsets_of_groups_are_translated() {
         transactions(&pair, "t-transactions", 5).await;
     }
     compacted(&pair, "t-compacted").await;
-    // Behind the first gap, and before it.
+    // One offset lies behind the first gap, one before it.
     consume(&pair.a, "t-transactions", "t-late", "classic", 63).await;
     consume(&pair.a, "t-transactions", "t-early", "classic", 20).await;
     consume(&pair.a, "t-compacted", "t-thinned", "classic", 25).await;
@@ -180,12 +191,13 @@ async fn a_topic_with_gaps_is_copied_and_offsets_of_groups_are_translated() {
     assert_same(&pair, "t-plain").await;
 
     mirror.copy_offsets().await.unwrap();
-    // Where a record has its place translation is exact: nothing is missed, nothing is read twice.
+    // The offset of an existing record is translated exactly: the consumer neither misses a record nor reads
+    // one twice.
     for readers in ["t-late", "t-early"] {
         let [a, b] = [&pair.a, &pair.b].map(|cluster| ahead(cluster, "t-transactions", readers));
         assert_eq!(a.await, b.await, "{readers}");
     }
-    // Within a thinned batch it is its beginning.
+    // An offset inside a compacted batch becomes the start of the batch.
     let [a, b] = [&pair.a, &pair.b].map(|cluster| ahead(cluster, "t-compacted", "t-thinned"));
     let (a, b) = (a.await, b.await);
     assert!(
@@ -195,7 +207,7 @@ async fn a_topic_with_gaps_is_copied_and_offsets_of_groups_are_translated() {
         b.len()
     );
 
-    // Owners die while transactions go on, with and without a word; so does the standby.
+    // Owners are stopped and killed while transactions continue, and so is the standby.
     let mut mirror = Some(mirror);
     for round in 0..3 {
         transactions(&pair, "t-transactions", 200).await;
@@ -225,24 +237,25 @@ async fn a_topic_with_gaps_is_copied_and_offsets_of_groups_are_translated() {
     assert!(b.ends_with(&a), "{} records ahead at the source, {} on the standby", a.len(), b.len());
     assert_eq!(mirror.status().unaligned().count(), 0, "{:?}", mirror.status());
 
-    // A stranger's record is found here too, while the mirror runs and when it was away.
+    // Records of another producer are detected here too, while the mirror runs and after it was stopped.
     mirror.stop().await;
     write(&pair.b, "t-transactions", 0, 1, 10, &[]).await;
     let mirror = Mirror::start(pair.plan("t-"));
     let why = until_unaligned(&mirror, "t-transactions").await;
-    assert!(why.contains("somebody else"), "{why}");
+    assert!(why.contains("another producer"), "{why}");
     write_keyed(&pair.b, "t-compacted").await;
     let why = until_unaligned(&mirror, "t-compacted").await;
-    assert!(why.contains("somebody else"), "{why}");
+    assert!(why.contains("another producer"), "{why}");
     until_copied(&mirror, &pair.a, "t-plain").await;
 }
 
-/// A compacted topic whose gaps are filled: each record of the source is at its own offset, between empty ones.
+/// The gaps of a compacted topic are filled: each record has the offset that it has at the source, with empty
+/// records in between.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compacted_topic_is_filled_to_equal_offsets() {
     let pair = Pair::start().await;
     compacted(&pair, "c-compacted").await;
-    // Settings go with the topic: what the standby is about to compact would hide what was filled.
+    // Settings are copied with the topic. If the standby compacted it soon, the fillers would disappear.
     set_on_topic(&pair.a, "c-compacted", "min.compaction.lag.ms", "3600000").await;
     consume(&pair.a, "c-compacted", "c-readers", "classic", 25).await;
     let plan = || MirrorPlan { gaps: Gaps::Fill, ..pair.plan("c-") };
@@ -255,7 +268,7 @@ async fn a_compacted_topic_is_filled_to_equal_offsets() {
         group(&pair.b, "c-compacted", "c-readers").await
     );
 
-    // An owner that does not know what is filled compares it with the source, which has gaps there.
+    // An owner that finds no saved progress compares the fillers with a source that has gaps there.
     drop(mirror);
     write_keyed(&pair.a, "c-compacted").await;
     let mirror = Mirror::start(MirrorPlan { group: "another".into(), ..plan() });
@@ -264,9 +277,10 @@ async fn a_compacted_topic_is_filled_to_equal_offsets() {
     assert_eq!(mirror.status().topics["c-compacted"].state, TopicState::Aligned);
 }
 
-/// The next owner does not know how far the last one came, and the source has forgotten since what that one copied.
+/// The next owner does not know how far the last one came, and the source has since compacted what was
+/// copied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_compacted_since_it_was_copied_is_copied_again() {
+async fn a_batch_that_was_compacted_after_it_was_copied_is_copied_again() {
     let pair = Pair::start().await;
     replaced(&pair, "e-orders", "3600000").await;
     let mirror = Mirror::start(pair.plan("e-"));
@@ -283,9 +297,9 @@ async fn what_was_compacted_since_it_was_copied_is_copied_again() {
     assert!(contents(&b).ends_with(&contents(&a[a.len() / 2..])), "{} of {}", b.len(), a.len());
 }
 
-/// The next owner finds records at the standby in the place of a gap that was there before they were copied.
+/// The next owner finds records on the standby where the source had a gap before they were copied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gap_that_an_owner_did_not_live_to_write_down_is_recognised() {
+async fn the_next_owner_recognises_a_gap_that_was_not_saved() {
     let pair = Pair::start().await;
     replaced(&pair, "g-orders", "0").await;
     until_compacted(&pair, "g-orders").await;
@@ -298,7 +312,8 @@ async fn a_gap_that_an_owner_did_not_live_to_write_down_is_recognised() {
     }
 }
 
-/// Each record of the source is at its offset on the standby, and every other offset there has an empty record.
+/// Checks that each record of the source has the same offset on the standby, and that every other offset
+/// there has an empty record.
 async fn filled(pair: &Pair, topic: &str) {
     let (a, b) = (read(&pair.a, topic, 0).await, read(&pair.b, topic, 0).await);
     assert_eq!(common::ends(&pair.a, topic).await, common::ends(&pair.b, topic).await);
@@ -319,14 +334,14 @@ async fn same_contents(pair: &Pair, topic: &str) {
     let (a, b) = (read_committed(&pair.a, topic, 0).await, read(&pair.b, topic, 0).await);
     assert_eq!(a.len(), b.len(), "records of {topic}");
     assert!(contents(&a) == contents(&b), "{topic}");
-    // Without gaps there.
+    // The standby has no gaps.
     assert!(b.iter().zip(b[0].offset..).all(|(seen, offset)| seen.offset == offset), "{topic}");
 }
 
-/// A compacted topic in which batches have lost some of their records, and some are gone altogether.
+/// A compacted topic in which some batches have lost records, and some batches are gone.
 async fn compacted(pair: &Pair, topic: &str) {
     create_compacted(pair, topic, "0").await;
-    // The same keys again and again; those without one are not allowed here.
+    // The same keys are written again and again. Compacted topics refuse records without a key.
     for round in 0..6 {
         let producer: FutureProducer = client(&pair.a).set("linger.ms", "50").create().unwrap();
         let keys = (0..40).map(|index| index * (round + 1));
@@ -335,7 +350,8 @@ async fn compacted(pair: &Pair, topic: &str) {
     until_compacted(pair, topic).await;
 }
 
-/// A compacted topic whose first batch goes as a whole: of each producer the last one stays, if only its head.
+/// A compacted topic whose first batch loses all its records. The broker keeps the last batch of each
+/// producer, at least its header.
 async fn replaced(pair: &Pair, topic: &str, lag_ms: &str) {
     create_compacted(pair, topic, lag_ms).await;
     let producer: FutureProducer = client(&pair.a).set("linger.ms", "50").create().unwrap();
@@ -354,7 +370,7 @@ async fn create_compacted(pair: &Pair, topic: &str, lag_ms: &str) {
     create_topic(&pair.a, topic, 1, &settings).await;
 }
 
-/// One record for each key.
+/// Writes one record for each key.
 async fn write_batch(producer: &FutureProducer, topic: &str, keys: impl Iterator<Item = i32>, value: &str) {
     let mut pending = Vec::new();
     for key in keys.map(|key| format!("key-{key}")) {
@@ -369,7 +385,7 @@ async fn write_batch(producer: &FutureProducer, topic: &str, keys: impl Iterator
 
 async fn until_compacted(pair: &Pair, topic: &str) {
     wait_for("the source to be compacted", DEADLINE, async || {
-        // A segment is closed by a record that comes later.
+        // A segment closes only when a later record arrives.
         write_keyed(&pair.a, topic).await;
         let seen = read(&pair.a, topic, 0).await;
         let end = common::ends(&pair.a, topic).await[&0];
@@ -386,7 +402,7 @@ async fn write_keyed(cluster: &KafkaCluster, topic: &str) {
     producer.send(FutureRecord::to(topic).key("last").payload("x").partition(0), DEADLINE).await.unwrap();
 }
 
-/// One batch, of records with these timestamps, and nothing about them that differs between two calls.
+/// Writes one batch of records with these timestamps. Two calls write equal records.
 async fn write_stamped(cluster: &KafkaCluster, topic: &str, records: Vec<(i64, &str)>) {
     let producer: FutureProducer =
         client(cluster).set("compression.type", records[0].1).set("linger.ms", "500").create().unwrap();

@@ -1,4 +1,4 @@
-//! A cluster of the version before is mirrored like one of this version, in both directions.
+//! Mirrors between the previous and the current version of Kafka, in both directions.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 
 mod common;
@@ -8,7 +8,7 @@ use primacy_kafka::{Mirror, MirrorPlan};
 use primacy_testbed::KafkaVersion;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_version_before_is_a_source_and_a_standby() {
+async fn the_previous_version_works_as_source_and_as_standby() {
     if !KafkaVersion::V3_9.is_installed() {
         eprintln!("left out: Kafka {} could not be fetched", KafkaVersion::V3_9.number());
         return;

@@ -1,25 +1,26 @@
-//! All that a node does but listen: the observers, the leader's loop, the guards, and the answers to other nodes.
+//! Everything that a node does except listening on ports: the observers, the leader's loop, the site
+//! services, and the answers to other nodes.
 //!
-//! The problem: what is simulated must be what ships, wired as it ships; but ports, telemetry and data directories are the
-//! machine's. The idea: [`Engine`] is started on a consensus that runs and on channels to the other nodes, whatever is
-//! below them. [`crate::Node`] adds the ports.
+//! The problem: a simulation must run the shipped code, connected as it is shipped, but ports, telemetry and
+//! data directories belong to the machine. The idea: an [`Engine`] starts on a running consensus and on
+//! channels to the other nodes, whatever transport is below them. [`crate::Node`] adds the ports.
 
 use crate::config::{LeaderPlacement, NodeConfig};
-use crate::guard::{Gates, Guards, Parts, watch_unheard};
-use crate::lead::{Board, Lead, place_leader};
-use crate::observe::{News, Nudges, Observer, report_to_leader};
+use crate::lead::{ClusterView, Lead, place_leader};
+use crate::observe::{News, Observer, ProbeRequests, report_to_leader};
 use crate::peers::Peers;
 use crate::serve::{self, Shared, WATCHERS_MAX, access_for};
+use crate::services::{Gates, Parts, SiteServices, watch_stale_replicas};
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_consensus::{Config, Consensus, Peer, Timings};
 use primacy_core::view::SafetyTimes;
-use primacy_redis::{Hand, Links, TailServer};
+use primacy_redis::{ActionExecutor, Links, TailServer};
 use primacy_runtime::{Cancelled, Task, spawn, watch};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::service::Routes;
 
-/// A snapshot is taken after so many log entries.
+/// The number of log entries between two snapshots.
 const SNAPSHOT_EVERY: u64 = 5_000;
 
 /// A node without its ports. Dropping it ends it at once.
@@ -29,16 +30,17 @@ pub struct Engine {
     pub(crate) tasks: Tasks,
 }
 
-/// What runs for as long as the node does, by name.
+/// The tasks that run as long as the node does, by name.
 pub(crate) struct Tasks(Vec<(&'static str, Task<()>)>);
 
 impl Tasks {
-    /// Runs `task` for as long as the others.
+    /// Runs `task` as long as the other tasks.
     pub(crate) fn add(&mut self, name: &'static str, task: Task<()>) {
         self.0.push((name, task));
     }
 
-    /// Waits until one has panicked. A node that lacks a part must end: the others count on what it does.
+    /// Waits until a task has panicked. The node must end then, because the other nodes rely on what each
+    /// part does.
     pub(crate) async fn panicked(&mut self) -> (&'static str, Cancelled) {
         let tasks = self.0.iter_mut().map(|(name, task)| async { (*name, task.await) });
         let mut ended: FuturesUnordered<_> = tasks.collect();
@@ -52,8 +54,8 @@ impl Tasks {
 }
 
 impl Engine {
-    /// Starts everything. Replicas are told to dial `announce` for a tail, where [`Engine::tails`] is to answer. It has no
-    /// gates, whatever the configuration says.
+    /// Starts everything except the gates, even if the configuration has some. Replicas read tails at
+    /// `announce`, where [`Engine::tails`] must answer.
     pub fn start(config: NodeConfig, consensus: Consensus, peers: Peers, announce: (String, u16)) -> Engine {
         Engine::with_gates(&Arc::new(config), consensus, peers, announce, Gates::default())
     }
@@ -67,18 +69,18 @@ impl Engine {
     ) -> Engine {
         let me = config.node.id;
         let times = SafetyTimes::of(config.cluster.timings.lease_ttl);
-        let board = Arc::new(Board::new(me, times));
+        let cluster_view = Arc::new(ClusterView::new(me, times));
         let news = Arc::new(News::default());
         let peers = Arc::new(peers);
         let access = config.clone();
         let links = Links::new(move |group| access_for(&access.redis, group));
         let (stop, stopping) = watch::channel(false);
-        let guards = Guards::new(Parts {
+        let services = SiteServices::new(Parts {
             me,
             config: config.clone(),
             consensus: consensus.clone(),
             links: links.clone(),
-            board: board.clone(),
+            cluster_view: cluster_view.clone(),
             news: news.clone(),
             peers: peers.clone(),
             announce,
@@ -88,47 +90,50 @@ impl Engine {
             me,
             config: config.clone(),
             consensus: consensus.clone(),
-            board: board.clone(),
+            cluster_view: cluster_view.clone(),
             peers: peers.clone(),
-            guards: guards.clone(),
+            services: services.clone(),
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
             stopping,
         });
-        let hand = Hand::new(links.clone());
-        let nudges = Arc::new(Nudges::default());
+        let executor = ActionExecutor::new(links.clone());
+        let probe_requests = Arc::new(ProbeRequests::default());
         let observer = Observer {
             consensus: consensus.clone(),
             links,
             kafka: config.kafka.clone(),
-            board: board.clone(),
+            cluster_view: cluster_view.clone(),
             news: news.clone(),
-            nudges: nudges.clone(),
+            probe_requests: probe_requests.clone(),
         };
         let mut tasks = Tasks(vec![
             ("observer", spawn(observer.run())),
-            ("report", spawn(report_to_leader(consensus.clone(), me, board.clone(), news, peers))),
-            ("unheard", spawn(watch_unheard(guards.clone()))),
-            ("guard", spawn(guards.clone().run())),
+            ("report", spawn(report_to_leader(consensus.clone(), me, cluster_view.clone(), news, peers))),
+            ("stale_replicas", spawn(watch_stale_replicas(services.clone()))),
+            ("guard", spawn(services.clone().run())),
         ]);
         if config.cluster.leader_placement == LeaderPlacement::Auto {
-            tasks.add("placement", spawn(place_leader(consensus.clone(), board.clone())));
+            tasks.add("placement", spawn(place_leader(consensus.clone(), cluster_view.clone())));
         }
-        tasks.add("leader", spawn(Lead { me, consensus, hand, board, nudges, guards }.run()));
+        tasks.add(
+            "leader",
+            spawn(Lead { me, consensus, executor, cluster_view, probe_requests, services }.run()),
+        );
         Engine { shared, stop, tasks }
     }
 
-    /// What this node answers over gRPC.
+    /// The gRPC services of this node.
     pub fn routes(&self) -> Routes {
         serve::routes(&self.shared)
     }
 
-    /// What replicas that are to be promoted read from.
+    /// The server from which candidates read tails.
     pub fn tails(&self) -> &TailServer {
-        &self.shared.guards.tails
+        &self.shared.services.tails
     }
 }
 
-/// What consensus is told of a node's configuration.
+/// The part of a node's configuration that consensus needs.
 pub fn consensus_config(config: &NodeConfig) -> Config {
     let timings = config.cluster.timings;
     let founding = config.cluster.peers.iter();

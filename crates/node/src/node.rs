@@ -1,13 +1,13 @@
-//! A node as a whole: what runs, what it needs, and how it ends.
+//! A node as a whole: how it starts, and how it stops.
 //!
-//! Ending leaves every primary serving: leadership is handed over first, so that somebody goes on planning, then the
-//! streams end, then the services, then consensus.
+//! Every primary goes on serving when a node stops. First the node transfers leadership, so that another one
+//! continues to plan. Then its streams end, then its services, then consensus.
 
 use crate::config::NodeConfig;
 use crate::engine::{Engine, consensus_config};
-use crate::guard::Gates;
 use crate::peers::Peers;
 use crate::serve::For;
+use crate::services::Gates;
 use crate::{open_files, serve, telemetry};
 use futures::future::{self, FutureExt};
 use primacy_consensus::Consensus;
@@ -21,21 +21,21 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tracing::{debug, info};
 
-/// How long requests under way may take once the node stops. The streams of the other nodes end only with their sender,
-/// so this is waited for in most cases.
+/// How long the current requests may take once the node stops. The report streams of other nodes end only
+/// when those nodes end them, so the node usually waits for the whole time.
 const DRAIN_WITHIN: Duration = Duration::from_millis(300);
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A port is taken, or not ours.
+    /// A port is in use, or this process may not use it.
     #[error("{key}: cannot listen on {address}: {error}; free the port or choose another")]
     Listen {
-        /// Such as `node.listen`.
+        /// The configuration key, such as `node.listen`.
         key: &'static str,
-        /// Where.
+        /// The address.
         address: SocketAddr,
-        /// Why not.
+        /// The error of the system.
         error: std::io::Error,
     },
     /// Consensus does not start.
@@ -46,15 +46,15 @@ pub enum StartError {
 /// Why a running node ended by itself.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// It takes no part in the cluster any more.
+    /// The node no longer takes part in the cluster.
     #[error(transparent)]
     Halted(#[from] primacy_consensus::Halted),
     /// A service ended.
     #[error("the {service} service ended: {reason}")]
     Service {
-        /// Which.
+        /// The service.
         service: &'static str,
-        /// Why.
+        /// The reason.
         reason: String,
     },
 }
@@ -64,16 +64,16 @@ pub struct Node {
     me: NodeId,
     consensus: Consensus,
     services: Vec<(&'static str, Task<Result<(), String>>)>,
-    /// Ends when it is dropped.
+    /// Ends when dropped.
     engine: Engine,
 }
 
 impl Node {
-    /// Opens the data directory and the ports and takes part in the cluster. It returns at once, whether or not the
-    /// other nodes are there.
+    /// Opens the data directory and the ports, and joins the cluster. Returns at once, even if no other node
+    /// runs.
     ///
     /// # Errors
-    /// [`StartError`] names the key and what to do.
+    /// [`StartError`] names the key and the remedy.
     pub async fn start(config: NodeConfig) -> Result<Node, StartError> {
         telemetry::metrics();
         open_files::permit(&config.gates);
@@ -113,10 +113,10 @@ impl Node {
         Ok(Node { me, consensus, services, engine })
     }
 
-    /// Runs until `shutdown` is done, then hands leadership over and stops; every primary goes on serving.
+    /// Runs until `shutdown` is done, then transfers leadership and stops. Every primary goes on serving.
     ///
     /// # Errors
-    /// [`RunError`] when it ended by itself before.
+    /// [`RunError`] if the node ended by itself before.
     pub async fn run_until(mut self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
         let mut halted = self.consensus.halted();
         let services = self.services.iter_mut().map(|(name, task)| task.map(|ended| (*name, ended)));
@@ -130,7 +130,7 @@ impl Node {
             },
             ((service, ended), _, _) = service_ended => {
                 let reason = match ended {
-                    Ok(Ok(())) => "nobody asked for it".to_owned(),
+                    Ok(Ok(())) => "it was not asked to stop".to_owned(),
                     Ok(Err(reason)) => reason,
                     Err(cancelled) => cancelled.to_string(),
                 };
@@ -144,7 +144,7 @@ impl Node {
         result
     }
 
-    /// This node's part in the consensus, for tests and embedders.
+    /// The consensus of this node, for tests and for programs that embed a node.
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
     }
@@ -177,12 +177,12 @@ async fn listen_if(
     }
 }
 
-/// Where tails are served: as configured, else on a free port of the host that gRPC listens on.
+/// The address of the tail server: as configured, else a free port on the host of `node.listen`.
 fn witness_address(config: &NodeConfig) -> SocketAddr {
     config.node.witness.unwrap_or_else(|| SocketAddr::new(config.node.listen.ip(), 0))
 }
 
-/// What replicas are told to dial for a tail.
+/// The address at which replicas read tails.
 fn announce(config: &NodeConfig, tails: &TcpListener) -> (String, u16) {
     let port = tails.local_addr().map_or(0, |address| address.port());
     let own = witness_address(config).ip();
@@ -193,11 +193,11 @@ fn announce(config: &NodeConfig, tails: &TcpListener) -> (String, u16) {
 
 async fn serve_tails(server: TailServer, listener: TcpListener) {
     if let Err(error) = server.serve(listener).await {
-        tracing::error!(%error, "tails are not served any more; a rescue from this node will fail");
+        tracing::error!(%error, "the tail server failed; standbys can no longer read tails from this node");
     }
 }
 
 async fn stopped(mut stopping: watch::Receiver<bool>) {
-    // A sender that is gone means the same.
+    // A dropped sender also means that the node stops.
     let _ = stopping.wait_for(|stop| *stop).await;
 }

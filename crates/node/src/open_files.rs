@@ -1,15 +1,16 @@
-//! How many files and connections this process may have open.
+//! The limit of open files and connections of this process.
 //!
-//! The problem: a gate holds two connections for each client, and once the limit is reached the node cannot reach its
-//! peers either. The idea: take all that the system permits, and say at the start when that is too little.
+//! The problem: a gate needs two connections for each client, and at the limit the node cannot reach the
+//! other nodes either. The idea: raise the limit as far as the system permits, and warn at the start if that
+//! is too little.
 
 use crate::config::GateConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// For all but the gates: peers, probes, witnesses, mirrors, storage.
+/// Files for everything except the gates: other nodes, probes, witnesses, mirrors, storage.
 const RESERVE: u64 = 1_000;
 
-/// Raises the limit to what is permitted, and warns when the gates could use all of it.
+/// Raises the limit as far as permitted, and warns if the gates could use all of it.
 pub(crate) fn permit(gates: &[GateConfig]) {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
@@ -21,13 +22,13 @@ pub(crate) fn permit(gates: &[GateConfig]) {
         tracing::warn!(
             permitted,
             needed,
-            "with as many clients as the gates let in there would be too few open files: raise LimitNOFILE, or lower \
+            "the gates may accept more clients than the limit of open files permits: raise LimitNOFILE, or lower \
              connections_max"
         );
     }
 }
 
-/// Each client is one connection, and one more to the primary.
+/// Each client needs its own connection and one to the primary.
 fn needed(gates: &[GateConfig]) -> u64 {
     gates.iter().map(|gate| 2 * gate.connections_max as u64).sum::<u64>() + RESERVE
 }

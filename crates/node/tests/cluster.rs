@@ -1,5 +1,5 @@
-//! Three nodes in one process with real Redis servers: first primary, failover by kill -9, the way back, switchover,
-//! failback, a node that leaves, and what the services answer meanwhile.
+//! Three nodes in one process with real Redis servers: first primary, failover by kill -9, rejoin,
+//! switchover, failback, a node that stops, and the answers of the services meanwhile.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod support;
@@ -32,13 +32,13 @@ async fn a_group_lives_through_failover_switchover_and_failback() {
     tracing::info!(after = ?killed.elapsed(), "failover");
     assert!(second.epoch > first.epoch);
 
-    // It comes back under the new one.
+    // The killed server comes back as a replica of the new primary.
     d.group.member_mut("east-a").unwrap().restart().await.unwrap();
     let primary = second.member.clone().unwrap();
     d.group.wait_replicating(&primary, DEADLINE).await.unwrap();
     d.wait_settled().await;
 
-    // A switchover tells its checks and phases, and ends settled.
+    // A switchover reports its checks and phases, and ends as settled.
     let other = if primary == "west-a" { "north-a" } else { "west-a" };
     let news = d.switchover(Some(other), false).await.unwrap();
     let words: Vec<&str> = news.iter().map(word).collect();
@@ -52,7 +52,7 @@ async fn a_group_lives_through_failover_switchover_and_failback() {
     assert!(matches!(ended.lost.unwrap().amount, Some(v1::loss::Amount::ExactBytes(0))), "{:?}", ended.lost);
     d.wait_serving(other).await;
 
-    // Back to the preferred member.
+    // A failback returns to the preferred member.
     d.group.wait_replicating(other, DEADLINE).await.unwrap();
     d.switchover(None, true).await.unwrap();
     let back = d.wait_serving("east-a").await;
@@ -81,7 +81,7 @@ fn word(news: &News) -> &'static str {
 async fn operators_are_answered_and_refused_with_reasons() {
     let d = Deployment::start().await;
 
-    // What cannot work changes nothing and says why.
+    // An invalid file changes nothing, and the answer names the reason.
     let bad = d.groups_toml().replace("site = \"north\"", "site = \"moon\"");
     let answer = d.apply_text(&bad, false).await.unwrap();
     assert_eq!(answer.problems[0].key, "redis.features.member.north-a.site");
@@ -103,7 +103,7 @@ async fn operators_are_answered_and_refused_with_reasons() {
     let again = d.apply_text(&d.groups_toml(), false).await.unwrap();
     assert_eq!(again.changes[0].kind(), v1::ChangeKind::Unchanged);
 
-    // A dry run changes nothing, a wish that a rule forbids names the rule.
+    // A dry run changes nothing. A request that a rule forbids is refused with the name of the rule.
     let before = d.primary(0, v1::Consistency::Linearizable).await.unwrap();
     let news = d.dry_switchover("west-a").await.unwrap();
     assert!(
@@ -116,7 +116,7 @@ async fn operators_are_answered_and_refused_with_reasons() {
     let after = d.primary(0, v1::Consistency::Linearizable).await.unwrap();
     assert_eq!((before.epoch, before.member), (after.epoch, after.member));
 
-    // Any node answers, at each consistency.
+    // Each node answers, at each consistency.
     for node in 0..SITES.len() {
         for consistency in [v1::Consistency::Linearizable, v1::Consistency::Lease, v1::Consistency::Local] {
             let answer = d.primary(node, consistency).await.unwrap();
@@ -129,7 +129,7 @@ async fn operators_are_answered_and_refused_with_reasons() {
         assert!(status.groups[0].members.iter().all(|m| m.reachable_from.len() == 3), "{:?}", status.groups);
     }
 
-    // Paused: nothing automatic happens; resumed: it does.
+    // No failover while the group is paused, and one as soon as it is resumed.
     d.admin(1).await.pause(pause(GROUP)).await.unwrap();
     assert_eq!(d.primary(2, v1::Consistency::Linearizable).await.unwrap().state(), v1::GroupState::Paused);
     d.group.member("east-a").unwrap().kill().unwrap();
@@ -149,7 +149,7 @@ async fn operators_are_answered_and_refused_with_reasons() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_lease_that_is_asked_for_ahead_comes_with_the_promotion() {
+async fn an_early_lease_request_is_answered_with_the_promotion() {
     const WAIT: Duration = Duration::from_secs(1);
     let d = Deployment::start().await;
     d.apply_text(&d.group.toml(&["max_loss = \"any\"".to_owned()]), false).await.unwrap();
@@ -157,7 +157,7 @@ async fn a_lease_that_is_asked_for_ahead_comes_with_the_promotion() {
     d.group.wait_replicating("east-a", DEADLINE).await.unwrap();
     d.wait_settled().await;
 
-    // Nothing proves the silence of a primary that needs nobody.
+    // The silence of a primary proves a fence only once the primary needs replicas.
     wait_for("the fence", DEADLINE, async || {
         let fence = d.status(0).await.groups[0].fence.clone();
         anyhow::ensure!(fence.as_ref().is_some_and(|f| f.min_replicas == 2), "{fence:?}");
@@ -165,7 +165,7 @@ async fn a_lease_that_is_asked_for_ahead_comes_with_the_promotion() {
     })
     .await
     .unwrap();
-    // It takes seconds to wait a frozen primary out.
+    // For a frozen primary, the transition waits some seconds until it must refuse writes.
     d.group.member("east-a").unwrap().freeze().unwrap();
     let epoch = wait_for("the intent", DEADLINE, async || {
         let epoch = d.status(0).await.groups[0].epoch;
@@ -174,7 +174,7 @@ async fn a_lease_that_is_asked_for_ahead_comes_with_the_promotion() {
     })
     .await
     .unwrap();
-    assert!(d.renew(epoch, Duration::ZERO).await.is_empty(), "nobody is promoted yet");
+    assert!(d.renew(epoch, Duration::ZERO).await.is_empty(), "no member is promoted yet");
     assert!(d.renew(first.epoch, WAIT).await.is_empty(), "never after the intent");
 
     let mut asked = FuturesUnordered::new();
@@ -191,7 +191,7 @@ async fn a_lease_that_is_asked_for_ahead_comes_with_the_promotion() {
             }
             () = tokio::time::sleep(WAIT / 4) => {
                 let now = d.primary(0, v1::Consistency::Linearizable).await.unwrap();
-                assert!(now.epoch < epoch || !asked.is_empty(), "promoted, and nobody was told");
+                assert!(now.epoch < epoch || !asked.is_empty(), "promoted, but no request was answered");
                 if now.epoch < epoch {
                     asked.push(d.renew(epoch, WAIT));
                     (ahead, newest) = (ahead + 1, Instant::now());
@@ -200,7 +200,7 @@ async fn a_lease_that_is_asked_for_ahead_comes_with_the_promotion() {
         }
     }
     assert!(ahead > 0 && early < ahead, "{early} of {ahead} were answered before the promotion");
-    // Those that were asked last are not kept for as long as they would wait.
+    // The last requests are answered at once, not after their full waiting time.
     while let Some(grants) = asked.next().await {
         assert_eq!(grants.len(), 1);
     }
@@ -214,7 +214,7 @@ fn pause(group: &str) -> v1::PauseRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_leader_that_leaves_hands_over_and_a_failover_still_works() {
+async fn a_stopped_leader_transfers_leadership_and_failover_still_works() {
     let mut d = Deployment::start().await;
     d.apply().await;
     d.wait_serving("east-a").await;
@@ -228,7 +228,7 @@ async fn a_leader_that_leaves_hands_over_and_a_failover_still_works() {
     d.stop().await;
 }
 
-/// What a node says over HTTP, once it is with that code.
+/// The body of a node's HTTP answer, once it has the expected code.
 async fn http_says(d: &Deployment, node: usize, path: &str, expected: u16) -> String {
     let answer = wait_for(path, DEADLINE, async || {
         let (code, body) = d.http(node, path).await;
@@ -242,7 +242,7 @@ async fn http_says(d: &Deployment, node: usize, path: &str, expected: u16) -> St
 async fn http_answers_for_load_balancers_and_probes() {
     let d = Deployment::start().await;
     http_says(&d, 0, "/healthz", 200).await;
-    // There is a leader, which knows no such group.
+    // There is a leader, and the group does not exist yet.
     http_says(&d, 0, "/primary/features", 404).await;
     d.apply().await;
     d.wait_serving("east-a").await;

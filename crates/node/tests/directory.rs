@@ -1,4 +1,4 @@
-//! The port for those who ask where a primary is: they get an answer, and can change nothing.
+//! The read-only port for clients that ask for the address of a primary.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_node::Node;
@@ -12,7 +12,7 @@ use tonic::Code;
 use tonic::transport::Endpoint;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_have_a_port_on_which_nothing_can_be_changed() {
+async fn the_directory_port_answers_reads_and_offers_no_admin_service() {
     let dir = tempfile::tempdir().unwrap();
     let [listen, directory] = ports::free_many::<2>().unwrap();
     let text = format!(

@@ -1,8 +1,8 @@
-//! What a witness costs: the same redis-server without one, with one whose bytes nobody waits for, and with one that is
-//! asked for each byte as it comes.
+//! What a witness costs: the same redis-server without a witness, with one whose received bytes are not
+//! waited for, and with one that is asked for each byte as it arrives.
 //!
-//! `cargo run --release -p primacy-redis --example witness_cost -- [rounds [requests]]` needs `redis-server` and
-//! `redis-benchmark`. They share the machine's cores, so CPU says more than rates.
+//! `cargo run --release -p primacy-redis --example witness_cost -- [rounds [requests]]` needs `redis-server`
+//! and `redis-benchmark`. All of them share the machine's cores, so CPU time says more than rates.
 
 #![allow(clippy::print_stdout)]
 
@@ -19,7 +19,7 @@ use tokio::process::Command;
 const DEADLINE: Duration = Duration::from_secs(30);
 const WAYS: [&str; 3] = ["none", "at rest", "asked for each byte"];
 
-/// Medians are taken of each.
+/// The figures of one round. The table shows the median of each.
 struct Round {
     per_second: f64,
     redis_us: f64,
@@ -90,7 +90,7 @@ async fn measure(server: &RedisServer, way: usize, pipeline: u32, requests: u32)
     Ok(Round { per_second, redis_us: each(spent.0), witness_us: each(spent.1), arrivals })
 }
 
-/// Later resyncs are partial.
+/// Makes the server create its backlog, so that the witness can attach by a partial resync.
 async fn begin_backlog(server: &RedisServer) -> Result<()> {
     let mut stream = TcpStream::connect(server.address()).await?;
     stream.write_all(b"PSYNC ? -1\r\n").await?;
@@ -132,7 +132,7 @@ async fn benchmark(server: &RedisServer, pipeline: u32, requests: u32) -> Result
     Ok(cell.context("redis-benchmark printed nothing")?.trim_matches('"').parse()?)
 }
 
-/// By the scheduler, in nanoseconds there.
+/// The CPU time of the server's threads, which the scheduler counts in nanoseconds.
 fn server_cpu_us(server: &RedisServer) -> Result<f64> {
     let mut ns = 0.0;
     for thread in std::fs::read_dir(format!("/proc/{}/task", server.process().pid()))? {

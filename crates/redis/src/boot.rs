@@ -1,37 +1,40 @@
-//! Whether a server that restarts accepts writes: what its configuration on disk says.
+//! Whether a server accepts writes after a restart, according to its configuration on disk.
 //!
-//! The problem: a primary that was fenced at run time and is restarted by its supervisor is whatever its file makes of
-//! it. The idea: read that file as the server will, and look at the settings that decide. Only a file of this host can
-//! be read, and only where the process is known to be that server's; everything else is unproven, and said to be.
+//! The problem: a fence at run time does not survive a restart; the restarted server is what its file makes
+//! of it. The idea: read that file as the server will, and check the settings that decide. This is possible
+//! only for a file on this host, and only where the process is known to be that server's. Everything else is
+//! reported as unproven.
 //!
 //! This module changes no file, and must not know what follows from its verdict.
 
 use crate::info;
-use crate::probe::{Claim, runs_here};
+use crate::probe::{Claim, age_of, runs_here};
 use primacy_core::Address;
-use primacy_core::view::{BootFence, SHUT_MIN_REPLICAS};
+use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, MemberRole};
 use primacy_runtime::{Task, now, sleep, spawn, watch};
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A larger file is no redis.conf.
+/// A larger file is not a redis.conf.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Somebody may edit it, and `CONFIG REWRITE` writes down whatever is in force.
+/// An operator may edit the file, and `CONFIG REWRITE` overwrites it with the settings in force.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// Before the first look.
+/// The verdict before the file was read.
 pub(crate) fn unread() -> BootFence {
     BootFence::Unproven { why: "its configuration was not read yet".to_owned() }
 }
 
-/// The verdict on one process, looked at again and again.
+/// The verdict on one process, renewed every [`LOOK_EVERY`].
 pub(crate) struct BootWatch {
     verdict: watch::Receiver<BootFence>,
     _task: Task<()>,
 }
 
 impl BootWatch {
-    /// Begins to look at the configuration of the server at `address`. A file system that hangs holds up nothing else.
+    /// Starts to read the configuration of the server at `address`. A file system that hangs delays nothing
+    /// else.
     pub(crate) fn start(server: info::Server, address: Address) -> Self {
         let (tell, verdict) = watch::channel(unread());
         let started = now();
@@ -47,16 +50,22 @@ impl BootWatch {
         Self { verdict, _task: task }
     }
 
-    /// What the last look said.
+    /// The latest verdict.
     pub(crate) fn verdict(&self) -> BootFence {
         self.verdict.borrow().clone()
     }
 }
 
-/// What becomes of the server at `address` when it restarts.
+/// Whether the server at `address` is fenced after a restart.
 pub(crate) async fn look(server: &info::Server, address: &Address) -> BootFence {
+    look_and_date(server, address).await.0
+}
+
+/// [`look`], and whether the server was started with the files as they are now.
+pub(crate) async fn look_and_date(server: &info::Server, address: &Address) -> (BootFence, bool) {
     if server.config_file.is_empty() {
-        return open("it was started without a configuration file, so nothing fences it after a restart");
+        let why = "it was started without a configuration file, so nothing fences it after a restart";
+        return (open(why), false);
     }
     let claim = Claim {
         address: address.clone(),
@@ -68,13 +77,47 @@ pub(crate) async fn look(server: &info::Server, address: &Address) -> BootFence 
     let looked = primacy_runtime::blocking(move || {
         if !runs_here(&claim) {
             let why = format!("its configuration {} is on another host", path.display());
-            return BootFence::Unproven { why };
+            return (BootFence::Unproven { why }, false);
         }
-        of_file(&path, &read)
+        let runs_for = age_of(claim.pid).unwrap_or(Duration::MAX);
+        let older = Cell::new(true);
+        let read_and_date = |path: &Path| {
+            let age = std::fs::metadata(path).and_then(|about| about.modified()).map(|at| at.elapsed());
+            older.set(older.get() && age.is_ok_and(|age| age.is_ok_and(|age| age >= runs_for)));
+            read(path)
+        };
+        (of_file(&path, &read_and_date), older.get())
     });
-    looked
-        .await
-        .unwrap_or_else(|_| BootFence::Unproven { why: "reading its configuration failed".to_owned() })
+    let failed = || BootFence::Unproven { why: "reading its configuration failed".to_owned() };
+    looked.await.unwrap_or_else(|_| (failed(), false))
+}
+
+/// The verdict on a server whose files fence it, but which started with another role although no command
+/// changed it: an option of its command line overrides the files.
+pub(crate) fn overridden(role: &MemberRole, commands: &str) -> Option<BootFence> {
+    // Failed calls do not count: an inspection makes one.
+    let done = |name: &str| {
+        let stat =
+            info::fields(commands).find_map(|(n, v)| (n.strip_prefix("cmdstat_") == Some(name)).then_some(v));
+        let count =
+            |what: &str| stat?.split(',').find_map(|part| part.strip_prefix(what)?.parse::<u64>().ok());
+        count("calls=").unwrap_or(0) > count("failed_calls=").unwrap_or(0)
+    };
+    // Servers before 7.0 do not count subcommands, so a reset of the counts would go unnoticed.
+    if ["replicaof", "slaveof", "config|resetstat"].into_iter().any(done) || !done("config|get") {
+        return None;
+    }
+    let does = match role {
+        MemberRole::Primary { .. } => "as a primary".to_owned(),
+        MemberRole::Replica { host, port, .. } if !is_nowhere(host, &port.to_string()) => {
+            format!("as a replica of {host}:{port}")
+        }
+        MemberRole::Replica { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => return None,
+    };
+    Some(open(format!(
+        "it started {does} although its configuration has replicaof 127.0.0.1 1: an option of its command line, such as \
+         --replicaof no one, overrides the file; remove that option"
+    )))
 }
 
 fn open(why: impl Into<String>) -> BootFence {
@@ -90,7 +133,7 @@ fn read(path: &Path) -> Result<String, String> {
     std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(cannot)
 }
 
-/// The settings that decide, as the last line that gives them has them.
+/// The settings that decide. The last line that gives a setting is in force.
 #[derive(Default)]
 struct Settings {
     source: Option<(String, String)>,
@@ -108,7 +151,7 @@ fn of_file(path: &Path, read: &dyn Fn(&Path) -> Result<String, String>) -> BootF
 }
 
 impl Settings {
-    /// Takes the lines of a file in their order, those of included files where they are included.
+    /// Reads the lines of a file in order. The lines of an included file count at the place of the `include`.
     fn take_file(
         &mut self,
         path: &Path,
@@ -154,15 +197,15 @@ impl Settings {
                 ));
             }
             Some((host, port)) if !is_nowhere(host, port) => {
-                return open(format!("{file} has replicaof {host} {port}: it follows somebody by itself"));
+                return open(format!("{file} has replicaof {host} {port}: it then follows that server"));
             }
             Some(_) => {}
         }
         let shut = self.min_replicas.as_ref().and_then(|n| n.parse::<u64>().ok());
-        if shut.is_none_or(|n| n < SHUT_MIN_REPLICAS) {
+        if shut.is_none_or(|n| n < FENCED_MIN_REPLICAS) {
             let given = self.min_replicas.as_deref().unwrap_or("none");
             return open(format!(
-                "{file} has {given} for min-replicas-to-write, where {SHUT_MIN_REPLICAS} keeps it shut"
+                "{file} has {given} for min-replicas-to-write, where {FENCED_MIN_REPLICAS} keeps it fenced"
             ));
         }
         if self.max_lag.as_deref() == Some("0") {
@@ -177,7 +220,7 @@ impl Settings {
     }
 }
 
-/// Where nobody listens, as `redis_conf` prints it.
+/// The address in the lines of `redis_conf`, where no server listens.
 fn is_nowhere(host: &str, port: &str) -> bool {
     matches!(host, "127.0.0.1" | "::1" | "localhost") && port == "1"
 }
@@ -251,28 +294,31 @@ mod tests {
                 "((include|replicaof|min-replicas-to-write|user) ?[\"' a-z0-9/.]{0,20}\n){0,12}",
             ],
         ) {
-            // Whatever stands before them, the last lines are in force; what is included may not be there.
+            // The last lines are in force, whatever comes before them. An included file may not exist.
             let found = alone(&format!("{before}\n{FENCED}min-replicas-max-lag 1\nreplica-read-only yes"));
             prop_assert!(found == "fenced" || found.starts_with("unproven"), "{found}");
         }
     }
 
     #[test]
-    fn what_the_printed_lines_say_is_fenced() {
+    fn the_lines_of_redis_conf_fence_a_restarted_server() {
         assert_eq!(alone(FENCED), "fenced");
         assert_eq!(alone("SlaveOf \"127.0.0.1\" '1'\n  min-slaves-to-write 1000000"), "fenced");
         assert_eq!(alone(&format!("replicaof 10.0.0.1 6379\nmin-replicas-to-write 1\n{FENCED}")), "fenced");
     }
 
     #[test]
-    fn every_way_to_boot_open_is_named() {
+    fn each_setting_that_lifts_the_fence_is_named() {
         for (text, why) in [
             ("port 6379\n# replicaof 127.0.0.1 1\nmin-replicas-to-write 1000000", "no replicaof in force"),
             (
                 "replicaof 127.0.0.1 1\nmin-replicas-to-write 1000000\nreplicaof no one",
                 "no replicaof in force",
             ),
-            ("replicaof 10.0.0.2 6379\nmin-replicas-to-write 1000000", "replicaof 10.0.0.2 6379: it follows"),
+            (
+                "replicaof 10.0.0.2 6379\nmin-replicas-to-write 1000000",
+                "replicaof 10.0.0.2 6379: it then follows",
+            ),
             ("replicaof 127.0.0.1 1", "none for min-replicas-to-write"),
             (&format!("{FENCED}min-replicas-to-write 1"), "1 for min-replicas-to-write"),
             (&format!("{FENCED}min-replicas-max-lag 0"), "min-replicas-max-lag 0"),
@@ -300,7 +346,26 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_followed_is_unproven() {
+    fn a_role_that_no_command_set_comes_from_the_command_line() {
+        let primary = MemberRole::Primary { replicas: vec![] };
+        let ours =
+            "cmdstat_config|get:calls=9,failed_calls=0\r\ncmdstat_replicaof:calls=2,failed_calls=2\r\n";
+        let Some(BootFence::Open { why }) = overridden(&primary, ours) else { panic!("not noticed") };
+        assert!(why.contains("it started as a primary") && why.contains("--replicaof no one"), "{why}");
+        for ordered in ["replicaof:calls=3,failed_calls=2", "slaveof:calls=1", "config|resetstat:calls=1"] {
+            assert_eq!(overridden(&primary, &format!("cmdstat_{ordered}\r\n{ours}")), None, "{ordered}");
+        }
+        assert_eq!(overridden(&primary, "cmdstat_config:calls=9"), None, "before 7.0 nothing is certain");
+        let replica = |port| {
+            let host = "127.0.0.1".to_owned();
+            MemberRole::Replica { host, port, link_up: false, read_offset_bytes: 0, read_only: true }
+        };
+        assert_eq!(overridden(&replica(1), ours), None);
+        assert!(overridden(&replica(6379), ours).is_some());
+    }
+
+    #[test]
+    fn an_include_that_cannot_be_read_is_unproven() {
         for (main, why) in [
             ("include /etc/none.conf", "/etc/none.conf cannot be read"),
             ("include conf.d/a.conf", "relative"),

@@ -1,12 +1,15 @@
-//! The lines that a member's redis.conf needs: fenced on disk, opened only at run time.
+//! The lines that a member's redis.conf needs: the member is fenced on disk and accepts writes only after an
+//! action at run time.
 //!
 //! The problem: an old primary that restarts would accept writes, and one that restarts empty would wipe its
-//! replicas. The idea: its file says that it is a replica of nobody that exists, with a door that no number of
-//! replicas opens. Primacy opens it, and never rewrites the file.
+//! replicas. The idea: its file makes it a replica of an address where no server listens, and sets a
+//! `min-replicas-to-write` that no number of replicas reaches. Primacy lowers that number at run time and
+//! never rewrites the file.
 //!
-//! Passwords of replication users are derived from the control user's, one for each member, so that there is one
-//! secret to keep; a file reveals its own member's password and the hashes of the others.
+//! The passwords of the replication users, one for each member, are derived from the control user's password.
+//! So there is one secret to keep. A file contains its own member's password and the hashes of the others.
 
+use crate::Passwords;
 use primacy_core::{GroupKind, GroupName, GroupSpec, MemberName, MemberSpec};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -16,18 +19,21 @@ use std::fmt::Write;
 pub struct ConfSecrets {
     /// The control user's name.
     pub username: String,
-    /// Its password; none prints placeholders.
-    pub password: Option<String>,
+    /// The control user's password. Without one the lines contain placeholders. With two, the servers accept
+    /// both.
+    pub password: Option<Passwords>,
 }
 
 impl std::fmt::Debug for ConfSecrets {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let password = self.password.as_ref().map(|_| "(hidden)");
-        f.debug_struct("ConfSecrets").field("username", &self.username).field("password", &password).finish()
+        f.debug_struct("ConfSecrets")
+            .field("username", &self.username)
+            .field("password", &self.password)
+            .finish()
     }
 }
 
-/// Why there are no lines.
+/// Why the lines cannot be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfError {
     /// The group has no such member.
@@ -35,15 +41,15 @@ pub enum ConfError {
     UnknownMember {
         /// The group.
         group: GroupName,
-        /// What was asked for.
+        /// The member that was asked for.
         member: MemberName,
-        /// What there is.
+        /// The members of the group.
         known: String,
     },
     /// The group's members are no Redis servers.
     #[error("group {0} is of kind {1}: its members have no redis.conf")]
     NotRedis(GroupName, GroupKind),
-    /// That name is everybody's.
+    /// Applications use that name too.
     #[error("the control user cannot be {0:?}: give Primacy a user of its own, such as \"primacy\"")]
     UserTaken(String),
 }
@@ -65,14 +71,16 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// What the control user may do: what probes and actions send, nothing else.
+/// The rights of the control user: what probes and actions send, nothing else. `FUNCTION` is granted by its
+/// category, because a server before Redis 7.0 does not start with an unknown command in its file.
 const CONTROL_RIGHTS: &str = "resetkeys resetchannels ~primacy:fence-probe -@all +auth +ping +info +del +replicaof +psync +replconf \
      +config|get +config|set +client|setname +client|list +client|kill +client|pause +client|unpause \
-     +acl|setuser +acl|getuser +pubsub|numsub +role";
-/// What a replica sends to its source.
+     +acl|setuser +acl|getuser +pubsub|numsub +role +@scripting -eval -evalsha -script";
+/// The commands that a replica sends to its source.
 const REPLICATION_RIGHTS: &str = "resetkeys resetchannels -@all +auth +ping +psync +replconf";
-/// What no application should do to a member: each of these can undo a fence or become a replica that counts.
-const DEFAULT_DENIED: &str =
+/// The commands that are taken from applications: each can undo a fence, or make a client a replica that
+/// counts.
+pub(crate) const DEFAULT_DENIED: &str =
     "-psync -sync -replconf -replicaof -slaveof -failover -config -acl -debug -shutdown -cluster -module";
 
 /// The lines for the configuration of one member, each with the reason for it.
@@ -97,11 +105,20 @@ pub fn redis_conf(spec: &GroupSpec, member: &MemberName, secrets: &ConfSecrets) 
     }
     let mut lines = Lines::default();
     lines.add(&format!("# Primacy: group {}, member {} at {}.", spec.name, this.name, this.address));
-    lines.add("# Append to redis.conf. Never run CONFIG REWRITE: it would write down an open door.");
+    lines.add("# Append to redis.conf. Never run CONFIG REWRITE: it would replace the fence below.");
     fence(&mut lines);
     replication(&mut lines, this);
     users(&mut lines, spec, this, secrets);
     Ok(lines.text)
+}
+
+/// The lines for a user that may only do what `redis-cli --rdb` does.
+pub fn backup_user(password: &str) -> String {
+    let mut lines = Lines::default();
+    lines.section("Backups: redis-cli --user primacy-backup --rdb FILE");
+    let hash = hex(password.as_bytes());
+    lines.add(&format!("user primacy-backup on #{hash} resetkeys resetchannels -@all +sync +replconf"));
+    lines.text
 }
 
 #[derive(Default)]
@@ -127,37 +144,48 @@ impl Lines {
 }
 
 fn fence(lines: &mut Lines) {
-    lines.section("Fenced on disk: a server that starts is nobody's primary until Primacy opens it.");
+    lines.section("Fenced on disk: after a start the server refuses writes until Primacy opens it.");
     lines.line(
-        "Starts as a replica of nobody: refuses writes, keeps its data, wipes no replica.",
+        "Starts as a replica without a primary: refuses writes, keeps its data, wipes no replica.",
         "replicaof 127.0.0.1 1",
     );
     lines.line(
-        "Shut even if it becomes primary; Primacy lowers this at run time.",
+        "Refuses writes even if it becomes primary. Primacy lowers this number at run time.",
         "min-replicas-to-write 1000000",
     );
     lines.line(
         "A replica that is silent for longer than this many seconds does not count.",
         "min-replicas-max-lag 1",
     );
+    lines.line(
+        "Checks its replicas once a second. With a higher hz the check comes later under load.",
+        "hz 10\ndynamic-hz no",
+    );
     lines.line("A standby never accepts writes of clients.", "replica-read-only yes");
 }
 
 fn replication(lines: &mut Lines, this: &MemberSpec) {
-    lines.section("Replication that notices silence in seconds and seldom copies everything.");
+    lines.section("Replication: notices silent links within seconds, and seldom needs a full copy.");
     lines.line(
-        "Closes silent replication links after 2 s, so that a late answer counts for nothing.",
+        "Closes replication links after 2 s of silence, so that a late acknowledgement does not count.",
         "repl-timeout 2",
     );
     lines.line("Must be shorter than repl-timeout.", "repl-ping-replica-period 1");
-    lines.line("A full copy goes over the socket, not over the disk,", "repl-diskless-sync yes");
-    lines.line("and begins at once.", "repl-diskless-sync-delay 0");
-    lines.line("What a standby may miss and still catch up without a full copy.", "repl-backlog-size 64mb");
     lines.line(
-        "Keeps that, and with it the id of the history, however long no standby is there.",
+        "A full copy goes through a file, so that a stall of the network does not end it. If the disk has no \
+         room for a dump, change this to yes.",
+        "repl-diskless-sync no\nrepl-diskless-sync-delay 0",
+    );
+    lines.line("A standby that missed less than this needs no full copy.", "repl-backlog-size 64mb");
+    lines.line(
+        "Memory for what is written while a standby takes a full copy.",
+        "client-output-buffer-limit replica 1gb 0 0",
+    );
+    lines.line(
+        "Keeps the backlog, and with it the id of the history, while no standby is attached.",
         "repl-backlog-ttl 0",
     );
-    lines.line("Lists this member under the address that groups.toml has.", &announce(this));
+    lines.line("The primary lists this member under its address in groups.toml.", &announce(this));
     if this.address.tls {
         lines.line(
             "The address is rediss://: replication speaks TLS too. Needs tls-port, tls-cert-file, \
@@ -173,8 +201,11 @@ fn announce(this: &MemberSpec) -> String {
 
 fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfSecrets) {
     lines.section("Users. With an aclfile, put the `user` lines there instead.");
-    let hash_or = |password: Option<String>, name: &str| match password {
-        Some(password) => format!("#{}", hex(password.as_bytes())),
+    let hashes_or = |name: &str, of: &dyn Fn(&str) -> String| match &secrets.password {
+        Some(passwords) => {
+            let hashes: Vec<_> = passwords.all().map(|p| format!("#{}", hex(of(p).as_bytes()))).collect();
+            hashes.join(" ")
+        }
         None => format!(">PASSWORD-OF-{name}"),
     };
     if secrets.password.is_none() {
@@ -182,21 +213,22 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
         lines.add("# or set password_file in node.toml, and these lines come complete.");
     }
     let control = &secrets.username;
-    let rights = format!("user {control} on {} {CONTROL_RIGHTS}", hash_or(secrets.password.clone(), control));
+    let rights = format!("user {control} on {} {CONTROL_RIGHTS}", hashes_or(control, &str::to_owned));
     lines.line("Primacy itself: probes and actions.", &rights);
     for member in &spec.members {
         let user = replication_user(&member.name);
-        let password = secrets.password.as_ref().map(|p| replication_password(p, &spec.name, &member.name));
-        let rights = format!("user {user} on {} {REPLICATION_RIGHTS}", hash_or(password, &user));
-        lines.line(&format!("{} replicates as this one when this member is primary.", member.name), &rights);
+        let derived = |password: &str| replication_password(password, &spec.name, &member.name);
+        let rights = format!("user {user} on {} {REPLICATION_RIGHTS}", hashes_or(&user, &derived));
+        lines.line(&format!("{} replicates as this user when this member is primary.", member.name), &rights);
     }
     let own = replication_user(&this.name);
-    let password = secrets.password.as_ref().map(|p| replication_password(p, &spec.name, &this.name));
+    let first = secrets.password.as_ref().map(Passwords::first);
+    let password = first.map(|first| replication_password(first, &spec.name, &this.name));
     let password = password.unwrap_or_else(|| format!("PASSWORD-OF-{own}"));
-    lines.line("As whom this member replicates.", &format!("masteruser {own}\nmasterauth {password}"));
-    let default = format!("user default on nopass ~* &* +@all {DEFAULT_DENIED}");
-    lines.line("Applications: everything but what would undo a fence, or make them a replica that counts. With users \
-         of your own, or requirepass, take the minus signs over and drop this line.", &default);
+    lines.line("This member replicates as this user.", &format!("masteruser {own}\nmasterauth {password}"));
+    lines.add("# Applications keep the user `default` with its password. When the leader promotes or re-points this");
+    lines.add("# server, it takes away the commands that undo a fence or let a client count as a replica:");
+    lines.add(&format!("# ACL SETUSER default {DEFAULT_DENIED}"));
 }
 
 #[cfg(test)]
@@ -222,6 +254,7 @@ mod tests {
             fence: FencePolicy::Witness,
             tail_max_bytes: 1 << 20,
             may_kill: false,
+            busy_max_ms: GroupSpec::BUSY_MAX_MS,
             durability: Durability::Local,
             on_no_site: OnNoSite::Refuse,
             mirror: None,
@@ -230,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_hashed_and_own_ones_only_are_plain() {
+    fn a_file_has_only_its_own_members_password_in_plain_text() {
         let secrets = ConfSecrets { username: "primacy".into(), password: Some("s3cret".into()) };
         let spec = spec();
         let east = redis_conf(&spec, &spec.members[0].name, &secrets).unwrap();
@@ -240,10 +273,32 @@ mod tests {
         assert!(east.contains(&format!("masterauth {}", of(0))) && !east.contains(&of(1)));
         assert!(east.contains(&hex(of(1).as_bytes())));
         assert!(!format!("{secrets:?}").contains("s3cret"));
+        // Such a line would replace the password that `requirepass` gives, and clash with a `user default`
+        // line of the operator.
+        assert!(!east.contains("\nuser default"), "{east}");
+    }
+
+    /// All servers must accept both passwords before the first of them replicates with the new one.
+    #[test]
+    fn while_a_password_is_changed_both_are_accepted() {
+        let secrets = ConfSecrets {
+            username: "primacy".into(),
+            password: Some(Passwords::from("new").or(Some("old".into()))),
+        };
+        let spec = spec();
+        let east = redis_conf(&spec, &spec.members[0].name, &secrets).unwrap();
+        let hash = |password: &str| format!("#{}", hex(password.as_bytes()));
+        assert!(east.contains(&format!("user primacy on {} {} ", hash("new"), hash("old"))), "{east}");
+        let of_west = |password: &str| replication_password(password, &spec.name, &spec.members[1].name);
+        let both =
+            format!("user primacy-repl-west-a on {} {} ", hash(&of_west("new")), hash(&of_west("old")));
+        assert!(east.contains(&both), "{east}");
+        let own = replication_password("new", &spec.name, &spec.members[0].name);
+        assert!(east.contains(&format!("masterauth {own}\n")), "{east}");
     }
 
     #[test]
-    fn without_a_password_placeholders_say_what_to_do() {
+    fn without_a_password_the_lines_have_placeholders() {
         let secrets = ConfSecrets { username: "primacy".into(), password: None };
         let spec = spec();
         let text = redis_conf(&spec, &spec.members[1].name, &secrets).unwrap();
@@ -253,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_members_and_shared_users_are_refused() {
+    fn unknown_members_and_the_user_default_are_refused() {
         let secrets = |name: &str| ConfSecrets { username: name.into(), password: None };
         let spec = spec();
         let unknown = redis_conf(&spec, &MemberName::new("north").unwrap(), &secrets("primacy")).unwrap_err();

@@ -1,5 +1,5 @@
-//! `INFO` texts, read by the names of their fields: positions, unknown fields and whole sections differ between
-//! Redis 6.2 to 8 and Valkey, names do not.
+//! Parses `INFO` texts by the names of their fields. The order of fields, and which fields and sections
+//! exist, differ between Redis 6.2 to 8 and Valkey; the names do not.
 
 use primacy_core::view::{AttachedReplica, MemberRole};
 
@@ -8,7 +8,7 @@ pub(crate) fn fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.split('\n').filter_map(|line| line.trim_end().split_once(':'))
 }
 
-/// What `INFO replication` says.
+/// The fields of `INFO replication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Replication {
     pub(crate) role: MemberRole,
@@ -16,13 +16,20 @@ pub(crate) struct Replication {
     pub(crate) replid2: Option<String>,
     pub(crate) second_offset_bytes: u64,
     pub(crate) offset_bytes: u64,
-    /// How far a replica has run its source's stream; the same as `offset_bytes` for a primary.
+    /// How far a replica has applied its source's stream; the same as `offset_bytes` for a primary.
     pub(crate) applied_bytes: u64,
-    /// Whether a replica is taking a full copy at the moment.
+    /// Whether a replica is taking a full copy.
     pub(crate) syncing: bool,
-    /// Whether it keeps a backlog. Without one its history gets another id when the first replica attaches.
+    /// Whether the replica's process never had a working link to a source: its data came from its own disk.
+    pub(crate) from_disk: bool,
+    /// Whether the server keeps a backlog. Without one its history gets another id when the first replica
+    /// attaches.
     pub(crate) backlog: bool,
 }
+
+/// For a link that was never up, Redis 7.0 reports that it has been down for -1 s, and older versions since
+/// 1970.
+const SINCE_1970_S: i64 = 1_000_000_000;
 
 #[derive(Default)]
 struct Raw<'a> {
@@ -31,6 +38,7 @@ struct Raw<'a> {
     port: u16,
     link_up: bool,
     syncing: bool,
+    down_for_s: Option<i64>,
     backlog: bool,
     applied: Option<u64>,
     read: Option<u64>,
@@ -43,7 +51,7 @@ struct Raw<'a> {
 }
 
 impl Replication {
-    /// Reads the text; none when it says no role or no history, as an answer of something else would.
+    /// Parses the text; none if it has no role or no replication id, and so is not from Redis.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let raw = read(text);
         let role = match raw.role {
@@ -68,12 +76,13 @@ impl Replication {
             offset_bytes: raw.offset,
             applied_bytes: raw.applied.unwrap_or(raw.offset),
             syncing: raw.syncing,
+            from_disk: !raw.link_up && raw.down_for_s.is_some_and(|s| !(0..=SINCE_1970_S).contains(&s)),
             backlog: raw.backlog,
             role,
         })
     }
 
-    /// Whether it calls itself primary.
+    /// Whether the server reports the role of a primary.
     pub(crate) fn is_primary(&self) -> bool {
         matches!(self.role, MemberRole::Primary { .. })
     }
@@ -99,6 +108,7 @@ fn read(text: &str) -> Raw<'_> {
             "master_port" => raw.port = value.parse().unwrap_or_default(),
             "master_link_status" => raw.link_up = value == "up",
             "master_sync_in_progress" => raw.syncing = value == "1",
+            "master_link_down_since_seconds" => raw.down_for_s = value.parse().ok(),
             "repl_backlog_active" => raw.backlog = value == "1",
             "slave_repl_offset" | "replica_repl_offset" => raw.applied = offset(value),
             "slave_read_repl_offset" | "replica_read_repl_offset" => raw.read = offset(value),
@@ -114,7 +124,7 @@ fn read(text: &str) -> Raw<'_> {
     raw
 }
 
-/// An offset in a stream. Servers count in 63 bits, so there is room for whoever counts on from it.
+/// An offset in a stream. Servers count in 63 bits, so adding to it does not overflow a `u64`.
 pub(crate) fn offset(value: &str) -> Option<u64> {
     value.parse::<i64>().ok()?.try_into().ok()
 }
@@ -146,15 +156,15 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     pub(crate) pid: u32,
     pub(crate) uptime_s: u64,
-    /// Of the server itself: Valkey's own version, not the Redis version it claims to be compatible with.
+    /// The server's own version: for Valkey not the Redis version that it is compatible with.
     pub(crate) version: String,
-    /// The Redis version that it is, or is compatible with.
+    /// The Redis version that the server is, or is compatible with.
     pub(crate) redis_version: String,
     /// `standalone`, `sentinel` or `cluster`.
     pub(crate) mode: String,
-    /// Path of the program.
+    /// Path of the executable.
     pub(crate) executable: String,
-    /// Path of the configuration; empty without one.
+    /// Path of the configuration file; empty without one.
     pub(crate) config_file: String,
 }
 
@@ -180,16 +190,17 @@ impl Server {
     }
 }
 
-/// The number in one field, 0 when it is missing.
+/// The number in one field; 0 if it is missing.
 pub(crate) fn number(text: &str, name: &str) -> u64 {
     fields(text).find(|(n, _)| *n == name).and_then(|(_, v)| v.parse().ok()).unwrap_or_default()
 }
 
-/// Keys of all databases in an `INFO keyspace` text: the sum of `db0:keys=7,expires=0,...`.
-pub(crate) fn keys(text: &str) -> u64 {
+/// A figure of all databases in an `INFO keyspace` text, such as the sum of `keys` in `db0:keys=7,expires=0,...`.
+pub(crate) fn of_databases(text: &str, figure: &str) -> u64 {
     let counts = fields(text).filter(|(name, _)| name.starts_with("db")).filter_map(|(_, value)| {
-        let keys = value.split(',').find_map(|part| part.strip_prefix("keys="))?;
-        keys.parse::<u64>().ok()
+        let (_, count) =
+            value.split(',').filter_map(|part| part.split_once('=')).find(|(name, _)| *name == figure)?;
+        count.parse::<u64>().ok()
     });
     counts.fold(0, u64::saturating_add)
 }
@@ -214,7 +225,7 @@ mod tests {
             }
             Server::parse(&text);
             number(&text, "used_memory");
-            keys(&text);
+            of_databases(&text, "keys");
         }
     }
 
@@ -241,7 +252,7 @@ mod tests {
         };
         assert_eq!(replication.role, expected);
         assert_eq!((replication.replid2, replication.second_offset_bytes), (None, 0));
-        assert_eq!(keys(&text), 1_204);
+        assert_eq!(of_databases(&text, "keys"), 1_204);
     }
 
     #[test]
@@ -256,7 +267,7 @@ mod tests {
         let seen: Vec<_> =
             replicas.iter().map(|r| (r.host.as_str(), r.port, r.online, r.offset_bytes)).collect();
         assert_eq!(seen, [("redis-b.north.example", 6379, true, 5_120), ("fd00::7", 6380, false, 0)]);
-        assert_eq!(keys(&text), 10);
+        assert_eq!(of_databases(&text, "keys"), 10);
     }
 
     #[test]
@@ -275,16 +286,16 @@ mod tests {
     }
 
     #[test]
-    fn numbers_beyond_all_bounds_are_none_or_the_largest() {
+    fn numbers_that_overflow_are_none_or_the_largest() {
         assert_eq!(
             (offset("9223372036854775807"), offset("9223372036854775808")),
             (Some(i64::MAX as u64), None)
         );
-        assert_eq!(keys("db0:keys=18446744073709551615\ndb1:keys=2\n"), u64::MAX);
+        assert_eq!(of_databases("db0:keys=18446744073709551615\ndb1:keys=2\n", "keys"), u64::MAX);
     }
 
     #[test]
-    fn what_is_no_info_is_none() {
+    fn a_text_that_is_no_info_gives_none() {
         assert_eq!(Replication::parse(""), None);
         assert_eq!(Replication::parse("role:master\r\n"), None);
         assert_eq!(Replication::parse("<html>role: master</html>"), None);

@@ -1,12 +1,14 @@
-//! Looking a server over before it becomes a member.
+//! Inspects a server before it becomes a member.
 //!
-//! The problem: a server that is a Sentinel, a cluster node, somebody else's replica, or that refuses one of our
-//! commands, is found out in the middle of the first failover unless it is found out before. The idea: ask it all
-//! that matters once, and try each right by a call that changes nothing: rights are checked before arguments are.
+//! The problem: a server may be a Sentinel, a cluster node or a replica of another group, or may refuse a
+//! command that Primacy needs. Without a check this shows only in the middle of the first failover. The idea:
+//! ask for everything that matters once, and test each right by a call that changes nothing. Redis checks
+//! rights before arguments.
 
+use crate::actions::PROBE_KEY;
 use crate::boot;
-use crate::hand::PROBE_KEY;
-use crate::link::{DialError, Session};
+use crate::link::{self, Controller, DialError};
+use crate::reply::{RENAMED, Refusal};
 use crate::{Access, TailAccess, info, reply};
 use primacy_core::Address;
 use primacy_core::view::{BootFence, MemberRole};
@@ -16,34 +18,37 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
 const NAME_INSPECT: &str = "primacy-inspect";
-/// What a member that is fenced on disk points at when it starts.
+/// The source that a configuration from `primacy redis-conf` gives a server at its start.
 const FENCED_TARGET: (&str, u16) = ("127.0.0.1", 1);
-/// Before it, Lua scripts write whatever `min-replicas-to-write` says.
+/// In older versions Lua scripts write whatever `min-replicas-to-write` says.
 const VERSION_MIN: [u32; 3] = [6, 2, 7];
 
 /// A server that can be a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inspection {
-    /// Its own version: Valkey's, where it is Valkey.
+    /// The server's own version: for Valkey, Valkey's.
     pub version: String,
-    /// What it is at the moment.
+    /// The present role.
     pub role: MemberRole,
     /// The replication id of its history.
     pub replid: String,
-    /// Changes with each start; the same on two addresses means one server behind both.
+    /// The run id changes with each start. The same run id at two addresses means one server behind both.
     pub run_id: String,
     /// Keys in all databases.
     pub keys: u64,
-    /// Path of its configuration; none when it was started without.
+    /// Path of the configuration file; none if the server was started without one.
     pub config_file: Option<String>,
     /// `maxmemory` in bytes, 0 for no limit.
     pub maxmemory_bytes: u64,
-    /// `min-replicas-to-write` at the moment.
+    /// The present `min-replicas-to-write`.
     pub min_replicas: u64,
-    /// What becomes of it when it restarts, as far as that can be seen from this host.
+    /// Whether the server is fenced after a restart, as far as that can be seen from this host.
     pub boot: BootFence,
-    /// As whom it replicates, where nodes do not let that one read the stream of a lost primary.
+    /// The user that it replicates as, if the nodes would not let that user read the stream of a lost
+    /// primary.
     pub unknown_as: Option<String>,
+    /// The nodes that control the server already, of this cluster or another one.
+    pub controllers: Vec<Controller>,
 }
 
 /// A server that cannot be a member, and what to do about it.
@@ -73,11 +78,12 @@ impl From<DialError> for Finding {
     }
 }
 
-/// Looks a server over, changing nothing. `group` are the addresses of all members: a replica of one of them, or of
-/// the target that a fenced configuration names, is fine. `tails` says who may read the stream of a lost primary.
+/// Inspects a server and changes nothing. `group` has the addresses of all members: the server may be a
+/// replica of one of them, or of the address in a fenced configuration. `tails` says who may read the stream
+/// of a lost primary.
 ///
 /// # Errors
-/// The first reason why it cannot be a member, or why that cannot be found out within that time.
+/// The first reason why the server cannot be a member, or why this cannot be found out within that time.
 pub async fn inspect(
     address: &Address,
     access: &Access,
@@ -103,22 +109,30 @@ async fn look_over(
     tails: &TailAccess,
     within: Duration,
 ) -> Result<Inspection, Finding> {
-    // Less than the whole, so that it is known what took so long.
-    let session = Session::open(address, access, NAME_INSPECT, within * 4 / 5).await?;
+    // Less than the whole time, so that the error can name the login as the step that took too long.
+    let session = link::log_in(address, access, NAME_INSPECT, within * 4 / 5).await?;
     let gone = |e: crate::link::AskError| found(e.to_string(), "check the server's log");
     let answers = session.ask(&questions()).await.map_err(gone)?;
     let server = what_it_is(&answers)?;
-    let rights = session.ask(&rights()).await.map_err(gone)?;
-    check_rights(&rights)?;
-    let boot = boot::look(&server, address).await;
-    let inspection = what_it_does(&answers, server, boot, tails)?;
+    check_rights(&session.ask(&rights()).await.map_err(gone)?)?;
+    let more = session.ask(&more_questions()).await.map_err(gone)?;
+    check_password(&answers, &more)?;
+    let (boot, with_these_files) = boot::look_and_date(&server, address).await;
+    let mut inspection = what_it_does(&answers, server, boot, tails)?;
+    if inspection.boot == BootFence::Fenced && with_these_files {
+        let commands = more.get(1).and_then(reply::text).unwrap_or_default();
+        inspection.boot = boot::overridden(&inspection.role, commands).unwrap_or(BootFence::Fenced);
+    }
     check_source(&inspection.role, group).await?;
-    check_sentinel(&session.ask(&clients()).await.map_err(gone)?)?;
+    let clients = session.ask(&clients()).await.map_err(gone)?;
+    let clients = clients.first().and_then(reply::text).unwrap_or_default();
+    check_sentinel(clients)?;
+    inspection.controllers = clients.lines().filter_map(Controller::read).collect();
     Ok(inspection)
 }
 
 const SECTIONS: [&str; 3] = ["server", "replication", "keyspace"];
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 9] = [
     "min-replicas-to-write",
     "min-replicas-max-lag",
     "replica-read-only",
@@ -127,6 +141,7 @@ const SETTINGS: [&str; 8] = [
     "repl-ping-replica-period",
     "masteruser",
     "masterauth",
+    "requirepass",
 ];
 
 fn questions() -> Pipeline {
@@ -143,7 +158,7 @@ fn questions() -> Pipeline {
 fn section<'a>(answers: &'a [Value], name: &str) -> Result<&'a str, Finding> {
     let answer = SECTIONS.iter().position(|s| *s == name).and_then(|i| answers.get(i)).unwrap_or(&Value::Nil);
     match reply::refusal(answer) {
-        Some(refused) => Err(found(format!("INFO is refused: {}", refused.line), RIGHTS)),
+        Some(refused) => Err(denied("INFO", &refused)),
         None => {
             reply::text(answer).ok_or_else(|| found(format!("INFO is answered by {answer:?}"), NOT_REDIS))
         }
@@ -154,9 +169,14 @@ fn setting<'a>(answers: &'a [Value], name: &str) -> Result<&'a str, Finding> {
     let index = SETTINGS.iter().position(|s| *s == name).map(|i| SECTIONS.len() + i);
     let answer = index.and_then(|i| answers.get(i)).unwrap_or(&Value::Nil);
     match reply::refusal(answer) {
-        Some(refused) => Err(found(format!("CONFIG GET is refused: {}", refused.line), RIGHTS)),
+        Some(refused) => Err(denied("CONFIG GET", &refused)),
         None => reply::setting(answer).ok_or_else(|| found(format!("it has no setting {name}"), NOT_REDIS)),
     }
+}
+
+fn denied(command: &str, refused: &Refusal) -> Finding {
+    let remedy = if refused.is_unknown_command() { RENAMED } else { RIGHTS };
+    found(format!("{command} is refused: {}", refused.line), remedy)
 }
 
 const RIGHTS: &str = "give the user the rights that `primacy redis-conf` prints";
@@ -224,17 +244,18 @@ fn what_it_does(
         role: replication.role,
         replid: replication.replid,
         run_id: server.run_id,
-        keys: info::keys(section(answers, "keyspace")?),
+        keys: info::of_databases(section(answers, "keyspace")?, "keys"),
         config_file,
         maxmemory_bytes: number("maxmemory")?,
         min_replicas: number("min-replicas-to-write")?,
         boot,
         unknown_as: unknown_as(answers, tails)?,
+        controllers: vec![],
     })
 }
 
-/// Each right that an action needs. Where a call with good arguments would change something the arguments are bad,
-/// and it is refused for that, after the rights were checked.
+/// One call for each right that an action needs. Where a valid call would change something, the arguments are
+/// invalid: Redis refuses them, but only after it has checked the rights.
 fn rights() -> Pipeline {
     let mut pipeline = redis::pipe();
     pipeline.cmd("CONFIG").arg("SET").arg("min-replicas-to-write").arg("primacy-check");
@@ -242,24 +263,51 @@ fn rights() -> Pipeline {
     pipeline.cmd("CLIENT").arg("KILL").arg("ID").arg("0");
     pipeline.cmd("CLIENT").arg("LIST").arg("TYPE").arg("primacy-check");
     pipeline.cmd("REPLICAOF").arg("127.0.0.1").arg("primacy-check");
-    // The rule does not exist, and a user is made only when all its rules are good.
+    // The rule does not exist. Redis creates a user only when all its rules are valid.
     pipeline.cmd("ACL").arg("SETUSER").arg("primacy-check").arg("primacy-check");
     pipeline.cmd("ACL").arg("GETUSER").arg("primacy-check");
     pipeline.cmd("ROLE");
+    pipeline.cmd("PING");
+    pipeline.cmd("PUBSUB").arg("NUMSUB");
     pipeline.cmd("DEL").arg(PROBE_KEY);
     pipeline.cmd("REPLCONF").arg("primacy-check").arg("1");
-    // Behind other commands, and without an offset, it is refused for either.
+    // Redis refuses this for two reasons: it comes behind other commands, and it has no offset.
     pipeline.cmd("PSYNC").arg("?").arg("primacy-check");
     pipeline
 }
 
 fn check_rights(answers: &[Value]) -> Result<(), Finding> {
-    let denied =
-        answers.iter().filter_map(reply::refusal).find(|r| matches!(r.code.as_str(), "NOPERM" | "NOAUTH"));
-    match denied {
+    let refusals: Vec<_> = answers.iter().filter_map(reply::refusal).collect();
+    if let Some(refused) = refusals.iter().find(|r| r.is_unknown_command()) {
+        return Err(found(format!("it lacks a command that a failover needs: {}", refused.line), RENAMED));
+    }
+    match refusals.iter().find(|r| matches!(r.code.as_str(), "NOPERM" | "NOAUTH")) {
         Some(refused) => Err(found(format!("our user lacks a right: {}", refused.line), RIGHTS)),
         None => Ok(()),
     }
+}
+
+/// Questions that need the rights that were checked before.
+fn more_questions() -> Pipeline {
+    let mut pipeline = redis::pipe();
+    pipeline.cmd("ACL").arg("GETUSER").arg("default");
+    pipeline.cmd("INFO").arg("commandstats");
+    pipeline
+}
+
+/// A line `user default on nopass` in the configuration overrides the password of `requirepass`, which still
+/// shows.
+fn check_password(answers: &[Value], more: &[Value]) -> Result<(), Finding> {
+    let flags = more.first().and_then(|user| reply::field(user, "flags")).and_then(reply::items);
+    let has = |flag: &str| flags.is_some_and(|flags| flags.iter().any(|f| reply::text(f) == Some(flag)));
+    if setting(answers, "requirepass")?.is_empty() || !has("nopass") || !has("on") {
+        return Ok(());
+    }
+    Err(found(
+        "it lets every client in without a password: `nopass` of its user `default` overrides requirepass",
+        "remove the line `user default` from its configuration, and run ACL SETUSER default resetpass \">PASSWORD\" \
+         with the password of requirepass",
+    ))
 }
 
 fn clients() -> Pipeline {
@@ -268,14 +316,14 @@ fn clients() -> Pipeline {
     pipeline
 }
 
-fn check_sentinel(answers: &[Value]) -> Result<(), Finding> {
-    let list = answers.first().and_then(reply::text).unwrap_or_default();
-    let sentinel = list.lines().find(|line| line.split(' ').any(|part| part.starts_with("name=sentinel-")));
+fn check_sentinel(clients: &str) -> Result<(), Finding> {
+    let sentinel =
+        clients.lines().find(|line| line.split(' ').any(|part| part.starts_with("name=sentinel-")));
     let address = sentinel.and_then(|line| line.split(' ').find_map(|part| part.strip_prefix("addr=")));
     match sentinel {
         Some(_) => Err(found(
             format!(
-                "a Sentinel at {} watches it and would undo every switch",
+                "a Sentinel at {} watches it and would undo every failover",
                 address.unwrap_or("an unknown address")
             ),
             "stop the Sentinels, or take the server out of them: SENTINEL REMOVE NAME",
@@ -284,7 +332,7 @@ fn check_sentinel(answers: &[Value]) -> Result<(), Finding> {
     }
 }
 
-/// A replica of a stranger carries the stranger's data.
+/// A replica of a server outside the group has the data of that server.
 async fn check_source(role: &MemberRole, group: &[Address]) -> Result<(), Finding> {
     let MemberRole::Replica { host, port, .. } = role else { return Ok(()) };
     if (host.as_str(), *port) == FENCED_TARGET || group.iter().any(|a| a.host == *host && a.port == *port) {

@@ -1,56 +1,61 @@
-//! Where a primary's stream is at this moment, by its own word: the barrier of held replies.
+//! The present offset of a primary's replication stream, as the primary reports it. A held reply is passed on
+//! when the stream up to that offset is covered.
 //!
-//! The number means something for one process alone: the next one on that port may begin at less, and whoever believed it
-//! would let replies go that nothing covers. So each new connection is asked first who is there.
+//! An offset is valid for one process only. The next process on that port may begin at a smaller offset, and
+//! replies would then pass that nothing covers. So each new connection first asks for the run id.
 //!
-//! A question that is lost costs nothing but time: it is asked again, and a later answer is only larger.
+//! Losing a question costs only time: it is asked again, and a later answer is only larger.
 
 use crate::link::{AskError, DialError, Link, Session};
 use crate::{Links, info, reply};
+use parking_lot::Mutex;
 use primacy_core::{Address, GroupName, MemberName, Moment};
 use primacy_runtime::{now, sleep};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A question that is not answered by then is asked again, over whichever connection there is.
+/// A question without an answer after this time is asked again, over the connection that is then open.
 const ASKED_ANEW_AFTER: Duration = Duration::from_millis(500);
-/// A new connection; others wait for it meanwhile.
+/// The time for a new connection. Other callers wait for it meanwhile.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
-/// After an answer that says nothing of the offset, or none.
+/// The pause after an answer without an offset, or after no answer.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks one primary. Cheap to clone.
+/// Asks one primary for its offset. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct StreamOffset {
     link: Arc<Link>,
     within: Duration,
     run_id: String,
-    /// The connection over which that process has answered.
+    /// The connection over which the expected process has answered.
     known: Arc<Mutex<Weak<Session>>>,
 }
 
 enum NoOffset {
-    /// The connection ended, and the next one may have an answer: leaders close what earlier ones may have sent, and this
-    /// connection with it.
+    /// The connection ended, and the next one may have an answer. A new leader closes the connections of
+    /// earlier leaders, this one among them.
     Ended(String),
-    /// So may the next question.
+    /// The next question may have an answer.
     NotYet(String),
-    /// That process has none.
+    /// The server runs one long command and answers nothing else meanwhile.
+    Busy(String),
+    /// That process has no offset to report.
     Never(String),
 }
 
 impl From<DialError> for NoOffset {
     fn from(error: DialError) -> Self {
         match error {
-            // Nobody listens there any more, or whoever does is no server of ours.
+            // No server listens there any more, or another server does.
             DialError::Refused
             | DialError::NoPassword
             | DialError::WrongPassword(_)
             | DialError::NoPermission(_) => NoOffset::Never(error.to_string()),
-            // A connection that is closed in the middle of its greeting looks like one of the last two.
+            // A connection that the server closes during the greeting looks like one of the last two.
             DialError::Unreachable(_)
             | DialError::NameUnknown(_)
+            | DialError::TooManyClients(_)
             | DialError::TurnedAway(_)
             | DialError::Tls(_)
             | DialError::NotRedis(_) => NoOffset::NotYet(error.to_string()),
@@ -68,7 +73,7 @@ impl From<AskError> for NoOffset {
 }
 
 impl StreamOffset {
-    /// Over the member's link, of the process `run_id`; an answer may take `within`.
+    /// Asks the process `run_id` over the member's link; an answer may take `within`.
     pub fn new(
         links: &Links,
         group: &GroupName,
@@ -81,10 +86,11 @@ impl StreamOffset {
         StreamOffset { link, within, run_id: run_id.to_owned(), known: Arc::default() }
     }
 
-    /// The end of its stream in bytes, as of some moment after this call.
+    /// The end of the primary's stream in bytes, at some moment after this call.
     ///
     /// # Errors
-    /// When it does not answer in time, is no primary, or is another process.
+    /// When the server does not answer in time, is no primary, or is another process. The error is of kind
+    /// `ResourceBusy` while a script keeps the server from answering.
     pub async fn ask(&self) -> io::Result<u64> {
         let deadline = now().after(self.within);
         loop {
@@ -92,6 +98,7 @@ impl StreamOffset {
                 Ok(offset) => return Ok(offset),
                 Err(NoOffset::Ended(_)) if now() < deadline => {}
                 Err(NoOffset::NotYet(_)) if now().after(PAUSE) < deadline => sleep(PAUSE).await,
+                Err(NoOffset::Busy(why)) => return Err(io::Error::new(io::ErrorKind::ResourceBusy, why)),
                 Err(NoOffset::Ended(why) | NoOffset::NotYet(why) | NoOffset::Never(why)) => {
                     return Err(io::Error::other(why));
                 }
@@ -109,7 +116,7 @@ impl StreamOffset {
         }
         let replies = session.ask_until(&question, deadline.min(now().after(ASKED_ANEW_AFTER))).await?;
         if let Some(busy) = replies.iter().filter_map(reply::refusal).find(|refused| refused.code == "BUSY") {
-            return Err(NoOffset::NotYet(busy.line));
+            return Err(NoOffset::Busy(busy.line));
         }
         if !is_known {
             let server = replies.get(1).and_then(reply::text).map(info::Server::parse);
@@ -122,7 +129,7 @@ impl StreamOffset {
         offset.ok_or_else(|| NoOffset::Never("it is no primary".to_owned()))
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, Weak<Session>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn known(&self) -> parking_lot::MutexGuard<'_, Weak<Session>> {
+        self.known.lock()
     }
 }

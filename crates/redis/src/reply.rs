@@ -1,5 +1,5 @@
-//! Replies as values: what is an error, a text, a number. A server that answers in another shape than expected is
-//! told apart from one that refuses.
+//! Replies of a server as values: errors, texts, numbers. A reply of an unexpected type is not the same as a
+//! refusal.
 
 use redis::Value;
 
@@ -12,7 +12,18 @@ pub(crate) struct Refusal {
     pub(crate) line: String,
 }
 
-/// The refusal that a reply is, if it is one.
+/// The remedy where [`Refusal::is_unknown_command`].
+pub(crate) const RENAMED: &str = "remove the line `rename-command` of that command from its redis.conf and restart it: \
+     `primacy redis-conf` keeps applications from such commands by their rights";
+
+impl Refusal {
+    /// `rename-command` makes Redis report a command as unknown.
+    pub(crate) fn is_unknown_command(&self) -> bool {
+        self.code == "ERR" && self.line.to_ascii_lowercase().contains("unknown command")
+    }
+}
+
+/// The refusal in a reply; none if the reply is not an error.
 pub(crate) fn refusal(value: &Value) -> Option<Refusal> {
     let Value::ServerError(error) = value else { return None };
     let code = error.code().to_owned();
@@ -23,7 +34,7 @@ pub(crate) fn refusal(value: &Value) -> Option<Refusal> {
     Some(Refusal { code, line })
 }
 
-/// The text of a reply, if it is one.
+/// The text of a reply; none if it has another type.
 pub(crate) fn text(value: &Value) -> Option<&str> {
     match value {
         Value::BulkString(bytes) => std::str::from_utf8(bytes).ok(),
@@ -33,7 +44,7 @@ pub(crate) fn text(value: &Value) -> Option<&str> {
     }
 }
 
-/// The offset in the answer of a primary to `ROLE`.
+/// The offset in a primary's answer to `ROLE`.
 pub(crate) fn primary_offset(value: &Value) -> Option<u64> {
     match value {
         Value::Array(items) if items.first().and_then(text) == Some("master") => match items.get(1)? {
@@ -55,12 +66,25 @@ pub(crate) fn setting(value: &Value) -> Option<&str> {
 
 /// The value of one setting in an answer to `CONFIG GET` of several.
 pub(crate) fn setting_named<'a>(value: &'a Value, name: &str) -> Option<&'a str> {
+    field(value, name).and_then(text)
+}
+
+/// The value for a name: in a flat list of names and values, or in a map on newer protocols.
+pub(crate) fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
     match value {
         Value::Array(items) => {
             let pair = items.chunks_exact(2).find(|pair| pair.first().and_then(text) == Some(name))?;
-            pair.get(1).and_then(text)
+            pair.get(1)
         }
-        Value::Map(pairs) => pairs.iter().find(|(key, _)| text(key) == Some(name)).and_then(|(_, v)| text(v)),
+        Value::Map(pairs) => pairs.iter().find(|(key, _)| text(key) == Some(name)).map(|(_, v)| v),
+        _ => None,
+    }
+}
+
+/// The elements of a list or a set.
+pub(crate) fn items(value: &Value) -> Option<&[Value]> {
+    match value {
+        Value::Array(items) | Value::Set(items) => Some(items),
         _ => None,
     }
 }
@@ -70,7 +94,7 @@ pub(crate) fn setting_number(value: &Value) -> Option<u64> {
     setting(value)?.trim().parse().ok()
 }
 
-/// How many listen to the channel that `PUBSUB NUMSUB` was asked for.
+/// The number of subscribers in the answer to `PUBSUB NUMSUB` for one channel.
 pub(crate) fn listeners(value: &Value) -> Option<u64> {
     match value {
         Value::Array(pair) => match pair.as_slice() {
@@ -90,7 +114,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_reply_says_something_or_nothing(
+        fn no_reply_makes_the_parsers_panic(
             wire in prop_oneof![
                 vec(any::<u8>(), 0..200),
                 "([*%~>][0-4]\r\n){0,3}([$]3\r\nabc\r\n|[+]master\r\n|:-?[0-9]{1,19}\r\n|-[A-Z]{0,4} ?x?\r\n|_\r\n){0,12}"
@@ -109,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_keep_their_code_and_their_words() {
+    fn refusals_keep_their_code_and_text() {
         let wire = "-NOREPLICAS Not enough good replicas to write.\r\n";
         let refused = refusal(&parse(wire)).unwrap();
         assert_eq!(refused.code, "NOREPLICAS");
@@ -119,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_says_where_its_stream_is() {
+    fn the_offset_is_read_from_the_role_of_a_primary() {
         assert_eq!(primary_offset(&parse("*3\r\n$6\r\nmaster\r\n:77\r\n*0\r\n")), Some(77));
         assert_eq!(primary_offset(&parse("*2\r\n$5\r\nslave\r\n:77\r\n")), None);
     }

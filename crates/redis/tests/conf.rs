@@ -1,4 +1,5 @@
-//! A real server accepts the lines of `redis_conf`, and the users in them can do what they must and no more.
+//! A real server accepts the lines of `redis_conf`, and their users have the rights that they need and no
+//! others.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -9,8 +10,11 @@ use primacy_core::{
     ActionKind, Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, LossBudget, MemberSpec,
     OnNoSite, Outcome, Position, Probe, Promoted, SiteName,
 };
-use primacy_redis::{Access, ConfSecrets, Hand, Links, TailAccess, inspect, redis_conf};
+use primacy_redis::{
+    Access, ActionExecutor, ConfSecrets, Links, TailAccess, backup_user, inspect, redis_conf,
+};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir, ports, wait_for};
+use std::time::Duration;
 
 const PASSWORD: &str = "s3cret";
 
@@ -22,6 +26,11 @@ struct Group {
 }
 
 async fn start() -> Group {
+    start_with(&[]).await
+}
+
+/// Starts servers with these lines before the printed ones.
+async fn start_with(lines: &[&str]) -> Group {
     let dir = Workdir::create().unwrap();
     let member = |name: &str| {
         let address: Address = format!("127.0.0.1:{}", ports::free().unwrap()).parse().unwrap();
@@ -42,6 +51,7 @@ async fn start() -> Group {
         fence: FencePolicy::Witness,
         tail_max_bytes: 1 << 20,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: Durability::Local,
         on_no_site: OnNoSite::Refuse,
         mirror: None,
@@ -52,8 +62,8 @@ async fn start() -> Group {
     for member in &spec.members {
         let mut options = RedisOptions::new(member.name.as_str(), dir.subdir(member.name.as_str()).unwrap());
         options.port = Some(member.address.port);
-        options.config =
-            redis_conf(&spec, &member.name, &secrets).unwrap().lines().map(str::to_owned).collect();
+        let printed = redis_conf(&spec, &member.name, &secrets).unwrap();
+        options.config = lines.iter().copied().chain(printed.lines()).map(str::to_owned).collect();
         servers.push(RedisServer::start(options).await.unwrap());
     }
     let access = Access { username: Some("primacy".into()), password: Some(PASSWORD.into()), tls: None };
@@ -69,7 +79,7 @@ async fn ask(server: &RedisServer, words: &[&str]) -> Result<String, String> {
 }
 
 #[tokio::test]
-async fn the_control_user_suffices_for_a_whole_switchover() {
+async fn the_control_user_has_the_rights_for_a_switchover() {
     let Group { spec, servers, access, _dir } = start().await;
     let [a, b] = &servers[..] else { unreachable!() };
     let addresses: Vec<_> = spec.members.iter().map(|m| m.address.clone()).collect();
@@ -82,55 +92,104 @@ async fn the_control_user_suffices_for_a_whole_switchover() {
     let links = Links::new(move |_| access.clone());
     let mut watch = Watch::new(&links, a);
     watch.up().await;
-    let hand = Hand::new(links);
+    let executor = ActionExecutor::new(links);
     let follow = |s: &RedisServer, evict| ActionKind::Follow { primary: address(s), evict };
-    let promoted = perform(&hand, a, promote(None)).await.unwrap();
+    let promoted = perform(&executor, a, promote(None)).await.unwrap();
     let Outcome::Promoted(Promoted { lineage, .. }) = promoted else { panic!("{promoted:?}") };
-    perform(&hand, a, OPEN).await.unwrap();
-    perform(&hand, b, follow(a, false)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    perform(&executor, b, follow(a, false)).await.unwrap();
     linked(b).await;
     ask(a, &["SET", "k", "v"]).await.unwrap();
 
-    let fenced = perform(&hand, a, fence(Some(b))).await.unwrap();
+    let fenced = perform(&executor, a, fence(Some(b))).await.unwrap();
     assert!(matches!(fenced, Outcome::Fenced { drained_us: Some(_), .. }), "{fenced:?}");
-    perform(&hand, a, LIFT).await.unwrap();
+    perform(&executor, a, LIFT).await.unwrap();
     ask(a, &["SET", "k", "w"]).await.unwrap();
-    perform(&hand, a, fence(Some(b))).await.unwrap();
-    perform(&hand, b, promote(Some(lineage.start.replid))).await.unwrap();
-    perform(&hand, b, OPEN).await.unwrap();
-    perform(&hand, a, follow(b, true)).await.unwrap();
+    perform(&executor, a, fence(Some(b))).await.unwrap();
+    perform(&executor, b, promote(Some(lineage.start.replid))).await.unwrap();
+    perform(&executor, b, OPEN).await.unwrap();
+    perform(&executor, a, follow(b, true)).await.unwrap();
     linked(a).await;
-    assert!(ask(b, &["GET", "k"]).await.unwrap().contains("'w'") || ask(b, &["GET", "k"]).await.is_ok());
+    let kept = ask(b, &["GET", "k"]).await.unwrap();
+    assert!(kept.contains("\"w\""), "{kept}");
     assert_eq!(a.info_field("master_port").await.unwrap(), b.port().to_string());
     watch.status("a as a replica", |s| !s.is_primary()).await;
 }
 
 #[tokio::test]
 async fn applications_cannot_undo_a_fence_or_count_as_replicas() {
-    let Group { servers, .. } = start().await;
-    let a = &servers[0];
-    for denied in [
-        &["CONFIG", "SET", "min-replicas-to-write", "0"][..],
-        &["REPLICAOF", "NO", "ONE"],
-        &["PSYNC", "?", "-1"],
-        &["REPLCONF", "ACK", "0"],
-        &["ACL", "LIST"],
+    let Group { servers, access, _dir, .. } = start().await;
+    let [a, b] = &servers[..] else { unreachable!() };
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
+    for (server, denied) in [
+        (a, &["CONFIG", "SET", "min-replicas-to-write", "0"][..]),
+        (a, &["REPLICAOF", "NO", "ONE"]),
+        (a, &["PSYNC", "?", "-1"]),
+        (a, &["REPLCONF", "ACK", "0"]),
+        (a, &["ACL", "LIST"]),
+        (b, &["REPLICAOF", "NO", "ONE"]),
     ] {
-        assert_eq!(ask(a, denied).await.unwrap_err(), "NOPERM", "{denied:?}");
+        assert_eq!(ask(server, denied).await.unwrap_err(), "NOPERM", "{denied:?}");
     }
     ask(a, &["GET", "k"]).await.unwrap();
     ask(a, &["INFO", "replication"]).await.unwrap();
 }
 
-/// Whatever an earlier leader sent, and a cut still keeps, must not be run after a number that will be committed: also where
-/// the number in force is higher than that.
+/// This holds also after a promotion has limited the rights of applications.
 #[tokio::test]
-async fn a_number_that_is_set_closes_the_connections_of_earlier_leaders() {
+async fn the_password_of_requirepass_stays_in_force() {
+    let Group { servers, access, _dir, .. } = start_with(&["requirepass of-applications"]).await;
+    let a = &servers[0];
+    let with_password = async |words: &[&str]| {
+        let client = redis::Client::open(format!("redis://:of-applications@{}", a.address())).unwrap();
+        let mut connection = client.get_multiplexed_async_connection().await.unwrap();
+        let answer: redis::RedisResult<redis::Value> =
+            redis::cmd(words[0]).arg(&words[1..]).query_async(&mut connection).await;
+        answer.map_err(|e| e.code().unwrap_or_default().to_owned())
+    };
+    assert_eq!(ask(a, &["GET", "k"]).await.unwrap_err(), "NOAUTH");
+    with_password(&["GET", "k"]).await.unwrap();
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    assert_eq!(ask(a, &["GET", "k"]).await.unwrap_err(), "NOAUTH");
+    with_password(&["SET", "k", "v"]).await.unwrap();
+    assert_eq!(with_password(&["CONFIG", "GET", "port"]).await.unwrap_err(), "NOPERM");
+}
+
+/// The copy is taken with `redis-cli --rdb`. Applications may not do that.
+#[tokio::test]
+async fn the_backup_user_can_take_a_copy_and_nothing_else() {
+    let lines = backup_user("of-backups");
+    let lines: Vec<&str> = lines.lines().collect();
+    let Group { servers, access, _dir: dir, .. } = start_with(&lines).await;
+    let a = &servers[0];
+    perform(&ActionExecutor::new(Links::new(move |_| access.clone())), a, promote(None)).await.unwrap();
+    let copy = async |login: &[&str]| {
+        let rdb = dir.path().join("copy.rdb");
+        let mut copying = tokio::process::Command::new("redis-cli");
+        copying.args(["-p", &a.port().to_string(), "--no-auth-warning"]).args(login).arg("--rdb").arg(rdb);
+        copying.output().await.unwrap().status.success()
+    };
+    assert!(copy(&["--user", "primacy-backup", "--pass", "of-backups"]).await);
+    assert!(!copy(&[]).await);
+    let client = redis::Client::open(format!("redis://primacy-backup:of-backups@{}", a.address())).unwrap();
+    let mut connection = client.get_multiplexed_async_connection().await.unwrap();
+    let read: redis::RedisResult<()> = redis::cmd("GET").arg("k").query_async(&mut connection).await;
+    assert_eq!(read.unwrap_err().code(), Some("NOPERM"));
+}
+
+/// A command that an earlier leader sent, and that the network has delayed, must not run after `SetFence` set
+/// a number that will be committed. This holds also when the number in force is higher.
+#[tokio::test]
+async fn setting_the_fence_closes_the_connections_of_earlier_leaders() {
     let Group { servers, access, _dir, .. } = start().await;
     let a = &servers[0];
-    let hand = Hand::new(Links::new(move |_| access.clone()));
-    perform(&hand, a, promote(None)).await.unwrap();
-    perform(&hand, a, ActionKind::Open { min_replicas: 2 }).await.unwrap();
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, ActionKind::Open { min_replicas: 2 }).await.unwrap();
     let url = format!("redis://primacy:{PASSWORD}@127.0.0.1:{}", a.port());
     let mut earlier = redis::Client::open(url).unwrap().get_multiplexed_async_connection().await.unwrap();
     let mut lowers = async || {
@@ -138,41 +197,42 @@ async fn a_number_that_is_set_closes_the_connections_of_earlier_leaders() {
         command.exec_async(&mut earlier).await.is_ok()
     };
     assert!(lowers().await);
-    perform(&hand, a, ActionKind::Open { min_replicas: 2 }).await.unwrap();
+    perform(&executor, a, ActionKind::Open { min_replicas: 2 }).await.unwrap();
     let set = ActionKind::SetFence { min_replicas: 1, admit: vec![], refuse: vec![], to_commit: true };
-    perform(&hand, a, set).await.unwrap();
+    perform(&executor, a, set).await.unwrap();
     assert!(!lowers().await);
 }
 
-/// A rescue that looks at a member only after its promotion leaves it alone.
+/// A rescue that reads a member's state only after its promotion does not change it.
 #[tokio::test]
 async fn a_primary_is_never_pointed_at_a_tail() {
     let Group { servers, access, _dir, .. } = start().await;
     let [a, b] = &servers[..] else { unreachable!() };
-    let hand = Hand::new(Links::new(move |_| access.clone()));
-    let Outcome::Promoted(Promoted { lineage, .. }) = perform(&hand, a, promote(None)).await.unwrap() else {
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    let Outcome::Promoted(Promoted { lineage, .. }) = perform(&executor, a, promote(None)).await.unwrap()
+    else {
         unreachable!()
     };
-    perform(&hand, a, OPEN).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
     let end = Position { offset_bytes: u64::MAX, ..lineage.start };
-    let read = hand.read_tail(&action(a, OPEN), &address(b), &end, DEADLINE).await;
+    let read = executor.read_tail(&action(a, OPEN), &address(b), &end, DEADLINE).await;
     assert!(read.unwrap_err().message.contains("primary already"));
     assert_eq!(a.info_field("role").await.unwrap(), "master");
     ask(a, &["SET", "k", "v"]).await.unwrap();
 }
 
-/// The rights suffice to keep a member from counting as a replica, and to let it again.
+/// The control user's rights suffice to keep a member from counting as a replica, and to admit it again.
 #[tokio::test]
-async fn the_control_user_can_refuse_a_member() {
+async fn the_control_user_can_refuse_and_admit_a_member() {
     let Group { servers, access, _dir, .. } = start().await;
     let [a, b] = &servers[..] else { unreachable!() };
-    let hand = Hand::new(Links::new(move |_| access.clone()));
-    perform(&hand, a, promote(None)).await.unwrap();
-    perform(&hand, a, OPEN).await.unwrap();
-    perform(&hand, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    perform(&executor, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
     linked(b).await;
     let set = |admit, refuse| ActionKind::SetFence { min_replicas: 0, admit, refuse, to_commit: true };
-    let done = perform(&hand, a, set(vec![], vec![name("b")])).await.unwrap();
+    let done = perform(&executor, a, set(vec![], vec![name("b")])).await.unwrap();
     assert_eq!(done, Outcome::FenceSet { min_replicas: 0, refused: vec![name("b")] });
     wait_for("the primary to be alone", DEADLINE, async || {
         let attached = a.info_field("connected_slaves").await?;
@@ -181,9 +241,9 @@ async fn the_control_user_can_refuse_a_member() {
     })
     .await
     .unwrap();
-    perform(&hand, a, set(vec![name("b")], vec![])).await.unwrap();
+    perform(&executor, a, set(vec![name("b")], vec![])).await.unwrap();
     linked(b).await;
-    let done = perform(&hand, a, set(vec![], vec![name("gone")])).await.unwrap();
+    let done = perform(&executor, a, set(vec![], vec![name("gone")])).await.unwrap();
     assert_eq!(
         done,
         Outcome::FenceSet { min_replicas: 0, refused: vec![name("gone")] },
@@ -191,17 +251,17 @@ async fn the_control_user_can_refuse_a_member() {
     );
 }
 
-/// A restarted primary comes back as nobody's primary, with a door that is shut.
-/// Frozen, a replica keeps its connection; closed by us, it is not counted, and it goes on when it wakes up.
+/// A frozen replica keeps its connection. After the primary has closed it, the replica does not count. When
+/// it wakes up, it continues by a partial resync.
 #[tokio::test]
 async fn the_control_user_can_close_the_link_of_a_silent_replica() {
     let Group { spec, servers, access, _dir } = start().await;
     let [a, b] = &servers[..] else { unreachable!() };
     let links = Links::new(move |_| access.clone());
-    let hand = Hand::new(links.clone());
-    perform(&hand, a, promote(None)).await.unwrap();
-    perform(&hand, a, OPEN).await.unwrap();
-    perform(&hand, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
+    let executor = ActionExecutor::new(links.clone());
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    perform(&executor, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
     linked(b).await;
     let copies = a.info_field("sync_full").await.unwrap();
     b.freeze().unwrap();
@@ -212,17 +272,53 @@ async fn the_control_user_can_close_the_link_of_a_silent_replica() {
     assert!(stranger.unwrap_err().contains("primacy-repl-nobody"));
     b.thaw().unwrap();
     linked(b).await;
-    assert_eq!(a.info_field("sync_full").await.unwrap(), copies, "it went on where it was");
+    assert_eq!(a.info_field("sync_full").await.unwrap(), copies, "it continued by a partial resync");
 }
 
+/// Longer than `repl-timeout` of a primary that accepts writes.
+const STALL: Duration = Duration::from_secs(4);
+
+/// The copy is written to a file for 2 s, and then sent.
 #[tokio::test]
-async fn a_restart_is_fenced() {
+async fn a_full_copy_outlives_a_stall_of_the_primary_and_of_the_standby() {
+    let Group { servers, access, _dir, .. } =
+        start_with(&["rdb-key-save-delay 50000", "rdbcompression no"]).await;
+    let [a, b] = &servers[..] else { unreachable!() };
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    for key in 0..40 {
+        ask(a, &["SET", &key.to_string(), &"x".repeat(1 << 20)]).await.unwrap();
+    }
+    let copies = async || a.info_field("sync_full").await.unwrap().parse::<u32>().unwrap();
+    let before = copies().await;
+    perform(&executor, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
+    wait_for("the copy to begin", DEADLINE, async || {
+        let replica = a.info_field("slave0").await?;
+        anyhow::ensure!(replica.contains("wait_bgsave"), "{replica}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    a.freeze().unwrap();
+    tokio::time::sleep(STALL).await;
+    b.freeze().unwrap();
+    a.thaw().unwrap();
+    tokio::time::sleep(STALL).await;
+    b.thaw().unwrap();
+    linked(b).await;
+    assert_eq!(copies().await, before + 1, "the copy did not start again");
+}
+
+/// The configuration on disk fences a primary that restarts.
+#[tokio::test]
+async fn a_primary_that_restarts_is_fenced() {
     let mut group = start().await;
     let access = group.access.clone();
-    let hand = Hand::new(Links::new(move |_| access.clone()));
+    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
     let a = &mut group.servers[0];
-    perform(&hand, a, promote(None)).await.unwrap();
-    perform(&hand, a, OPEN).await.unwrap();
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
     ask(a, &["SET", "k", "v"]).await.unwrap();
     a.restart().await.unwrap();
     assert_eq!(ask(a, &["SET", "k", "v"]).await.unwrap_err(), "READONLY");

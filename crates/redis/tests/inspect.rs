@@ -1,19 +1,21 @@
-//! What `apply` must find out about a server before it becomes a member.
+//! What the inspection finds out about a server before it becomes a member.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
-use common::{DEADLINE, address, pair, server};
+use common::{DEADLINE, LIFT, address, pair, perform, server};
 use primacy_core::Address;
 use primacy_core::view::{BootFence, MemberRole};
-use primacy_redis::{Access, InspectError, Inspection, TailAccess, inspect};
+use primacy_redis::{
+    Access, ActionExecutor, InspectError, Inspection, Links, Passwords, TailAccess, inspect,
+};
 use primacy_testbed::{RedisServer, Workdir, ports};
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(3);
 
 async fn look(server: &RedisServer, access: &Access, group: &[Address]) -> Result<Inspection, InspectError> {
-    inspect(&address(server), access, group, &TailAccess::anybody(), WITHIN).await
+    inspect(&address(server), access, group, &TailAccess::any_client(), WITHIN).await
 }
 
 async fn refused(server: &RedisServer, access: &Access) -> String {
@@ -21,7 +23,7 @@ async fn refused(server: &RedisServer, access: &Access) -> String {
 }
 
 fn user(username: Option<&str>, password: &str) -> Access {
-    Access { username: username.map(str::to_owned), password: Some(password.to_owned()), tls: None }
+    Access { username: username.map(str::to_owned), password: Some(password.into()), tls: None }
 }
 
 #[track_caller]
@@ -31,9 +33,9 @@ fn says(message: &str, words: &[&str]) {
     }
 }
 
-/// Else it would be found out when a primary is lost, and what it had sent with it.
+/// Otherwise this shows only after a primary is lost, and its last writes are lost too.
 #[tokio::test]
-async fn who_could_not_read_the_tail_of_a_lost_primary_is_named() {
+async fn a_replication_user_that_may_not_read_tails_is_named() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let tails = TailAccess::members(&common::group(), [&common::name("a")], "s3cret");
@@ -47,7 +49,7 @@ async fn who_could_not_read_the_tail_of_a_lost_primary_is_named() {
 }
 
 #[tokio::test]
-async fn a_good_pair_passes_and_is_not_changed() {
+async fn an_inspection_accepts_a_sound_pair_and_changes_nothing() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
     let before = b.info_field("master_repl_offset").await.unwrap();
@@ -89,20 +91,22 @@ async fn a_member_fenced_on_disk_passes() {
 }
 
 #[tokio::test]
-async fn who_cannot_be_reached_is_refused() {
-    let nobody: Address = format!("127.0.0.1:{}", ports::free().unwrap()).parse().unwrap();
-    let error = inspect(&nobody, &Access::default(), &[], &TailAccess::anybody(), WITHIN).await.unwrap_err();
-    assert_eq!(error.key, nobody.to_string());
+async fn an_unreachable_server_is_refused() {
+    let unused: Address = format!("127.0.0.1:{}", ports::free().unwrap()).parse().unwrap();
+    let error =
+        inspect(&unused, &Access::default(), &[], &TailAccess::any_client(), WITHIN).await.unwrap_err();
+    assert_eq!(error.key, unused.to_string());
     says(&error.to_string(), &["refuses connections", "start the server"]);
     let unknown: Address = "no-such-host.invalid:6379".parse().unwrap();
-    let error = inspect(&unknown, &Access::default(), &[], &TailAccess::anybody(), WITHIN).await.unwrap_err();
+    let error =
+        inspect(&unknown, &Access::default(), &[], &TailAccess::any_client(), WITHIN).await.unwrap_err();
     says(&error.to_string(), &["does not resolve"]);
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     a.freeze().unwrap();
     let within = Duration::from_millis(300);
     let error =
-        inspect(&address(&a), &Access::default(), &[], &TailAccess::anybody(), within).await.unwrap_err();
+        inspect(&address(&a), &Access::default(), &[], &TailAccess::any_client(), within).await.unwrap_err();
     a.thaw().unwrap();
     says(&error.to_string(), &["answered nothing", "frozen"]);
 }
@@ -142,6 +146,53 @@ async fn passwords_and_rights_are_checked() {
 }
 
 #[tokio::test]
+async fn a_server_without_a_command_that_a_failover_needs_is_refused() {
+    let dir = Workdir::create().unwrap();
+    for name in ["REPLICAOF", "CONFIG", "CLIENT", "ACL", "INFO", "ROLE", "DEL", "PSYNC", "REPLCONF"] {
+        let config = ["user primacy on >s3cret ~* &* +@all", &format!("rename-command {name} \"\"")];
+        let server = server(&dir, name, &config).await;
+        let message = refused(&server, &user(Some("primacy"), "s3cret")).await;
+        says(&message, &["unknown command", name, "remove the line `rename-command`"]);
+    }
+    let harmless = server(&dir, "harmless", &["rename-command FLUSHALL \"\"", "rename-command KEYS x"]).await;
+    look(&harmless, &Access::default(), &[]).await.unwrap();
+}
+
+/// While an operator changes a password, a node has both. The name of its connection shows which cluster it
+/// belongs to.
+#[tokio::test]
+async fn a_node_logs_in_with_either_password_and_shows_its_cluster() {
+    let dir = Workdir::create().unwrap();
+    let config = ["min-replicas-max-lag 1", "user primacy on >old ~* &* +@all"];
+    let a = server(&dir, "a", &config).await;
+    let access = || {
+        let password = Some(Passwords::from("new").or(Some("old".into())));
+        Access { username: Some("primacy".into()), password, tls: None }
+    };
+    assert_eq!(look(&a, &access(), &[]).await.unwrap().controllers, []);
+    let links = Links::new(move |_| access());
+    links.show_store(42);
+    let _warm = links.link(&common::group(), &common::name("a"), &address(&a));
+    perform(&ActionExecutor::new(links), &a, LIFT).await.unwrap();
+    let found = look(&a, &access(), &[]).await.unwrap().controllers;
+    assert_eq!(found.iter().map(|node| node.store_id).collect::<Vec<_>>(), [42]);
+}
+
+#[tokio::test]
+async fn a_server_that_does_not_require_its_password_is_refused() {
+    let dir = Workdir::create().unwrap();
+    let config = ["requirepass s3cret", "user default on nopass ~* &* +@all"];
+    let open = server(&dir, "open", &config).await;
+    let message = refused(&open, &Access::default()).await;
+    says(&message, &["without a password", "overrides requirepass", "ACL SETUSER default resetpass"]);
+    assert!(!message.contains("s3cret"), "{message}");
+    let mut connection = open.connection().await.unwrap();
+    let remedy = redis::cmd("ACL").arg(&["SETUSER", "default", "resetpass", ">s3cret"]).to_owned();
+    let () = remedy.query_async(&mut connection).await.unwrap();
+    look(&open, &user(None, "s3cret"), &[]).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_sentinel_and_a_cluster_node_are_refused() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
@@ -149,7 +200,7 @@ async fn a_sentinel_and_a_cluster_node_are_refused() {
     let options = primacy_testbed::SentinelOptions::new("watcher", own, "features", a.address());
     let sentinel = primacy_testbed::RedisSentinel::start(options).await.unwrap();
     let at: Address = sentinel.address().parse().unwrap();
-    let error = inspect(&at, &Access::default(), &[], &TailAccess::anybody(), WITHIN).await.unwrap_err();
+    let error = inspect(&at, &Access::default(), &[], &TailAccess::any_client(), WITHIN).await.unwrap_err();
     says(&error.to_string(), &["is a Sentinel", "6379"]);
     primacy_testbed::wait_for("the server to be watched", DEADLINE, async || {
         let seen = look(&a, &Access::default(), &[]).await;
@@ -181,7 +232,7 @@ async fn settings_that_defeat_the_fence_are_refused() {
 }
 
 #[tokio::test]
-async fn what_is_not_redis_is_refused() {
+async fn a_server_that_is_not_redis_is_refused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let web: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
     tokio::spawn(async move {
@@ -190,11 +241,11 @@ async fn what_is_not_redis_is_refused() {
                 tokio::io::AsyncWriteExt::write_all(&mut stream, b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
         }
     });
-    let error = inspect(&web, &Access::default(), &[], &TailAccess::anybody(), WITHIN).await.unwrap_err();
+    let error = inspect(&web, &Access::default(), &[], &TailAccess::any_client(), WITHIN).await.unwrap_err();
     says(&error.to_string(), &["does not answer as Redis does", "correct the address"]);
 }
 
-/// A server that answers INFO as an old one does.
+/// A server that answers INFO as an old version does.
 #[tokio::test]
 async fn an_old_server_is_refused() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -206,13 +257,13 @@ async fn an_old_server_is_refused() {
         let mut greeted = false;
         while tokio::io::AsyncReadExt::read(&mut reader, &mut bytes).await.is_ok_and(|n| n > 0) {
             let info = "redis_version:6.2.6\r\nredis_mode:standalone\r\nrun_id:r\r\nprocess_id:1\r\n";
-            let setting = "*2\r\n$1\r\nx\r\n$1\r\n0\r\n".repeat(8);
+            let setting = "*2\r\n$1\r\nx\r\n$1\r\n0\r\n".repeat(9);
             let info = format!("${}\r\n{info}\r\n$0\r\n\r\n$0\r\n\r\n{setting}", info.len());
             let answer = if greeted { info } else { "+OK\r\n+PONG\r\n".to_owned() };
             greeted = true;
             tokio::io::AsyncWriteExt::write_all(&mut writer, answer.as_bytes()).await.unwrap();
         }
     });
-    let error = inspect(&old, &Access::default(), &[], &TailAccess::anybody(), WITHIN).await.unwrap_err();
+    let error = inspect(&old, &Access::default(), &[], &TailAccess::any_client(), WITHIN).await.unwrap_err();
     says(&error.to_string(), &["6.2.6", "6.2.7", "upgrade"]);
 }

@@ -1,15 +1,15 @@
-//! What a prober sees of servers that serve, die, freeze, come back, or were never there.
+//! The sightings of servers that answer, die, freeze, come back, or never ran.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
 
 use common::{DEADLINE, Watch, address, open_access, pair, server};
-use primacy_core::Address;
 use primacy_core::view::{BootFence, ConnectFailure, LinkEnd, MemberRole, Reach};
+use primacy_core::{AccessFailure, Address};
 use primacy_redis::{Access, Links, Sighting};
 use primacy_runtime::now;
-use primacy_testbed::{Credentials, RedisOptions, RedisServer, Workdir};
-use std::time::{Duration, Instant};
+use primacy_testbed::{Credentials, RedisOptions, RedisServer, Workdir, wait_for};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::net::{TcpListener, TcpStream};
 
 fn down(s: &Sighting, ended: Option<LinkEnd>, connect: Option<ConnectFailure>) -> bool {
@@ -21,7 +21,7 @@ fn exited(s: &Sighting, pid: u32) -> bool {
 }
 
 #[tokio::test]
-async fn a_primary_and_its_replica_say_what_they_are() {
+async fn a_primary_and_its_replica_report_their_roles() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
     let mut connection = a.connection().await.unwrap();
@@ -38,7 +38,7 @@ async fn a_primary_and_its_replica_say_what_they_are() {
     assert_eq!((primary.version.as_str(), primary.keys, primary.loading), ("7.0.15", 1, false));
     assert_eq!(primary.run_id, a.info_field("run_id").await.unwrap());
     assert!(primary.accepts_writes() && primary.rtt_us > 0 && primary.clients > 0);
-    of_a.status("what its file makes of it", |s| matches!(s.boot, BootFence::Open { .. })).await;
+    of_a.status("the verdict on its configuration", |s| matches!(s.boot, BootFence::Open { .. })).await;
 
     let mut of_b = Watch::new(&links, &b);
     let replica =
@@ -55,7 +55,7 @@ async fn a_primary_and_its_replica_say_what_they_are() {
 }
 
 #[tokio::test]
-async fn a_killed_server_is_dead_at_once() {
+async fn a_killed_server_is_known_dead_within_two_seconds() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let links = open_access();
@@ -88,7 +88,7 @@ async fn a_frozen_server_is_silent_and_comes_back() {
     a.freeze().unwrap();
     let silent = watch.until("silence", |s| down(s, Some(LinkEnd::Unanswered), None)).await;
     assert!(silent.last_up.is_some());
-    // Its kernel accepts the connection that is tried beside, and nobody answers there.
+    // The kernel of the frozen server accepts the second connection, and the server does not answer there.
     watch
         .until("a silent second connection", |s| {
             down(s, Some(LinkEnd::Unanswered), Some(ConnectFailure::Unreachable))
@@ -99,7 +99,8 @@ async fn a_frozen_server_is_silent_and_comes_back() {
     assert_eq!(after.run_id, before.run_id);
 }
 
-/// The kernel resets connections with unread requests when the process is killed. One has none.
+/// When a process is killed, the kernel resets connections with unread requests. The quiet connection has
+/// none.
 #[tokio::test]
 async fn a_server_killed_while_frozen_ends_by_eof() {
     let dir = Workdir::create().unwrap();
@@ -116,7 +117,7 @@ async fn a_server_killed_while_frozen_ends_by_eof() {
             down(s, Some(LinkEnd::Eof), Some(ConnectFailure::Refused)) && exited(s, status.pid)
         })
         .await;
-    // Behind a firewall it would have served until then.
+    // Behind a firewall the server could have served clients until then.
     assert!(matches!(gone.reach, Reach::Down { since, .. } if since >= killed_at), "{:?}", gone.reach);
 }
 
@@ -133,7 +134,37 @@ async fn a_server_that_restarts_is_another_process() {
 }
 
 #[tokio::test]
-async fn a_probe_can_be_had_at_once() {
+async fn a_prober_that_starts_while_the_server_is_busy_sees_that() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &[]).await;
+    let mut client = a.connection().await.unwrap();
+    let script = "local t repeat t = redis.call('TIME') until t[1] + t[2] / 1000000 > tonumber(ARGV[1])";
+    let ends = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64() + 20.0;
+    let busy = tokio::spawn(async move {
+        redis::cmd("EVAL").arg(script).arg(0).arg(ends).query_async::<()>(&mut client).await
+    });
+    wait_for("the script to begin", DEADLINE, async || {
+        let connected = tokio::time::timeout(common::EVERY, a.info()).await;
+        anyhow::ensure!(connected.is_err(), "the server answers");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    let mut watch = Watch::new(&open_access(), &a);
+    let unanswered = watch.until("no answer", |s| matches!(s.reach, Reach::Down { .. })).await;
+    wait_for("the server to be found busy", DEADLINE, async || {
+        let mut seen = Sighting { at: now(), ..unanswered.clone() };
+        watch.handle.note_if_busy(&mut seen);
+        anyhow::ensure!(matches!(seen.reach, Reach::Down { busy_since: Some(_), .. }), "{seen:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert_eq!((unanswered.last_up, busy.is_finished()), (None, false));
+}
+
+#[tokio::test]
+async fn probe_now_probes_before_the_next_interval() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let links = open_access();
@@ -145,11 +176,11 @@ async fn a_probe_can_be_had_at_once() {
 }
 
 #[tokio::test]
-async fn who_was_never_there_says_why() {
+async fn an_address_without_a_server_gives_the_reason() {
     let links = open_access();
     let port = primacy_testbed::ports::free().unwrap();
-    let nobody: Address = format!("127.0.0.1:{port}").parse().unwrap();
-    let mut watch = Watch::at(&links, "a", &nobody);
+    let unused: Address = format!("127.0.0.1:{port}").parse().unwrap();
+    let mut watch = Watch::at(&links, "a", &unused);
     let seen = watch.until("refused", |s| down(s, None, Some(ConnectFailure::Refused))).await;
     assert_eq!(seen.last_up, None);
 
@@ -159,7 +190,7 @@ async fn who_was_never_there_says_why() {
 }
 
 #[tokio::test]
-async fn what_is_not_redis_is_no_server() {
+async fn a_server_that_is_not_redis_is_a_protocol_failure() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let web: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
     tokio::spawn(async move {
@@ -173,7 +204,7 @@ async fn what_is_not_redis_is_no_server() {
 }
 
 #[tokio::test]
-async fn a_server_with_a_password_is_no_use_without_it() {
+async fn a_missing_password_is_a_protocol_failure() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &["requirepass s3cret"]).await;
     let mut watch = Watch::new(&open_access(), &a);
@@ -184,7 +215,49 @@ async fn a_server_with_a_password_is_no_use_without_it() {
     );
 }
 
-/// A middlebox that resets looks like nothing else: neither EOF nor refused.
+fn refused(s: &Sighting, why: AccessFailure) -> bool {
+    matches!(&s.reach, Reach::Down { access, .. } if *access == Some(why))
+}
+
+#[tokio::test]
+async fn each_refusal_of_a_node_has_its_reason() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &["user watcher on >old ~* &* +@all"]).await;
+    let links =
+        Links::new(|_| Access { username: Some("watcher".into()), password: Some("old".into()), tls: None });
+    let mut watch = Watch::new(&links, &a);
+    watch.up().await;
+    watch.up().await;
+    let mut admin = a.connection().await.unwrap();
+    let mut ask = async |command: &str| {
+        let words: Vec<&str> = command.split(' ').collect();
+        let _: redis::Value = redis::cmd(words[0]).arg(&words[1..]).query_async(&mut admin).await.unwrap();
+    };
+
+    ask("ACL SETUSER watcher resetpass >new").await;
+    ask("CLIENT KILL USER watcher").await;
+    watch.until("the password", |s| refused(s, AccessFailure::Login)).await;
+
+    ask("ACL SETUSER watcher resetpass >old").await;
+    watch.up().await;
+    ask("ACL SETUSER watcher -client -info").await;
+    watch.until("the right", |s| refused(s, AccessFailure::Permission)).await;
+
+    ask("ACL SETUSER watcher +@all").await;
+    watch.up().await;
+    ask("CONFIG SET maxclients 1").await;
+    ask("CLIENT KILL USER watcher").await;
+    let full = watch.until("the number of clients", |s| refused(s, AccessFailure::TooManyClients)).await;
+    assert!(full.last_up.is_some(), "{full:?}");
+
+    // The node notices the death as surely as that of a server that does not refuse it.
+    a.kill().unwrap();
+    let dead =
+        watch.until("EOF and refused", |s| down(s, Some(LinkEnd::Eof), Some(ConnectFailure::Refused))).await;
+    assert!(matches!(&dead.reach, Reach::Down { access: None, .. }), "{dead:?}");
+}
+
+/// A middlebox that resets connections is told apart from a death, which shows as EOF and refused.
 #[tokio::test]
 async fn a_reset_is_no_eof() {
     let dir = Workdir::create().unwrap();
@@ -198,7 +271,7 @@ async fn a_reset_is_no_eof() {
 }
 
 #[tokio::test]
-async fn an_evicted_probe_is_back_at_once() {
+async fn a_prober_reconnects_after_its_client_is_killed() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let mut watch = Watch::new(&open_access(), &a);
@@ -216,9 +289,9 @@ async fn an_evicted_probe_is_back_at_once() {
     assert_eq!(address(&a).port, a.port());
 }
 
-/// Leaders close what is logged in as our user. Only the end of the process ends all connections.
+/// Leaders close the connections of Primacy's user. Only the death of the process ends all connections.
 #[tokio::test]
-async fn a_session_that_a_leader_closed_is_no_eof() {
+async fn a_session_that_a_leader_closed_is_a_reset() {
     let dir = Workdir::create().unwrap();
     let access = || Access { username: Some("primacy".into()), password: Some("s3cret".into()), tls: None };
     for (name, others) in [("open", "nopass"), ("closed", ">secret")] {
@@ -244,10 +317,10 @@ async fn a_session_that_a_leader_closed_is_no_eof() {
     }
 }
 
-/// A server with `timeout` closes connections that are quiet. Behind a firewall that refuses us but lets it speak, that looks like
-/// the end of its process.
+/// A server with `timeout` closes idle connections. Behind a firewall that drops this node's packets and
+/// passes the server's, that looks like the death of its process.
 #[tokio::test]
-async fn a_connection_that_was_closed_for_being_quiet_is_no_death() {
+async fn a_connection_that_was_closed_for_being_idle_is_no_death() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &["timeout 4"]).await;
     let (address, mute) = one_way_proxy(a.address().to_owned()).await;
@@ -269,7 +342,7 @@ async fn a_connection_that_was_closed_for_being_quiet_is_no_death() {
     assert!(!matches!(&seen.reach, Reach::Down { ended: Some(LinkEnd::Eof), .. }), "{:?}", seen.reach);
 }
 
-/// Passes bytes on both ways, and once it is mute only those of the server. New connections are refused then.
+/// Passes bytes both ways. Once it is mute, it passes only the server's bytes, and refuses new connections.
 async fn one_way_proxy(target: String) -> (Address, tokio::sync::watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
@@ -302,7 +375,7 @@ async fn one_way_proxy(target: String) -> (Address, tokio::sync::watch::Sender<b
     (address, mute)
 }
 
-/// Passes bytes on until told to reset every connection.
+/// Passes bytes until it is told to reset every connection.
 struct Proxy {
     address: Address,
     reset: tokio::sync::watch::Sender<u64>,

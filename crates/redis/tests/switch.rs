@@ -1,4 +1,4 @@
-//! The actions on real servers: a whole switchover by hand under load, the way back, and each action twice.
+//! The actions on real servers: a whole switchover under load, the way back, and each action twice.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -8,7 +8,7 @@ use common::{
     server,
 };
 use primacy_core::{ActionKind, Epoch, Lineage, Outcome};
-use primacy_redis::{Access, Hand, Link, Links, StreamOffset};
+use primacy_redis::{Access, ActionExecutor, Link, Links, StreamOffset};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Credentials, Load, LoadOptions, RedisServer, Target, Workdir, wait_for};
 use std::sync::Arc;
@@ -58,26 +58,26 @@ fn follow(primary: &RedisServer, evict: bool) -> ActionKind {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_switchover_under_load_loses_nothing_and_never_two_write() {
+async fn a_switchover_under_load_loses_no_write() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
     let c = server(&dir, "c", &[&format!("replicaof 127.0.0.1 {}", a.port())]).await;
     linked(&c).await;
     let links = open_access();
     let _watched = [Watch::new(&links, &a), Watch::new(&links, &b)];
-    let hand = Hand::new(links);
+    let executor = ActionExecutor::new(links);
     let load = load_on(&[&a, &b]).await;
     let history = a.info_field("master_replid").await.unwrap();
 
     let started = Instant::now();
-    let fenced = perform(&hand, &a, fence(Some(&b))).await.unwrap();
+    let fenced = perform(&executor, &a, fence(Some(&b))).await.unwrap();
     let Outcome::Fenced { code, end, drained_us, .. } = fenced else { panic!("{fenced:?}") };
     assert_eq!((code.as_str(), &end.replid), ("NOREPLICAS", &history));
     assert!(drained_us.is_some(), "the standby read all");
-    let promoted = perform(&hand, &b, promote(Some(history.clone()))).await.unwrap();
-    perform(&hand, &b, OPEN).await.unwrap();
-    perform(&hand, &a, follow(&b, true)).await.unwrap();
-    perform(&hand, &c, follow(&b, true)).await.unwrap();
+    let promoted = perform(&executor, &b, promote(Some(history.clone()))).await.unwrap();
+    perform(&executor, &b, OPEN).await.unwrap();
+    perform(&executor, &a, follow(&b, true)).await.unwrap();
+    perform(&executor, &c, follow(&b, true)).await.unwrap();
     let lineage = lineage(&promoted);
     assert_eq!(lineage.previous.as_deref(), Some(history.as_str()));
     assert_eq!(lineage.start.offset_bytes, end.offset_bytes);
@@ -94,20 +94,20 @@ async fn a_switchover_under_load_loses_nothing_and_never_two_write() {
         assert_eq!(config(old, "repl-ping-replica-period").await, "1");
         assert_eq!(old.info_field("sync_full").await.unwrap(), if old.name() == "a" { "2" } else { "0" });
     }
-    // Both came back without a full copy: b served none.
+    // Both standbys continued without a full copy: b served none.
     assert_eq!(b.info_field("sync_full").await.unwrap(), "0");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lifted_fence_leaves_everything_as_it_was() {
+async fn lifting_a_fence_restores_the_primary() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
-    let hand = Hand::new(open_access());
+    let executor = ActionExecutor::new(open_access());
     let load = load_on(&[&a]).await;
-    perform(&hand, &a, fence(Some(&b))).await.unwrap();
+    perform(&executor, &a, fence(Some(&b))).await.unwrap();
     assert_eq!(refused(&a).await.as_deref(), Some("NOREPLICAS"));
     assert_eq!(config(&a, "repl-ping-replica-period").await, "3600");
-    assert_eq!(perform(&hand, &a, LIFT).await.unwrap(), Outcome::Lifted);
+    assert_eq!(perform(&executor, &a, LIFT).await.unwrap(), Outcome::Lifted);
     assert_eq!(refused(&a).await, None);
     assert_eq!(config(&a, "min-replicas-to-write").await, "0");
     assert_eq!(config(&a, "repl-ping-replica-period").await, "1");
@@ -117,36 +117,36 @@ async fn a_lifted_fence_leaves_everything_as_it_was() {
 }
 
 #[tokio::test]
-async fn each_action_twice_is_the_same_as_once() {
+async fn each_action_is_idempotent() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
-    let hand = Hand::new(open_access());
+    let executor = ActionExecutor::new(open_access());
     let history = a.info_field("master_replid").await.unwrap();
     let end = |o: Outcome| match o {
         Outcome::Fenced { end, .. } => end,
         other => panic!("{other:?}"),
     };
-    let first = end(perform(&hand, &a, fence(Some(&b))).await.unwrap());
-    let second = end(perform(&hand, &a, fence(Some(&b))).await.unwrap());
+    let first = end(perform(&executor, &a, fence(Some(&b))).await.unwrap());
+    let second = end(perform(&executor, &a, fence(Some(&b))).await.unwrap());
     assert_eq!(first, second, "the stream stands still");
     let promote = || promote(Some(history.clone()));
-    let first = lineage(&perform(&hand, &b, promote()).await.unwrap());
-    let second = lineage(&perform(&hand, &b, promote()).await.unwrap());
+    let first = lineage(&perform(&executor, &b, promote()).await.unwrap());
+    let second = lineage(&perform(&executor, &b, promote()).await.unwrap());
     assert_eq!(first, second);
-    assert_eq!(refused(&b).await.as_deref(), Some("NOREPLICAS"), "promoted behind a shut door");
+    assert_eq!(refused(&b).await.as_deref(), Some("NOREPLICAS"), "it is fenced when it becomes primary");
     for _ in 0..2 {
-        assert_eq!(perform(&hand, &b, OPEN).await.unwrap(), Outcome::Opened);
+        assert_eq!(perform(&executor, &b, OPEN).await.unwrap(), Outcome::Opened);
     }
     assert_eq!(refused(&b).await, None);
     for _ in 0..2 {
-        assert_eq!(perform(&hand, &a, follow(&b, true)).await.unwrap(), Outcome::Following);
+        assert_eq!(perform(&executor, &a, follow(&b, true)).await.unwrap(), Outcome::Following);
     }
     linked(&a).await;
-    // Fencing what follows already counts: it refuses by its role.
-    let fenced = perform(&hand, &a, fence(None)).await.unwrap();
+    // A fence on a replica succeeds: the replica refuses writes by its role.
+    let fenced = perform(&executor, &a, fence(None)).await.unwrap();
     assert!(matches!(fenced, Outcome::Fenced { code, .. } if code == "READONLY"));
     for _ in 0..2 {
-        assert_eq!(perform(&hand, &b, LIFT).await.unwrap(), Outcome::Lifted);
+        assert_eq!(perform(&executor, &b, LIFT).await.unwrap(), Outcome::Lifted);
     }
 }
 
@@ -154,9 +154,9 @@ async fn each_action_twice_is_the_same_as_once() {
 async fn a_member_of_another_history_is_not_promoted() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
-    let hand = Hand::new(open_access());
+    let executor = ActionExecutor::new(open_access());
     let stranger = "f".repeat(40);
-    let error = perform(&hand, &b, promote(Some(stranger))).await.unwrap_err();
+    let error = perform(&executor, &b, promote(Some(stranger))).await.unwrap_err();
     assert!(error.permanent && error.message.contains("holds history"), "{error}");
     assert!(error.message.starts_with(&format!("features: cannot promote b at {}", b.address())), "{error}");
     assert_eq!(b.info_field("role").await.unwrap(), "slave");
@@ -168,11 +168,11 @@ async fn the_first_primary_needs_no_history() {
     let dir = Workdir::create().unwrap();
     let fenced = ["replicaof 127.0.0.1 1", "min-replicas-to-write 1000000", "min-replicas-max-lag 1"];
     let a = server(&dir, "a", &fenced).await;
-    let hand = Hand::new(open_access());
-    let promoted = perform(&hand, &a, promote(None)).await.unwrap();
+    let executor = ActionExecutor::new(open_access());
+    let promoted = perform(&executor, &a, promote(None)).await.unwrap();
     assert_eq!(lineage(&promoted).start.replid, a.info_field("master_replid").await.unwrap());
     assert_eq!(refused(&a).await.as_deref(), Some("NOREPLICAS"));
-    perform(&hand, &a, OPEN).await.unwrap();
+    perform(&executor, &a, OPEN).await.unwrap();
     assert_eq!(refused(&a).await, None);
 }
 
@@ -180,56 +180,56 @@ async fn the_first_primary_needs_no_history() {
 async fn a_replica_is_neither_opened_nor_lifted() {
     let dir = Workdir::create().unwrap();
     let (_a, b) = pair(&dir).await;
-    let hand = Hand::new(open_access());
+    let executor = ActionExecutor::new(open_access());
     for kind in [OPEN, LIFT] {
-        let error = perform(&hand, &b, kind).await.unwrap_err();
+        let error = perform(&executor, &b, kind).await.unwrap_err();
         assert!(!error.permanent && error.message.contains("no primary"), "{error}");
-        assert_eq!(config(&b, "min-replicas-to-write").await, "1000000", "shut again");
+        assert_eq!(config(&b, "min-replicas-to-write").await, "1000000", "fenced again");
         assert_eq!(refused(&b).await.as_deref(), Some("READONLY"));
     }
 }
 
 #[tokio::test]
-async fn a_fence_that_cannot_hold_says_so() {
+async fn a_fence_fails_where_min_replicas_is_switched_off() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &["min-replicas-max-lag 0"]).await;
-    let hand = Hand::new(open_access());
-    let error = perform(&hand, &a, fence(None)).await.unwrap_err();
+    let executor = ActionExecutor::new(open_access());
+    let error = perform(&executor, &a, fence(None)).await.unwrap_err();
     assert!(error.permanent && error.message.contains("min-replicas-max-lag is 0"), "{error}");
-    let error = perform(&hand, &a, promote(None)).await.unwrap_err();
+    let error = perform(&executor, &a, promote(None)).await.unwrap_err();
     assert!(error.permanent && error.message.contains("min-replicas-max-lag is 0"), "{error}");
 }
 
 #[tokio::test]
-async fn a_member_follows_anybody_but_itself() {
+async fn a_member_cannot_follow_itself() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
-    let hand = Hand::new(open_access());
-    let error = perform(&hand, &a, follow(&a, false)).await.unwrap_err();
+    let executor = ActionExecutor::new(open_access());
+    let error = perform(&executor, &a, follow(&a, false)).await.unwrap_err();
     assert!(error.permanent && error.message.contains("itself"), "{error}");
 }
 
 #[tokio::test]
-async fn a_drain_that_does_not_end_is_not_called_drained() {
+async fn a_fence_succeeds_without_a_drained_standby() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
     b.freeze().unwrap();
-    let hand = Hand::new(open_access());
+    let executor = ActionExecutor::new(open_access());
     let drain = Some((common::name("b"), address(&b)));
     let kind = ActionKind::Fence { drain, within: Duration::from_millis(300) };
-    // The frozen standby cannot even be asked; the fence itself holds.
-    let outcome = perform(&hand, &a, kind).await.unwrap();
+    // The frozen standby does not answer. The fence itself holds.
+    let outcome = perform(&executor, &a, kind).await.unwrap();
     assert!(matches!(outcome, Outcome::Fenced { drained_us: None, .. }), "{outcome:?}");
     assert_eq!(refused(&a).await.as_deref(), Some("NOREPLICAS"));
     b.thaw().unwrap();
 }
 
 #[tokio::test]
-async fn the_dead_and_the_frozen_fail_in_time() {
+async fn actions_on_dead_and_frozen_servers_fail_in_time() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let b = server(&dir, "b", &[]).await;
-    let hand = Hand::new(open_access());
+    let executor = ActionExecutor::new(open_access());
     a.kill().unwrap();
     b.freeze().unwrap();
     for (server, words) in [(&a, "refuses connections"), (&b, "unreachable")] {
@@ -239,7 +239,7 @@ async fn the_dead_and_the_frozen_fail_in_time() {
                 continue;
             }
             let started = Instant::now();
-            let error = hand.perform(&action, Duration::from_millis(200)).await.unwrap_err();
+            let error = executor.perform(&action, Duration::from_millis(200)).await.unwrap_err();
             assert!(!error.permanent && error.message.contains(words), "{error}");
             assert!(started.elapsed() < Duration::from_secs(5));
         }
@@ -247,8 +247,9 @@ async fn the_dead_and_the_frozen_fail_in_time() {
     b.thaw().unwrap();
 }
 
-/// A server with a user of ours, and two leaders' hands with warm connections to it: the present one's and an older one's.
-async fn two_leaders(dir: &Workdir) -> (RedisServer, [Hand; 2], Vec<Arc<Link>>) {
+/// A server with a user for Primacy, and the executors of two leaders with open connections to it: the
+/// present leader and an older one.
+async fn two_leaders(dir: &Workdir) -> (RedisServer, [ActionExecutor; 2], Vec<Arc<Link>>) {
     let credentials = Credentials { username: "primacy".into(), password: "s3cret".into() };
     let mut options = primacy_testbed::RedisOptions::new("a", dir.subdir("a").unwrap());
     options.config = vec!["min-replicas-max-lag 1".into()];
@@ -259,22 +260,23 @@ async fn two_leaders(dir: &Workdir) -> (RedisServer, [Hand; 2], Vec<Arc<Link>>) 
         let Credentials { username, password } = credentials.clone();
         let links = Links::new(move |_| Access {
             username: Some(username.clone()),
-            password: Some(password.clone()),
+            password: Some(password.clone().into()),
             tls: None,
         });
-        // Holding the link keeps its connection warm.
+        // While the link is held, its connection stays open.
         held.push(links.link(&common::group(), &common::name("a"), &address(&a)));
-        Hand::new(links)
+        ActionExecutor::new(links)
     });
-    for hand in &hands {
-        perform(hand, &a, LIFT).await.unwrap();
+    for executor in &hands {
+        perform(executor, &a, LIFT).await.unwrap();
     }
     (a, hands, held)
 }
 
-/// What an older leader has on its way to a member does not undo a promotion since: its connection is gone.
+/// A command that an older leader has sent, and that has not arrived yet, does not undo a later promotion:
+/// the promotion closes its connection.
 #[tokio::test]
-async fn an_old_command_on_another_connection_does_not_outlive_a_promotion() {
+async fn a_promotion_stops_earlier_commands_on_other_connections() {
     let dir = Workdir::create().unwrap();
     let (a, [new, _], _held) = two_leaders(&dir).await;
     let mut old = a.connection().await.unwrap();
@@ -285,14 +287,15 @@ async fn an_old_command_on_another_connection_does_not_outlive_a_promotion() {
     assert_eq!(a.info_field("role").await.unwrap(), "master");
 }
 
-/// What was sent to a frozen server before the fence, by another node, does not open it after the fence.
+/// A command that another node sent to a frozen server before the fence does not open the server after the
+/// fence.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_command_on_another_connection_does_not_outlive_the_fence() {
+async fn a_fence_stops_earlier_commands_on_other_connections() {
     let dir = Workdir::create().unwrap();
     let (a, [new, old], _held) = two_leaders(&dir).await;
-    let acting = |hand: &Hand, kind| {
-        let (hand, action) = (hand.clone(), common::action(&a, kind));
-        tokio::spawn(async move { hand.perform(&action, Duration::from_secs(5)).await })
+    let acting = |executor: &ActionExecutor, kind| {
+        let (executor, action) = (executor.clone(), common::action(&a, kind));
+        tokio::spawn(async move { executor.perform(&action, Duration::from_secs(5)).await })
     };
     a.freeze().unwrap();
     let within = Duration::from_secs(5);
@@ -312,13 +315,13 @@ async fn an_old_command_on_another_connection_does_not_outlive_the_fence() {
     assert_eq!(config(&a, "min-replicas-to-write").await, "1000000");
 }
 
-/// Waits until so many connections of the server hold bytes that it has not read.
+/// Waits until the server has this many connections with unread bytes.
 async fn unread_requests(server: &RedisServer, count: usize) {
     let local = format!(":{:04X}", server.port());
     let is_unread = |line: &str| {
         let mut fields = line.split_whitespace().skip(1);
         let here = fields.next().is_some_and(|address| address.ends_with(&local));
-        // Of the listening socket it is the number of connections that wait.
+        // For the listening socket this field is the number of waiting connections.
         let established = fields.nth(1) == Some("01");
         here && established && fields.next().is_some_and(|queues| !queues.ends_with(":00000000"))
     };
@@ -332,16 +335,16 @@ async fn unread_requests(server: &RedisServer, count: usize) {
 }
 
 #[tokio::test]
-async fn evicted_clients_are_gone_and_ours_stay() {
+async fn a_follow_closes_clients_and_spares_connections_of_primacy() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
     let links = open_access();
     let mut watch = Watch::new(&links, &b);
     watch.up().await;
-    let hand = Hand::new(links);
+    let executor = ActionExecutor::new(links);
     let mut client = b.connection().await.unwrap();
     let before: i64 = redis::cmd("CLIENT").arg("ID").query_async(&mut client).await.unwrap();
-    perform(&hand, &b, follow(&a, true)).await.unwrap();
+    perform(&executor, &b, follow(&a, true)).await.unwrap();
     let gone: redis::RedisResult<i64> = redis::cmd("CLIENT").arg("ID").query_async(&mut client).await;
     assert!(gone.is_err(), "{gone:?} was {before}");
     let mut client = b.connection().await.unwrap();
@@ -352,34 +355,34 @@ async fn evicted_clients_are_gone_and_ours_stay() {
 
 /// Without a backlog the id of the history would change when the first standby attaches.
 #[tokio::test]
-async fn the_history_of_a_promotion_keeps_its_id_when_the_first_standby_attaches() {
+async fn a_promoted_history_keeps_its_id_when_the_first_standby_attaches() {
     let dir = Workdir::create().unwrap();
     let fenced = ["replicaof 127.0.0.1 1", "min-replicas-to-write 1000000", "min-replicas-max-lag 1"];
     let a = server(&dir, "a", &fenced).await;
     let b = server(&dir, "b", &fenced).await;
-    let hand = Hand::new(open_access());
-    let first = lineage(&perform(&hand, &a, promote(None)).await.unwrap());
-    perform(&hand, &a, OPEN).await.unwrap();
-    perform(&hand, &b, follow(&a, false)).await.unwrap();
+    let executor = ActionExecutor::new(open_access());
+    let first = lineage(&perform(&executor, &a, promote(None)).await.unwrap());
+    perform(&executor, &a, OPEN).await.unwrap();
+    perform(&executor, &b, follow(&a, false)).await.unwrap();
     linked(&b).await;
     assert_eq!(a.info_field("master_replid").await.unwrap(), first.start.replid);
     assert_eq!(b.info_field("master_replid").await.unwrap(), first.start.replid);
-    // The resync that settled it left nothing behind.
+    // The resync that made the server choose the id left no replica behind.
     assert_eq!(a.info_field("connected_slaves").await.unwrap(), "1");
 }
 
-/// A primary that was restarted holds its history, and has no backlog. Promoted twice, it is promoted once.
+/// A primary that was restarted keeps its history and has no backlog. A repeated promotion changes nothing.
 #[tokio::test]
-async fn a_restarted_primary_is_promoted_again_out_of_its_own_history() {
+async fn a_restarted_primary_can_be_promoted_from_its_own_history() {
     let dir = Workdir::create().unwrap();
     let lines = ["replicaof 127.0.0.1 1", "min-replicas-to-write 1000000", "min-replicas-max-lag 1"];
     let mut a = server(&dir, "a", &lines).await;
-    let hand = Hand::new(open_access());
-    let first = lineage(&perform(&hand, &a, promote(None)).await.unwrap());
-    perform(&hand, &a, OPEN).await.unwrap();
+    let executor = ActionExecutor::new(open_access());
+    let first = lineage(&perform(&executor, &a, promote(None)).await.unwrap());
+    perform(&executor, &a, OPEN).await.unwrap();
     let mut connection = a.connection().await.unwrap();
     let _: () = redis::cmd("SET").arg("k").arg("v").query_async(&mut connection).await.unwrap();
-    // The resync that settled the history may be ending still.
+    // The save for that resync may still be running.
     wait_for("the data to be saved", DEADLINE, async || {
         let mut connection = a.connection().await?;
         Ok(redis::cmd("SAVE").exec_async(&mut connection).await?)
@@ -389,26 +392,27 @@ async fn a_restarted_primary_is_promoted_again_out_of_its_own_history() {
     a.restart().await.unwrap();
     assert_eq!(a.info_field("master_replid").await.unwrap(), first.start.replid);
     let again = || promote(Some(first.start.replid.clone()));
-    let second = lineage(&perform(&hand, &a, again()).await.unwrap());
+    let second = lineage(&perform(&executor, &a, again()).await.unwrap());
     assert_eq!(second.previous.as_ref(), Some(&first.start.replid));
     assert_ne!((&second.run_id, &second.start.replid), (&first.run_id, &first.start.replid));
-    let repeated = lineage(&perform(&hand, &a, again()).await.unwrap());
+    let repeated = lineage(&perform(&executor, &a, again()).await.unwrap());
     assert_eq!(repeated, second);
     let stranger = promote(Some("e".repeat(40)));
-    assert!(perform(&hand, &a, stranger).await.unwrap_err().permanent);
+    assert!(perform(&executor, &a, stranger).await.unwrap_err().permanent);
 }
 
-/// A leader that slept between its decision and the write must not take the primary of a later epoch down.
+/// A leader that was frozen between its decision and the write must not re-point the primary of a later
+/// epoch.
 #[tokio::test]
-async fn a_hand_that_may_act_no_more_writes_nothing() {
+async fn an_executor_without_permission_writes_nothing() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
-    let hand = Hand::new(open_access()).guarded(|action| action.epoch > Epoch(7));
+    let executor = ActionExecutor::new(open_access()).permitted_by(|action| action.epoch > Epoch(7));
     for (server, kind) in
         [(&a, fence(None)), (&a, follow(&b, true)), (&b, promote(None)), (&b, OPEN), (&a, LIFT)]
     {
         let word = kind.word();
-        let refused = perform(&hand, server, kind).await.unwrap_err();
+        let refused = perform(&executor, server, kind).await.unwrap_err();
         assert!(!refused.permanent && refused.message.contains("may not act"), "{word}: {refused}");
     }
     assert_eq!(a.info_field("role").await.unwrap(), "master");
@@ -416,9 +420,9 @@ async fn a_hand_that_may_act_no_more_writes_nothing() {
     assert_eq!(b.info_field("master_link_status").await.unwrap(), "up");
 }
 
-/// Its successor on that port begins at less, and would let replies go that nothing covers.
+/// The next process on that port begins at a smaller offset, and replies would pass that nothing covers.
 #[tokio::test]
-async fn the_offset_is_that_of_one_process_over_whichever_connection() {
+async fn an_offset_comes_from_one_process_over_any_connection() {
     let dir = Workdir::create().unwrap();
     let mut a = server(&dir, "a", &["lua-time-limit 50"]).await;
     let (run_id, links) = (a.info_field("run_id").await.unwrap(), open_access());
@@ -437,9 +441,10 @@ async fn the_offset_is_that_of_one_process_over_whichever_connection() {
     let running = async { eval.query_async::<String>(&mut connection).await.unwrap() };
     let asking = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        offset.ask().await.unwrap()
+        offset.ask().await.unwrap_err().kind()
     };
-    assert_eq!(tokio::join!(running, asking).0, "done");
+    assert_eq!(tokio::join!(running, asking), ("done".to_owned(), std::io::ErrorKind::ResourceBusy));
+    offset.ask().await.unwrap();
     a.kill().unwrap();
     a.restart().await.unwrap();
     let refused = offset.ask().await.unwrap_err().to_string();
@@ -447,22 +452,22 @@ async fn the_offset_is_that_of_one_process_over_whichever_connection() {
 }
 
 #[tokio::test]
-async fn a_standby_that_was_taken_away_can_be_promoted_whatever_it_was() {
+async fn a_detached_standby_can_be_promoted() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;
     let history = a.info_field("master_replid").await.unwrap();
-    let hand = Hand::new(open_access());
-    perform(&hand, &b, ActionKind::Detach { promoted: false }).await.unwrap();
+    let executor = ActionExecutor::new(open_access());
+    perform(&executor, &b, ActionKind::Detach { promoted: false }).await.unwrap();
     assert_eq!(b.info_field("master_port").await.unwrap(), "1");
-    perform(&hand, &b, promote(Some(history.clone()))).await.unwrap();
-    // Nobody heard that it was promoted, and it is taken away again.
-    perform(&hand, &b, ActionKind::Detach { promoted: true }).await.unwrap();
-    let again = perform(&hand, &b, promote(Some(history.clone()))).await.unwrap();
+    perform(&executor, &b, promote(Some(history.clone()))).await.unwrap();
+    // No node learned of the promotion, so the member is detached again.
+    perform(&executor, &b, ActionKind::Detach { promoted: true }).await.unwrap();
+    let again = perform(&executor, &b, promote(Some(history.clone()))).await.unwrap();
     assert_eq!(lineage(&again).previous, Some(history));
-    let refused = perform(&hand, &a, ActionKind::Detach { promoted: false }).await;
-    assert!(refused.is_ok(), "an old leader's: it is shut, and points nowhere");
-    perform(&hand, &b, OPEN).await.unwrap();
-    perform(&hand, &a, follow(&b, true)).await.unwrap();
-    let error = perform(&hand, &a, ActionKind::Detach { promoted: true }).await.unwrap_err();
+    let refused = perform(&executor, &a, ActionKind::Detach { promoted: false }).await;
+    assert!(refused.is_ok(), "a primary can be detached too: it is then fenced and has no source");
+    perform(&executor, &b, OPEN).await.unwrap();
+    perform(&executor, &a, follow(&b, true)).await.unwrap();
+    let error = perform(&executor, &a, ActionKind::Detach { promoted: true }).await.unwrap_err();
     assert!(error.message.contains(&format!("a replica of 127.0.0.1:{}", b.port())), "{}", error.message);
 }

@@ -1,4 +1,5 @@
-//! `rediss://`: probes and actions over TLS, and what a wrong certificate or a plain server looks like.
+//! `rediss://`: probes and actions over TLS, and the errors for a wrong certificate and for a server without
+//! TLS.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod common;
@@ -6,7 +7,7 @@ mod common;
 use common::{Watch, server};
 use primacy_core::view::{ConnectFailure, LinkEnd, Reach};
 use primacy_core::{Action, Address, Epoch, Outcome};
-use primacy_redis::{Access, Hand, Links, TailAccess, inspect};
+use primacy_redis::{Access, ActionExecutor, Links, TailAccess, inspect};
 use primacy_testbed::{RedisServer, Workdir, ports};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::CertificateDer;
@@ -71,16 +72,16 @@ async fn tls_server(dir: &Workdir, authority: &Authority) -> (RedisServer, Addre
 }
 
 #[tokio::test]
-async fn a_server_is_watched_and_acted_on_over_tls() {
+async fn probes_and_actions_work_over_tls() {
     let dir = Workdir::create().unwrap();
     let authority = authority();
     let (server, address) = tls_server(&dir, &authority).await;
     let access = trusting(&authority);
-    let found = inspect(&address, &access, &[], &TailAccess::anybody(), WITHIN).await.unwrap();
+    let found = inspect(&address, &access, &[], &TailAccess::any_client(), WITHIN).await.unwrap();
     assert_eq!(found.run_id, server.info_field("run_id").await.unwrap());
     let links = Links::new(move |_| access.clone());
     let mut watch = Watch::at(&links, "tls", &address);
-    let hand = Hand::new(links);
+    let executor = ActionExecutor::new(links);
     watch.up().await;
     let action = |kind| Action {
         group: common::group(),
@@ -89,9 +90,9 @@ async fn a_server_is_watched_and_acted_on_over_tls() {
         address: address.clone(),
         kind,
     };
-    let fenced = hand.perform(&action(common::fence(None)), WITHIN).await.unwrap();
+    let fenced = executor.perform(&action(common::fence(None)), WITHIN).await.unwrap();
     assert!(matches!(fenced, Outcome::Fenced { code, .. } if code == "NOREPLICAS"));
-    hand.perform(&action(common::LIFT), WITHIN).await.unwrap();
+    executor.perform(&action(common::LIFT), WITHIN).await.unwrap();
     watch.status("our two connections", |s| s.clients >= 2).await;
     server.kill().unwrap();
     watch
@@ -103,12 +104,12 @@ async fn a_server_is_watched_and_acted_on_over_tls() {
 }
 
 #[tokio::test]
-async fn what_does_not_match_is_named() {
+async fn each_tls_mismatch_has_its_own_error() {
     let dir = Workdir::create().unwrap();
     let (ours, theirs) = (authority(), authority());
     let (server, address) = tls_server(&dir, &theirs).await;
     let refused = async |address: &Address, access: &Access| {
-        inspect(address, access, &[], &TailAccess::anybody(), WITHIN).await.unwrap_err().to_string()
+        inspect(address, access, &[], &TailAccess::any_client(), WITHIN).await.unwrap_err().to_string()
     };
     let plain: Address = server.address().parse().unwrap();
     let tls_at_plain = Address { tls: true, ..plain.clone() };

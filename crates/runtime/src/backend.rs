@@ -1,4 +1,4 @@
-//! What a world must offer, and which one this thread lives in.
+//! The interface of a backend, and the backend that is installed on this thread.
 
 use crate::Stream;
 use futures::future::BoxFuture;
@@ -8,22 +8,22 @@ use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// A task as a backend runs it.
+/// A task that a backend runs.
 pub type Job = BoxFuture<'static, ()>;
 
-/// A world that replaces tokio and the machine's clocks.
+/// Replaces tokio and the machine's clocks, for instance in a simulation.
 pub trait Backend: Send + Sync {
-    /// Local monotonic time.
+    /// The local monotonic time.
     fn now(&self) -> Moment;
-    /// Wall clock time.
+    /// The wall clock time.
     fn wall(&self) -> WallTime;
     /// 64 random bits.
     fn random_u64(&self) -> u64;
-    /// Runs `job` beside the others until it is done.
+    /// Runs `job` concurrently with other tasks until it ends.
     fn spawn(&self, job: Job);
-    /// Is done once [`Backend::now`] has reached `at`.
+    /// Completes once [`Backend::now`] has reached `at`.
     fn sleep_until(&self, at: Moment) -> BoxFuture<'static, ()>;
-    /// Opens a connection to `authority` (`host:port`). The caller bounds it in time.
+    /// Opens a connection to `authority` (`host:port`). The caller sets the time limit.
     fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>;
 }
 
@@ -31,14 +31,14 @@ thread_local! {
     static INSTALLED: RefCell<Option<Arc<dyn Backend>>> = const { RefCell::new(None) };
 }
 
-/// Makes `backend` the world of this thread until the guard is dropped.
+/// Installs `backend` on this thread until the guard is dropped.
 #[must_use = "dropping the guard removes the backend again"]
 pub fn install(backend: Arc<dyn Backend>) -> Installed {
     let previous = INSTALLED.with(|cell| cell.borrow_mut().replace(backend));
     Installed { previous, bound_to_thread: PhantomData }
 }
 
-/// Puts the former world back when dropped.
+/// Restores the previous backend when it is dropped.
 pub struct Installed {
     previous: Option<Arc<dyn Backend>>,
     bound_to_thread: PhantomData<*const ()>,
@@ -47,12 +47,13 @@ pub struct Installed {
 impl Drop for Installed {
     fn drop(&mut self) {
         let gone = INSTALLED.with(|cell| std::mem::replace(&mut *cell.borrow_mut(), self.previous.take()));
-        // Outside of the borrow: the backend's destructor may drop tasks that use the seam.
+        // Dropped after the borrow has ended: the backend's destructor may drop tasks that use this crate.
         drop(gone);
     }
 }
 
-/// Runs `f` with the installed backend, outside of the thread-local borrow so that `f` may use the seam.
+/// Runs `f` with the installed backend. The thread-local is not borrowed meanwhile, so `f` may use this
+/// crate.
 pub(crate) fn with<R>(f: impl FnOnce(Option<&dyn Backend>) -> R) -> R {
     let installed = INSTALLED.try_with(|cell| cell.borrow().clone()).ok().flatten();
     f(installed.as_deref())

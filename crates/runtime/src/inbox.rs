@@ -1,15 +1,15 @@
-//! What the kernel has received on a connection and nobody has read yet.
+//! Bytes that the kernel has received on a connection and that this process has not read yet.
 //!
-//! The problem: a reader that only collects is woken for each packet, thousands of times a second. The idea: bytes in the
-//! kernel's buffer are received as surely as bytes in ours, so whoever reads may say how many are worth a wake-up, and may
-//! take what is there whenever it likes.
+//! The problem: a reader that only collects data is woken for each packet, thousands of times a second. The
+//! idea: bytes in the kernel's buffer are as safe as bytes in this process. So the reader sets how many bytes
+//! are worth a wake-up, and may read the available bytes at any time.
 
 use nix::{libc, setsockopt_impl, sockopt_impl};
 use rustix::fd::{AsFd, OwnedFd};
 use std::io;
 
 sockopt_impl!(
-    /// `SO_RCVLOWAT`.
+    /// The socket option `SO_RCVLOWAT`.
     LowWaterMark,
     SetOnly,
     libc::SOL_SOCKET,
@@ -17,7 +17,7 @@ sockopt_impl!(
     i32
 );
 
-/// The receiving side of a TCP connection, beside its stream. The connection is closed once both are dropped.
+/// The receiving side of a TCP connection, beside its stream. The connection closes once both are dropped.
 #[derive(Debug)]
 pub struct Inbox(OwnedFd);
 
@@ -26,8 +26,8 @@ impl Inbox {
         Ok(Inbox(socket.as_fd().try_clone_to_owned()?))
     }
 
-    /// From now on whoever waits for the stream to be readable is woken when `bytes` wait here (at once, if they do), at
-    /// the end of the connection, and when the kernel has no room for more.
+    /// Wakes a reader of the stream only when at least `bytes` bytes are available, when the connection ends,
+    /// or when the kernel's buffer is full.
     ///
     /// # Errors
     /// Those of the system.
@@ -36,10 +36,11 @@ impl Inbox {
         Ok(nix::sys::socket::setsockopt(&self.0, LowWaterMark, &bytes)?)
     }
 
-    /// Takes what is here without waiting, whether or not anybody was woken for it; 0 is the end.
+    /// Reads the available bytes without waiting. Returns 0 at the end of the stream.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] when there is nothing, and those of the connection, which the kernel reports only once.
+    /// [`io::ErrorKind::WouldBlock`] when there is nothing to read, and errors of the connection. The kernel
+    /// reports each of these only once.
     pub fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             match rustix::io::read(&self.0, &mut *buffer) {

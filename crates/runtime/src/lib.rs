@@ -1,14 +1,17 @@
-//! The one seam between Primacy and the world: clock, spawn, sleep, randomness, network.
+//! The runtime seam: the one interface between Primacy and its environment. It covers clocks, tasks, timers,
+//! random numbers and the network.
 //!
-//! The problem: the loop and consensus must run in production on tokio and, unchanged, in a simulation that owns
-//! time, interleaving and luck. The idea: free functions that go to the [`Backend`] installed on this thread, and
-//! to tokio where none is. Code above calls these and never tokio's clock, timers, `spawn` or sockets. Its
-//! `select!`s are `biased`, and it shares changing values by [`watch`], which wakes in a fixed order.
+//! The problem: the control loop and consensus must run on tokio in production, and unchanged in a simulation
+//! that controls time, the order of tasks and random numbers. The idea: free functions that call the
+//! [`Backend`] installed on this thread, or tokio when there is none. Code above this crate calls these
+//! functions and never tokio's clock, timers, `spawn` or sockets. Its `select!`s are `biased`, and it shares
+//! changing values through [`watch`], which wakes tasks in a fixed order.
 //!
 //! This crate must not know what runs on it: no Raft, no gRPC, no Redis.
 
 mod backend;
 mod inbox;
+mod names;
 mod network;
 mod task;
 mod time;
@@ -16,13 +19,14 @@ pub mod watch;
 
 pub use backend::{Backend, Installed, Job, install};
 pub use inbox::Inbox;
-pub use network::{Stream, Unsent, connect, connect_with_inbox};
+pub use names::addresses_of;
+pub use network::{Stream, Unsent, connect, connect_tcp, connect_with_inbox};
 pub use task::{Cancelled, Task, blocking, spawn};
 pub use time::{
     Elapsed, Interval, Sleep, Timeout, interval, now, sleep, sleep_until, timeout, timeout_at, wall,
 };
 
-/// 64 random bits; in a simulation, the next ones of its seed.
+/// 64 random bits. In a simulation they come from its seed.
 pub fn random_u64() -> u64 {
     backend::with(|installed| installed.map_or_else(rand::random, Backend::random_u64))
 }

@@ -1,22 +1,23 @@
 //! Outgoing connections.
 
-use crate::{Inbox, backend, timeout};
+use crate::{Inbox, backend, names, timeout};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-/// A connection, whatever carries it.
+/// A connection of any kind.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// What becomes of that which was written and has not arrived when a connection is dropped.
+/// What happens to data that was written but has not arrived when a connection is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsent {
-    /// The kernel goes on sending it, for minutes if need be, and then the end.
+    /// The kernel keeps sending it, for minutes if necessary, and then closes the connection.
     Delivered,
-    /// It is forgotten, and the other side gets a reset: nothing takes effect after whoever sent it has given it up.
+    /// The kernel discards it and resets the connection, so that no command takes effect after its sender has
+    /// given up.
     Forgotten,
 }
 
@@ -31,7 +32,7 @@ pub async fn connect(authority: &str, within: Duration, unsent: Unsent) -> io::R
     })
 }
 
-/// [`connect`], and the inbox of the connection where this machine's kernel carries it.
+/// Like [`connect`]. Also returns the inbox of the connection if this machine's kernel carries it.
 ///
 /// # Errors
 /// As [`connect`].
@@ -51,7 +52,7 @@ pub async fn connect_with_inbox(
 
 enum Opened {
     Tcp(TcpStream),
-    /// By the installed backend.
+    /// Opened by the installed backend.
     Other(Box<dyn Stream>),
 }
 
@@ -59,15 +60,32 @@ async fn open(authority: &str, within: Duration, unsent: Unsent) -> io::Result<O
     let installed = backend::with(|installed| installed.map(|backend| backend.connect(authority)));
     let connected = match installed {
         Some(opening) => timeout(within, opening).await.map(|opened| opened.map(Opened::Other)),
-        None => timeout(within, connect_tcp(authority, unsent)).await.map(|opened| opened.map(Opened::Tcp)),
+        None => timeout(within, open_tcp(authority, unsent)).await.map(|opened| opened.map(Opened::Tcp)),
     };
     connected.unwrap_or_else(|_| {
         Err(io::Error::new(io::ErrorKind::TimedOut, format!("{authority} did not answer within {within:?}")))
     })
 }
 
-async fn connect_tcp(authority: &str, unsent: Unsent) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(authority).await?;
+/// Connects to `authority` (`host:port`) without a time limit. Uses the last addresses of a name when the
+/// name service does not answer or reports none.
+///
+/// # Errors
+/// Those of the system. The message says when the addresses were not current.
+pub async fn connect_tcp(authority: &str) -> io::Result<TcpStream> {
+    let found = names::resolve(authority).await?;
+    TcpStream::connect(&found.addresses[..]).await.map_err(|error| {
+        if found.current {
+            return error;
+        }
+        let last = found.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let words = format!("{error} (at {last}, its last address: the name service has no answer now)");
+        io::Error::new(error.kind(), words)
+    })
+}
+
+async fn open_tcp(authority: &str, unsent: Unsent) -> io::Result<TcpStream> {
+    let stream = connect_tcp(authority).await?;
     stream.set_nodelay(true)?;
     if unsent == Unsent::Forgotten {
         stream.set_zero_linger()?;

@@ -1,4 +1,4 @@
-//! Tasks that end with their owner.
+//! Tasks that end when their owner is dropped.
 
 use crate::backend;
 use futures::FutureExt;
@@ -10,15 +10,16 @@ use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// A task that did not come to its end.
+/// The task ended without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the task {}", if *.panicked { "panicked" } else { "was cancelled" })]
 pub struct Cancelled {
-    /// Whether a panic ended it.
+    /// Whether the task panicked.
     pub panicked: bool,
 }
 
-/// A running task. Await it for its result; dropping it aborts it, so that no task outlives its owner unnoticed.
+/// A running task. Await it for its result. Dropping it aborts the task, so that no task outlives its owner
+/// unnoticed.
 #[must_use = "dropping a task aborts it; keep it, await it or detach it"]
 #[derive(Debug)]
 pub struct Task<T> {
@@ -32,7 +33,7 @@ enum Run<T> {
     Installed { result: oneshot::Receiver<Result<T, Cancelled>>, abort: AbortHandle },
 }
 
-/// Runs `future` beside the caller.
+/// Runs `future` concurrently with the caller.
 pub fn spawn<F>(future: F) -> Task<F::Output>
 where
     F: Future + Send + 'static,
@@ -50,7 +51,7 @@ where
                     Ok(Err(_)) => Err(Cancelled { panicked: true }),
                     Err(_) => Err(Cancelled { panicked: false }),
                 };
-                // Nobody may be waiting.
+                // The owner may have dropped the task.
                 let _ = tell.send(outcome);
             }));
             Run::Installed { result, abort }
@@ -59,10 +60,11 @@ where
     Task { run, aborts_on_drop: true }
 }
 
-/// Runs blocking work where it holds up no other task. In a simulation it runs at once, in no time.
+/// Runs blocking work on a thread where it delays no other task. In a simulation the work runs at once and
+/// takes no time.
 ///
 /// # Errors
-/// [`Cancelled`] when it panicked or the runtime went away.
+/// [`Cancelled`] when the work panicked or the runtime stopped.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Cancelled> {
     if backend::with(|installed| installed.is_some()) {
         return Ok(work());
@@ -71,7 +73,7 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 }
 
 impl<T> Task<T> {
-    /// Stops it at its next await.
+    /// Stops the task at its next await.
     pub fn abort(&self) {
         match &self.run {
             Run::Tokio(handle) => handle.abort(),
@@ -79,18 +81,18 @@ impl<T> Task<T> {
         }
     }
 
-    /// Lets it run to its end without an owner.
+    /// Lets the task run to its end without an owner.
     pub fn detach(mut self) {
         self.aborts_on_drop = false;
     }
 
-    /// Keeps it awaitable, but lets it run on when dropped.
+    /// Lets the task run on when this handle is dropped. It can still be awaited.
     pub fn unbound(mut self) -> Self {
         self.aborts_on_drop = false;
         self
     }
 
-    /// Whether it is over.
+    /// Whether the task has ended.
     pub fn is_finished(&self) -> bool {
         match &self.run {
             Run::Tokio(handle) => handle.is_finished(),

@@ -1,7 +1,7 @@
 //! Clocks and timers.
 //!
-//! Monotonic time is CLOCK_BOOTTIME: a machine that was suspended finds its leases over when it wakes up, which
-//! CLOCK_MONOTONIC would hide.
+//! Monotonic time is CLOCK_BOOTTIME, which goes on while a machine is suspended. So a node finds its leases
+//! expired when the machine wakes up. CLOCK_MONOTONIC would hide the pause.
 
 use crate::backend::{self, Backend};
 use futures::future::BoxFuture;
@@ -14,12 +14,12 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Local monotonic time since about the start of the process.
+/// The local monotonic time, since about the start of the process.
 pub fn now() -> Moment {
     backend::with(|installed| installed.map_or_else(boot_time, Backend::now))
 }
 
-/// Wall clock time. For records only: it may step.
+/// The wall clock time. Only for records, because it may jump.
 pub fn wall() -> WallTime {
     backend::with(|installed| installed.map_or_else(system_time, Backend::wall))
 }
@@ -44,7 +44,7 @@ enum Timer {
     Installed(BoxFuture<'static, ()>),
 }
 
-/// Is done after `duration`.
+/// Completes after `duration`.
 pub fn sleep(duration: Duration) -> Sleep {
     Sleep(backend::with(|installed| match installed {
         None => Timer::Tokio(Box::pin(tokio::time::sleep(duration))),
@@ -52,7 +52,7 @@ pub fn sleep(duration: Duration) -> Sleep {
     }))
 }
 
-/// Is done once [`now`] has reached `at`.
+/// Completes once [`now`] has reached `at`.
 pub fn sleep_until(at: Moment) -> Sleep {
     Sleep(backend::with(|installed| match installed {
         None => Timer::Tokio(Box::pin(tokio::time::sleep(at.since(boot_time())))),
@@ -77,24 +77,24 @@ impl Future for Sleep {
     }
 }
 
-/// The time given was over first.
+/// The time limit passed before the future completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the time given is over")]
+#[error("the time limit has passed")]
 pub struct Elapsed;
 
-/// A future with a limit in time. Made by [`timeout`] and [`timeout_at`].
+/// A future with a time limit. Made by [`timeout`] and [`timeout_at`].
 #[derive(Debug)]
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
     limit: Sleep,
 }
 
-/// Gives `future` at most `within`. A result that is ready at the limit counts.
+/// Limits `future` to `within`. A result that is ready at the limit counts.
 pub fn timeout<F: Future>(within: Duration, future: F) -> Timeout<F> {
     Timeout { future: Box::pin(future), limit: sleep(within) }
 }
 
-/// Gives `future` time until `at`.
+/// Limits `future` to the time until `at`.
 pub fn timeout_at<F: Future>(at: Moment, future: F) -> Timeout<F> {
     Timeout { future: Box::pin(future), limit: sleep_until(at) }
 }
@@ -110,20 +110,20 @@ impl<F: Future> Future for Timeout<F> {
     }
 }
 
-/// Ticks at a steady pace; ticks that were missed are left out, not made up for.
+/// Ticks at a fixed pace. Skips missed ticks.
 #[derive(Debug)]
 pub struct Interval {
     next: Moment,
     period: Duration,
 }
 
-/// Ticks at once, then every `period`, which is at least 1 us.
+/// Ticks at once, and then every `period`, which is at least 1 us.
 pub fn interval(period: Duration) -> Interval {
     Interval { next: now(), period: period.max(Duration::from_micros(1)) }
 }
 
 impl Interval {
-    /// Waits for the next tick. Dropping the wait loses no tick.
+    /// Waits for the next tick. Cancelling the wait loses no tick.
     pub async fn tick(&mut self) {
         sleep_until(self.next).await;
         let late = now().since(self.next);

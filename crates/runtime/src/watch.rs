@@ -1,19 +1,20 @@
-//! A value that changes, and those who wait for the change, woken in the order in which they came.
+//! A shared value whose readers can wait for changes. Wakes them in the order in which they started to wait.
 //!
-//! tokio's watch wakes in an order of its own luck, which no seed repeats; otherwise this is the same thing: a
-//! receiver sees the latest value, not each one.
+//! tokio's watch wakes readers in a random order, which a seed does not repeat. Otherwise this one behaves
+//! the same: a receiver sees the latest value, not every value.
 
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::task::{Context, Poll, Waker};
 
-/// The value as it is now; writers wait while this is held, so hold it briefly and over no await.
+/// The present value. Writers wait while it is borrowed: hold it briefly, and never across an await.
 pub type Ref<'a, T> = RwLockReadGuard<'a, T>;
 
-/// All senders are gone and the last value was seen.
+/// All senders are dropped, and the receiver has seen the last value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("all senders are gone")]
 pub struct Closed;
@@ -35,18 +36,18 @@ struct Waiting {
 
 impl<T> Shared<T> {
     fn read(&self) -> Ref<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
+        self.value.read()
     }
 
     fn wake(&self) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         let wakers = std::mem::take(&mut waiting.wakers);
         drop(waiting);
         wakers.into_values().for_each(Waker::wake);
     }
 }
 
-/// Starts with `value`, which receivers count as seen.
+/// Creates a watch. Receivers count `value` as seen.
 pub fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     let shared = Arc::new(Shared {
         value: RwLock::new(value),
@@ -65,17 +66,17 @@ pub struct Sender<T> {
 }
 
 impl<T> Sender<T> {
-    /// Replaces the value, whether or not anyone listens.
+    /// Replaces the value, whether or not there are receivers.
     pub fn send(&self, value: T) {
         self.send_modify(|held| *held = value);
     }
 
-    /// Changes the value in place; receivers are woken when `change` returns true.
+    /// Changes the value in place. Wakes receivers when `change` returns true.
     pub fn send_if_modified(&self, change: impl FnOnce(&mut T) -> bool) -> bool {
-        let mut value = self.shared.value.write().unwrap_or_else(PoisonError::into_inner);
+        let mut value = self.shared.value.write();
         let modified = change(&mut value);
         if modified {
-            // Under the value's lock, so that a reader who sees this version sees this value.
+            // Changed under the value's lock, so that a reader of this version also sees this value.
             self.shared.version.fetch_add(1, Ordering::SeqCst);
         }
         drop(value);
@@ -85,7 +86,7 @@ impl<T> Sender<T> {
         modified
     }
 
-    /// Changes the value in place, and wakes receivers.
+    /// Changes the value in place and wakes receivers.
     pub fn send_modify(&self, change: impl FnOnce(&mut T)) {
         self.send_if_modified(|value| {
             change(value);
@@ -128,7 +129,7 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-/// Sees the value and waits for changes.
+/// Reads the value and waits for changes.
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
@@ -136,19 +137,19 @@ pub struct Receiver<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The present value; it stays unseen.
+    /// The present value, without counting it as seen.
     pub fn borrow(&self) -> Ref<'_, T> {
         self.shared.read()
     }
 
-    /// The present value, seen from here on.
+    /// The present value. Counts it as seen.
     pub fn borrow_and_update(&mut self) -> Ref<'_, T> {
         let value = self.shared.read();
         self.seen = self.shared.version.load(Ordering::SeqCst);
         value
     }
 
-    /// Whether there is an unseen value.
+    /// Whether the receiver has not seen the present value yet.
     pub fn has_changed(&self) -> bool {
         self.shared.version.load(Ordering::SeqCst) != self.seen
     }
@@ -156,7 +157,7 @@ impl<T> Receiver<T> {
     /// Waits for an unseen value and counts it as seen.
     ///
     /// # Errors
-    /// [`Closed`] when there can be none any more.
+    /// [`Closed`] when all senders are dropped.
     pub fn changed(&mut self) -> impl Future<Output = Result<(), Closed>> + Send + '_
     where
         T: Send + Sync,
@@ -164,10 +165,10 @@ impl<T> Receiver<T> {
         Changed { receiver: self, key: None }
     }
 
-    /// Waits until `wanted` holds for the value, which may be at once.
+    /// Waits until `wanted` returns true for the value. Checks the present value first.
     ///
     /// # Errors
-    /// [`Closed`] when it can hold no more.
+    /// [`Closed`] when all senders are dropped.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&T) -> bool + Send) -> Result<(), Closed>
     where
         T: Send + Sync,
@@ -204,8 +205,9 @@ impl<T> Future for Changed<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let shared = self.receiver.shared.clone();
-        // Locked before the version is read: a sender bumps it first and takes this lock after.
-        let mut waiting = shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        // Locked before the version is read, because a sender changes the version first and takes this lock
+        // afterwards.
+        let mut waiting = shared.waiting.lock();
         if let Some(key) = self.key.take() {
             waiting.wakers.remove(&key);
         }
@@ -228,7 +230,7 @@ impl<T> Future for Changed<'_, T> {
 impl<T> Drop for Changed<'_, T> {
     fn drop(&mut self) {
         if let Some(key) = self.key {
-            let mut waiting = self.receiver.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = self.receiver.shared.waiting.lock();
             waiting.wakers.remove(&key);
         }
     }

@@ -1,4 +1,4 @@
-//! Without a backend the seam is tokio and the machine's clocks.
+//! Without an installed backend the crate uses tokio and the machine's clocks.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_runtime::{self as runtime, watch};
@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[tokio::test]
-async fn time_moves_and_limits_hold() {
+async fn timers_and_time_limits_work() {
     let began = runtime::now();
     runtime::sleep(Duration::from_millis(5)).await;
     assert!(runtime::now().since(began) >= Duration::from_millis(5));
@@ -27,12 +27,12 @@ async fn a_dropped_task_is_aborted_and_a_detached_one_is_not() {
     drop(task);
     runtime::spawn(async move { tell.send(2) }).detach();
     told.wait_for(|v| *v == 2).await.unwrap();
-    // The aborted task held the last sender: that it is gone is seen as the end.
+    // The aborted task held the last sender, so its end closes the watch.
     assert_eq!(told.changed().await, Err(watch::Closed));
 }
 
 #[tokio::test]
-async fn a_panic_is_told_from_an_abort() {
+async fn a_panic_is_distinguished_from_an_abort() {
     assert!(runtime::spawn(async { panic!("on purpose") }).await.unwrap_err().panicked);
     assert_eq!(runtime::blocking(|| 3).await, Ok(3));
 }

@@ -1,7 +1,8 @@
-//! Code written against the seam runs in virtual time: the same seed gives the same trace, and no time passes.
+//! Runs tasks in virtual time: the same seed gives the same trace, and no real time passes.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use primacy_core::{Moment, WallTime};
 use primacy_runtime::{self as runtime, Backend, Job, Stream};
 use rand::rngs::SmallRng;
@@ -9,12 +10,12 @@ use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// One thread, a run queue whose next task the seed chooses, and timers that move the clock.
+/// A backend with one thread, a run queue from which the seed chooses, and timers that advance the clock.
 struct World {
     ready: Arc<Mutex<VecDeque<Arc<Running>>>>,
     inner: Mutex<Inner>,
@@ -24,7 +25,7 @@ struct Inner {
     now_us: u64,
     timers: Arc<Mutex<BTreeMap<(u64, u64), Waker>>>,
     timers_set: u64,
-    luck: SmallRng,
+    rng: SmallRng,
 }
 
 struct Running {
@@ -37,7 +38,7 @@ impl Wake for Running {
     fn wake(self: Arc<Self>) {
         if !self.queued.swap(true, Ordering::SeqCst) {
             let ready = self.ready.clone();
-            ready.lock().unwrap().push_back(self);
+            ready.lock().push_back(self);
         }
     }
 }
@@ -45,14 +46,14 @@ impl Wake for Running {
 impl World {
     fn new(seed: u64) -> Arc<World> {
         let inner =
-            Inner { now_us: 0, timers: Arc::default(), timers_set: 0, luck: SmallRng::seed_from_u64(seed) };
+            Inner { now_us: 0, timers: Arc::default(), timers_set: 0, rng: SmallRng::seed_from_u64(seed) };
         Arc::new(World { ready: Arc::default(), inner: Mutex::new(inner) })
     }
 
     fn next(&self) -> Option<Arc<Running>> {
-        let mut ready = self.ready.lock().unwrap();
+        let mut ready = self.ready.lock();
         if ready.len() > 1 {
-            let chosen = self.inner.lock().unwrap().luck.random_range(0..ready.len());
+            let chosen = self.inner.lock().rng.random_range(0..ready.len());
             ready.swap(0, chosen);
         }
         ready.pop_front()
@@ -63,16 +64,16 @@ impl World {
             if let Some(task) = self.next() {
                 task.queued.store(false, Ordering::SeqCst);
                 let waker = Waker::from(task.clone());
-                let job = task.job.lock().unwrap().take();
+                let job = task.job.lock().take();
                 if let Some(mut job) = job
                     && job.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
                 {
-                    *task.job.lock().unwrap() = Some(job);
+                    *task.job.lock() = Some(job);
                 }
                 continue;
             }
-            let mut inner = self.inner.lock().unwrap();
-            let first = inner.timers.lock().unwrap().pop_first();
+            let mut inner = self.inner.lock();
+            let first = inner.timers.lock().pop_first();
             let Some(((at, _), waker)) = first else { return };
             inner.now_us = inner.now_us.max(at);
             drop(inner);
@@ -83,7 +84,7 @@ impl World {
 
 impl Backend for World {
     fn now(&self) -> Moment {
-        Moment(self.inner.lock().unwrap().now_us)
+        Moment(self.inner.lock().now_us)
     }
 
     fn wall(&self) -> WallTime {
@@ -91,23 +92,23 @@ impl Backend for World {
     }
 
     fn random_u64(&self) -> u64 {
-        self.inner.lock().unwrap().luck.random()
+        self.inner.lock().rng.random()
     }
 
     fn spawn(&self, job: Job) {
         let ready = self.ready.clone();
         let task = Running { job: Mutex::new(Some(job)), queued: AtomicBool::new(true), ready };
-        self.ready.lock().unwrap().push_back(Arc::new(task));
+        self.ready.lock().push_back(Arc::new(task));
     }
 
     fn sleep_until(&self, at: Moment) -> BoxFuture<'static, ()> {
-        let mut inner = self.inner.lock().unwrap();
+        let mut inner = self.inner.lock();
         inner.timers_set += 1;
         let (key, timers, due) = ((at.0, inner.timers_set), inner.timers.clone(), at.0 <= inner.now_us);
         drop(inner);
         let mut armed = false;
         Box::pin(poll_fn(move |cx| {
-            let mut timers = timers.lock().unwrap();
+            let mut timers = timers.lock();
             if due || (armed && !timers.contains_key(&key)) {
                 return Poll::Ready(());
             }
@@ -126,10 +127,11 @@ impl Backend for World {
 type Trace = Arc<Mutex<Vec<String>>>;
 
 fn note(trace: &Trace, what: &str) {
-    trace.lock().unwrap().push(format!("{} {what}", runtime::now().0));
+    trace.lock().push(format!("{} {what}", runtime::now().0));
 }
 
-/// Workers that sleep for a random time and count; one that waits for the count; a timeout; an abort.
+/// Workers sleep for random times and count. Another task waits for the count, a timeout expires and a task
+/// is aborted.
 async fn scenario(trace: Trace) {
     let (count, mut counted) = runtime::watch::channel(0_u32);
     let workers: Vec<_> = (0..4)
@@ -176,7 +178,7 @@ fn run(seed: u64) -> Vec<String> {
     let trace = Trace::default();
     runtime::spawn(scenario(trace.clone())).detach();
     world.run();
-    Arc::try_unwrap(trace).unwrap().into_inner().unwrap()
+    Arc::try_unwrap(trace).unwrap().into_inner()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Clients that write: directly to every member they reach, or through a gate.
+//! Clients that write, either directly to every member that they reach or through a gate.
 
 use crate::message::Payload;
 use crate::net::{ConnId, End, Kind};
@@ -6,15 +6,15 @@ use crate::setup::ClientSetup;
 use crate::world::{Event, World};
 
 const PATIENCE_US: u64 = 1_000_000;
-/// Less than what a client may be ahead of the stream in one turn.
+/// The size of a write in bytes. It is smaller than what a client may be ahead of the stream in one turn.
 const BYTES: (u64, u64) = (40, 200);
 
 pub(crate) struct Client {
     pub(crate) setup: ClientSetup,
-    /// To each member; through a gate the first alone is used.
+    /// One connection to each member. A client of a gate uses only the first.
     conns: Vec<Option<(ConnId, bool)>>,
     waiting: Option<(usize, u32, u64)>,
-    /// Whom it had an answer of last.
+    /// The member that answered last.
     liked: usize,
 }
 
@@ -36,7 +36,7 @@ impl World {
             self.hang_up(c, to);
         }
         if self.is_kafka() && self.truth.primary().is_none() {
-            // Nobody produces to a group that has no active cluster yet.
+            // Clients do not produce to a group that has no active cluster yet.
             return;
         }
         let to = match self.clients[c].setup.gate {

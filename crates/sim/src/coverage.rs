@@ -1,11 +1,12 @@
-//! How often each thing was exercised. A simulation that never meets a situation says nothing about it.
+//! Counts how often each situation occurred. A simulation that never reaches a situation proves nothing about
+//! it.
 
+use crate::driver::Counts;
 use std::collections::BTreeMap;
-use std::fmt;
 
 macro_rules! marks {
     ($($(#[$doc:meta])* $name:ident => $word:literal,)*) => {
-        /// Situations worth counting besides faults, rules, phases, proofs, causes and actions.
+        /// Situations that are counted besides faults, rules, phases, proofs, causes and actions.
         #[derive(Clone, Copy, Debug)]
         pub(crate) enum Mark { $($(#[$doc])* $name,)* }
         impl Mark {
@@ -79,46 +80,32 @@ impl Default for Coverage {
     }
 }
 
-/// What must have been met in a run of thousands, besides the marks.
-const NEEDED: &[(&str, &[&str])] = &[
+/// The counts, besides the marks and the faults, that must not be zero after thousands of runs.
+const NEEDED: &[(&str, &str)] = &[
     (
         "rule",
-        &[
-            "assume_leadership",
-            "first_primary",
-            "fail_over",
-            "fence",
-            "wait_out",
-            "kill",
-            "rescue",
-            "promote",
-            "redirect",
-            "settle",
-            "roll_back",
-            "follow",
-            "reopen",
-            "guard",
-            "holder",
-            "watch_cluster",
-        ],
+        "assume_leadership first_primary fail_over fence wait_out kill rescue promote redirect settle roll_back follow \
+         reopen guard holder watch_cluster",
     ),
-    ("phase", &["fence", "rescue", "promote", "redirect", "settle", "roll_back"]),
-    ("proof", &["acknowledged", "detached", "expired", "vacant", "waived"]),
-    ("cause", &["initial", "death", "silence", "demotion", "operator", "failback"]),
-    ("action", &["fence", "lift", "detach", "kill", "rescue", "set_fence", "promote", "open", "follow"]),
-    ("outcome", &["settled", "rolled_back"]),
-    (
-        "blocked",
-        &[
-            "fence_unproven",
-            "loss_over_budget",
-            "no_candidate",
-            "manual_failover",
-            "no_first_primary",
-            "cluster_down",
-        ],
-    ),
+    ("phase", "fence rescue promote redirect settle roll_back"),
+    ("proof", "acknowledged detached expired vacant waived"),
+    ("cause", "initial death silence demotion operator failback"),
+    ("action", "fence lift detach kill rescue set_fence promote open follow"),
+    ("outcome", "settled rolled_back"),
+    ("blocked", "fence_unproven loss_over_budget no_candidate manual_failover no_first_primary cluster_down"),
 ];
+
+/// The names of the situations that must occur in thousands of runs.
+pub(crate) fn wanted() -> Vec<String> {
+    let marks = Mark::ALL.iter().map(|mark| name("situation", mark.word()));
+    let faults = crate::fault::WORDS.iter().map(|word| name("fault", word));
+    let counted = NEEDED.iter().flat_map(|(kind, words)| words.split(' ').map(|word| name(kind, word)));
+    marks.chain(faults).chain(counted).collect()
+}
+
+fn name(kind: &str, word: &str) -> String {
+    format!("{kind} {word}")
+}
 
 impl Coverage {
     pub(crate) fn mark(&mut self, mark: Mark) {
@@ -137,43 +124,16 @@ impl Coverage {
         self.count("action", word);
     }
 
-    pub(crate) fn add(&mut self, other: &Coverage) {
-        for (so_far, n) in self.marks.iter_mut().zip(&other.marks) {
-            *so_far += n;
-        }
-        for (key, n) in &other.counts {
-            *self.counts.entry(*key).or_insert(0) += n;
-        }
+    /// All counts by name.
+    pub(crate) fn counts(&self) -> Counts {
+        let marks = Mark::ALL.iter().map(|mark| (name("situation", mark.word()), self.marks[*mark as usize]));
+        let counted = self.counts.iter().map(|((kind, word), count)| (name(kind, word), *count));
+        marks.chain(counted).collect()
     }
 
-    /// Full ones, and partial ones.
+    /// The number of full and of partial resyncs.
     #[cfg(test)]
     pub(crate) fn resyncs(&self) -> (u64, u64) {
         (self.marks[Mark::FullResync as usize], self.marks[Mark::PartialResync as usize])
-    }
-
-    /// What was never met.
-    pub(crate) fn missing(&self) -> Vec<String> {
-        let marks = Mark::ALL.iter().filter(|m| self.marks[**m as usize] == 0).map(|m| m.word().to_owned());
-        let counted = NEEDED.iter().flat_map(|(kind, words)| words.iter().map(move |w| (*kind, *w)));
-        let faults = crate::fault::WORDS.iter().map(|w| ("fault", *w));
-        let counted = counted.chain(faults).filter(|key| !self.counts.contains_key(key));
-        marks.chain(counted.map(|(kind, word)| format!("{kind} {word}"))).collect()
-    }
-}
-
-impl fmt::Display for Coverage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut kind_before = "";
-        for ((kind, word), n) in &self.counts {
-            let shown = if *kind == kind_before { "" } else { kind };
-            writeln!(f, "{shown:<10}{word:<42}{n:>12}")?;
-            kind_before = kind;
-        }
-        for (i, mark) in Mark::ALL.iter().enumerate() {
-            let n = self.marks[*mark as usize];
-            writeln!(f, "{:<10}{:<42}{n:>12}", if i == 0 { "situation" } else { "" }, mark.word())?;
-        }
-        Ok(())
     }
 }

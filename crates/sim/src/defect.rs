@@ -1,7 +1,8 @@
-//! Mistakes that can be made around the rules, for a test of the simulation itself: each must be found.
+//! Deliberate mistakes around the rules. Each tests the simulation itself: an invariant must find it.
 //!
-//! They are made in the adapters here and never in `primacy-core`, which is simulated as it ships. What bends an
-//! argument or a result of core stands below; the rest is asked for where the adapter would be wrong.
+//! The mistakes are in the adapters of this crate and never in `primacy-core`, which is simulated as it
+//! ships. This file bends the arguments and results of core. The adapters ask `World::has` for all other
+//! mistakes.
 
 use crate::setup::{group, member, member_number, node_number};
 use crate::world::World;
@@ -12,13 +13,13 @@ use std::time::Duration;
 
 macro_rules! defects {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// One mistake.
+        /// One deliberate mistake.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Defect { $($(#[doc = $doc])+ $name,)* }
         impl Defect {
-            /// All of them.
+            /// All mistakes.
             pub const ALL: &[Defect] = &[$(Defect::$name,)*];
-            /// What is wrong, in words.
+            /// The description of the mistake.
             pub fn words(self) -> &'static str {
                 match self { $(Defect::$name => concat!($($doc,)+).trim_ascii_start(),)* }
             }
@@ -27,96 +28,100 @@ macro_rules! defects {
 }
 
 defects! {
-    /// The fence of a switchover is reported and was never set.
+    /// A switchover reports a fence that was never set.
     LostFence,
-    /// A lease is granted after an intent, and the leader does not remember it.
+    /// The leader grants a lease after an intent and does not record it.
     LeaseAfterIntent,
-    /// Leases are granted after an intent and gates stay open through it: each alone is made up for by the other.
+    /// The leader grants leases after an intent, and gates stay open through it. Either mistake alone has no
+    /// effect.
     IntentEndsNothing,
-    /// A lease is granted and the leader does not remember it.
+    /// The leader grants a lease and does not record it.
     GrantForgotten,
-    /// Leases are granted without the quorum's.
+    /// The leader grants leases without a valid quorum lease of its own.
     GrantWithoutQuorum,
-    /// A new leader does not wait for the leases that the one before it granted.
+    /// A new leader does not wait for the leases that the previous leader granted.
     NewLeaderWaitsForNobody,
-    /// No time is left for clocks, nor for a primary to notice who is silent.
+    /// The safety times leave no margin for clock drift, nor for the time until a primary drops silent
+    /// replicas.
     NoMargin,
-    /// A lease counts from its answer and twice as long.
+    /// A lease counts from the arrival of its answer, and lasts twice as long.
     LeaseFromReceipt,
-    /// Two nodes may be the witness at once.
+    /// Two nodes may be the witness at the same time.
     TwoWitnesses,
-    /// A witness goes on when its lease is over.
+    /// A witness stays attached after its lease has expired.
     WitnessOutlivesLease,
-    /// The door opens with one less than the committed number.
+    /// The primary gets a `min-replicas-to-write` that is one below the committed number.
     MinOffByOne,
-    /// An action carries the term instead of the epoch.
+    /// An action carries the Raft term instead of the epoch.
     TermAsEpoch,
-    /// What a leader was about to do is done without asking again whether it may.
+    /// A resumed leader performs its pending actions without checking its authority again.
     ResumedLeaderActs,
-    /// Every leader believes in its quorum.
+    /// Every leader assumes that its quorum lease is valid.
     NoQuorumLease,
-    /// A door opens before its promotion is committed.
+    /// The primary accepts writes before its promotion is committed.
     OpensBeforeCommit,
-    /// A paused group moves.
+    /// The rules start transitions of a paused group.
     PausedMoves,
-    /// Offsets of standbys are said to be further than they are.
+    /// Standbys report offsets that are ahead of their data.
     StaleOffset,
-    /// Offsets are compared whatever their history.
+    /// Offsets are compared across lineages.
     OffsetsAcrossLineages,
-    /// A candidate's history is not looked at.
+    /// The history of a candidate is not checked.
     HistoryNotChecked,
-    /// A switchover does not wait for the candidate.
+    /// A switchover does not wait until the candidate has caught up.
     NoDrain,
-    /// A tail that goes on growing counts as sealed.
+    /// A tail that still grows counts as sealed.
     UnsealedTail,
-    /// A tail is said to be complete whatever ended it, to the leader as well, which would go by its own look.
+    /// Every tail is reported as complete, whatever ended it. The witness reports an EOF as well, because the
+    /// leader checks that too.
     RescueCutShort,
-    /// A rescue is reported that was not read.
+    /// A rescue is reported although the candidate did not read the tail.
     RescueNotRead,
-    /// A loss is reported as nothing.
+    /// A loss is reported as zero.
     LossHidden,
-    /// A group may lose anything, whatever its budget.
+    /// A group may lose any amount of data, whatever its budget is.
     BudgetIgnored,
-    /// A reset is taken for death.
+    /// A connection reset counts as the death of the process.
     ResetIsDeath,
-    /// Members that are away are admitted at a promotion though they are not in the quorum.
+    /// A promotion admits unreachable members although they are not in the fence quorum.
     NotRefusedAtPromotion,
-    /// A reply is released before its barrier.
+    /// A gate releases a reply before the stream that covers it is stored elsewhere.
     ReplyBeforeBarrier,
-    /// The witness's count stands for the barrier.
+    /// A gate uses the offset of the witness instead of asking the primary for the offset to wait for.
     BarrierIsWitnessCount,
-    /// A holder acknowledges what joins nobody's data.
+    /// The node that keeps the remote copy acknowledges a copy that joins the data of no candidate.
     HolderJoinsNobody,
     /// A gate stays open through a transition.
     GateIgnoresIntent,
-    /// A gate needs no lease.
+    /// A gate opens without a lease.
     GateWithoutLease,
-    /// A gate says that it is shut and is not.
+    /// A gate reports that it is closed although it is open.
     GateLiesShut,
     /// A gate leads to a candidate before its promotion is committed.
     GateOpensEarly,
-    /// A holder acknowledges bytes before it has received them.
+    /// The node that keeps the remote copy acknowledges bytes before they arrive.
     HolderAcksAhead,
-    /// The committed number is said to be in force when one less is.
+    /// The committed `min-replicas-to-write` is reported as in force although the value is one lower.
     RaisedByLess,
-    /// A member is dropped from the fence quorum and goes on counting.
+    /// A member that leaves the fence quorum still counts as a replica of the primary.
     NotRefusedWhenDropped,
-    /// Whoever asks may run the mirror into a member.
+    /// Every node that asks may run the mirror into a member.
     TwoMirrors,
-    /// Brokers take what an older owner of a mirror writes.
+    /// Brokers accept writes from an older owner of a mirror.
     OlderOwnerWrites,
-    /// A primary keeps the connections of replicas that it hears nothing from.
+    /// A primary keeps the connections of silent replicas.
     SilentKept,
 }
 
 impl Defect {
-    /// Whether whoever makes this mistake makes that one.
+    /// Whether this mistake contains the mistake `other`.
     pub(crate) fn includes(self, other: Defect) -> bool {
         let both = matches!(other, Defect::LeaseAfterIntent | Defect::GateIgnoresIntent);
         self == other || (self == Defect::IntentEndsNothing && both)
     }
 
-    /// Whether an invariant says of this mistake what it is, and not what comes of it: it is the harm that is to be found.
+    /// Whether the invariant only restates this mistake. The test must find the harm that the mistake causes,
+    /// so that invariant is ignored.
     pub(crate) fn is_named_by(self, invariant: &str) -> bool {
         self == Defect::IntentEndsNothing
             && matches!(invariant, "lease_exclusivity" | "intent_precedes_effect")
@@ -207,7 +212,7 @@ pub(crate) fn bend_outcome(_: Option<Defect>, outcome: Outcome) -> Outcome {
 }
 
 impl World {
-    /// What an impatient adapter does before a command is committed.
+    /// With `OpensBeforeCommit` the leader acts before a command is committed.
     pub(crate) fn early_effects(&mut self, n: usize, command: &Command) {
         if let (true, Command::ConfirmPromotion { group: name, epoch, .. }) =
             (self.has(Defect::OpensBeforeCommit), command)
@@ -225,7 +230,7 @@ impl World {
         }
     }
 
-    /// The epoch that an action carries.
+    /// The action, with the epoch that the mistake gives it.
     pub(crate) fn bend_action(&self, n: usize, mut action: primacy_core::Action) -> primacy_core::Action {
         if self.has(Defect::TermAsEpoch) {
             action.epoch = primacy_core::Epoch(self.nodes[n].raft.term);

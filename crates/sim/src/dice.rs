@@ -1,13 +1,13 @@
-//! Chance from a seed.
+//! Random numbers from a seed.
 //!
-//! The problem: a run must be the same for ever, on every machine and in every build. The idea: a generator whose
-//! algorithm is fixed by its name (xoshiro256++, Blackman and Vigna), and a stream of its own for each purpose, so that
-//! what one part draws does not move what another finds.
+//! The problem: a seed must give the same run for ever, on every machine and in every build. The idea: a
+//! generator whose algorithm is fixed by its name (xoshiro256++, Blackman and Vigna), with one stream for
+//! each purpose, so that more draws in one part of the simulation do not change the others.
 
 use rand_core::{RngCore, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// One stream of chance.
+/// One stream of random numbers.
 #[derive(Clone, Debug)]
 pub struct Dice(Xoshiro256PlusPlus);
 
@@ -19,28 +19,28 @@ impl Dice {
         ))
     }
 
-    /// From 0 up to but not including `n`; 0 for an empty range.
+    /// A number from 0 up to but not including `n`; 0 for an empty range.
     pub fn below(&mut self, n: u64) -> u64 {
-        // The bias of a product is far below what any run could show.
+        // The bias of the multiplication is too small to matter in any run.
         ((u128::from(self.0.next_u64()) * u128::from(n)) >> 64) as u64
     }
 
-    /// From `low` to `high`, both included.
+    /// A number from `low` to `high`, both included.
     pub fn range(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True so many times in a hundred.
+    /// True with a probability of `percent` per cent.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One index of a list of that length.
+    /// A random index of a list of that length.
     pub fn index(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }
 
-    /// One of these.
+    /// A random element.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[self.index(of.len())]
     }

@@ -1,4 +1,4 @@
-//! What goes wrong, drawn per seed: each run has its own few kinds of fault, in any number.
+//! The faults of a run, drawn from its seed. Each run has a few kinds of fault, in any number.
 
 mod ambush;
 
@@ -10,9 +10,9 @@ use crate::setup::{SITES, Setup};
 use crate::world::World;
 use primacy_core::{FencePolicy, GroupKind};
 
-/// What an operator can want.
+/// The requests of an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum OperatorRequest {
     Switchover(Option<usize>),
     Failback,
     Failover { to: Option<usize>, allow_data_loss: bool },
@@ -21,15 +21,15 @@ pub(crate) enum Wish {
     Configure,
 }
 
-/// One kind of fault. Whom it hits may only be known when it begins.
+/// One kind of fault. Some kinds choose their target only when they begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
     KillPrimary {
         child: bool,
-        /// In the turn of its event loop that answers the next write.
+        /// Whether it dies in the turn of its event loop that answers the next write.
         amid: bool,
     },
-    /// The primary dies while its replicas do not hear it.
+    /// The primary dies while its replicas do not receive its stream.
     KillBehind {
         after: u64,
     },
@@ -84,11 +84,11 @@ pub(crate) enum Act {
     },
     Stranger,
     DemoteByHand,
-    /// The next candidate is started again at the moment when it is to be promoted.
+    /// The next candidate restarts at the moment of its promotion.
     RestartCandidate,
-    /// The next owner of a mirror sleeps between its look at the lease and its write.
+    /// The next owner of a mirror freezes after it checked its lease and before it writes.
     FreezeOwner,
-    Operator(Wish),
+    Operator(OperatorRequest),
 }
 
 pub(crate) const WORDS: &[&str] = &[
@@ -150,16 +150,16 @@ impl Act {
             Act::DemoteByHand => "demote_by_hand",
             Act::RestartCandidate => "restart_candidate",
             Act::FreezeOwner => "freeze_owner",
-            Act::Operator(Wish::Switchover(_)) => "switchover",
-            Act::Operator(Wish::Failback) => "failback",
-            Act::Operator(Wish::Failover { .. }) => "failover",
-            Act::Operator(Wish::Pause | Wish::Resume) => "pause",
-            Act::Operator(Wish::Configure) => "configure",
+            Act::Operator(OperatorRequest::Switchover(_)) => "switchover",
+            Act::Operator(OperatorRequest::Failback) => "failback",
+            Act::Operator(OperatorRequest::Failover { .. }) => "failover",
+            Act::Operator(OperatorRequest::Pause | OperatorRequest::Resume) => "pause",
+            Act::Operator(OperatorRequest::Configure) => "configure",
         }
     }
 }
 
-/// A fault with its time. What it hit is filled in when it begins.
+/// A fault with its time. The fields of its targets are set when it begins.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) at: u64,
@@ -172,16 +172,17 @@ pub(crate) struct Fault {
 }
 
 const FIRST_AT_US: u64 = 6_000_000;
-/// A leader that has just moved has commits under way: none does so that late in a run.
+/// A leader that has just changed has commits under way, so the operator moves no leader
+/// in the last 5 s of a run.
 const LAST_MOVE_US: u64 = 5_000_000;
-/// The kinds, by number.
+/// The number of kinds.
 const KINDS: usize = 27;
-/// Of these, the first strike processes and networks.
+/// The number of kinds at the start of the list that hit processes or the network.
 const STRIKES: usize = 17;
 
-/// The faults of a run, and when the last of them is over.
+/// The faults of a run, and the time at which the last of them ends.
 pub(crate) fn draw(setup: &Setup, dice: &mut Dice) -> (Vec<Fault>, u64) {
-    // A run has a few kinds, so that they meet each other and themselves.
+    // A run has only a few kinds of fault, so that they coincide with each other and with themselves.
     let kinds: Vec<usize> = (0..dice.range(2, 6)).map(|_| dice.index(KINDS)).collect();
     let count = dice.range(5, 12);
     let span = dice.pick(&[15_000_000, 30_000_000, 45_000_000]);
@@ -214,22 +215,22 @@ impl Fault {
     }
 }
 
-/// A member that is not there yet when everything else begins.
+/// A member that starts later than everything else.
 pub(crate) fn late(m: usize, lasts: u64) -> Fault {
     Fault::new(1_000_001, lasts, Act::KillServer { m })
 }
 
-/// From some moment on the next candidate is in for it.
+/// The next candidate after a random time restarts during its promotion.
 pub(crate) fn restart_candidate(dice: &mut Dice) -> Fault {
     Fault::new(FIRST_AT_US + dice.below(10_000_000), 15_000_000, Act::RestartCandidate)
 }
 
-/// The same for whoever runs a mirror.
+/// The next owner of a mirror after a random time freezes before it writes.
 pub(crate) fn freeze_owner(dice: &mut Dice) -> Fault {
     Fault::new(FIRST_AT_US + dice.below(10_000_000), 13_000_000, Act::FreezeOwner)
 }
 
-/// Something that goes wrong while the group gets its first primary.
+/// A fault while the group gets its first primary.
 pub(crate) fn early(setup: &Setup, dice: &mut Dice) -> Option<Fault> {
     let kind = dice.index(STRIKES);
     let (at, lasts) = (dice.range(1_200_000, 5_000_000), dice.range(20_000, 9_000_000));
@@ -267,14 +268,14 @@ fn act(kind: usize, setup: &Setup, dice: &mut Dice) -> Option<Act> {
         }
         19 if redis => Act::Stranger,
         20 if redis => Act::DemoteByHand,
-        21 => Act::Operator(Wish::Switchover(if dice.chance(50) { Some(m) } else { None })),
-        22 => Act::Operator(Wish::Failback),
-        23 => Act::Operator(Wish::Failover {
+        21 => Act::Operator(OperatorRequest::Switchover(if dice.chance(50) { Some(m) } else { None })),
+        22 => Act::Operator(OperatorRequest::Failback),
+        23 => Act::Operator(OperatorRequest::Failover {
             to: if dice.chance(50) { Some(m) } else { None },
             allow_data_loss: dice.chance(30),
         }),
-        24 => Act::Operator(Wish::Pause),
-        25 => Act::Operator(Wish::Configure),
+        24 => Act::Operator(OperatorRequest::Pause),
+        25 => Act::Operator(OperatorRequest::Configure),
         26 if redis => Act::KillBehind { after: dice.range(50_000, 1_500_000) },
         _ => return None,
     })
@@ -340,8 +341,8 @@ impl World {
             }
             Act::RestartCandidate => self.truth.candidate_is_doomed = true,
             Act::FreezeOwner => self.truth.owner_is_doomed = true,
-            Act::Operator(wish) => {
-                self.wish(wish);
+            Act::Operator(request) => {
+                self.request(request);
             }
         }
     }
@@ -360,7 +361,7 @@ impl World {
         }
     }
 
-    /// A process dies, and a node on its host sees it.
+    /// A process dies, and the node on its host notices.
     pub(crate) fn kill_seen(&mut self, m: usize, child: bool) {
         self.kill_server(m, child);
         for n in 0..self.nodes.len() {
@@ -370,7 +371,7 @@ impl World {
         }
     }
 
-    /// Its replicas hear it no more, and a moment later it is killed.
+    /// The replicas no longer receive the primary's stream, and a moment later the primary is killed.
     fn deafen(&mut self, i: usize, primary: Option<usize>, after: u64) {
         let Some(p) = primary.filter(|m| self.servers[*m].runs()) else { return };
         for m in (0..self.servers.len()).filter(|m| *m != p) {
@@ -394,14 +395,14 @@ impl World {
         self.setup.faults[i].ends = vec![(a, b), (b, a)];
     }
 
-    /// Something between a server and everybody else resets what passes and drops what comes.
+    /// A firewall resets all connections to a server and drops everything that the server sends.
     fn firewall(&mut self, i: usize, m: usize) {
         for conn in self.net.held_by(End::Server(m)) {
             let side = self.net.side(conn, End::Server(m));
             let other = self.net.conns[conn as usize].ends[1 - side];
             if matches!(other, End::Node(_) | End::Server(_)) {
                 self.close(conn, End::Server(m), Payload::Rst);
-                // The server itself hears nothing of it.
+                // The server itself receives no reset.
                 self.net.conns[conn as usize].open[side] = true;
             }
         }
@@ -454,7 +455,7 @@ impl World {
         if !self.fault(i).begun {
             return;
         }
-        // One may end before its time.
+        // A fault may end early.
         self.setup.faults[i].begun = false;
         let Fault { act, hit, ends, conn, .. } = self.fault(i).clone();
         self.truth.faults_now -= 1;
@@ -505,8 +506,8 @@ impl World {
                     self.close(conn, End::Stranger, Payload::Fin);
                 }
             }
-            Act::Operator(Wish::Pause) => {
-                self.wish(Wish::Resume);
+            Act::Operator(OperatorRequest::Pause) => {
+                self.request(OperatorRequest::Resume);
             }
             Act::RestartCandidate => self.truth.candidate_is_doomed = false,
             Act::FreezeOwner => self.truth.owner_is_doomed = false,
@@ -535,7 +536,7 @@ impl World {
         }
     }
 
-    /// The last fault is over: whatever was left lying is picked up.
+    /// After the last fault: starts and thaws everything that is still down or frozen.
     pub(crate) fn calm_down(&mut self) {
         self.calm = true;
         self.say(None, || "all faults are over".to_owned());
@@ -551,8 +552,8 @@ impl World {
         self.truth.calm_since = self.now;
     }
 
-    /// Twice a second: the operator founds the group, moves the leader, deletes what a mirror leaves alone and, once faults are
-    /// over, helps; a watcher looks.
+    /// Runs twice a second. The operator configures the group, moves the leader, deletes topics that a mirror
+    /// reports as unaligned and, after the last fault, unblocks the group. A client watches events.
     pub(crate) fn operator_helps(&mut self) {
         self.schedule(self.now + 500_000, crate::world::Event::Operator);
         if self.truth.group().is_none() {
@@ -572,7 +573,7 @@ impl World {
     }
 }
 
-/// Whether two writers are what the operator asked for.
+/// Whether the operator permits two writers.
 pub(crate) fn unfenced(setup: &Setup) -> bool {
     setup.spec.fence == FencePolicy::None
 }

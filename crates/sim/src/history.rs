@@ -1,10 +1,11 @@
-//! What was really written where: the truth that servers only have labels for.
+//! The true history of all writes, independent of what servers report.
 //!
-//! The problem: replication ids and offsets are names, and two servers can give different bytes the same name. The
-//! idea: a tree of branches. Whoever appends where nobody has yet goes on with its branch; whoever appends elsewhere
-//! begins a new one. A server's data is a place in the tree, and whether it holds a write is a walk towards the root.
+//! The problem: replication ids and offsets are only names, and two servers can give different bytes the same
+//! name. The idea: a tree of branches. The first server that appends at the end of a branch extends it; a
+//! server that appends elsewhere begins a new branch. The data of a server is a place in the tree, and a walk
+//! towards the root tells whether it contains a write.
 
-/// A place in the tree: a branch, and how far along the whole history in bytes.
+/// A place in the tree: a branch, and the offset in bytes since the beginning of the whole history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Place {
     pub(crate) branch: u32,
@@ -16,11 +17,11 @@ struct Branch {
     parent: Option<Place>,
     start: u64,
     end: u64,
-    /// Where each command ends.
+    /// The offset at which each command ends.
     ends: Vec<u64>,
 }
 
-/// All that was ever written in a run.
+/// All writes of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Histories {
     branches: Vec<Branch>,
@@ -33,7 +34,7 @@ impl Histories {
         Place { branch: self.branches.len() as u32 - 1, offset }
     }
 
-    /// Appends at a place. Says where the writer is then.
+    /// Appends at a place. Returns the new place of the writer.
     pub(crate) fn append(&mut self, at: Place, bytes: u64) -> Place {
         let end = at.offset + bytes;
         let branch = &mut self.branches[at.branch as usize];
@@ -46,7 +47,7 @@ impl Histories {
         Place { branch: self.branches.len() as u32 - 1, offset: end }
     }
 
-    /// Whether whoever is at `later` has all that whoever is at `earlier` has, from the root on.
+    /// Whether the data at `later` contains all data at `earlier`, from the root on.
     pub(crate) fn continues(&self, earlier: Place, later: Place) -> bool {
         if earlier.offset > later.offset {
             return false;
@@ -58,7 +59,7 @@ impl Histories {
                 return true;
             }
             match branch.parent {
-                // Up to its start a branch is what its parent is.
+                // Up to its start a branch has the data of its parent.
                 Some(parent) if earlier.offset <= branch.start => {
                     at = Place { branch: parent.branch, offset: earlier.offset };
                 }
@@ -72,7 +73,7 @@ impl Histories {
         branch.parent.is_none() && branch.start == place.offset
     }
 
-    /// The last end of a whole command at or before `place`.
+    /// The end of the last whole command at or before `place`.
     pub(crate) fn floor(&self, place: Place) -> Place {
         let branch = &self.branches[place.branch as usize];
         if place.offset <= branch.start {
@@ -92,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_diverges_no_longer_continues() {
+    fn a_diverged_branch_does_not_continue_the_other() {
         let mut h = Histories::default();
         let root = h.plant(0);
         let one = h.append(root, 10);

@@ -1,8 +1,9 @@
-//! A Kafka cluster as a mirror meets it: records in an order, offsets of a consumer group, and owners that are overtaken.
+//! A model of a Kafka cluster as a mirror uses it: ordered records, the offsets of one consumer group, and
+//! the fencing of older owners of the mirror.
 //!
-//! What is modelled is what the mirror rests on: a claim is counted by the cluster, and an older owner is refused, by the
-//! brokers' authorizer at once (ADR 0027), without one from the newer owner's first batch on (ADR 0022). An acknowledged
-//! record is kept, whatever becomes of the brokers. It must not know groups, epochs or leases.
+//! The model covers what the mirror rests on. The cluster counts the claims of owners and refuses an older
+//! owner: with an authorizer at once, without one from the newer owner's first batch on (ADR 0027). An
+//! acknowledged record survives every failure of brokers. This module must not know groups, epochs or leases.
 
 use crate::coverage::Mark;
 use crate::defect::Defect;
@@ -11,24 +12,24 @@ use crate::net::{ConnId, End};
 use crate::world::World;
 use primacy_core::view::{ClusterStatus, MemberStatus};
 
-/// How much is read at once.
+/// The number of records that one fetch returns.
 const BATCH: usize = 50;
 
-/// What a cluster keeps of the one topic, and of the one consumer group that reads it.
+/// The state of one topic, and of the one consumer group that reads it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
-    /// By the number of the write that produced each.
+    /// Each record is the number of the write that produced it.
     pub(crate) records: Vec<u32>,
     /// The offset that the consumer group has committed.
     pub(crate) committed: usize,
-    /// How many owners have begun.
+    /// The number of claims by owners.
     claims: u32,
     /// The claim of the newest owner that has written.
     wrote: u32,
 }
 
 impl Cluster {
-    /// What tells two beginnings of a topic apart, as comparing their records does.
+    /// A checksum that tells whether two topics have the same first records.
     fn sum(&self, length: usize) -> u64 {
         let of = |sum: u64, record: &u32| (sum ^ u64::from(*record)).wrapping_mul(0x0000_0100_0000_01b3);
         self.records[..length.min(self.records.len())].iter().fold(0xcbf2_9ce4_8422_2325, of)
@@ -43,7 +44,7 @@ impl World {
         MemberStatus::cluster(format!("cluster-{m}"), String::new(), status, 100)
     }
 
-    /// A client has produced a record, and some consumer has read up to it.
+    /// A client has produced a record. Sometimes the consumer group commits an offset up to it.
     pub(crate) fn produce_arrives(&mut self, m: usize, conn: ConnId, id: u32) {
         self.clusters[m].records.push(id);
         if self.dice.chance(30) {
@@ -55,7 +56,7 @@ impl World {
         self.send(conn, End::Server(m), Payload::Reply { id, ok: true });
     }
 
-    /// Another owner of the mirror into this cluster begins.
+    /// A new owner of the mirror into this cluster begins.
     pub(crate) fn claim(&mut self, m: usize) -> Answer {
         self.owner_wakes(m);
         let cluster = &mut self.clusters[m];
@@ -64,7 +65,8 @@ impl World {
         Answer::Claimed { claim: cluster.claims, end, sum: cluster.sum(end) }
     }
 
-    /// The records from `from` on; `sum` stands for what the asker has before them.
+    /// Returns the records from `from` on. `sum` is the checksum of the records that the
+    /// asking node has before them.
     pub(crate) fn fetch(&self, m: usize, from: usize, sum: Option<u64>) -> Answer {
         let cluster = &self.clusters[m];
         let (end, committed) = (cluster.records.len(), cluster.committed);
@@ -79,7 +81,7 @@ impl World {
         claim >= last || self.has(Defect::OlderOwnerWrites)
     }
 
-    /// Writes what an owner has fetched, and the offset of the consumer group.
+    /// Writes the records that an owner has fetched, and the offset of the consumer group.
     pub(crate) fn append_records(
         &mut self,
         m: usize,
@@ -87,7 +89,7 @@ impl World {
         records: &[u32],
         committed: usize,
     ) -> Answer {
-        // What a consumer group has read is taken from whoever says it, one that was overtaken included.
+        // The cluster accepts offsets of the consumer group from every owner, also from an older one.
         if records.is_empty() {
             self.clusters[m].committed = committed;
             return Answer::Appended { end: self.clusters[m].records.len() };

@@ -1,11 +1,11 @@
-//! The rules that ship, under seeds and virtual time.
+//! Simulates the rules that ship, from seeds and in virtual time.
 //!
-//! The problem: what goes wrong in a cluster goes wrong in an order that nobody writes down in a test. The idea: one
-//! thread, one clock, one seed. `primacy-core` is used as it ships; around it stand models of what it meets: a log
-//! whose leaders are deposed, stale or late, links, clocks, Redis, gates, clients. After every event the invariants of
-//! the design are looked at, and a run that breaks one can be had again, bit for bit, from its seed.
+//! The problem: a cluster fails through sequences of events that no test author thinks of. The idea: one
+//! thread, one clock, one seed. The simulation uses `primacy-core` as it ships and models its environment: a
+//! log whose leaders are deposed, stale or late, links, clocks, Redis, gates and clients. It checks the
+//! invariants of the design after every event. The seed of a run reproduces a violation bit for bit.
 //!
-//! It must not change a rule, and no rule may know that it is simulated.
+//! The simulation must not change a rule, and no rule may know that it is simulated.
 
 mod client;
 #[cfg(test)]
@@ -28,10 +28,11 @@ mod setup;
 mod trace;
 mod world;
 
+pub mod driver;
 pub mod many;
 
 pub use defect::Defect;
 pub use dice::Dice;
 pub use invariant::Violation;
 pub use invariant::promotion::broken_by_promotion;
-pub use run::{Options, Outcome, run, shrink};
+pub use run::RulesSimulator;

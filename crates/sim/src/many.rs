@@ -1,144 +1,116 @@
-//! Many seeds, on all the cores that are wanted.
+//! Runs many seeds on several threads and adds up their results.
 
-use crate::coverage::Coverage;
-use crate::{Options, Violation, run};
+use crate::Violation;
+use crate::driver::{Counts, Options, Outcome, Simulator};
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What came of many runs.
+/// The seeds to run, and when to stop.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Span {
+    /// The first seed.
+    #[arg(long, default_value_t = 0)]
+    pub from: u64,
+    /// The number of seeds.
+    #[arg(long, default_value_t = 1_000)]
+    pub seeds: u64,
+    /// The number of threads.
+    #[arg(long, default_value_t = 2)]
+    pub jobs: usize,
+    /// Stops after this number of runs that violated an invariant.
+    #[arg(long = "violations", default_value_t = 1)]
+    pub violations_max: usize,
+    /// Stops after this number of seconds.
+    #[arg(long, value_parser = |text: &str| text.parse().map(Duration::from_secs))]
+    pub within: Option<Duration>,
+}
+
+/// The result of many runs.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// How many were run.
+    /// The number of runs.
     pub runs: u64,
-    /// Simulated seconds of all.
-    pub seconds: u64,
-    /// Events of all.
+    /// The simulated time of all runs in microseconds.
+    pub simulated_us: u64,
+    /// The number of events of all runs.
     pub events: u64,
-    /// Faults of all.
+    /// The number of faults of all runs.
     pub faults: u64,
-    /// The hashes of all runs, in any order, as one number.
+    /// The sum of the hashes of all runs. Their order does not matter.
     pub hash: u64,
-    /// Seeds that broke an invariant, lowest first.
+    /// Seeds that violated an invariant, lowest first.
     pub violations: Vec<(u64, Violation)>,
-    /// How long it took.
+    /// How often each situation occurred.
+    pub counts: Counts,
+    /// The duration in real time.
     pub took: Duration,
-    coverage: Coverage,
+}
+
+/// Runs a span of seeds.
+pub fn many(span: &Span, simulator: &impl Simulator, options: &Options) -> Summary {
+    let began = Instant::now();
+    let late = || span.within.is_some_and(|within| began.elapsed() >= within);
+    let next = AtomicU64::new(span.from);
+    let total = Mutex::new(Summary::default());
+    std::thread::scope(|scope| {
+        for _ in 0..span.jobs.max(1) {
+            scope.spawn(|| {
+                while total.lock().violations.len() < span.violations_max.max(1) && !late() {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= span.from + span.seeds {
+                        break;
+                    }
+                    let outcome = simulator.run(seed, options);
+                    total.lock().add(seed, outcome);
+                }
+            });
+        }
+    });
+    let mut summary = total.into_inner();
+    summary.violations.sort_by_key(|(seed, _)| *seed);
+    summary.took = began.elapsed();
+    summary
 }
 
 impl Summary {
-    /// What was never met.
-    pub fn missing(&self) -> Vec<String> {
-        self.coverage.missing()
+    fn add(&mut self, seed: u64, outcome: Outcome) {
+        self.runs += 1;
+        self.simulated_us += outcome.simulated_us;
+        self.events += outcome.events;
+        self.faults += outcome.faults.len() as u64;
+        self.hash = self.hash.wrapping_add(outcome.hash);
+        self.violations.extend(outcome.violation.map(|violation| (seed, violation)));
+        for (situation, count) in outcome.counts {
+            *self.counts.entry(situation).or_default() += count;
+        }
+    }
+
+    /// The wanted situations that never occurred.
+    pub fn missing(&self, simulator: &impl Simulator) -> Vec<String> {
+        let never = |situation: &String| self.counts.get(situation).is_none_or(|count| *count == 0);
+        simulator.wanted().into_iter().filter(never).collect()
     }
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", self.coverage)?;
-        let took = self.took.as_secs_f64();
-        writeln!(
+        for (situation, count) in &self.counts {
+            writeln!(f, "{situation:<52}{count:>12}")?;
+        }
+        let (took, simulated) = (self.took.as_secs_f64().max(0.001), self.simulated_us as f64 / 1e6);
+        write!(
             f,
-            "{} runs, {} simulated seconds, {} faults, {} events in {took:.1} s ({:.0} runs/s), {} violations, hash {:016x}",
+            "{} runs, {simulated:.0} simulated seconds, {} faults, {} events in {took:.1} s ({:.0} runs and {:.0} \
+             simulated seconds a second), {} violations, hash {:016x}",
             self.runs,
-            self.seconds,
             self.faults,
             self.events,
-            self.runs as f64 / took.max(0.001),
+            self.runs as f64 / took,
+            simulated / took,
             self.violations.len(),
             self.hash
         )
     }
-}
-
-/// How far to go.
-#[derive(Clone, Debug)]
-pub struct Span {
-    /// The first seed.
-    pub from: u64,
-    /// How many.
-    pub seeds: u64,
-    /// Threads.
-    pub jobs: usize,
-    /// It stops when so many runs broke an invariant.
-    pub violations_max: usize,
-    /// It stops after so long.
-    pub within: Option<Duration>,
-}
-
-/// What runs add up to.
-pub trait Total: Default + Send {
-    /// Takes in what other runs came to.
-    fn add(&mut self, other: Self);
-
-    /// Seeds that broke an invariant.
-    fn violations(&mut self) -> &mut Vec<(u64, Violation)>;
-}
-
-impl Total for Summary {
-    fn add(&mut self, other: Summary) {
-        self.runs += other.runs;
-        self.seconds += other.seconds;
-        self.events += other.events;
-        self.faults += other.faults;
-        self.hash = self.hash.wrapping_add(other.hash);
-        self.violations.extend(other.violations);
-        self.coverage.add(&other.coverage);
-    }
-
-    fn violations(&mut self) -> &mut Vec<(u64, Violation)> {
-        &mut self.violations
-    }
-}
-
-/// Runs a span of seeds.
-pub fn many(span: &Span, options: &Options) -> Summary {
-    let (total, took) = each(span, |seed| {
-        let outcome = run(seed, options);
-        Summary {
-            runs: 1,
-            seconds: outcome.seconds,
-            events: outcome.events,
-            faults: outcome.faults.len() as u64,
-            hash: outcome.hash,
-            violations: outcome.violation.map(|violation| (seed, violation)).into_iter().collect(),
-            took: Duration::ZERO,
-            coverage: outcome.coverage,
-        }
-    });
-    Summary { took, ..total }
-}
-
-/// Runs `one` for each seed of a span, on as many threads as it asks for. Says what they add up to, violations by seed,
-/// and how long it took.
-pub fn each<T: Total>(span: &Span, one: impl Fn(u64) -> T + Sync) -> (T, Duration) {
-    let began = Instant::now();
-    let (next, stop, found) = (AtomicU64::new(span.from), AtomicBool::new(false), AtomicU64::new(0));
-    let total = Mutex::new(T::default());
-    std::thread::scope(|scope| {
-        for _ in 0..span.jobs.max(1) {
-            scope.spawn(|| {
-                let mut mine = T::default();
-                while !stop.load(Ordering::Relaxed) {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let late = span.within.is_some_and(|within| began.elapsed() >= within);
-                    if seed >= span.from + span.seeds || late {
-                        break;
-                    }
-                    let mut ran = one(seed);
-                    let violations = ran.violations().len() as u64;
-                    if violations > 0 {
-                        let so_far = found.fetch_add(violations, Ordering::Relaxed) + violations;
-                        stop.fetch_or(so_far >= span.violations_max as u64, Ordering::Relaxed);
-                    }
-                    mine.add(ran);
-                }
-                total.lock().unwrap_or_else(PoisonError::into_inner).add(mine);
-            });
-        }
-    });
-    let mut total = total.into_inner().unwrap_or_else(PoisonError::into_inner);
-    total.violations().sort_by_key(|(seed, _)| *seed);
-    (total, began.elapsed())
 }

@@ -1,7 +1,9 @@
-//! What is sent: between nodes as single messages, to and between servers over connections.
+//! Messages between nodes, and what nodes, servers and clients send over connections.
 
 use crate::history::Place;
-use primacy_core::view::{GateReport, HolderReport, MemberStatus, MirrorReport, Observation, WitnessReport};
+use primacy_core::view::{
+    GateReport, MemberStatus, MirrorReport, Observation, RemoteCopyReport, WitnessReport,
+};
 use primacy_core::{Action, Command, Epoch, Moment, Promoted};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,36 +13,36 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) term: u64,
-    /// None: a new leader's first entry, which changes nothing.
+    /// None for the first entry of a new leader, which changes nothing.
     pub(crate) command: Option<Rc<Command>>,
 }
 
-/// A lease that is asked for, or granted.
+/// A request for a lease, or a granted lease.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaseAsk {
     pub(crate) epoch: Epoch,
     pub(crate) witness: bool,
-    /// The members into which the asker would run the mirror, a bit for each.
+    /// The members into which the asking node would run the mirror, one bit for each.
     pub(crate) mirrors: u8,
-    /// When the asker closed its witness last, by its own clock.
+    /// When the asking node last closed its witness, by its own clock.
     pub(crate) closed_before: Moment,
 }
 
-/// All that a node says to the leader, in its own clock.
+/// A report of a node to the leader. Its times are of the node's clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
-    /// The reporter's clock when it was sent.
+    /// The clock of the reporting node when it sent the report.
     pub(crate) sent_at: u64,
-    /// The same moment by no clock of theirs.
+    /// The same moment in true time.
     pub(crate) left_at: u64,
     pub(crate) seen: Vec<(usize, Rc<Observation>)>,
     pub(crate) witness: Option<WitnessReport>,
-    pub(crate) holder: Option<HolderReport>,
+    pub(crate) copy_node: Option<RemoteCopyReport>,
     pub(crate) gates: Option<GateReport>,
     pub(crate) mirrors: Vec<(usize, MirrorReport)>,
 }
 
-/// A tail that takes nothing more.
+/// A sealed tail, which no longer grows.
 #[derive(Clone, Debug)]
 pub(crate) struct Sealed {
     pub(crate) replid: String,
@@ -49,7 +51,7 @@ pub(crate) struct Sealed {
     pub(crate) complete: bool,
 }
 
-/// Some of a stream, or of what is acknowledged of it.
+/// A part of a stream, or how far a node acknowledges the stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Chunk {
     pub(crate) of: Epoch,
@@ -59,7 +61,7 @@ pub(crate) struct Chunk {
     pub(crate) acknowledged: bool,
 }
 
-/// Between nodes.
+/// Messages between nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     RequestVote {
@@ -114,7 +116,7 @@ pub(crate) enum Message {
         id: u32,
         result: Result<Box<Sealed>, String>,
         fetched: u64,
-        /// What became of the promotion at the end of the tail.
+        /// The result of the promotion at the end of the tail.
         promoted: Option<Box<Promoted>>,
     },
     Fetch {
@@ -136,7 +138,7 @@ pub(crate) enum Message {
         id: u32,
         result: Result<(), String>,
     },
-    /// Wants to follow the tail of an epoch's stream; from its end on without a place.
+    /// Asks to follow the tail of an epoch's stream. Without `from` the node follows from the tail's end on.
     Follow {
         of: Epoch,
         from: Option<u64>,
@@ -145,7 +147,7 @@ pub(crate) enum Message {
     Chunk(Chunk),
 }
 
-/// What is asked of a server over a control connection, as one pipeline.
+/// A request to a server over a control connection, sent as one pipeline.
 #[derive(Clone, Debug)]
 pub(crate) enum Control {
     Probe,
@@ -189,7 +191,7 @@ impl Control {
     }
 }
 
-/// What a server answers.
+/// The answers of a server.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     Status(Arc<MemberStatus>),
@@ -200,7 +202,7 @@ pub(crate) enum Answer {
         read: u64,
         applied: u64,
         primary: bool,
-        /// The history before, and where it ended.
+        /// The previous replication id, and the offset at which that history ended.
         second: Option<(String, u64)>,
         syncing: bool,
     },
@@ -219,7 +221,8 @@ pub(crate) enum Answer {
         previous: Option<String>,
         refused: Vec<usize>,
     },
-    /// How many owners the cluster has counted, and where its topic ends, with what tells its records.
+    /// The number of claims that the cluster has counted, the end of its topic and the
+    /// checksum of its records.
     Claimed {
         claim: u32,
         end: usize,
@@ -236,7 +239,7 @@ pub(crate) enum Answer {
     },
 }
 
-/// Who a replica says that it is.
+/// The identity that a replica announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Who {
     Member(usize),
@@ -244,8 +247,8 @@ pub(crate) enum Who {
     Stranger,
 }
 
-/// Over a connection. What is large is kept aside: events are moved several times each.
-/// A replica greets, and is answered, before it asks for anything.
+/// What travels over a connection. Large contents are boxed, because every event is moved several times. A
+/// replica sends a greeting and waits for the answer before it asks for the stream.
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
     Syn,

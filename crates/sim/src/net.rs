@@ -1,8 +1,9 @@
 //! Links between sites, and connections over them.
 //!
-//! A message between nodes is lost when its way is cut. A connection keeps order: what is sent into a cut arrives, if the
-//! connection lives so long, after the cut is over. Ends are seen as a kernel shows them: a process that dies closes its
-//! connections, a host that loses power says nothing, and says "reset" when it is back.
+//! A message between nodes is lost if its path is cut. A connection keeps the order of its data: data sent
+//! into a cut arrives after the cut ends, if the connection still exists. Processes see the end of a
+//! connection as a kernel reports it. When a process dies, its kernel closes its connections. A host that
+//! loses power sends nothing, and answers with a reset once it is up again.
 
 use crate::dice::Dice;
 use crate::message::Payload;
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(crate) type ConnId = u32;
 
-/// Whoever has connections.
+/// A process that has connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum End {
     Node(usize),
@@ -30,16 +31,16 @@ pub(crate) enum Kind {
 pub(crate) struct Conn {
     pub(crate) ends: [End; 2],
     pub(crate) kind: Kind,
-    /// Whether the process at an end holds it.
+    /// Whether the process at each end has the connection open.
     pub(crate) open: [bool; 2],
-    /// When the last thing on its way to an end arrives.
+    /// When the last segment under way to each end arrives.
     arrival: [u64; 2],
-    /// What waits for a cut to end, on its way to an end.
+    /// Segments to each end that wait for the end of a cut.
     stalled: [VecDeque<Payload>; 2],
 }
 
 impl Conn {
-    /// What was not sent yet towards an end never will be.
+    /// Drops the segments towards an end that still wait for the end of a cut.
     pub(crate) fn drop_stalled(&mut self, to: usize) {
         self.stalled[to].clear();
     }
@@ -48,23 +49,23 @@ impl Conn {
 /// All links and connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Net {
-    /// One way, in microseconds, between sites; within one on the diagonal.
+    /// The one-way delay between sites in microseconds. The diagonal has the delay within a site.
     pub(crate) delay: Vec<Vec<u64>>,
-    /// How many faults cut the way from a site to another.
+    /// The number of faults that cut the path from one site to another.
     cut_sites: BTreeMap<(usize, usize), u32>,
     cut_ends: BTreeMap<(End, End), u32>,
-    /// Between whom a firewall answers in place of the target.
+    /// Pairs between which a firewall answers instead of the target.
     rejected: BTreeMap<(End, End), u32>,
-    /// What faults add to the delay between two sites.
+    /// The delay that faults add between two sites.
     pub(crate) slow: BTreeMap<(usize, usize), u64>,
-    /// Of a hundred messages between two sites so many are lost, and so many come twice.
+    /// The percentage of messages between two sites that are lost. The same percentage arrives twice.
     pub(crate) loss: BTreeMap<(usize, usize), u64>,
     pub(crate) conns: Vec<Conn>,
     waiting: BTreeSet<ConnId>,
     pub(crate) dice: Dice,
 }
 
-/// What becomes of something that was sent.
+/// When a message arrives, if it arrives.
 pub(crate) enum Sent {
     At(u64),
     Never,
@@ -93,7 +94,7 @@ impl Net {
         count(&mut self.cut_ends, (from, to), add);
     }
 
-    /// What had been sent into a cut before meets the firewall too.
+    /// Data that was sent into a cut earlier reaches the firewall too, and is lost.
     pub(crate) fn reject(&mut self, from: End, to: End, add: bool) {
         count(&mut self.rejected, (from, to), add);
         for conn in self.conns.iter_mut().filter(|_| add) {
@@ -112,7 +113,7 @@ impl Net {
         !self.cut_sites.is_empty() || !self.cut_ends.is_empty()
     }
 
-    /// Whether a cut is in the way of anybody but the servers among themselves.
+    /// Whether a cut affects any path other than those between servers.
     pub(crate) fn any_cut_beyond_servers(&self) -> bool {
         let both_servers = |(a, b): &(End, End)| matches!((a, b), (End::Server(_), End::Server(_)));
         !self.cut_sites.is_empty() || !self.cut_ends.keys().all(both_servers)
@@ -131,7 +132,7 @@ impl Net {
         base + jitter + late
     }
 
-    /// When a message from node to node arrives.
+    /// When a message between nodes arrives, and whether it arrives twice.
     pub(crate) fn message(&mut self, now: u64, from: (End, usize), to: (End, usize)) -> (Sent, bool) {
         if self.is_cut(from, to) {
             return (Sent::Never, false);
@@ -155,7 +156,7 @@ impl Net {
         self.conns.len() as ConnId - 1
     }
 
-    /// Sends towards side `to`. None when it waits for the end of a cut.
+    /// Sends a segment to side `to`. None if the segment waits for the end of a cut.
     pub(crate) fn segment(
         &mut self,
         now: u64,
@@ -182,7 +183,7 @@ impl Net {
         Some((at, payload))
     }
 
-    /// What can go on its way now that a cut is over, in order.
+    /// The segments that can continue now that a cut has ended, in order.
     pub(crate) fn released(
         &mut self,
         now: u64,
@@ -198,7 +199,8 @@ impl Net {
                 if self.is_cut(from, target) {
                     continue;
                 }
-                // TCP finds out by retransmission, later the longer the cut was.
+                // TCP notices the end of a cut through a retransmission, and the
+                // intervals between these grow.
                 let mut at = now + self.dice.range(1_000, 400_000);
                 while let Some(payload) = self.conns[conn as usize].stalled[to].pop_front() {
                     at = at.max(self.conns[conn as usize].arrival[to] + 1);
@@ -213,17 +215,17 @@ impl Net {
         out
     }
 
-    /// Which side of a connection an end is.
+    /// The side of a connection on which an end is.
     pub(crate) fn side(&self, conn: ConnId, end: End) -> usize {
         usize::from(self.conns[conn as usize].ends[1] == end)
     }
 
-    /// Whether the process at `end` holds the connection.
+    /// Whether the process at `end` has the connection open.
     pub(crate) fn holds(&self, conn: ConnId, end: End) -> bool {
         self.conns[conn as usize].open[self.side(conn, end)]
     }
 
-    /// The connections that the process at `end` holds, oldest first.
+    /// The connections that the process at `end` has open, oldest first.
     pub(crate) fn held_by(&self, end: End) -> Vec<ConnId> {
         let all = self.conns.iter().enumerate();
         let held = all.filter(|(_, c)| (c.ends[0] == end && c.open[0]) || (c.ends[1] == end && c.open[1]));

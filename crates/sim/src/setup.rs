@@ -1,5 +1,6 @@
-//! What a run is made of, drawn from its seed: swarm testing (Groce et al., "Swarm Testing", 2012). Each run leaves out
-//! most of what could be in it, so that what is left meets in ways that a mix of everything never shows.
+//! The setup of a run, drawn from its seed by swarm testing (Groce et al., "Swarm Testing", 2012). Each
+//! run leaves out most kinds of events, so that the remaining ones combine in ways that a mix of
+//! everything never reaches.
 
 use crate::dice::Dice;
 use crate::fault::{self, Fault};
@@ -8,7 +9,7 @@ use primacy_core::{
     LossBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe, SiteName,
 };
 
-/// Timings of a cluster, in microseconds: those of the two profiles that ship.
+/// The timings of a cluster in microseconds, those of the two profiles that ship.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timings {
     pub(crate) heartbeat: u64,
@@ -33,23 +34,26 @@ const WAN: Timings = Timings {
     lease_renew: 1_000_000,
 };
 
-/// Everything about a run but what chance does on the way.
+/// Everything about a run except the random events during it.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
     pub(crate) seed: u64,
     pub(crate) timings: Timings,
-    /// The site of each node, server and client.
+    /// The site of each node.
     pub(crate) nodes: Vec<usize>,
+    /// The site of each server.
     pub(crate) members: Vec<usize>,
     pub(crate) clients: Vec<ClientSetup>,
-    /// One way, in microseconds.
+    /// The one-way delays in microseconds.
     pub(crate) delay: Vec<Vec<u64>>,
-    /// How long the leases are that each node grants as leader, in microseconds: an operator may be changing that.
+    /// The duration of the leases that each node grants as leader, in microseconds. The values differ while
+    /// an operator changes them.
     pub(crate) lease_ttl: Vec<u64>,
-    /// Of each node's clock, in millionths.
+    /// The drift of each node's clock, in millionths.
     pub(crate) drift_ppm: Vec<i64>,
-    /// How long each node takes to apply what is committed, and its disk to keep it, in microseconds at most.
+    /// The longest time that each node takes to apply a committed entry, in microseconds.
     pub(crate) apply_lag: Vec<u64>,
+    /// The longest time that each node's disk takes to store an entry, in microseconds.
     pub(crate) disk: Vec<u64>,
     /// The server that runs on the host of each node.
     pub(crate) same_host: Vec<Option<usize>>,
@@ -58,34 +62,35 @@ pub(crate) struct Setup {
     pub(crate) spec: GroupSpec,
     /// Whether brokers refuse an older owner of a mirror at once.
     pub(crate) authorizer: bool,
-    /// How much of its stream a primary keeps for replicas that come back.
+    /// The size of the backlog that a primary keeps for replicas that reconnect.
     pub(crate) backlog_bytes: u64,
-    /// Members that hold data of their own before the group has its first primary.
+    /// Members that have data of their own before the group has its first primary.
     pub(crate) with_data: usize,
-    /// Members that serve clients before the group is configured: the first alone, with all others as its replicas, or
-    /// several that know nothing of each other.
+    /// Members that serve clients before the group is configured. One means that the first member is the
+    /// primary of all others. More mean separate primaries.
     pub(crate) running: usize,
     pub(crate) faults: Vec<Fault>,
-    /// When the last fault is over at the latest, and when the run is.
+    /// The latest time at which the last fault ends.
     pub(crate) calm_at: u64,
+    /// When the run ends.
     pub(crate) end_at: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientSetup {
     pub(crate) site: usize,
-    /// Through the gate of this node; else directly.
+    /// The node whose gate the client uses. None if the client connects to members directly.
     pub(crate) gate: Option<usize>,
     pub(crate) every: u64,
 }
 
-/// Sites of a run.
+/// The number of sites of a run.
 pub(crate) const SITES: usize = 3;
-/// No group has more.
+/// No group has more members.
 pub(crate) const MEMBERS_MAX: usize = 4;
 
 thread_local! {
-    /// Asked for with every plan and every report.
+    /// Created once, because every plan and every report needs it.
     static GROUP: GroupName = name(GroupName::new("g"));
 }
 
@@ -101,7 +106,7 @@ pub(crate) fn member(n: usize) -> MemberName {
     name(MemberName::new(format!("m{n}")))
 }
 
-/// The number of a member that has one of our names.
+/// The number of a member with a name of the form `m0`.
 pub(crate) fn member_number(name: &MemberName) -> usize {
     name.as_str().get(1..).and_then(|n| n.parse().ok()).unwrap_or(usize::MAX)
 }
@@ -122,7 +127,7 @@ fn name<T, E>(name: Result<T, E>) -> T {
 }
 
 impl Setup {
-    /// The run of a seed.
+    /// The setup of a seed.
     pub(crate) fn draw(seed: u64) -> Setup {
         let dice = &mut Dice::new(seed, 1);
         let timings = if dice.chance(75) { LAN } else { WAN };
@@ -183,7 +188,7 @@ impl Setup {
         setup
     }
 
-    /// What is seldom and would hardly ever be met by itself.
+    /// Rare situations that the other draws would hardly ever produce.
     fn draw_beginning(&mut self, dice: &mut Dice) {
         if dice.chance(20) {
             self.backlog_bytes = dice.pick(&[4 << 10, 16 << 10, 64 << 10]);
@@ -201,7 +206,7 @@ impl Setup {
         }
     }
 
-    /// A deployment that ran before it came to us, and what befalls it while it is taken over.
+    /// A deployment that ran before Primacy manages it, with faults while it is taken over.
     fn draw_running(&mut self, dice: &mut Dice) {
         if self.spec.kind != GroupKind::Redis || !dice.chance(12) {
             return;
@@ -271,6 +276,7 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
         fence,
         tail_max_bytes: 64 << 20,
         may_kill: !endpoint && dice.chance(20),
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability,
         on_no_site: if dice.chance(50) { OnNoSite::Refuse } else { OnNoSite::Degrade },
         mirror: None,
@@ -278,7 +284,7 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
     }
 }
 
-/// The same clusters of another kind.
+/// The same group with Kafka clusters.
 fn as_kafka(spec: GroupSpec) -> GroupSpec {
     let bootstrapped =
         |m: MemberSpec| MemberSpec { probe: Probe::Cluster { bootstrap: vec![m.address.clone()] }, ..m };
@@ -287,6 +293,7 @@ fn as_kafka(spec: GroupSpec) -> GroupSpec {
         failover: FailoverMode::Manual,
         durability: Durability::Local,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         mirror: Some(MirrorSpec {
             engine: MirrorEngine::Builtin,
             topics: vec![".*".to_owned()],
@@ -300,7 +307,7 @@ fn as_kafka(spec: GroupSpec) -> GroupSpec {
     }
 }
 
-/// In some runs one node has a longer one.
+/// In some runs one node grants leases that last twice as long.
 fn lease_ttl(seed: u64, timings: Timings, nodes: usize) -> Vec<u64> {
     let longer = (seed % 8 == 3).then_some(seed as usize / 8 % nodes);
     (0..nodes).map(|n| if longer == Some(n) { timings.lease_ttl * 2 } else { timings.lease_ttl }).collect()

@@ -1,13 +1,12 @@
-//! What a run leaves behind: a hash of all that happened, and, where it is wanted, a transcript with a lane for each
-//! site.
+//! The record of a run: a hash of all events and, on request, a transcript with one column for each site.
 
 use crate::world::{Event, lanes};
 use std::fmt::Write;
 
-/// Where the lane of the cluster as a whole is.
+/// The width of a column.
 const WIDTH: usize = 44;
 
-/// The order of events as one number, and words where they are wanted.
+/// The hash of all events in order, and the lines of the transcript if one is written.
 #[derive(Clone, Debug)]
 pub(crate) struct Trace {
     hash: u64,
@@ -67,7 +66,8 @@ impl Trace {
         self.events
     }
 
-    /// The transcript: time, what concerns all, then the sites beside each other.
+    /// The transcript: the time, then either a line about the whole cluster or a line in the column of a
+    /// site.
     pub(crate) fn transcript(&self) -> String {
         let names = lanes();
         let mut out = format!("{:>10}  ", "seconds");

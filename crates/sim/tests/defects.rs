@@ -1,7 +1,8 @@
-//! Mistakes made on purpose in the adapters around the rules are found, each by the first seed that is known to find it;
-//! and the same seed without the mistake is clean.
+//! Each deliberate mistake in the adapters violates an invariant with a known seed. The same seed
+//! passes without the mistake.
 
-use primacy_sim::{Defect, Options, run};
+use primacy_sim::driver::{Options, Simulator};
+use primacy_sim::{Defect, RulesSimulator};
 
 const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::LostFence, 53),
@@ -35,7 +36,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::HolderAcksAhead, 409),
     (Defect::ReplyBeforeBarrier, 293),
     (Defect::BarrierIsWitnessCount, 293),
-    (Defect::NotRefusedAtPromotion, 107),
+    (Defect::NotRefusedAtPromotion, 205),
     (Defect::UnsealedTail, 1619),
     (Defect::RaisedByLess, 1),
     (Defect::NotRefusedWhenDropped, 2),
@@ -44,10 +45,10 @@ const FOUND_BY: &[(Defect, u64)] = &[
 ];
 
 #[test]
-fn each_is_found() {
+fn every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for (defect, seed) in FOUND_BY {
-        let found = |defect| run(*seed, &Options { defect, ..Options::default() }).violation.is_some();
+        let found = |defect| RulesSimulator { defect }.run(*seed, &Options::default()).violation.is_some();
         if !found(Some(*defect)) || found(None) {
             missed.push((defect, seed));
         }
@@ -56,7 +57,7 @@ fn each_is_found() {
 }
 
 #[test]
-fn a_seed_is_the_same_run_again() {
-    let again = || run(7, &Options::default()).hash;
+fn a_seed_always_gives_the_same_hash() {
+    let again = || RulesSimulator::default().run(7, &Options::default()).hash;
     assert_eq!(again(), again());
 }

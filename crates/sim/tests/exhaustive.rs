@@ -1,5 +1,5 @@
-//! Small worlds, every order of events: nothing is found in them, and a mistake is. `cargo xtask sim --exhaustive` goes
-//! further.
+//! Every order of events in small worlds: the rules violate no invariant, and the search finds deliberate
+//! mistakes. `cargo xtask sim --exhaustive` searches larger worlds.
 
 use primacy_sim::exhaustive::{Bounds, Mistake, search};
 
@@ -7,14 +7,14 @@ const SMALL: Bounds =
     Bounds { members: 2, faults: 1, writes: 1, steps: 4, states_max: 1_000_000, mistake: None };
 
 #[test]
-fn nothing_is_found() {
+fn small_worlds_violate_no_invariant() {
     let report = search(&SMALL);
     assert!(report.found.is_none() && report.complete, "{report}");
     assert!(report.states > 10_000, "it hardly moves: {report}");
 }
 
 #[test]
-fn mistakes_are_found() {
+fn the_search_finds_deliberate_mistakes() {
     for (mistake, faults, steps) in
         [(Mistake::LostFence, 1, 6), (Mistake::NoDrain, 2, 6), (Mistake::NoWaiting, 1, 10)]
     {

@@ -1,26 +1,28 @@
-//! What found a mistake once finds none any more, and thousands of other histories are clean and meet everything that can
-//! be met.
+//! Seeds that once found a mistake pass now. Thousands of other seeds pass and cover every situation.
 
 #![allow(clippy::unwrap_used)]
 
+use primacy_sim::RulesSimulator;
+use primacy_sim::driver::{Options, Simulator};
 use primacy_sim::many::{Span, many};
-use primacy_sim::{Options, run};
 
 #[test]
-fn what_found_a_mistake_once_is_clean() {
+fn seeds_that_once_failed_pass() {
     let lines = include_str!("found.txt").lines().filter(|line| !line.starts_with('#'));
     let seeds: Vec<u64> =
         lines.map(|line| line.split_whitespace().next().unwrap().parse().unwrap()).collect();
-    let violation = |seed: &u64| run(*seed, &Options::default()).violation.map(|found| (*seed, found));
+    let run = |seed| RulesSimulator::default().run(seed, &Options::default());
+    let violation = |seed: &u64| run(*seed).violation.map(|found| (*seed, found));
     let found: Vec<_> = seeds.iter().filter_map(violation).collect();
     assert!(found.is_empty(), "{found:?}");
 }
 
 #[test]
-fn thousands_are_clean_and_meet_everything() {
+fn thousands_of_seeds_pass_and_cover_every_situation() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let span = Span { from: 0, seeds: 5_000, jobs, violations_max: 1, within: None };
-    let summary = many(&span, &Options::default());
+    let summary = many(&span, &RulesSimulator::default(), &Options::default());
     assert!(summary.violations.is_empty(), "cargo xtask sim --trace --seed: {:?}", summary.violations);
-    assert!(summary.missing().is_empty(), "never met: {:?}", summary.missing());
+    let missing = summary.missing(&RulesSimulator::default());
+    assert!(missing.is_empty(), "never met: {missing:?}");
 }

@@ -1,5 +1,5 @@
-//! How fast the log takes entries: `append_rate [DIR] [SECONDS]`, for 1, 8, 64 and 256 writers that wait for each of
-//! their entries to be durable.
+//! Measures how fast the log takes entries: `append_rate [DIR] [SECONDS]`. Runs 1, 8, 64 and 256 writers,
+//! each of which waits until its entry is durable.
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -82,9 +82,10 @@ async fn measure(dir: &Path, writers: usize, seconds: f64) {
     let elapsed = started.elapsed().as_secs_f64();
     waits.sort();
     let at = |part: usize| waits[(waits.len() - 1) * part / 100];
-    let size = std::fs::metadata(dir.join("log/sled/db")).unwrap().len();
+    let files = std::fs::read_dir(dir.join("log/segments")).unwrap();
+    let size: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
     println!(
-        "{writers:>4} writers  {:>8.0} entries/s  p50 {:>8.3} ms  p99 {:>8.3} ms  n {:>7}  database {:>6.1} MiB",
+        "{writers:>4} writers  {:>8.0} entries/s  p50 {:>8.3} ms  p99 {:>8.3} ms  n {:>7}  log {:>6.1} MiB",
         waits.len() as f64 / elapsed,
         at(50).as_secs_f64() * 1e3,
         at(99).as_secs_f64() * 1e3,
@@ -93,7 +94,7 @@ async fn measure(dir: &Path, writers: usize, seconds: f64) {
     );
 }
 
-/// What the disk gives at best: an append to a plain file and an fdatasync, one after the other.
+/// The upper limit of the disk: append to a plain file, fdatasync, repeat.
 fn measure_plain_file(dir: &Path, seconds: f64) {
     let mut file = File::create(dir.join("plain")).unwrap();
     let begun = Instant::now();

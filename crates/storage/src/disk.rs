@@ -1,9 +1,11 @@
-//! What lies below the log and the snapshots: sled and files in production, a model of a disk in a simulation.
+//! The interface between the log and its disk: files and sled in production, a simulated disk in a
+//! simulation.
 //!
-//! The problem: what a crash takes, and how long a sync lasts, decides which elections and commits are possible, and
-//! neither can be drawn from a seed with a real disk and a thread below. The idea: memory, batching and
-//! acknowledgement stay as they are; only what a batch is handed to is exchanged, and the writer is then a task of
-//! the runtime seam instead of a thread. [`open_on`] is the way in; [`open`](crate::open) is that of production.
+//! The problem: what a crash destroys, and how long a sync takes, decides which elections and commits are
+//! possible. A real disk and a thread do not repeat that for a seed. The idea: the cache in memory, the
+//! batching and the acknowledgement are the same everywhere. Only the disk that takes a batch is replaced,
+//! and the writer is then a task of `primacy_runtime` instead of a thread. [`open`](crate::open) opens a
+//! directory, [`open_on`] any other disk.
 
 use crate::log::LogStore;
 use crate::snapshot::SnapshotStore;
@@ -14,38 +16,47 @@ use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
 
-/// A wait that a disk imposes.
+/// A delay that a disk causes.
 pub type Wait = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Keeps a log. Changes gather in a batch until [`Disk::commit`].
+/// Stores a log. Changes gather in a batch until [`Disk::commit`].
 pub trait Disk: Send + 'static {
-    /// Adds an entry behind the last.
+    /// Adds an entry after the last one.
     fn append(&mut self, entry: &Entry);
-    /// Removes all entries after `last`; with none, all.
+    /// Removes all entries after `last`, or all entries when `last` is none.
     fn truncate_after(&mut self, last: Option<LogId>);
-    /// Removes entries from the front, up to `upto` and about `max` of them; says whether that is done. Where `upto`
-    /// lies behind the end, all go at once, and the log goes on behind it.
+    /// Removes entries from the front, up to `upto` and about `max` entries at most. Returns true when all of
+    /// them are removed. If `upto` is past the end, removes all entries at once, and the next entry follows
+    /// `upto`.
     fn purge(&mut self, upto: LogId, max: usize) -> bool;
     /// Records a vote.
     fn set_vote(&mut self, vote: Vote);
-    /// Records how far is known to be committed. Alone it makes no batch.
+    /// Records the last index that is known to be committed. This change alone does not start a batch.
     fn set_committed(&mut self, committed: Option<LogId>);
-    /// What the batch holds so far.
+    /// The size of the batch so far.
     fn batch_bytes(&self) -> usize;
-    /// How long the batch takes to be written, where [`Disk::commit`] does not block for as long.
+    /// How long the disk takes to write the batch, for disks whose [`Disk::commit`] does not block that long.
     fn wait(&mut self) -> Wait {
         Box::pin(std::future::ready(()))
     }
-    /// Writes the batch. When this returns `Ok`, it survives the loss of power.
+    /// Writes the batch. When this returns `Ok`, the batch survives a power loss.
     ///
     /// # Errors
-    /// Those of the disk. Nothing is promised after one.
+    /// Those of the disk. After an error the content of the disk is unknown.
     fn commit(&mut self) -> Result<(), StorageError>;
-    /// Whether something is left to sync that nobody waits for.
+    /// Does the work that can wait until the callers have their answers. Afterwards [`DiskReader`] finds the
+    /// entries of the batch.
+    ///
+    /// # Errors
+    /// Those of the disk. After an error the content of the disk is unknown.
+    fn settle(&mut self) -> Result<(), StorageError> {
+        Ok(())
+    }
+    /// Whether data that no caller waits for is not synced yet.
     fn is_dirty(&self) -> bool {
         false
     }
-    /// Syncs that.
+    /// Syncs that data.
     ///
     /// # Errors
     /// Those of the disk.
@@ -54,25 +65,25 @@ pub trait Disk: Send + 'static {
     }
 }
 
-/// Reads the log beside the writer.
+/// Reads the log while the writer writes.
 pub trait DiskReader: Send + Sync + 'static {
-    /// The entries of `range` up to the first that is not there. Blocks.
+    /// The entries of `range` up to the first one that is missing. Blocks.
     ///
     /// # Errors
-    /// Those of the disk, and damage.
+    /// Those of the disk, and damaged data.
     fn fetch(&self, range: Range<u64>) -> Result<Vec<Entry>, StorageError>;
 }
 
-/// Keeps the latest snapshot.
+/// Stores the latest snapshot.
 pub trait SnapshotDisk: Send + Sync + 'static {
-    /// How long a snapshot of so many bytes takes to be written.
+    /// How long the disk takes to write a snapshot of that size.
     fn wait(&self, bytes: usize) -> Wait;
-    /// Puts it in the place of the former one, durably.
+    /// Replaces the snapshot. The new one is durable when this returns.
     ///
     /// # Errors
     /// Those of the disk.
     fn replace(&self, meta: &SnapshotMeta, data: &Bytes) -> Result<(), StorageError>;
-    /// The latest one.
+    /// The latest snapshot.
     ///
     /// # Errors
     /// Those of the disk.
@@ -84,33 +95,33 @@ pub trait SnapshotDisk: Send + Sync + 'static {
 pub struct Found {
     /// The last vote.
     pub vote: Option<Vote>,
-    /// How far was known to be committed.
+    /// The last entry that was known to be committed.
     pub committed: Option<LogId>,
-    /// Up to where the log was purged.
+    /// The last purged entry.
     pub purged: Option<LogId>,
     /// The last entry, or `purged` when there is none.
     pub last: Option<LogId>,
     /// The index of the first entry; meaningless when there is none.
     pub first: u64,
-    /// The last entries, without a gap; all of them, where they are few.
+    /// The last entries without a gap, or all entries when there are few.
     pub tail: VecDeque<Entry>,
 }
 
-/// A disk that is no directory, and what it held.
+/// A disk that is not a directory, and its content.
 pub struct Mounted {
-    /// Where the log goes.
+    /// Stores the log.
     pub disk: Box<dyn Disk>,
-    /// Where entries are read that are kept in memory no more.
+    /// Reads entries that are no longer in memory.
     pub reader: Box<dyn DiskReader>,
-    /// Where snapshots go.
+    /// Stores snapshots.
     pub snapshots: Box<dyn SnapshotDisk>,
-    /// What was there.
+    /// What the disk held.
     pub found: Found,
-    /// The id drawn when it was first used, never 0.
+    /// The id that was drawn when the disk was first used; never 0.
     pub store_id: u64,
 }
 
-/// Opens a node's store on a disk of the caller's. The writer is a task of the runtime seam.
+/// Opens a node's store on the caller's disk. The writer is a task of `primacy_runtime`.
 ///
 /// # Errors
 /// Those of the disk.

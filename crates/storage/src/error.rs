@@ -1,17 +1,17 @@
-//! Why a store was refused or failed: which file, which key, what is wrong, and what to do.
+//! The errors of a store. Each names the file, the record, the problem and the remedy.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What an operator does about a log that cannot be trusted. Deleting it, or starting empty under the same id, would
-/// take back a vote.
+/// The remedy for a log that cannot be trusted. A node that starts with an empty log under the same id has
+/// forgotten its votes.
 const SET_ASIDE: &str = "nothing was changed; set the data directory aside, start the node with an empty one under a \
                          new id, add that to the cluster and remove the old id";
 
 /// A store that cannot be opened, read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The directory is used by another process.
+    /// Another process uses the directory.
     #[error("{}: another process holds this file's lock; stop it, or give this node a data directory of its own", lock.display())]
     InUse {
         /// The lock file.
@@ -20,46 +20,46 @@ pub enum StorageError {
     /// The store belongs to another node or another cluster.
     #[error("{}: belongs to {key} {found:?}, and this node is configured for {key} {expected:?}; correct the configuration, or set the directory aside", path.display())]
     Foreign {
-        /// The file that says so.
+        /// The identity file.
         path: PathBuf,
         /// `cluster` or `node`.
         key: &'static str,
-        /// What it says.
+        /// The value in the file.
         found: String,
-        /// What was configured.
+        /// The value in the configuration.
         expected: String,
     },
-    /// The store has a layout that this version does not know.
+    /// This version cannot read the layout of the store.
     #[error("{}: schema_version is {found}, and this version of primacy reads {expected}; start the version that wrote it; nothing was changed", path.display())]
     Schema {
-        /// The file that says so.
+        /// The identity file.
         path: PathBuf,
-        /// What it says.
+        /// The version in the file.
         found: u32,
-        /// What this version knows.
+        /// The version that this program reads.
         expected: u32,
     },
-    /// What is on the disk is not what was written there.
+    /// The disk does not hold what was written to it.
     #[error("{}: {key}: {reason}; {SET_ASIDE}", path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// The record in it.
+        /// The damaged record.
         key: String,
         /// What is wrong with it.
         reason: String,
     },
-    /// The operating system refused.
+    /// The operating system reported an error.
     #[error("{}: cannot {doing}: {source}{}", path.display(), remedy(source))]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         doing: &'static str,
-        /// The refusal.
+        /// The error.
         source: io::Error,
     },
-    /// An earlier write failed, and nothing can be promised after it.
+    /// An earlier write failed, so the content of the disk is unknown.
     #[error("the log was closed by an earlier failure: {reason}")]
     Closed {
         /// The earlier failure.
@@ -68,8 +68,17 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// The same about the original, where this was found in a copy of it. What the operating system refused was
-    /// refused to the copy.
+    /// The cause without a remedy, for problems that the store repairs itself.
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::Corrupt { path, reason, .. } => format!("{}: {reason}", path.display()),
+            Self::Io { path, doing, source } => format!("{}: cannot {doing}: {source}", path.display()),
+            other => other.to_string(),
+        }
+    }
+
+    /// Names the original file in an error that was found in a copy. Errors of the operating system keep the
+    /// path of the copy, because they concern the copy.
     pub(crate) fn of_original(self, copy: &Path, original: &Path) -> Self {
         let moved = |path: PathBuf| match path.strip_prefix(copy) {
             Ok(inside) => original.join(inside),

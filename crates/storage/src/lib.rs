@@ -1,22 +1,28 @@
-//! The Raft log, the votes and the snapshots of one node, durable.
+//! Stores the Raft log, the votes and the snapshots of one node durably.
 //!
-//! The problem: what this node has acknowledged must be there after any crash, and a log that was damaged must never
-//! pass for a whole one. The idea: openraft's storage traits on sled, with an fdatasync before each acknowledgement;
-//! entries chained by checksum to one state record written with them; a watermark beside the database that says how
-//! far was acknowledged; and a check on a copy before the database itself is opened, because sled repairs what it
-//! takes for a torn tail by cutting it off. What is below is exchanged in simulations: [`Disk`].
+//! The problem: everything that this node has acknowledged must survive any crash, and a damaged log must
+//! never pass for a complete one. The idea: openraft's storage traits on append-only files, with one
+//! fdatasync before each acknowledgement. Each entry names the checksum of the entry before it, and the state
+//! that is written with the entries names both ends. A watermark file holds the number of the last
+//! acknowledged batch. sled holds a copy of the entries by index, for followers that lag; the copy is built
+//! again at each start. A simulation replaces the files by its own [`Disk`].
 //!
-//! This crate must not know what commands mean: it keeps them as bytes. [`open`] is the way in.
+//! This crate must not know what commands mean: it stores them as bytes. Start with [`open`].
 
+mod database;
 mod disk;
 mod engine;
 mod error;
 mod files;
+mod format_1;
 mod log;
 mod open;
+#[cfg(test)]
+mod power_cut;
 mod proposal;
 mod record;
 mod seam;
+mod segments;
 mod snapshot;
 mod type_config;
 

@@ -1,93 +1,135 @@
-//! Opening a node's data directory.
+//! Opens a node's data directory.
 //!
 //! ```text
-//! lock              held by the process that uses the directory
-//! log/identity      whose log it is
-//! log/watermark     how far was acknowledged
-//! log/sled/         the database
+//! lock              locked by the process that uses the directory
+//! log/identity      the cluster and node of the log, and its schema version
+//! log/watermark     the number of the last acknowledged batch
+//! log/segments/     the log
+//! log/table/        a copy of the log in sled, built again at each start
 //! snapshot          the latest snapshot
-//! checking/         a copy of the database, while it is checked
 //! creating/         a log that is not complete yet
 //! ```
 //!
-//! A log is created aside and renamed, so that there is none or a whole one. It is checked on a copy, because sled
-//! cuts off what it cannot read: only a database whose copy was found whole is opened itself.
+//! In schema version 1 the log was in `log/sled/`, and `checking/` held a copy while it was checked.
+//!
+//! A new log is created in another directory and then renamed, so that there is either no log or a complete
+//! one. An existing log is read and checked completely before anything is changed.
 
-use crate::engine::{self, Engine, Loaded, Watermark, data_file, load, open_sled};
-use crate::files::{self, Context, copy_tree, remove_tree, replace, sync_dir, sync_tree};
+use crate::engine::{Chain, Copier, Engine, Loaded, Watermark, table};
+use crate::files::{self, Context, create_dir, remove_tree, rename, replace, sync_dir, sync_tree};
+use crate::format_1;
 use crate::log::{KEPT_ENTRIES, LogStore};
-use crate::record::{Fault, SCHEMA_VERSION, State, decode_identity, encode_identity, frame, unframe};
+use crate::record::{
+    Batch, Fault, SCHEMA_VERSION, State, decode_identity, encode_batch, encode_identity, frame, unframe,
+};
+use crate::segments::{Place, Replayed, Segments, replay};
 use crate::snapshot::SnapshotStore;
 use crate::{SnapshotMeta, StorageError};
+use bytes::Bytes;
 use primacy_core::NodeId;
 use primacy_wire::v1::StoredIdentity;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const IDENTITY_KEY: &[u8] = b"identity";
 
-/// A data directory in use.
+/// An open data directory.
 #[derive(Debug)]
 pub struct Opened {
     /// The log and the votes.
     pub log: LogStore,
     /// The snapshots.
     pub snapshots: SnapshotStore,
-    /// Drawn when the directory was first used, never 0. One that differs from what the cluster knows under this
-    /// node's id means that the directory was emptied, and with it the node's votes.
+    /// The id that was drawn when the directory was first used; never 0. If the cluster has registered
+    /// another id for this node, the directory was emptied and the node has forgotten its votes.
     pub store_id: u64,
-    /// Nothing was ever promised from here: no vote, no entry, no snapshot.
+    /// Whether the directory has never held a vote, an entry or a snapshot.
     pub fresh: bool,
 }
 
-/// Opens the data directory of a node, and creates what is missing when it is empty. Blocks; for the start of a process.
+/// Opens the data directory of a node, and creates its content when it is empty. Blocks; meant for the start
+/// of a process.
 ///
 /// # Errors
-/// A directory that is in use, belongs to another node or cluster, was written by another version, or is damaged. The
-/// message names the file, the record and the remedy, and nothing was changed.
+/// The directory is in use, belongs to another node or cluster, was written by another version, or is
+/// damaged. The message names the file, the record and the remedy. Nothing was changed.
 pub fn open(dir: &Path, cluster: &str, node: NodeId) -> Result<Opened, StorageError> {
     let places = Places::new(dir);
-    create_dir(dir)?;
-    let lock = files::lock(places.lock.clone())?;
-    remove_tree(&places.creating)?;
-    remove_tree(&places.checking)?;
-    let store_id = match files::read(&places.identity)? {
-        Some(content) => check_identity(&places.identity, &content, cluster, node)?,
-        None => create(&places, cluster, node)?,
-    };
-    let watermark = Watermark::open(&places.watermark)?;
-    let checked = check_copy(&places, &watermark)?;
-    let (snapshots, snapshot) = SnapshotStore::open(places.snapshot.clone())?;
-    check_coverage(&places.snapshot, &checked, snapshot.as_ref())?;
-    let db = open_sled(&places.sled)?;
-    let loaded = load_whole(&places.sled, &db, &watermark)?;
-    let fresh = checked.vote.is_none() && checked.last.is_none() && snapshot.is_none();
-    let engine = Engine::new(&places.sled, db, &loaded, watermark)?;
-    let log = LogStore::start(engine, loaded, data_file(&places.sled), lock)?;
+    create_data_dir(dir)?;
+    let lock = Arc::new(files::lock(places.lock.clone())?);
+    let ready = open_locked(&places, cluster, node)?;
+    let Ready { engine, copier, loaded, snapshots, store_id, fresh } = ready;
+    copier.start(lock.clone());
+    let log = LogStore::start(engine, loaded, places.segments, lock)?;
     Ok(Opened { log, snapshots, store_id, fresh })
 }
 
-/// Where everything is.
-struct Places {
+/// An open data directory whose log has no writer yet.
+pub(crate) struct Ready {
+    pub(crate) engine: Engine,
+    copier: Copier,
+    pub(crate) loaded: Loaded,
+    pub(crate) snapshots: SnapshotStore,
+    store_id: u64,
+    fresh: bool,
+}
+
+/// Opens a directory that this process has locked.
+pub(crate) fn open_locked(places: &Places, cluster: &str, node: NodeId) -> Result<Ready, StorageError> {
+    remove_tree(&places.creating)?;
+    remove_tree(&places.checking)?;
+    let identity = match files::read(&places.identity)? {
+        Some(content) => check_identity(&places.identity, &content, cluster, node)?,
+        None => create(places, cluster, node)?,
+    };
+    let place = Place { dir: places.segments.clone(), store_id: identity.store_id };
+    let mut watermark = Watermark::open(&places.watermark)?;
+    let (snapshots, snapshot) = SnapshotStore::open(places.snapshot.clone())?;
+    if identity.schema == format_1::FORMER_VERSION {
+        format_1::take_over(places, identity, &watermark, snapshot.as_ref())?;
+    }
+    let (replayed, loaded) = load(&place)?;
+    check_end(&replayed.last_path(&place), &loaded.state, &watermark)?;
+    check_coverage(&places.snapshot, &loaded.state, snapshot.as_ref())?;
+    let segments = Segments::resume(place.clone(), &replayed)?;
+    // The last batch may not have been acknowledged before. Other nodes learn of it from now on, so it must
+    // not be lost.
+    watermark.raise(loaded.state.batch)?;
+    watermark.sync()?;
+    remove_tree(&places.sled)?;
+    let (changes, copier) = table(&places.table, loaded.first, replayed.entries);
+    let engine = Engine::new(segments, changes, &loaded, watermark);
+    let fresh = loaded.state.vote.is_none() && loaded.state.last.is_none() && snapshot.is_none();
+    Ok(Ready { engine, copier, loaded, snapshots, store_id: place.store_id, fresh })
+}
+
+/// The paths in a data directory.
+pub(crate) struct Places {
     dir: PathBuf,
     lock: PathBuf,
-    log: PathBuf,
-    identity: PathBuf,
+    pub(crate) log: PathBuf,
+    pub(crate) identity: PathBuf,
     watermark: PathBuf,
-    sled: PathBuf,
-    snapshot: PathBuf,
-    checking: PathBuf,
-    creating: PathBuf,
+    pub(crate) segments: PathBuf,
+    table: PathBuf,
+    /// The log of schema version 1.
+    pub(crate) sled: PathBuf,
+    pub(crate) snapshot: PathBuf,
+    pub(crate) checking: PathBuf,
+    pub(crate) creating: PathBuf,
 }
 
 impl Places {
-    fn new(dir: &Path) -> Self {
+    pub(crate) fn new(dir: &Path) -> Self {
         let log = dir.join("log");
         Self {
             dir: dir.to_owned(),
             lock: dir.join("lock"),
             identity: log.join("identity"),
             watermark: log.join("watermark"),
+            segments: log.join("segments"),
+            table: log.join("table"),
             sled: log.join("sled"),
             log,
             snapshot: dir.join("snapshot"),
@@ -98,7 +140,7 @@ impl Places {
 }
 
 /// Creates `dir` and makes its name durable.
-fn create_dir(dir: &Path) -> Result<(), StorageError> {
+fn create_data_dir(dir: &Path) -> Result<(), StorageError> {
     if dir.is_dir() {
         return Ok(());
     }
@@ -109,10 +151,10 @@ fn create_dir(dir: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Creates an empty log, unless there was more in the directory than a log that never was complete.
-fn create(places: &Places, cluster: &str, node: NodeId) -> Result<u64, StorageError> {
+/// Creates an empty log. Refuses when the directory holds a log or a snapshot without an identity file.
+fn create(places: &Places, cluster: &str, node: NodeId) -> Result<StoredIdentity, StorageError> {
     let missing = |what: &Path, beside: &str| {
-        Err(Fault::new("identity", format!("it is missing beside {beside}")).at(what))
+        Err(Fault::new("identity", format!("it is missing, but there is {beside}")).at(what))
     };
     if places.log.exists() {
         return missing(&places.identity, "a log");
@@ -122,21 +164,36 @@ fn create(places: &Places, cluster: &str, node: NodeId) -> Result<u64, StorageEr
     }
     let store_id = primacy_runtime::random_u64().max(1);
     let creating = &places.creating;
-    fs::create_dir(creating).context(creating, "create the directory")?;
-    engine::create(&creating.join("sled"))?;
+    let segments = creating.join("segments");
+    create_dir(creating)?;
+    create_dir(&segments)?;
+    let state = State { batch: 1, ..State::default() };
+    let body = encode_batch(Batch { state, first: 0, entries: Vec::new() });
+    Segments::create(Place { dir: segments, store_id }, 1, &body)?;
     Watermark::create(&creating.join("watermark"))?;
-    let identity = frame(IDENTITY_KEY, &encode_identity(cluster, node, store_id));
-    replace(&creating.join("identity"), &[&identity])?;
+    let identity =
+        StoredIdentity { schema: SCHEMA_VERSION, cluster: cluster.to_owned(), node: node.0, store_id };
+    write_identity(&creating.join("identity"), &identity)?;
     sync_tree(creating)?;
-    fs::rename(creating, &places.log).context(&places.log, "move the new log into place")?;
+    rename(creating, &places.log)?;
     sync_dir(&places.dir)?;
-    Ok(store_id)
+    Ok(identity)
 }
 
-fn check_identity(path: &Path, content: &[u8], cluster: &str, node: NodeId) -> Result<u64, StorageError> {
+/// Replaces the identity file.
+pub(crate) fn write_identity(path: &Path, identity: &StoredIdentity) -> Result<(), StorageError> {
+    replace(path, &[&frame(IDENTITY_KEY, &encode_identity(identity))])
+}
+
+pub(crate) fn check_identity(
+    path: &Path,
+    content: &[u8],
+    cluster: &str,
+    node: NodeId,
+) -> Result<StoredIdentity, StorageError> {
     let body = unframe("identity", IDENTITY_KEY, content).map_err(|fault| fault.at(path))?;
     let found: StoredIdentity = decode_identity("identity", body).map_err(|fault| fault.at(path))?;
-    if found.schema != SCHEMA_VERSION {
+    if found.schema != SCHEMA_VERSION && found.schema != format_1::FORMER_VERSION {
         return Err(StorageError::Schema {
             path: path.to_owned(),
             found: found.schema,
@@ -151,35 +208,37 @@ fn check_identity(path: &Path, content: &[u8], cluster: &str, node: NodeId) -> R
     if found.node != node.0 {
         return foreign("node", found.node.to_string(), node.to_string());
     }
-    Ok(found.store_id)
+    Ok(found)
 }
 
-/// Opens a copy of the database and reads all of it. The copy is gone afterwards, whatever came of it.
-fn check_copy(places: &Places, watermark: &Watermark) -> Result<State, StorageError> {
-    if !places.sled.is_dir() {
-        return Err(Fault::new("database", "it is missing").at(&places.sled));
-    }
-    let checked = copy_tree(&places.sled, &places.checking).and_then(|()| {
-        let db = open_sled(&places.checking)?;
-        load_whole(&places.checking, &db, watermark)
-    });
-    remove_tree(&places.checking)?;
-    checked.map(|loaded| loaded.state).map_err(|error| error.of_original(&places.checking, &places.sled))
+/// Reads the whole log and checks it.
+pub(crate) fn load(place: &Place) -> Result<(Replayed, Loaded), StorageError> {
+    let replayed = replay(place)?;
+    let mut chain = Chain::new(replayed.state.clone(), KEPT_ENTRIES);
+    let entries = (replayed.first..).zip(&replayed.entries);
+    // Copied, so that an entry that stays in memory does not keep the content of its whole segment.
+    let mut copies = entries.map(|(index, entry)| (index, Bytes::copy_from_slice(entry)));
+    let checked = copies.try_for_each(|(index, entry)| chain.entry(index, entry));
+    let loaded = checked.and_then(|()| chain.finish());
+    loaded.map(|loaded| (replayed, loaded)).map_err(|fault| fault.at(&place.dir))
 }
 
-/// Reads the log, and checks that it has not lost its end.
-fn load_whole(dir: &Path, db: &sled::Db, watermark: &Watermark) -> Result<Loaded, StorageError> {
-    let loaded = load(dir, db, KEPT_ENTRIES)?;
-    let (acknowledged, found) = (watermark.read()?, loaded.state.batch);
+/// Checks that the log, which ends in the file `path`, still holds the last acknowledged batch.
+pub(crate) fn check_end(path: &Path, state: &State, watermark: &Watermark) -> Result<(), StorageError> {
+    let (acknowledged, found) = (watermark.read()?, state.batch);
     if found < acknowledged {
         let reason = format!("it ends with batch {found}, but batch {acknowledged} was acknowledged");
-        return Err(Fault::new("state", reason).at(&data_file(dir)));
+        return Err(Fault::new("state", reason).at(path));
     }
-    Ok(loaded)
+    Ok(())
 }
 
-/// What was purged must be in the snapshot.
-fn check_coverage(path: &Path, state: &State, snapshot: Option<&SnapshotMeta>) -> Result<(), StorageError> {
+/// Checks that the snapshot covers all purged entries.
+pub(crate) fn check_coverage(
+    path: &Path,
+    state: &State,
+    snapshot: Option<&SnapshotMeta>,
+) -> Result<(), StorageError> {
     let Some(purged) = state.purged else {
         return Ok(());
     };

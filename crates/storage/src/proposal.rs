@@ -1,4 +1,4 @@
-//! What the leader appends to the log, beside openraft's own entries.
+//! The content of the log entries that the leader proposes, besides openraft's own entries.
 
 use bytes::Bytes;
 use primacy_core::{Command, NodeId};
@@ -12,11 +12,12 @@ use std::sync::Arc;
 pub enum Proposal {
     /// A command for `State::apply`.
     Command(EncodedCommand),
-    /// Says which store belongs to a node, so that an emptied directory under a known id is noticed.
+    /// Registers the data directory of a node, so that the cluster notices an emptied directory under a known
+    /// id.
     RegisterNode {
         /// The node.
         node: NodeId,
-        /// Its store's id.
+        /// The id of its data directory.
         store_id: u64,
     },
 }
@@ -36,8 +37,8 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// A command beside its bytes: it is encoded once where it is proposed, and once decoded where it arrives; the disk
-/// and every connection take the same bytes.
+/// A command together with its encoded bytes. The proposing node encodes it once and each receiving node
+/// decodes it once. The disk and every connection use the same bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedCommand {
     command: Arc<Command>,
@@ -45,16 +46,16 @@ pub struct EncodedCommand {
 }
 
 impl EncodedCommand {
-    /// From the bytes that [`EncodedCommand::bytes`] gave, here or on another node.
+    /// Decodes the result of [`EncodedCommand::bytes`], from this node or another one.
     ///
     /// # Errors
-    /// [`WireError`] when they are no command, or one of a later version.
+    /// [`WireError`] when the bytes are not a command, or are a command of a later version.
     pub fn decode(bytes: Bytes) -> Result<Self, WireError> {
         let command = primacy_wire::decode_command(&bytes)?;
         Ok(Self { command: Arc::new(command), bytes })
     }
 
-    /// The command's versioned bytes.
+    /// The encoded command, with its version.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

@@ -1,16 +1,19 @@
-//! The latest snapshot of the state machine: one file, replaced whole; or what a simulation keeps in its place.
+//! The latest snapshot of the state machine: one file that is replaced as a whole, or the simulated disk's
+//! copy.
 //!
-//! The log behind it is purged, so a snapshot must be durable before it counts, and an older one must never take the
-//! place of a newer: openraft builds one in the background while the leader may send another.
+//! The log entries that a snapshot covers are purged, so a snapshot must be durable before it counts. An
+//! older snapshot must never replace a newer one: openraft may build one in the background while the leader
+//! sends another.
 
 use crate::disk::SnapshotDisk;
 use crate::files::{self, replace};
 use crate::record::{Fault, SnapshotHead, decode_snapshot, encode_snapshot, frame, unframe};
 use crate::{LogId, SnapshotMeta, StorageError};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 const NAME: &str = "snapshot";
 const KEY: &[u8] = b"snapshot";
@@ -19,7 +22,7 @@ const KEY: &[u8] = b"snapshot";
 #[derive(Clone, Debug)]
 pub struct SnapshotStore {
     kept: Arc<Kept>,
-    /// What the saved one covers; held while another one is saved.
+    /// The last entry that the saved snapshot covers. Locked while a snapshot is saved.
     covered: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -57,12 +60,12 @@ impl Kept {
 }
 
 impl SnapshotStore {
-    /// Opens the store and checks what is in it.
+    /// Opens the store and checks the snapshot in it.
     pub(crate) fn open(path: PathBuf) -> Result<(Self, Option<SnapshotMeta>), StorageError> {
         Self::keep(Kept::File(path))
     }
 
-    /// The same on a disk that is no directory.
+    /// Like `open`, on a disk that is not a directory.
     pub(crate) fn on(disk: Box<dyn SnapshotDisk>) -> Result<(Self, Option<SnapshotMeta>), StorageError> {
         Self::keep(Kept::On(disk))
     }
@@ -74,7 +77,7 @@ impl SnapshotStore {
         Ok((store, meta))
     }
 
-    /// Makes `data` the latest snapshot, durably, unless the present one covers more.
+    /// Replaces the latest snapshot by `data`, unless the latest one covers more. Durable when this returns.
     pub async fn save(&self, meta: &SnapshotMeta, data: Bytes) -> Result<(), StorageError> {
         if let Kept::On(disk) = &*self.kept {
             disk.wait(data.len()).await;
@@ -83,8 +86,9 @@ impl SnapshotStore {
         off_the_runtime(move || store.save_blocking(&meta, &data)).await
     }
 
-    fn save_blocking(&self, meta: &SnapshotMeta, data: &Bytes) -> Result<(), StorageError> {
-        let mut covered = self.covered.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Like `save`, but blocks.
+    pub(crate) fn save_blocking(&self, meta: &SnapshotMeta, data: &Bytes) -> Result<(), StorageError> {
+        let mut covered = self.covered.lock();
         if *covered > meta.last_log_id {
             return Ok(());
         }
@@ -141,7 +145,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_file_is_never_loaded(
+        fn a_damaged_snapshot_is_refused(
             data in vec(any::<u8>(), 0..60),
             at in any::<prop::sample::Index>(),
             flip in 1_u8..,
@@ -157,7 +161,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_refused(content in vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_are_refused(content in vec(any::<u8>(), 0..200)) {
             prop_assert!(parse(&content.into()).is_err());
         }
     }

@@ -1,4 +1,4 @@
-//! The types that openraft is instantiated with, once for all of Primacy.
+//! The types with which this program uses openraft.
 
 use crate::{Proposal, SeamRuntime};
 use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
@@ -6,7 +6,8 @@ use primacy_core::{Event, Rejected, Revision};
 use std::fmt;
 
 openraft::declare_raft_types!(
-    /// The one instantiation of openraft. `leader_id_std` allows one leader a term; openraft's default allows more.
+    /// openraft's type parameters. `leader_id_std` allows one leader per term; openraft's default allows
+    /// several.
     pub TypeConfig:
         D = Proposal,
         R = Applied,
@@ -16,9 +17,9 @@ openraft::declare_raft_types!(
         AsyncRuntime = SeamRuntime,
 );
 
-/// An entry of the log.
+/// A log entry.
 pub type Entry = EntryOf<TypeConfig>;
-/// What an entry of the log says.
+/// The content of a log entry.
 pub type Payload = openraft::alias::EntryPayloadOf<TypeConfig>;
 /// The id of an entry: term and index.
 pub type LogId = LogIdOf<TypeConfig>;
@@ -33,15 +34,15 @@ pub type Vote = VoteOf<TypeConfig>;
 pub type Membership = openraft::Membership<u64, NodeInfo>;
 /// The membership and the entry that set it.
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
-/// What a snapshot covers.
+/// The last entry that a snapshot covers, and the membership at that entry.
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 
-/// A node, as the membership knows it.
+/// A node in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// Its site's name. Plain text, because openraft wants an empty node to exist.
+    /// The name of its site. A plain string, because openraft needs a default value.
     pub site: String,
-    /// Where other nodes reach it, `host:port`.
+    /// The address at which other nodes reach it, `host:port`.
     pub address: String,
 }
 
@@ -51,11 +52,11 @@ impl fmt::Display for NodeInfo {
     }
 }
 
-/// What came of an entry when it was applied.
+/// The result of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// The entry's index.
     pub revision: Revision,
-    /// The events of its command, none for entries of the Raft cluster itself; or why the command was rejected.
+    /// The events of its command, or why the command was rejected. Empty for entries that hold no command.
     pub outcome: Result<Vec<Event>, Rejected>,
 }

@@ -1,4 +1,5 @@
-//! What a damaged, foreign or full data directory does: a clear error, or everything intact; and no file changed.
+//! Opens damaged, foreign and used data directories. Either the store is intact, or it is refused with a
+//! clear error and no file changes.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 mod common;
@@ -19,7 +20,7 @@ use tempfile::TempDir;
 const REMEDY: &str = "set the data directory aside";
 const SNAPSHOT: &[u8] = b"the state machine";
 
-/// A store with some history: entries of all kinds, a vote, a snapshot, a purge, and two reopenings.
+/// A store with a history: entries of all kinds, a vote, a snapshot, a purge, and two restarts.
 struct Written {
     dir: TempDir,
     entries: Vec<Entry>,
@@ -27,7 +28,7 @@ struct Written {
     snapshot_at: u64,
 }
 
-/// Writes `count` entries in three sittings; in the second a third of them is purged.
+/// Writes `count` entries in three runs. The second run purges a third of them.
 async fn written(count: u64) -> Written {
     let dir = tempfile::tempdir().unwrap();
     let vote = Vote::new_committed(3, 7);
@@ -35,7 +36,7 @@ async fn written(count: u64) -> Written {
     for part in 0..3 {
         let Opened { mut log, snapshots, .. } = reopen(dir.path()).unwrap();
         let indexes: Vec<u64> = (part * sitting..(part + 1) * sitting).collect();
-        for some in indexes.chunks(5) {
+        for some in indexes.chunks((indexes.len() / 20).max(5)) {
             append(&mut log, some.iter().map(|index| assorted(log_id(2, *index))).collect()).await.unwrap();
         }
         if part == 1 {
@@ -49,7 +50,7 @@ async fn written(count: u64) -> Written {
     Written { dir, entries, vote, snapshot_at }
 }
 
-/// A store that was dropped gives its directory free once its thread is done.
+/// Waits until the writer of a dropped store has released the directory.
 fn wait_until_closed(dir: &Path) {
     let deadline = Instant::now() + Duration::from_secs(10);
     let lock = fs::File::open(dir.join("lock")).unwrap();
@@ -59,7 +60,8 @@ fn wait_until_closed(dir: &Path) {
     }
 }
 
-/// Opens `dir`, in which something was damaged: either all is there, or it is refused and left as it is.
+/// Opens `dir`, in which something was damaged. Either everything is there, or it is refused without a
+/// change.
 async fn intact_or_refused(written: &Written, dir: &Path, what: &str) -> Option<StorageError> {
     let before = content(dir);
     match reopen(dir) {
@@ -81,7 +83,7 @@ async fn intact_or_refused(written: &Written, dir: &Path, what: &str) -> Option<
     }
 }
 
-/// A copy of the store in which one file was changed.
+/// A copy of the store with a change in one file.
 fn damaged(written: &Written, file: &str, damage: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     copy(written.dir.path(), dir.path());
@@ -99,80 +101,126 @@ fn assert_refused(error: &StorageError, path: &Path, words: &[&str]) {
     }
 }
 
-const DATABASE: &str = "log/sled/db";
+/// The first segment, which is the only one of a short log.
+const SEGMENT: &str = "log/segments/00000000000000000001";
 
-async fn flip_bytes(entries: u64, flips: usize) {
+/// The segments of the log in `dir`, in order.
+fn segments(dir: &Path) -> Vec<String> {
+    let names = fs::read_dir(dir.join("log/segments")).unwrap().map(|entry| entry.unwrap().file_name());
+    let mut files: Vec<String> =
+        names.map(|name| format!("log/segments/{}", name.to_str().unwrap())).collect();
+    files.sort();
+    files
+}
+
+/// Flips random bits in the segments. Returns the number of segments.
+async fn flip_bytes(entries: u64, flips: usize) -> usize {
     let written = written(entries).await;
-    let bytes = fs::read(written.dir.path().join(DATABASE)).unwrap();
-    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    let files = segments(written.dir.path());
     let seed =
         std::env::var("PRIMACY_TEST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("PRIMACY_TEST_SEED={seed}");
-    let mut luck = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(seed);
     let mut refused = 0;
-    for _ in 0..flips {
-        let (at, bit) = (luck.random_range(0..used), luck.random_range(0..8));
-        let (dir, path) = damaged(&written, DATABASE, |bytes| bytes[at] ^= 1 << bit);
-        if let Some(error) = intact_or_refused(&written, dir.path(), &format!("byte {at} bit {bit}")).await {
+    for flip in 0..flips {
+        let file = &files[flip % files.len()];
+        let bytes = fs::read(written.dir.path().join(file)).unwrap();
+        let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+        let (at, bit) = (rng.random_range(0..used), rng.random_range(0..8));
+        let (dir, path) = damaged(&written, file, |bytes| bytes[at] ^= 1 << bit);
+        let what = format!("{file} byte {at} bit {bit}");
+        if let Some(error) = intact_or_refused(&written, dir.path(), &what).await {
             assert_refused(&error, &path, &[REMEDY]);
             refused += 1;
         }
     }
     println!("{refused} of {flips} refused, the others harmless");
     assert!(refused > 0);
+    files.len()
 }
 
 #[tokio::test]
-async fn a_flipped_byte_in_a_small_database_is_refused_or_harmless() {
-    flip_bytes(60, 100).await;
+async fn a_flipped_byte_in_a_small_log_is_refused_or_harmless() {
+    assert_eq!(flip_bytes(60, 100).await, 1);
 }
 
 #[tokio::test]
-async fn a_flipped_byte_in_a_database_of_many_segments_is_refused_or_harmless() {
-    flip_bytes(600, 40).await;
+async fn a_flipped_byte_in_a_log_of_several_segments_is_refused_or_harmless() {
+    assert!(flip_bytes(3_900, 40).await > 1);
 }
 
 #[tokio::test]
-async fn a_database_cut_short_is_refused() {
+async fn a_missing_segment_is_refused() {
+    let written = written(3_900).await;
+    for file in segments(written.dir.path()) {
+        let dir = tempfile::tempdir().unwrap();
+        copy(written.dir.path(), dir.path());
+        fs::remove_file(dir.path().join(&file)).unwrap();
+        let error = intact_or_refused(&written, dir.path(), &format!("without {file}")).await;
+        assert_refused(&error.expect("entries are missing"), &dir.path().join("log/segments"), &[REMEDY]);
+    }
+}
+
+#[tokio::test]
+async fn an_incomplete_last_batch_is_removed() {
     let written = written(60).await;
-    let length = fs::metadata(written.dir.path().join(DATABASE)).unwrap().len() as usize;
+    let end = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    // The start of a batch with some of its blocks, and old blocks after it.
+    for garbage in [&b"PrmB"[..], b"PrmB\x10\0\0\0sum!half of it", &[7; 5_000]] {
+        let (dir, path) = damaged(&written, SEGMENT, |bytes| {
+            // The last entry ends with a number of 8 bytes, most of which are 0.
+            let end = end(bytes) + 8;
+            bytes[end..end + garbage.len()].copy_from_slice(garbage);
+        });
+        let refused = intact_or_refused(&written, dir.path(), "an incomplete batch").await;
+        assert!(refused.is_none(), "{refused:?}");
+        wait_until_closed(dir.path());
+        let left = fs::read(path).unwrap();
+        assert!(!left.windows(garbage.len()).skip(end(&left) - 1).any(|window| window == garbage));
+    }
+}
+
+#[tokio::test]
+async fn a_truncated_log_is_refused() {
+    let written = written(60).await;
+    let length = fs::metadata(written.dir.path().join(SEGMENT)).unwrap().len() as usize;
     let used =
-        fs::read(written.dir.path().join(DATABASE)).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+        fs::read(written.dir.path().join(SEGMENT)).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
     for cut in [0, 1, 100, used / 3, used / 2, used - 5_000, used - 30, used] {
-        let (dir, path) = damaged(&written, DATABASE, |bytes| bytes.truncate(cut));
+        let (dir, path) = damaged(&written, SEGMENT, |bytes| bytes.truncate(cut));
         let error = intact_or_refused(&written, dir.path(), &format!("cut to {cut} of {length}")).await;
         assert_refused(&error.expect("it cannot be intact"), &path, &[REMEDY]);
     }
 }
 
 #[tokio::test]
-async fn a_former_copy_of_the_database_is_refused() {
+async fn an_older_copy_of_the_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let Opened { mut log, .. } = reopen(dir.path()).unwrap();
     append(&mut log, vec![assorted(log_id(1, 0))]).await.unwrap();
     drop(log);
     wait_until_closed(dir.path());
     let former = tempfile::tempdir().unwrap();
-    copy(&dir.path().join("log/sled"), former.path());
+    copy(&dir.path().join("log/segments"), former.path());
     let Opened { mut log, .. } = reopen(dir.path()).unwrap();
     log.save_vote(&Vote::new(9, 7)).await.unwrap();
     drop(log);
     wait_until_closed(dir.path());
-    fs::remove_dir_all(dir.path().join("log/sled")).unwrap();
-    copy(former.path(), &dir.path().join("log/sled"));
+    fs::remove_dir_all(dir.path().join("log/segments")).unwrap();
+    copy(former.path(), &dir.path().join("log/segments"));
     assert_refused(
         &reopen(dir.path()).unwrap_err(),
-        &dir.path().join(DATABASE),
+        &dir.path().join(SEGMENT),
         &["was acknowledged", REMEDY],
     );
 }
 
 #[tokio::test]
-async fn each_damaged_file_beside_the_database_is_refused_or_harmless() {
+async fn each_damaged_file_beside_the_log_is_refused_or_harmless() {
     let written = written(60).await;
     let files: Vec<PathBuf> = content(written.dir.path()).into_keys().collect();
     for file in files.iter().map(|path| path.strip_prefix(written.dir.path()).unwrap().to_str().unwrap()) {
-        if file == DATABASE {
+        if file == SEGMENT {
             continue;
         }
         let length = fs::metadata(written.dir.path().join(file)).unwrap().len() as usize;
@@ -186,54 +234,46 @@ async fn each_damaged_file_beside_the_database_is_refused_or_harmless() {
 }
 
 #[tokio::test]
-async fn a_missing_part_is_refused() {
+async fn a_missing_file_is_refused() {
     let written = written(60).await;
-    for part in ["log/identity", "log/watermark", "log/sled", DATABASE, "log", "snapshot"] {
+    for part in ["log/identity", "log/watermark", "log/segments", SEGMENT, "log", "snapshot"] {
         let dir = tempfile::tempdir().unwrap();
         copy(written.dir.path(), dir.path());
         let path = dir.path().join(part);
         fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path)).unwrap();
         let error = intact_or_refused(&written, dir.path(), &format!("without {part}")).await;
-        let text = error.unwrap_or_else(|| panic!("{part} is missed by nobody")).to_string();
+        let text = error.unwrap_or_else(|| panic!("the store opens without {part}")).to_string();
         assert!(text.contains(&dir.path().display().to_string()) && text.contains(REMEDY), "{part}: {text}");
     }
 }
 
 #[tokio::test]
-async fn what_a_kill_during_an_open_leaves_behind_is_cleared_away() {
+async fn leftovers_of_a_killed_start_are_removed() {
     let written = written(60).await;
     let dir = written.dir.path();
-    fs::write(dir.join("log/sled/snap.0000000000FFFFFF.generating"), b"cut sho").unwrap();
-    copy(&dir.join("log/sled"), &dir.join("checking"));
+    let unfinished_segment = dir.join("log/segments/00000000000000000099.new");
+    fs::write(&unfinished_segment, b"cut sho").unwrap();
+    fs::create_dir(dir.join("checking")).unwrap();
     fs::create_dir(dir.join("creating")).unwrap();
     let unfinished = intact_or_refused(&written, dir, "after a kill").await;
     assert!(unfinished.is_none(), "{unfinished:?}");
-    assert!(!dir.join("checking").exists() && !dir.join("creating").exists());
+    assert!(!dir.join("checking").exists() && !dir.join("creating").exists() && !unfinished_segment.exists());
 }
 
 #[tokio::test]
-async fn a_foreign_schema_is_refused() {
+async fn a_later_schema_version_is_refused() {
     let written = written(60).await;
-    // As a later version would write it: the identity first, the database's own version alone.
-    let later = |version: u32| {
-        let mut value = vec![1, 0, 0, 0, 0];
-        value.extend(version.to_le_bytes());
+    // A later version would write the same frame, in which the schema version is the first field.
+    let (dir, path) = damaged(&written, "log/identity", |bytes| {
+        bytes[6] += 1;
         let mut sum = crc32fast::Hasher::new();
-        for part in [&value[..1], b"schema_version", &value[5..]] {
+        for part in [&bytes[..1], b"identity", &bytes[5..]] {
             sum.update(part);
         }
-        value[1..5].copy_from_slice(&sum.finalize().to_le_bytes());
-        value
-    };
-    let dir = tempfile::tempdir().unwrap();
-    copy(written.dir.path(), dir.path());
-    let database = sled::Config::new().path(dir.path().join("log/sled")).flush_every_ms(None).open().unwrap();
-    database.open_tree("log").unwrap().insert("schema_version", later(2)).unwrap();
-    database.flush().unwrap();
-    drop(database);
-    let error = intact_or_refused(&written, dir.path(), "schema 2").await.expect("it cannot be read");
-    let words = ["schema_version is 2", "reads 1", "start the version that wrote it"];
-    assert_refused(&error, &dir.path().join(DATABASE), &words);
+        bytes[1..5].copy_from_slice(&sum.finalize().to_le_bytes());
+    });
+    let error = intact_or_refused(&written, dir.path(), "schema 3").await.expect("it cannot be read");
+    assert_refused(&error, &path, &["schema_version is 3", "reads 2", "start the version that wrote it"]);
 }
 
 #[tokio::test]
@@ -259,7 +299,7 @@ async fn a_directory_in_use_is_refused() {
 }
 
 #[tokio::test]
-async fn an_emptied_directory_shows_itself_by_another_store_id() {
+async fn an_emptied_directory_gets_another_store_id() {
     let dir = tempfile::tempdir().unwrap();
     let first = reopen(dir.path()).unwrap();
     assert!(first.fresh);

@@ -1,4 +1,5 @@
-//! A disk that fills up: a clear error, and nothing acknowledged is lost. On a small tmpfs, which takes root to mount.
+//! A full disk gives a clear error and loses no acknowledged entry. Uses a small tmpfs, which only root can
+//! mount.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 mod common;
@@ -40,10 +41,10 @@ impl Drop for Disk {
 }
 
 #[tokio::test]
-async fn a_full_disk_loses_nothing_that_was_acknowledged() {
+async fn a_full_disk_loses_no_acknowledged_entry() {
     let disk = match Disk::mount(4) {
         Ok(disk) => disk,
-        Err(reason) => return println!("skipped: mounting a tmpfs takes root here ({reason})"),
+        Err(reason) => return println!("skipped: mounting a tmpfs needs root ({reason})"),
     };
     let entry = |index| Entry { log_id: log_id(1, index), payload: command(3_000) };
     let Opened { mut log, snapshots, .. } = reopen(disk.path()).unwrap();
@@ -55,14 +56,14 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() {
             Ok(()) => acknowledged += 1,
             Err(error) => break error,
         }
-        assert!(acknowledged < 10_000, "4 MiB hold no such log");
+        assert!(acknowledged < 10_000, "4 MiB cannot hold this log");
     };
     println!("after {acknowledged} entries: {error}");
     assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
     for words in [disk.path().to_str().unwrap(), "no storage space", "free some space"] {
         assert!(error.to_string().contains(words), "{error}");
     }
-    // Whatever comes after it is refused: nobody can say what is on the disk.
+    // Every later write is refused, because the content of the disk is unknown.
     let after = log.save_vote(&Vote::new(2, 7)).await.unwrap_err();
     assert!(after.to_string().contains("closed by an earlier failure"), "{after}");
     let saved = snapshots.save(&snapshot_meta(log_id(1, 5)), Bytes::from(vec![1; 4 << 20])).await;

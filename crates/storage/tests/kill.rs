@@ -1,7 +1,8 @@
-//! A writer is killed with SIGKILL a hundred times, at moments of no choice; what it acknowledged is found each time.
+//! Kills a writer with SIGKILL a hundred times at random moments. Each time the store must hold what it
+//! acknowledged.
 //!
-//! The writer is this test binary again, told by an environment variable. It says on its standard output what it is
-//! about to take away and what it was told is durable; what it could not say any more may or may not be there.
+//! The writer is this test binary, started with an environment variable. It prints what it is about to
+//! remove, and what is durable. Changes that it could not report before its death may or may not be there.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 mod common;
@@ -23,20 +24,20 @@ const LIFE_MS: std::ops::Range<u64> = 0..350;
 const DIR: &str = "PRIMACY_TEST_WRITER_DIR";
 const SEED: &str = "PRIMACY_TEST_WRITER_SEED";
 
-/// What must be there after a kill.
+/// What the store must hold after a kill.
 #[derive(Default)]
 struct Promised {
-    /// The mark of each acknowledged entry that nobody began to take away.
+    /// The mark of each acknowledged entry that the writer did not start to remove.
     entries: BTreeMap<u64, u64>,
     vote: u64,
-    /// Entries up to here may be gone, if a snapshot covers them.
+    /// Entries up to this index may be missing if a snapshot covers them.
     purged: Option<u64>,
 }
 
 impl Promised {
-    /// Reads what a writer said before it died.
+    /// Reads the output of a killed writer.
     fn hear(&mut self, said: &str) {
-        // The last line may be cut short.
+        // The last line may be incomplete.
         let whole = said.rfind('\n').map_or("", |end| &said[..end]);
         for line in whole.lines() {
             let mut words = line.split(' ');
@@ -70,12 +71,12 @@ impl Promised {
     }
 }
 
-/// Entries are marked by a number, or by their length where they are long.
+/// The mark of an entry; for a long entry its length.
 fn mark(entry: &Entry) -> u64 {
     match &entry.payload {
         Payload::Normal(Proposal::RegisterNode { store_id, .. }) => *store_id,
         Payload::Normal(Proposal::Command(command)) => command.bytes().len() as u64,
-        other => panic!("nobody wrote {other:?}"),
+        other => panic!("the writer wrote no such entry: {other:?}"),
     }
 }
 
@@ -87,39 +88,39 @@ fn say(line: &str) {
 
 /// Appends, truncates, votes, snapshots and purges until it is killed.
 async fn write_until_killed(dir: &Path, seed: u64) {
-    let mut luck = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(seed);
     let Opened { mut log, snapshots, .. } = reopen(dir).unwrap();
     let mut term = log.read_vote().await.unwrap().map_or(0, |vote| vote.leader_id.term);
     loop {
         let state = log.get_log_state().await.unwrap();
         let next = state.last_log_id.map_or(0, |id| id.index + 1);
-        match luck.random_range(0..100) {
+        match rng.random_range(0..100) {
             0..3 => {
                 term += 1;
                 log.save_vote(&Vote::new(term, 7)).await.unwrap();
                 say(&format!("voted {term}\n"));
             }
             3..6 if next > 10 => {
-                let after = log_id(0, next - luck.random_range(2..6));
+                let after = log_id(0, next - rng.random_range(2..6));
                 if state.last_purged_log_id < Some(after) {
                     say(&format!("truncating {}\n", after.index));
                     log.truncate_after(Some(after)).await.unwrap();
                 }
             }
             6..8 if next > 100 => {
-                let upto = log_id(0, next - luck.random_range(1..100));
+                let upto = log_id(0, next - rng.random_range(1..100));
                 say(&format!("purging {}\n", upto.index));
                 snapshots.save(&snapshot_meta(upto), vec![7; 10_000].into()).await.unwrap();
                 log.purge(upto).await.unwrap();
             }
             _ => {
-                let count = luck.random_range(1..20);
+                let count = rng.random_range(1..20);
                 let entries: Vec<Entry> = (next..next + count)
-                    .map(|index| match luck.random_range(0..20) {
+                    .map(|index| match rng.random_range(0..20) {
                         0 => {
-                            Entry { log_id: log_id(0, index), payload: command(luck.random_range(1..20_000)) }
+                            Entry { log_id: log_id(0, index), payload: command(rng.random_range(1..20_000)) }
                         }
-                        _ => marked(log_id(0, index), luck.random()),
+                        _ => marked(log_id(0, index), rng.random()),
                     })
                     .collect();
                 append(&mut log, entries.clone()).await.unwrap();
@@ -131,7 +132,7 @@ async fn write_until_killed(dir: &Path, seed: u64) {
     }
 }
 
-/// Starts a writer, kills it after `life` and gives back what it said.
+/// Starts a writer, kills it after `life`, and returns its output.
 fn run_and_kill(dir: &Path, seed: u64, life: Duration) -> String {
     let mut writer = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "the_writer", "--nocapture", "--quiet"])
@@ -146,13 +147,13 @@ fn run_and_kill(dir: &Path, seed: u64, life: Duration) -> String {
         pipe.read_to_string(&mut said).unwrap();
         said
     });
-    // Not a wait for anything: the moment of the kill is the input of the test.
+    // A fixed sleep is right here: the moment of the kill is the input of the test.
     std::thread::sleep(life);
     assert!(writer.try_wait().unwrap().is_none(), "the writer ended by itself");
     writer.kill().unwrap();
     writer.wait().unwrap();
     let said = listener.join().unwrap();
-    // What the test harness says comes first.
+    // The test harness prints its own lines first.
     said.split_once("running 1 test\n").map_or(String::new(), |(_, said)| said.to_owned())
 }
 
@@ -164,17 +165,17 @@ async fn the_writer() {
 }
 
 #[tokio::test]
-async fn all_that_was_acknowledged_is_found_after_a_hundred_kills() {
+async fn a_hundred_kills_lose_no_acknowledged_entry() {
     let dir = tempfile::tempdir().unwrap();
     let seed =
         std::env::var("PRIMACY_TEST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("PRIMACY_TEST_SEED={seed}");
-    let mut luck = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(seed);
     let mut promised = Promised::default();
     let started = Instant::now();
     for kill in 0..KILLS {
-        let life = Duration::from_millis(luck.random_range(LIFE_MS));
-        promised.hear(&run_and_kill(dir.path(), luck.random(), life));
+        let life = Duration::from_millis(rng.random_range(LIFE_MS));
+        promised.hear(&run_and_kill(dir.path(), rng.random(), life));
         let mut opened = reopen(dir.path()).unwrap_or_else(|e| panic!("after kill {kill}: {e}"));
         promised.check(&mut opened).await;
     }

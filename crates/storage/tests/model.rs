@@ -1,5 +1,5 @@
-//! The store against a plain vector: what readers see is the same, before it is durable, after a truncation, far behind
-//! the entries kept in memory, and after reopening.
+//! Compares the store with a plain vector. Readers must see the same entries before these are durable, after
+//! a truncation, for entries that are no longer in memory, and after a restart.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 mod common;
@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use std::fs;
 use std::ops::Range;
 
-/// What the log must be.
+/// The expected log.
 #[derive(Default)]
 struct Model {
     purged: Option<LogId>,
@@ -34,11 +34,11 @@ impl Model {
         self.entries.iter().filter(|entry| range.contains(&entry.log_id.index)).cloned().collect()
     }
 
-    async fn check(&self, log: &mut LogStore, luck: &mut SmallRng) {
+    async fn check(&self, log: &mut LogStore, rng: &mut SmallRng) {
         let state = LogState { last_purged_log_id: self.purged, last_log_id: self.last() };
         assert_eq!(log.get_log_state().await.unwrap(), state);
-        let start = luck.random_range(0..self.next() + 2);
-        let range = start..start + luck.random_range(0..300);
+        let start = rng.random_range(0..self.next() + 2);
+        let range = start..start + rng.random_range(0..300);
         let mut reader = log.get_log_reader().await;
         assert_eq!(reader.try_get_log_entries(range.clone()).await.unwrap(), self.range(&range), "{range:?}");
     }
@@ -50,23 +50,23 @@ async fn append_soon(log: &mut LogStore, entries: Vec<Entry>) {
     log.append(entries, IOFlushed::signal(done)).await.unwrap();
 }
 
-async fn change(model: &mut Model, opened: &mut Opened, term: u64, luck: &mut SmallRng) {
+async fn change(model: &mut Model, opened: &mut Opened, term: u64, rng: &mut SmallRng) {
     let next = model.next();
-    match luck.random_range(0..20) {
+    match rng.random_range(0..20) {
         0 if !model.entries.is_empty() => {
-            let keep = luck.random_range(0..model.entries.len());
+            let keep = rng.random_range(0..model.entries.len());
             model.entries.truncate(keep);
             opened.log.truncate_after(model.last()).await.unwrap();
         }
         1 if model.entries.len() > 200 => {
-            let upto = model.entries[luck.random_range(0..model.entries.len())].log_id;
+            let upto = model.entries[rng.random_range(0..model.entries.len())].log_id;
             model.entries.retain(|entry| entry.log_id.index > upto.index);
             model.purged = Some(upto);
             opened.snapshots.save(&snapshot_meta(upto), "state".into()).await.unwrap();
             opened.log.purge(upto).await.unwrap();
         }
-        2 if luck.random_range(0..10) == 0 => {
-            // A snapshot from the leader, from beyond the end of this log.
+        2 if rng.random_range(0..10) == 0 => {
+            // A snapshot from the leader that covers entries past the end of this log.
             let upto = log_id(term, next + 50);
             *model = Model { purged: Some(upto), entries: Vec::new() };
             opened.snapshots.save(&snapshot_meta(upto), "state".into()).await.unwrap();
@@ -74,7 +74,7 @@ async fn change(model: &mut Model, opened: &mut Opened, term: u64, luck: &mut Sm
         }
         _ => {
             let some: Vec<Entry> =
-                (next..next + luck.random_range(1..60)).map(|index| assorted(log_id(term, index))).collect();
+                (next..next + rng.random_range(1..60)).map(|index| assorted(log_id(term, index))).collect();
             model.entries.extend(some.iter().cloned());
             append_soon(&mut opened.log, some).await;
         }
@@ -82,26 +82,26 @@ async fn change(model: &mut Model, opened: &mut Opened, term: u64, luck: &mut Sm
 }
 
 #[tokio::test]
-async fn readers_see_what_a_plain_vector_would_show() {
+async fn the_log_behaves_like_a_plain_vector() {
     let seed =
         std::env::var("PRIMACY_TEST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("PRIMACY_TEST_SEED={seed}");
-    let mut luck = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let mut model = Model::default();
     for term in 1..6 {
         let mut opened = reopen(dir.path()).unwrap();
-        model.check(&mut opened.log, &mut luck).await;
+        model.check(&mut opened.log, &mut rng).await;
         assert_eq!(all(&mut opened.log).await, model.entries);
         for _ in 0..100 {
-            change(&mut model, &mut opened, term, &mut luck).await;
-            model.check(&mut opened.log, &mut luck).await;
+            change(&mut model, &mut opened, term, &mut rng).await;
+            model.check(&mut opened.log, &mut rng).await;
         }
     }
 }
 
 #[tokio::test]
-async fn entries_far_behind_are_read_from_the_disk() {
+async fn old_entries_are_read_from_the_disk() {
     let dir = tempfile::tempdir().unwrap();
     let mut opened = reopen(dir.path()).unwrap();
     let entry = |index: u64| match index % 100 {
@@ -116,7 +116,7 @@ async fn entries_far_behind_are_read_from_the_disk() {
         let expected: Vec<Entry> = range.clone().filter(|index| *index < 9_000).map(entry).collect();
         assert_eq!(reader.try_get_log_entries(range).await.unwrap(), expected);
     }
-    // Below what is kept in memory, and then on in another term.
+    // Truncate below the entries in memory, then continue in another term.
     opened.log.truncate_after(Some(log_id(1, 2_999))).await.unwrap();
     append_soon(&mut opened.log, vec![marked(log_id(2, 3_000), 1)]).await;
     let joined = reader.try_get_log_entries(2_998..3_100).await.unwrap();
@@ -124,7 +124,7 @@ async fn entries_far_behind_are_read_from_the_disk() {
 }
 
 #[tokio::test]
-async fn the_database_does_not_grow_when_it_is_purged() {
+async fn a_purged_log_does_not_grow() {
     let dir = tempfile::tempdir().unwrap();
     let mut opened = reopen(dir.path()).unwrap();
     let mut sizes = Vec::new();
@@ -136,18 +136,17 @@ async fn the_database_does_not_grow_when_it_is_purged() {
         let upto = log_id(1, round * 1_000 + 900);
         opened.snapshots.save(&snapshot_meta(upto), "state".into()).await.unwrap();
         opened.log.purge(upto).await.unwrap();
-        sizes.push(fs::metadata(dir.path().join("log/sled/db")).unwrap().len() >> 10);
+        let size = |file: fs::DirEntry| file.metadata().unwrap().len() >> 10;
+        let files = fs::read_dir(dir.path().join("log/segments")).unwrap();
+        sizes.push(files.map(|file| size(file.unwrap())).sum::<u64>());
     }
     println!("KiB after each 1000 entries of 350 bytes: {sizes:?}");
     assert!(sizes[29] < 2 * sizes[9], "it grows: {sizes:?}");
-    assert!(
-        fs::read_dir(dir.path().join("log/sled/blobs")).unwrap().next().is_none(),
-        "sled never syncs these"
-    );
+    assert!(sizes.iter().all(|size| *size < 9 << 10), "a segment is left that holds no entry: {sizes:?}");
 }
 
 #[tokio::test]
-async fn a_gap_is_refused() {
+async fn a_gap_in_the_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut opened = reopen(dir.path()).unwrap();
     append(&mut opened.log, vec![marked(log_id(1, 0), 0)]).await.unwrap();
@@ -156,7 +155,7 @@ async fn a_gap_is_refused() {
 }
 
 #[tokio::test]
-async fn an_older_snapshot_does_not_replace_a_newer() {
+async fn an_older_snapshot_does_not_replace_a_newer_one() {
     let dir = tempfile::tempdir().unwrap();
     let opened = reopen(dir.path()).unwrap();
     assert!(opened.snapshots.load().await.unwrap().is_none());

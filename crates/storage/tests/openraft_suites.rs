@@ -1,4 +1,4 @@
-//! openraft's own suites, on this crate's runtime and on its log store with the smallest state machine there is.
+//! Runs openraft's own test suites on this crate's runtime and log store, with a minimal state machine.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 type Snapshot = SnapshotOf<TypeConfig, Bytes>;
 
-/// Remembers how far it applied, and nothing of what.
+/// Stores the last applied entry, but no state.
 #[derive(Clone)]
 struct Machine {
     last: Option<LogId>,

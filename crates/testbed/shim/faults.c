@@ -1,8 +1,9 @@
-/* Faults that need no privilege: the wall clock of a process is stepped, its syncs are slow.
+/* Faults that need no privilege: steps the wall clock of a process, and slows its syncs.
  *
- * Loaded with LD_PRELOAD. TESTBED_PLAN names a file of two 64-bit integers that this process maps and somebody else
- * writes: microseconds that the wall clock is ahead (or behind, below zero), microseconds that each sync takes longer.
- * Monotonic clocks stay as they are, as they do on a host whose time of day is set. */
+ * The process loads this library with LD_PRELOAD. TESTBED_PLAN names a file of two 64-bit integers. The process
+ * maps the file, and a test writes it. The first is how many microseconds the wall clock is ahead (behind, if
+ * negative). The second is how many microseconds longer each sync takes. Monotonic clocks do not change, as on a
+ * host whose time of day is set. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>

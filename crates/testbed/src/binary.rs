@@ -1,11 +1,11 @@
-//! Finding the programs that a deployment starts.
+//! Finds the programs that a deployment starts.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 
-/// The program named by the environment variable `variable`, else `name` on the PATH.
+/// The program at the path in the environment variable `variable`, or else `name` on the PATH.
 pub(crate) fn find(variable: &str, name: &str) -> Result<PathBuf> {
     match std::env::var_os(variable) {
         Some(path) if is_program(Path::new(&path)) => Ok(PathBuf::from(path)),
@@ -16,6 +16,16 @@ pub(crate) fn find(variable: &str, name: &str) -> Result<PathBuf> {
             )
         }),
     }
+}
+
+/// The directory into which `scripts/setup` puts programs that no distribution packages.
+pub(crate) fn cache() -> Result<PathBuf> {
+    let cache = match std::env::var_os("XDG_CACHE_HOME") {
+        Some(cache) if !cache.is_empty() => PathBuf::from(cache),
+        _ => Path::new(&std::env::var_os("HOME").context("neither XDG_CACHE_HOME nor HOME is set")?)
+            .join(".cache"),
+    };
+    Ok(cache.join("primacy"))
 }
 
 /// The first program of this name on the PATH.

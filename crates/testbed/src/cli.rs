@@ -1,4 +1,4 @@
-//! The command line of the binary under test, run as a person would.
+//! Runs the command line of the binary under test, as an operator would.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use serde::de::DeserializeOwned;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// No command of ours takes longer, whatever its own `--timeout` says.
+/// Every `primacy` command ends within this time, whatever its own `--timeout` says.
 const DEADLINE: Duration = Duration::from_mins(2);
 
-/// The binary and the nodes that it talks to.
+/// The binary, and the nodes that it connects to.
 #[derive(Clone, Debug)]
 pub struct Cli {
     /// Path of the `primacy` binary.
@@ -22,24 +22,24 @@ pub struct Cli {
     pub endpoints: Vec<String>,
 }
 
-/// What a command said and how it ended.
+/// The output of a command, and its exit code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CliOutput {
     /// The command line, for messages.
     pub command: String,
     /// The exit code; `None` when a signal ended it.
     pub status: Option<i32>,
-    /// Results.
+    /// The results.
     pub stdout: String,
-    /// Logs and errors.
+    /// The logs and errors.
     pub stderr: String,
 }
 
 impl Cli {
-    /// Runs `primacy --endpoints ... ARGS` and returns what it said, whatever its exit code.
+    /// Runs `primacy --endpoints ... ARGS` and returns its output, whatever its exit code.
     ///
     /// # Errors
-    /// When it cannot be started or does not end within 120 s.
+    /// When the command cannot be started or does not end within 120 s.
     pub async fn run<A: Into<OsString>>(&self, args: impl IntoIterator<Item = A>) -> Result<CliOutput> {
         let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
         let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
@@ -65,10 +65,10 @@ impl Cli {
 }
 
 impl CliOutput {
-    /// The output, when the command succeeded.
+    /// The output, if the command succeeded.
     ///
     /// # Errors
-    /// When its exit code is not 0: the message carries all it said.
+    /// When its exit code is not 0; the message has all its output.
     pub fn success(self) -> Result<Self> {
         let Self { command, status, stdout, stderr } = &self;
         let code = status.map_or("a signal".to_owned(), |code| format!("exit code {code}"));
@@ -76,7 +76,7 @@ impl CliOutput {
         Ok(self)
     }
 
-    /// Its results, read as one JSON value.
+    /// The results, parsed as one JSON value.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_str(&self.stdout).with_context(|| {
             format!("`{}` printed something else than expected: {}", self.command, self.stdout.trim())

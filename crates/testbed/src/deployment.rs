@@ -1,4 +1,4 @@
-//! Three sites on this machine: a cluster of nodes and one Redis group that it looks after.
+//! Three sites on this machine: a cluster of nodes, and one Redis group that it controls.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::{ports, workdir::Workdir};
 
 const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Where the lines of the members' redis.conf come from.
+/// The source of the lines in the members' redis.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberConfig {
-    /// `primacy redis-conf` prints them, as for an operator: fenced on disk.
+    /// `primacy redis-conf` prints them, as for an operator. The members are fenced on disk.
     Printed,
     /// These lines, the same for each member.
     Lines(Vec<String>),
@@ -38,12 +38,16 @@ pub struct DeploymentOptions {
     pub group_settings: Vec<String>,
     /// The members' redis.conf.
     pub member_config: MemberConfig,
-    /// The sites that have a member, the most preferred first; all sites of the nodes when empty.
+    /// Lines after those in each member's redis.conf.
+    pub member_lines: Vec<String>,
+    /// The program of the members; the installed `redis-server` when `None`.
+    pub member_program: Option<PathBuf>,
+    /// The sites that have a member, in order of preference; all sites of the nodes when empty.
     pub member_sites: Vec<String>,
-    /// With `cluster.wan`: (site, host) where the member of a site is not at the host of its node, such as
+    /// With `cluster.wan`: (site, host) of members that are not at the host of their site's node, such as
     /// `("east", "east/redis")`.
     pub member_hosts: Vec<(String, String)>,
-    /// (site, variables) of the member of a site.
+    /// (site, environment variables) of the member at that site.
     pub member_env: Vec<(String, Vec<(String, String)>)>,
 }
 
@@ -55,6 +59,8 @@ impl DeploymentOptions {
             group: "features".to_owned(),
             group_settings: Vec::new(),
             member_config: MemberConfig::Printed,
+            member_lines: Vec::new(),
+            member_program: None,
             member_sites: Vec::new(),
             member_hosts: Vec::new(),
             member_env: Vec::new(),
@@ -71,7 +77,7 @@ impl DeploymentOptions {
     }
 }
 
-/// What `primacy primary` answers.
+/// The answer of `primacy primary`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct PrimaryAnswer {
     /// The group.
@@ -85,7 +91,7 @@ pub struct PrimaryAnswer {
     /// Its address.
     #[serde(default)]
     pub address: Option<String>,
-    /// The epoch that authorised it.
+    /// The epoch under which it is the primary.
     #[serde(default)]
     pub epoch: u64,
     /// The revision of the answer.
@@ -98,7 +104,7 @@ pub struct PrimaryAnswer {
     pub reason: Option<String>,
 }
 
-/// Nodes, Redis servers, and the files between them. Dropping it kills all and removes their data.
+/// Nodes, Redis servers, and their files. Dropping it kills all processes and removes their data.
 #[derive(Debug)]
 pub struct Deployment {
     /// The nodes.
@@ -106,12 +112,12 @@ pub struct Deployment {
     /// The Redis servers.
     pub group: RedisGroup,
     group_settings: Vec<String>,
-    // Last, so that the processes are gone before their data is.
+    // Last, so that the processes end before their data is removed.
     workdir: Workdir,
 }
 
 impl Deployment {
-    /// Starts all processes; the nodes do not know the group yet.
+    /// Starts all processes. The nodes do not know the group yet.
     pub async fn start(options: DeploymentOptions) -> Result<Self> {
         let workdir = Workdir::create()?;
         let mut members = Vec::new();
@@ -121,18 +127,22 @@ impl Deployment {
             member.port = Some(ports::free()?);
             member.credentials.clone_from(&options.cluster.redis);
             member.host = options.member_host(site)?;
+            member.program.clone_from(&options.member_program);
             let of_member = options.member_env.iter().filter(|(of, _)| of == site);
             member.env = of_member.flat_map(|(_, env)| env).cloned().collect();
             members.push((site.clone(), member));
         }
-        let DeploymentOptions { cluster, group, group_settings, member_config, .. } = options;
+        let DeploymentOptions { cluster, group, group_settings, member_config, member_lines, .. } = options;
         let cluster = Cluster::start(cluster).await?;
         configure(&cluster, &workdir, &group, &group_settings, &member_config, &mut members).await?;
+        for (_, member) in &mut members {
+            member.config.extend(member_lines.iter().cloned());
+        }
         let group = RedisGroup::start(group, members).await?;
         Ok(Self { cluster, group, group_settings, workdir })
     }
 
-    /// Starts all, applies the group, and returns when it serves and all standbys replicate.
+    /// Starts all processes, applies the group, and returns when the group serves and all standbys replicate.
     pub async fn start_serving(options: DeploymentOptions) -> Result<Self> {
         let deployment = Self::start(options).await?;
         deployment.apply().await?.success()?;
@@ -146,7 +156,7 @@ impl Deployment {
         self.cli(["apply".into(), "-f".into(), path.into_os_string()]).await
     }
 
-    /// Writes groups.toml and returns where it is.
+    /// Writes groups.toml and returns its path.
     pub fn groups_toml(&self) -> Result<PathBuf> {
         write_groups_toml(&self.workdir, &self.group.toml(&self.group_settings))
     }
@@ -159,16 +169,17 @@ impl Deployment {
         self.cluster.cli().run(args).await
     }
 
-    /// What the group's status says of its fence.
+    /// The fence in the group's status.
     pub async fn fence(&self) -> Result<Value> {
         let status: Value = self.cli(["status", self.group.name(), "-o", "json"]).await?.success()?.json()?;
         Ok(status["groups"][0]["fence"].clone())
     }
 
-    /// The primary stays open only while `min_replicas` of witness and replicas are attached, and they are.
+    /// Checks the fence quorum: the primary needs `min_replicas` attached replicas, the witness included, and
+    /// has them.
     ///
     /// # Errors
-    /// The fence as it is, when it is another one.
+    /// The present fence, if it is another one.
     pub async fn fence_is_whole(&self, min_replicas: u64) -> Result<()> {
         let fence = self.fence().await?;
         let whole = fence["min_replicas"] == min_replicas
@@ -179,12 +190,12 @@ impl Deployment {
         Ok(())
     }
 
-    /// The present primary as the cluster says, linearizable.
+    /// The present primary, by a linearizable read.
     pub async fn primary(&self) -> Result<PrimaryAnswer> {
         self.cli(["primary", self.group.name(), "-o", "json"]).await?.success()?.json()
     }
 
-    /// Waits until the cluster says that `member` serves.
+    /// Waits until `member` is the primary and serves.
     pub async fn wait_primary(&self, member: &str, deadline: Duration) -> Result<PrimaryAnswer> {
         wait_for(&format!("{member} to be primary"), deadline, async || {
             let primary = self.primary().await?;
@@ -216,7 +227,7 @@ impl Deployment {
     }
 }
 
-/// Gives the members the lines of their redis.conf.
+/// Sets the lines of the members' redis.conf.
 async fn configure(
     cluster: &Cluster,
     workdir: &Workdir,

@@ -1,4 +1,4 @@
-//! One HTTP request, for health endpoints: enough for `GET` on loopback and no more.
+//! One HTTP request, for health endpoints: only `GET` on loopback.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 const BODY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// What a server answered.
+/// The answer of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The status code.
@@ -21,7 +21,7 @@ pub struct Response {
 /// `GET path` from `address` (`host:port`).
 ///
 /// # Errors
-/// When nothing answers within `deadline`, or what answers is not HTTP.
+/// When there is no answer within `deadline`, or it is not HTTP.
 pub async fn get(address: &str, path: &str, deadline: Duration) -> Result<Response> {
     timeout(deadline, exchange(address, path))
         .await
@@ -31,7 +31,7 @@ pub async fn get(address: &str, path: &str, deadline: Duration) -> Result<Respon
 
 async fn exchange(address: &str, path: &str) -> Result<Response> {
     let mut stream = TcpStream::connect(address).await?;
-    // 1.0: the server closes the connection and sends no chunks.
+    // With HTTP/1.0 the server closes the connection and sends no chunks.
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut bytes = Vec::new();

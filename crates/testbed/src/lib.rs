@@ -1,12 +1,12 @@
 //! A deployment on this machine: real servers, real nodes, load and a ledger.
 //!
-//! The problem: what Primacy promises can only be believed after real processes were killed, frozen and restarted
-//! under load, and everybody who wants to see that (the demo, the end-to-end tests, the benchmarks) needs the same
-//! parts. The idea: each part is a value that owns its process and its directory and cleans up when it is dropped,
-//! and the load keeps a ledger from which loss, outage and "two wrote at once" are counted afterwards.
+//! The problem: Primacy's promises must be tested with real processes that are killed, frozen and restarted
+//! under load. The demo, the end-to-end tests and the benchmarks need the same parts for that. The idea: each
+//! part is a value that owns its process and its directory, and cleans up when it is dropped. The load keeps
+//! a ledger. Loss, outage and overlap are computed from it afterwards.
 //!
-//! This crate must not know how Primacy decides: it starts the `primacy` binary, speaks its files and its command
-//! line, and judges by what clients of Redis saw.
+//! This crate must not know how Primacy decides. It starts the `primacy` binary, uses its files and its
+//! command line, and judges by what clients of Redis saw.
 
 mod binary;
 pub mod cli;
@@ -23,6 +23,7 @@ pub mod redis_group;
 pub mod redis_sentinel;
 pub mod redis_server;
 pub mod shim;
+pub mod valkey;
 mod wait;
 pub mod wan;
 mod workdir;
@@ -40,6 +41,7 @@ pub use redis_group::RedisGroup;
 pub use redis_sentinel::{RedisSentinel, SentinelOptions};
 pub use redis_server::{RedisOptions, RedisServer};
 pub use shim::{FaultPlan, Shim};
+pub use valkey::{VALKEY_VERSION, valkey_server};
 pub use wait::wait_for;
 pub use wan::{Host, Reject, Verdict, Wan, WanLink, WanOptions};
 pub use workdir::Workdir;

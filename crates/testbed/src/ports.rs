@@ -1,15 +1,15 @@
 //! Free loopback ports.
 //!
-//! The problem: a server must be told its port before it starts, and must find the same port free when it is
-//! restarted; meanwhile other tests of this machine look for ports too, and outgoing connections take them from
-//! the kernel's ephemeral range. The idea: stay below that range, claim a block of ports by a lock on a file for as
-//! long as this process lives, and give each port of a block away once.
+//! The problem: a server must know its port before it starts, and must find the same port free when it
+//! restarts. Meanwhile other tests on this machine look for ports too, and outgoing connections take ports
+//! from the kernel's ephemeral range. The idea: use ports below that range, claim a block of them by a file
+//! lock for the life of this process, and hand out each port of a block once.
 
+use parking_lot::Mutex;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::net::TcpListener;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail};
 
@@ -17,7 +17,8 @@ const FIRST: u16 = 12_000;
 const BLOCK_PORTS: u16 = 50;
 const BLOCKS: u16 = 400;
 
-/// The blocks that this process has claimed. A file stays open, and so locked, until the process ends.
+/// The blocks that this process has claimed. Their lock files stay open, and so locked, until the process
+/// ends.
 struct Claims {
     locks: Vec<File>,
     next: u16,
@@ -27,12 +28,12 @@ struct Claims {
 
 static CLAIMS: Mutex<Claims> = Mutex::new(Claims { locks: Vec::new(), next: 0, end: 0, blocks_tried: 0 });
 
-/// A port of 127.0.0.1 that nobody listens on and that this process has not given away before.
+/// A free port of 127.0.0.1 that this process has not handed out before.
 ///
 /// # Errors
 /// When all blocks are claimed or used up, or the lock files cannot be written.
 pub fn free() -> Result<u16> {
-    let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut claims = CLAIMS.lock();
     loop {
         while claims.next < claims.end {
             let port = claims.next;
@@ -56,7 +57,7 @@ pub fn free_many<const N: usize>() -> Result<[u16; N]> {
 
 fn claim_block(claims: &mut Claims) -> Result<()> {
     let dir = lock_dir()?;
-    // Start where another process probably does not, so that few locks are tried.
+    // Different processes start at different blocks, so that few locks are tried in vain.
     let start = (std::process::id() % u32::from(BLOCKS)) as u16;
     while claims.blocks_tried < BLOCKS {
         let block = (start + claims.blocks_tried * 7) % BLOCKS;
@@ -87,7 +88,7 @@ fn claim_block(claims: &mut Claims) -> Result<()> {
     )
 }
 
-/// One directory a user, because another user's lock files cannot be opened.
+/// One directory for each user, because users cannot open each other's lock files.
 fn lock_dir() -> Result<PathBuf> {
     let dir = std::env::temp_dir().join(format!("primacy-ports-{}", nix::unistd::getuid()));
     DirBuilder::new()
@@ -104,7 +105,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn no_port_is_given_away_twice() {
+    fn no_port_is_handed_out_twice() {
         let threads: Vec<_> = (0..4)
             .map(|_| std::thread::spawn(|| (0..40).map(|_| super::free().unwrap()).collect::<Vec<_>>()))
             .collect();

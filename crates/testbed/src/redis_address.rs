@@ -1,4 +1,4 @@
-//! Where a Redis server is reached, as whom, and the connection to it.
+//! The address of a Redis server, the user, and the connection to it.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use redis::{AsyncConnectionConfig, Client, IntoConnectionInfo, RedisConnectionIn
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Patient enough for a server that is busy; nothing here may hang.
+/// Long enough for a busy server, so that no test hangs.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// An ACL user and its password.
@@ -25,7 +25,7 @@ pub struct Credentials {
 pub struct RedisAddress {
     /// `host:port`.
     pub address: String,
-    /// As whom to connect; `None` is the default user without a password.
+    /// The user; `None` is the default user without a password.
     pub credentials: Option<Credentials>,
 }
 
@@ -71,7 +71,7 @@ impl RedisAddress {
     }
 }
 
-/// Whether a server at `address` answers at all; a refusal (`-NOAUTH`, `-LOADING`) is an answer too.
+/// Checks that Redis answers at `address`. A refusal (`-NOAUTH`, `-LOADING`) is an answer too.
 pub(crate) async fn answers(address: &str) -> Result<()> {
     let mut stream =
         TcpStream::connect(address).await.with_context(|| format!("no connection to {address}"))?;

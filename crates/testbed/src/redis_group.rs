@@ -12,7 +12,7 @@ use crate::redis_server::{RedisOptions, RedisServer};
 use crate::wait::wait_for;
 use crate::wan::Wan;
 
-/// Running members. The first is the most preferred.
+/// The running members, in order of preference.
 #[derive(Debug)]
 pub struct RedisGroup {
     name: String,
@@ -39,8 +39,8 @@ impl RedisGroup {
         Ok(Self { name: name.into(), members: try_join_all(starting).await? })
     }
 
-    /// Starts a group without any coordinator: the first member writable, the others its replicas. Returns when
-    /// their links are up.
+    /// Starts a group without any coordinator: the first member accepts writes, the others are its replicas.
+    /// Returns when their links are up.
     pub async fn start_replicating(
         name: impl Into<String>,
         sites: &[&str],
@@ -50,7 +50,7 @@ impl RedisGroup {
         Self::start_replicating_over(None, name, sites, dir, deadline).await
     }
 
-    /// Like [`RedisGroup::start_replicating`], each server at the host of its site when there is a WAN.
+    /// Like [`RedisGroup::start_replicating`]. With a WAN, each server runs at the host of its site.
     pub async fn start_replicating_over(
         wan: Option<&Wan>,
         name: impl Into<String>,
@@ -85,7 +85,7 @@ impl RedisGroup {
         &self.name
     }
 
-    /// The members' servers, the most preferred first.
+    /// The members' servers, in order of preference.
     pub fn servers(&self) -> impl Iterator<Item = &RedisServer> {
         self.members.iter().map(|member| &member.server)
     }
@@ -137,7 +137,7 @@ impl RedisGroup {
     }
 }
 
-/// Text of groups.toml for one group with members (site, address), the most preferred first.
+/// The text of groups.toml for one group with members (site, address), in order of preference.
 pub(crate) fn groups_toml<'a>(
     name: &str,
     settings: &[String],
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_as_the_contract_says() {
+    fn groups_toml_lists_the_members_by_priority() {
         let members = [("east", "127.0.0.1:1"), ("north", "127.0.0.1:2")];
         let text = groups_toml("features", &["failover = \"manual\"".to_owned()], members.into_iter());
         let expected = r#"[[redis]]

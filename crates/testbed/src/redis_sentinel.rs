@@ -1,4 +1,4 @@
-//! A real Redis Sentinel, to measure against.
+//! A real Redis Sentinel, for comparison in benchmarks.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::wan::Host;
 /// How a Sentinel is set up.
 #[derive(Clone, Debug)]
 pub struct SentinelOptions {
-    /// What messages call it.
+    /// The name in messages.
     pub name: String,
     /// Its own directory, created when missing.
     pub dir: PathBuf,
@@ -27,11 +27,11 @@ pub struct SentinelOptions {
     pub primary: String,
     /// How many Sentinels must agree that the primary is down.
     pub quorum: u32,
-    /// Silence of the primary before it counts as down.
+    /// How long the primary must be silent before it counts as down.
     pub down_after: Duration,
     /// Sentinel's `failover-timeout`.
     pub failover_timeout: Duration,
-    /// Where it runs, with the address of that host; on 127.0.0.1 of this machine when `None`.
+    /// The host on which it runs; 127.0.0.1 of this machine when `None`.
     pub host: Option<Host>,
 }
 
@@ -104,7 +104,7 @@ impl RedisSentinel {
         self.address.connect().await
     }
 
-    /// Waits until it knows this many replicas and other Sentinels; before that it could not fail over.
+    /// Waits until it knows this many replicas and other Sentinels. Before that it cannot fail over.
     pub async fn wait_discovered(&self, replicas: u32, others: u32, deadline: Duration) -> Result<()> {
         let what = format!("Sentinel {} to know {replicas} replicas and {others} others", self.address());
         let expected = format!("status=ok,slaves={replicas},sentinels={}", others + 1);
@@ -112,7 +112,7 @@ impl RedisSentinel {
             let info: String =
                 redis::cmd("INFO").arg("sentinel").query_async(&mut self.connection().await?).await?;
             let seen = info_fields(&info).remove("master0").unwrap_or_default();
-            // The line reads name=...,status=ok,address=...,slaves=2,sentinels=3.
+            // The line has the form name=...,status=ok,address=...,slaves=2,sentinels=3.
             let known =
                 seen.split(',').filter(|part| !part.starts_with("name=") && !part.starts_with("address="));
             if known.collect::<Vec<_>>().join(",") == expected {

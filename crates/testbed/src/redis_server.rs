@@ -1,4 +1,4 @@
-//! A real `redis-server`, with a port and a directory that it keeps over restarts.
+//! A real `redis-server`, which keeps its port and its directory over restarts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -20,24 +20,28 @@ const START_DEADLINE: Duration = Duration::from_secs(10);
 /// How a server is set up.
 #[derive(Clone, Debug)]
 pub struct RedisOptions {
-    /// What messages call it: the member's name.
+    /// The name in messages: that of the member.
     pub name: String,
     /// Its own directory, created when missing: configuration, log, data.
     pub dir: PathBuf,
     /// Its port; a free one when `None`.
     pub port: Option<u16>,
-    /// Lines of redis.conf after ours, which they override: those of `primacy redis-conf`, for instance.
+    /// Further lines of redis.conf, which override the earlier ones: those of `primacy redis-conf`, for
+    /// instance.
     pub config: Vec<String>,
     /// The user of [`RedisServer::connection`]. Created with all rights unless a line of `config` creates it.
     pub credentials: Option<Credentials>,
-    /// Variables of the process.
+    /// Environment variables of the process.
     pub env: Vec<(String, String)>,
-    /// Where it runs, with the address of that host; on 127.0.0.1 of this machine when `None`.
+    /// The host on which it runs; 127.0.0.1 of this machine when `None`.
     pub host: Option<Host>,
+    /// The server's program; the installed `redis-server` when `None`.
+    pub program: Option<PathBuf>,
 }
 
 impl RedisOptions {
-    /// An empty, writable server on a free port that persists nothing and does not make replicas wait.
+    /// An empty server on a free port, which accepts writes, persists nothing, and starts a full copy without
+    /// a delay.
     pub fn new(name: impl Into<String>, dir: impl Into<PathBuf>) -> Self {
         Self {
             name: name.into(),
@@ -47,6 +51,7 @@ impl RedisOptions {
             credentials: None,
             env: Vec::new(),
             host: None,
+            program: None,
         }
     }
 
@@ -71,9 +76,10 @@ impl RedisServer {
     /// Starts a server and waits until it answers.
     ///
     /// # Errors
-    /// When `redis-server` is not installed or does not answer within 10 s; the message carries the end of its log.
+    /// When `redis-server` is not installed or does not answer within 10 s; the message has the end of its
+    /// log.
     pub async fn start(options: RedisOptions) -> Result<Self> {
-        let program = redis_program()?;
+        let program = options.program.clone().map_or_else(redis_program, Ok)?;
         let port = options.port.map_or_else(ports::free, Ok)?;
         std::fs::create_dir_all(&options.dir)
             .with_context(|| format!("cannot create {}", options.dir.display()))?;
@@ -125,29 +131,29 @@ impl RedisServer {
         &self.spec.log
     }
 
-    /// SIGKILL; returns when it is gone.
+    /// SIGKILL; returns when the process has ended.
     pub fn kill(&self) -> Result<()> {
         self.process.kill()
     }
 
-    /// SIGSTOP: its connections stay open and nothing answers.
+    /// SIGSTOP: its connections stay open, and requests get no answer.
     pub fn freeze(&self) -> Result<()> {
         self.process.stop()
     }
 
-    /// SIGCONT: goes on after [`RedisServer::freeze`].
+    /// SIGCONT: continues after [`RedisServer::freeze`].
     pub fn thaw(&self) -> Result<()> {
         self.process.cont()
     }
 
-    /// Starts it again like [`RedisServer::restart`], and returns before it answers.
+    /// Starts it again like [`RedisServer::restart`], but returns before it answers.
     pub fn respawn(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process = Process::start_at(self.host.as_ref(), &self.spec)?;
         Ok(())
     }
 
-    /// Starts it again with the same port, directory and configuration, killing it first when it still runs.
+    /// Starts it again with the same port, directory and configuration. Kills it first if it still runs.
     pub async fn restart(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process = start_and_wait(self.host.as_ref(), &self.spec, &self.address.address).await?;
@@ -174,12 +180,12 @@ impl RedisServer {
     }
 }
 
-/// The program that is server and Sentinel in one.
+/// The program that is both server and Sentinel.
 pub(crate) fn redis_program() -> Result<PathBuf> {
     binary::find("PRIMACY_REDIS_SERVER", "redis-server")
 }
 
-/// Starts what `spec` says, at a host, and waits until Redis answers at `address`.
+/// Starts the program of `spec` at a host, and waits until Redis answers at `address`.
 pub(crate) async fn start_and_wait(
     host: Option<&Host>,
     spec: &ProcessSpec,
@@ -213,7 +219,7 @@ fn conf_text(options: &RedisOptions, port: u16) -> String {
         ip = options.ip(),
     );
     if options.host.is_some() {
-        // There is nobody in such a network but us.
+        // Only processes of this test are in such a network.
         text.push_str("protected-mode no\n");
     }
     if let Some(Credentials { username, password }) = &options.credentials
@@ -250,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn info_is_read_by_name() {
+    fn info_fields_are_found_by_name() {
         let fields = info_fields("# Replication\r\nrole:master\r\nslave0:ip=::1,port=7\r\n");
         assert_eq!(fields["role"], "master");
         assert_eq!(fields["slave0"], "ip=::1,port=7");

@@ -1,7 +1,7 @@
-//! What is beneath a process: its wall clock and how long a sync takes, without any privilege.
+//! Changes the wall clock of a single process and how long its syncs take, without any privilege.
 //!
-//! The problem: to step the clock of one process and not of the machine. The idea: a library that is loaded into it
-//! (`shim/faults.c`) adds what a file says, and the test writes that file.
+//! The problem: a test must step the clock of one process and not that of the machine. The idea: the process
+//! loads a library (`shim/faults.c`) that adds the values in a file, and the test writes that file.
 
 use anyhow::{Context, Result};
 use std::fs::{File, OpenOptions};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/libfaults.so"));
 
-/// The library, in a directory of a test.
+/// The library file in a test's directory.
 #[derive(Debug)]
 pub struct Shim {
     dir: PathBuf,
@@ -18,7 +18,7 @@ pub struct Shim {
 }
 
 impl Shim {
-    /// Puts it where processes can load it.
+    /// Writes the library to a file that processes can load.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -28,7 +28,8 @@ impl Shim {
         Ok(Self { dir: dir.to_owned(), library })
     }
 
-    /// For one process, over its restarts: a clock that is right and syncs that are as fast as they are.
+    /// Creates the plan of one process, for all its restarts. At first it changes neither the clock nor the
+    /// syncs.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -42,7 +43,7 @@ impl Shim {
     }
 }
 
-/// Clock and syncs of one process.
+/// The clock and the syncs of one process.
 #[derive(Debug)]
 pub struct FaultPlan {
     file: File,
@@ -51,13 +52,13 @@ pub struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// The variables of a process that follows this plan.
+    /// The environment variables that make a process follow this plan.
     pub fn env(&self) -> Vec<(String, String)> {
         let text = |path: &Path| path.to_string_lossy().into_owned();
         vec![("LD_PRELOAD".into(), text(&self.library)), ("TESTBED_PLAN".into(), text(&self.path))]
     }
 
-    /// Steps its wall clock so far ahead of the right time, or behind it.
+    /// Sets how far the process's wall clock is ahead of the right time; a negative value sets it behind.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -65,7 +66,7 @@ impl FaultPlan {
         Ok(self.file.write_all_at(&(ms * 1_000).to_ne_bytes(), 0)?)
     }
 
-    /// Has each sync take so much longer.
+    /// Sets how much longer each sync takes.
     ///
     /// # Errors
     /// The file cannot be written.

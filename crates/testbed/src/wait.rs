@@ -1,4 +1,4 @@
-//! Waiting for a condition with a deadline, instead of sleeping and hoping.
+//! Waits for a condition with a deadline, without fixed sleeps.
 
 use std::future::Future;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Asks `probe` every 10 ms until it answers `Ok`; its `Err` means "not yet" and says what is seen instead.
+/// Calls `probe` every 10 ms until it returns `Ok`. Its `Err` means "not yet" and says what it found instead.
 ///
 /// # Errors
-/// When `deadline` has passed: the message says what was waited for, how long, and what was seen last. A probe that
-/// hangs is cut off at the deadline.
+/// When `deadline` has passed; the message says what was awaited, for how long, and what was found last. A
+/// probe that hangs is cancelled at the deadline.
 pub async fn wait_for<T, F, Fut>(what: &str, deadline: Duration, mut probe: F) -> Result<T>
 where
     F: FnMut() -> Fut,
@@ -46,7 +46,7 @@ mod tests {
     use std::cell::Cell;
 
     #[tokio::test]
-    async fn returns_what_the_probe_found() {
+    async fn wait_for_returns_the_value_of_the_probe() {
         let looks = Cell::new(0);
         let found = wait_for("three looks", Duration::from_secs(5), || async {
             looks.set(looks.get() + 1);
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_error_says_what_was_awaited_and_what_was_seen() {
+    async fn the_error_names_the_condition_and_the_last_finding() {
         let error =
             wait_for("a standby", Duration::from_millis(40), || async { Err::<(), _>(anyhow!("link down")) })
                 .await
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_probe_that_hangs_is_cut_off() {
+    async fn a_probe_that_hangs_is_cancelled() {
         let error = wait_for("an answer", Duration::from_millis(40), std::future::pending::<Result<()>>)
             .await
             .unwrap_err();

@@ -1,14 +1,15 @@
-//! The directory of a deployment: gone when it is dropped, unless somebody wants to look into it.
+//! The directory of a deployment. It is removed on drop, unless an operator wants to keep it.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use tempfile::TempDir;
 
-/// Set to anything, it keeps the directories of deployments, with logs and data, for a look afterwards.
+/// If this variable is set, the directories of deployments are kept, with logs and data.
 const KEEP: &str = "PRIMACY_TESTBED_KEEP";
 
-/// A temporary directory that is removed on drop, or kept and named in the log when `PRIMACY_TESTBED_KEEP` is set.
+/// A temporary directory that is removed on drop. If `PRIMACY_TESTBED_KEEP` is set, it is kept, and its path
+/// is logged.
 #[derive(Debug)]
 pub struct Workdir(Option<TempDir>);
 
@@ -22,13 +23,13 @@ impl Workdir {
         Ok(Self(Some(dir)))
     }
 
-    /// Where it is.
+    /// The path of the directory.
     pub fn path(&self) -> &Path {
-        // Only drop takes the directory out.
+        // Only drop removes the value.
         self.0.as_ref().map_or(Path::new("."), TempDir::path)
     }
 
-    /// A directory below it, created when it is missing.
+    /// A directory below it, created if it is missing.
     pub fn subdir(&self, name: &str) -> Result<PathBuf> {
         let path = self.path().join(name);
         std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
@@ -41,7 +42,7 @@ impl Drop for Workdir {
         if std::env::var_os(KEEP).is_some()
             && let Some(dir) = self.0.take()
         {
-            // Not within the macro, which evaluates nothing when nobody listens.
+            // Outside the macro, which does not evaluate its arguments when the log level is off.
             let kept = dir.keep();
             tracing::warn!("kept {}", kept.display());
         }

@@ -1,5 +1,5 @@
-//! The plumbing of a deployment, with a script in the place of the `primacy` binary and real Redis servers: whether
-//! files, processes and command lines are as the contract says. What the real binary does is tested end to end.
+//! The files, processes and command lines of a deployment, with real Redis servers and a script in place of
+//! the `primacy` binary. The end-to-end tests use the real binary.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +16,8 @@ use primacy_testbed::{
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Run as a process of its own by the script: answers `/readyz` where node.toml says.
+/// Only runs when the script starts it as a process of its own. Answers `/readyz` at the address in
+/// node.toml.
 #[test]
 fn stand_in_for_a_node() {
     if std::env::var_os("STAND_IN").is_none() {
@@ -40,7 +41,7 @@ fn script(dir: &Workdir, body: &str) -> PathBuf {
     path
 }
 
-/// east-a is primary from the start, the others replicate from the first address of groups.toml.
+/// The script: east-a is always the primary, and the others replicate from the first address in groups.toml.
 fn stand_in(dir: &Workdir) -> PathBuf {
     let serve = std::env::current_exe().unwrap();
     script(
@@ -63,7 +64,7 @@ esac"#,
 }
 
 #[tokio::test]
-async fn a_deployment_starts_and_settles() {
+async fn a_deployment_starts_with_all_standbys_replicating() {
     let dir = Workdir::create().unwrap();
     let mut options = DeploymentOptions::new(stand_in(&dir));
     options.cluster.redis = Some(Credentials { username: "primacy".into(), password: "secret".into() });
@@ -77,7 +78,7 @@ async fn a_deployment_starts_and_settles() {
 }
 
 #[test]
-fn the_sites_of_a_deployment_may_be_far_apart() {
+fn nodes_members_and_load_run_at_the_hosts_of_a_wan() {
     const RTT: Duration = Duration::from_millis(30);
     let mut far = WanOptions::with_rtt(RTT);
     far.hosts = vec!["east/redis".into()];
@@ -115,7 +116,7 @@ fn the_sites_of_a_deployment_may_be_far_apart() {
         assert_eq!(load.finished().await.acked(), 10);
         assert!(start.elapsed() >= 10 * RTT, "{:?}", start.elapsed());
 
-        // Restarted, everything is where it was.
+        // After a restart each process is in the same network as before.
         let before = network(east.process());
         deployment.group.member_mut("east-a").unwrap().restart().await.unwrap();
         assert_eq!(network(deployment.group.member("east-a").unwrap().process()), before);
@@ -155,7 +156,7 @@ async fn nodes_are_killed_frozen_restarted_added_and_discarded() {
 }
 
 #[tokio::test]
-async fn a_node_that_ends_at_once_says_why() {
+async fn the_error_of_a_node_that_cannot_start_has_its_log() {
     let dir = Workdir::create().unwrap();
     let binary = script(&dir, "echo 'unknown key nam, did you mean name?' >&2; exit 2");
     let error = Cluster::start(ClusterOptions::new(binary)).await.unwrap_err().to_string();
@@ -164,7 +165,7 @@ async fn a_node_that_ends_at_once_says_why() {
 }
 
 #[tokio::test]
-async fn dropping_a_cluster_leaves_neither_process_nor_file() {
+async fn dropping_a_cluster_ends_its_processes_and_removes_its_files() {
     let dir = Workdir::create().unwrap();
     let cluster = Cluster::start(ClusterOptions::new(stand_in(&dir))).await.unwrap();
     let (files, pid) = (cluster.dir().to_owned(), cluster.node(1).unwrap().process().pid());

@@ -1,4 +1,4 @@
-//! Real Kafka: started, written to, killed, frozen, restarted.
+//! Starts real Kafka clusters, writes to them, and kills, freezes and restarts brokers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 
 use std::time::Duration;
@@ -31,7 +31,7 @@ async fn produce(cluster: &KafkaCluster, topic: &str, value: &str) -> i64 {
     producer.send(record, DEADLINE).await.unwrap().offset
 }
 
-/// The value at an offset.
+/// The value of the record at an offset.
 async fn read(cluster: &KafkaCluster, topic: &str, offset: i64) -> String {
     let config = client(cluster).set("group.id", "reader").clone();
     let topic = topic.to_owned();
@@ -65,12 +65,12 @@ async fn writes_survive_a_kill(version: KafkaVersion) {
 }
 
 #[tokio::test]
-async fn a_killed_broker_comes_back_with_its_records() {
+async fn a_killed_broker_keeps_its_records() {
     writes_survive_a_kill(KafkaVersion::V4_1).await;
 }
 
 #[tokio::test]
-async fn the_version_before_runs_as_well() {
+async fn kafka_3_9_works_too() {
     if KafkaVersion::V3_9.is_installed() {
         writes_survive_a_kill(KafkaVersion::V3_9).await;
     } else {
@@ -79,7 +79,7 @@ async fn the_version_before_runs_as_well() {
 }
 
 #[tokio::test]
-async fn three_brokers_go_on_without_one() {
+async fn three_brokers_accept_writes_without_one_of_them() {
     let dir = Workdir::create().unwrap();
     let mut options = KafkaOptions::new("east", dir.path());
     options.brokers = 3;

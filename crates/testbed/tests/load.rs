@@ -1,4 +1,5 @@
-//! The load and its ledger against real Redis servers: what was acknowledged, what is lost, who wrote at once.
+//! The load and its ledger with real Redis servers: what was acknowledged, what is lost, and which members
+//! accepted writes at once.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::time::{Duration, Instant};
@@ -60,7 +61,7 @@ async fn every_record_is_acknowledged_once_and_none_is_lost() {
 }
 
 #[tokio::test]
-async fn after_a_flush_everything_is_lost() {
+async fn after_a_flush_all_records_are_lost() {
     let dir = Workdir::create().unwrap();
     let [server] = servers(&dir, ["a"]).await;
     let load = Load::start(LoadOptions { writers: 2, ..small(100) }, only(&server)).unwrap();
@@ -74,12 +75,12 @@ async fn after_a_flush_everything_is_lost() {
 }
 
 #[tokio::test]
-async fn lost_bytes_are_those_of_the_replication_stream() {
+async fn lost_bytes_are_counted_as_in_the_replication_stream() {
     let dir = Workdir::create().unwrap();
     let group = RedisGroup::start_replicating("g", &["east", "west"], dir.path(), DEADLINE).await.unwrap();
     let primary = group.member("east-a").unwrap();
     command(primary, &["CONFIG", "SET", "repl-ping-replica-period", "3600"]).await;
-    // The first write to a database also carries SELECT.
+    // The first write to a database also adds SELECT to the stream.
     command(primary, &["SET", "k", "v"]).await;
     let offset = async || primary.info_field("master_repl_offset").await.unwrap().parse::<u64>().unwrap();
     let before = offset().await;
@@ -90,7 +91,7 @@ async fn lost_bytes_are_those_of_the_replication_stream() {
 }
 
 #[tokio::test]
-async fn a_kill_and_a_restart_show_as_one_gap_and_another_run() {
+async fn a_restart_shows_as_one_gap_and_a_new_run_id() {
     let dir = Workdir::create().unwrap();
     let [mut server] = servers(&dir, ["a"]).await;
     let load = Load::start(small(10_000_000), only(&server)).unwrap();
@@ -104,7 +105,7 @@ async fn a_kill_and_a_restart_show_as_one_gap_and_another_run() {
     let end = Instant::now();
 
     assert!(ledger.failures() > 0);
-    // Answers that were on their way when it was killed are read after the kill: the run tells the two lives apart.
+    // Answers that were on their way at the kill are read after it. The run id shows which process sent them.
     let last = ledger.acks().filter(|ack| ack.run_id == first_run).map(|ack| ack.at).max().unwrap();
     let back = ledger.acks().filter(|ack| ack.run_id != first_run).map(|ack| ack.at).min().unwrap();
     let gap = ledger.longest_gap(last..back);
@@ -113,14 +114,14 @@ async fn a_kill_and_a_restart_show_as_one_gap_and_another_run() {
     assert!(ledger.longest_writer_gap(killed..end).length() >= gap.length());
     assert_eq!(ledger.first_ack_after(last).unwrap().at, back);
     assert_eq!(ledger.last_ack_before(last).unwrap().at, last);
-    // It persists nothing: what was acknowledged before the kill is gone, what came after is there.
+    // The server persists nothing: all records from before the kill are lost, and no later one.
     let lost = ledger.lost(server.redis_address()).await.unwrap();
     assert_eq!(lost.count(), ledger.acks().filter(|ack| ack.at <= last).count() as u64);
     assert!(!ledger.longest_gap(end..end + Duration::from_secs(1)).ended);
 }
 
 #[tokio::test]
-async fn a_refused_record_is_written_to_the_next_member_and_nobody_writes_at_once() {
+async fn a_refused_record_is_written_to_the_new_primary() {
     let dir = Workdir::create().unwrap();
     let mut group =
         RedisGroup::start_replicating("g", &["east", "west"], dir.path(), DEADLINE).await.unwrap();
@@ -140,7 +141,7 @@ async fn a_refused_record_is_written_to_the_next_member_and_nobody_writes_at_onc
 }
 
 #[tokio::test]
-async fn two_independent_servers_that_both_accept_writes_are_found() {
+async fn two_servers_that_accept_writes_at_once_overlap() {
     let dir = Workdir::create().unwrap();
     let [a, b] = servers(&dir, ["a", "b"]).await;
     let options = LoadOptions { strays: vec![target(&a), target(&b)], ..small(10_000_000) };
@@ -161,7 +162,7 @@ async fn two_independent_servers_that_both_accept_writes_are_found() {
 }
 
 #[tokio::test]
-async fn a_frozen_member_that_wakes_up_writable_is_found() {
+async fn a_frozen_member_that_wakes_up_and_accepts_writes_overlaps() {
     let dir = Workdir::create().unwrap();
     let [a, b] = servers(&dir, ["a", "b"]).await;
     let targets = [target(&a), target(&b)];
@@ -170,7 +171,7 @@ async fn a_frozen_member_that_wakes_up_writable_is_found() {
         response_timeout: Duration::from_millis(100),
         ..small(10_000_000)
     };
-    // b begins only once a is frozen, as if it had been promoted then.
+    // b becomes a primary only after a is frozen, as in a failover.
     command(&b, &["REPLICAOF", "127.0.0.1", &a.port().to_string()]).await;
     let load = Load::start(options, StaticLocate::new(targets)).unwrap();
     acked(&load, 500).await;
@@ -194,7 +195,7 @@ async fn a_frozen_member_that_wakes_up_writable_is_found() {
 }
 
 #[tokio::test]
-async fn a_load_ends_by_time_when_there_is_no_primary() {
+async fn a_load_without_a_primary_ends_in_time() {
     let options = LoadOptions { duration_max: Duration::from_millis(200), ..LoadOptions::default() };
     let nobody = format!("127.0.0.1:{}", primacy_testbed::ports::free().unwrap());
     let load = Load::start(options, StaticLocate::new([Target::new("a", nobody)])).unwrap();

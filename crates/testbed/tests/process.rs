@@ -1,4 +1,4 @@
-//! Processes are started, frozen, killed and never left behind.
+//! Processes are started, frozen and killed, and none is left behind.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 use std::time::Duration;
@@ -21,13 +21,13 @@ fn shell(dir: &Workdir, script: &str) -> Process {
 }
 
 fn lives(pid: u32) -> bool {
-    // Its state, not its command line: that is empty for a moment while a program is started, too.
+    // This reads the state and not the command line, which is empty for a moment while a program starts.
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['Z', 'X']))
 }
 
 #[tokio::test]
-async fn an_ended_process_tells_its_status_and_its_last_words() {
+async fn an_ended_process_has_its_exit_code_and_its_log() {
     let dir = Workdir::create().unwrap();
     let process = shell(&dir, "echo one; echo $GREETING; echo oops >&2; exit 7");
     let status = process.wait_exit(DEADLINE).await.unwrap();
@@ -41,7 +41,7 @@ async fn an_ended_process_tells_its_status_and_its_last_words() {
 async fn the_process_id_is_that_of_the_program() {
     let dir = Workdir::create().unwrap();
     let process = shell(&dir, "echo $$; exec sleep 600");
-    wait_for("the program's own word", DEADLINE, async || {
+    wait_for("the process id in the log", DEADLINE, async || {
         let said = process.log_tail(1);
         anyhow::ensure!(said == process.pid().to_string(), "it said {said:?}, not {}", process.pid());
         Ok(())
@@ -51,7 +51,7 @@ async fn the_process_id_is_that_of_the_program() {
 }
 
 #[tokio::test]
-async fn dropping_a_process_kills_its_children_too_even_when_it_is_stopped() {
+async fn dropping_a_stopped_process_kills_its_children_too() {
     let dir = Workdir::create().unwrap();
     let process = shell(&dir, "sleep 600 & echo $!; wait");
     let child: u32 =
@@ -70,7 +70,7 @@ async fn dropping_a_process_kills_its_children_too_even_when_it_is_stopped() {
 }
 
 #[tokio::test]
-async fn sigterm_can_be_waited_for() {
+async fn terminate_waits_for_the_end_of_the_process() {
     let dir = Workdir::create().unwrap();
     let process = shell(&dir, "trap 'echo bye; exit 0' TERM; echo up; while :; do sleep 0.01; done");
     wait_for("the trap", DEADLINE, async || {
@@ -98,7 +98,8 @@ fn a_program_that_does_not_exist_is_refused_at_once() {
     assert!(format!("{error:#}").contains("cannot start nothing (/no/such/program)"), "{error:#}");
 }
 
-/// Run as a process of its own by the test below: starts a child, tells its id and waits to be killed.
+/// Only runs as a process of its own, which the test below starts. Starts a child, prints its id and waits to
+/// be killed.
 #[test]
 fn a_parent_that_will_be_killed() {
     if std::env::var_os("PARENT_TO_KILL").is_none() {
@@ -111,7 +112,7 @@ fn a_parent_that_will_be_killed() {
 }
 
 #[tokio::test]
-async fn a_killed_parent_takes_its_children_along() {
+async fn the_children_of_a_killed_process_are_killed() {
     let dir = Workdir::create().unwrap();
     let parent = Process::start(&ProcessSpec {
         name: "parent".into(),

@@ -1,4 +1,4 @@
-//! Real Redis servers: started, killed, frozen, restarted, replicating, watched by Sentinel.
+//! Real Redis servers are started, killed, frozen and restarted; they replicate, and Sentinels watch them.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ async fn ping(server: &RedisServer) -> anyhow::Result<String> {
 }
 
 #[tokio::test]
-async fn a_killed_server_comes_back_at_the_same_address_as_another_run() {
+async fn a_restarted_server_has_the_same_address_and_a_new_run_id() {
     let dir = Workdir::create().unwrap();
     let mut server = RedisServer::start(RedisOptions::new("east-a", dir.path())).await.unwrap();
     let (address, run_id) = (server.address().to_owned(), server.info_field("run_id").await.unwrap());
@@ -30,7 +30,7 @@ async fn a_killed_server_comes_back_at_the_same_address_as_another_run() {
 }
 
 #[tokio::test]
-async fn a_frozen_server_accepts_connections_and_answers_once_it_is_thawed() {
+async fn a_frozen_server_accepts_connections_and_answers_after_thaw() {
     let dir = Workdir::create().unwrap();
     let server = RedisServer::start(RedisOptions::new("east-a", dir.path())).await.unwrap();
     let mut connection = server.connection().await.unwrap();
@@ -44,7 +44,7 @@ async fn a_frozen_server_accepts_connections_and_answers_once_it_is_thawed() {
 }
 
 #[tokio::test]
-async fn lines_of_the_configuration_count_and_the_user_is_created() {
+async fn the_configuration_lines_and_the_user_are_in_force() {
     let dir = Workdir::create().unwrap();
     let mut options = RedisOptions::new("east-a", dir.path());
     options.config = vec!["user default off".into(), "min-replicas-to-write 1000000".into()];
@@ -56,7 +56,7 @@ async fn lines_of_the_configuration_count_and_the_user_is_created() {
 }
 
 #[tokio::test]
-async fn a_server_that_cannot_start_says_why() {
+async fn the_error_of_a_server_that_cannot_start_has_its_log() {
     let dir = Workdir::create().unwrap();
     let mut options = RedisOptions::new("east-a", dir.path());
     options.config = vec!["no-such-setting 1".into()];

@@ -1,9 +1,9 @@
-//! The network between sites: how fast it is, how it fails, and that nothing is left of it.
+//! The network between sites: its speed, its faults, and that it is removed completely.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use primacy_testbed::load::StaticLocate;
@@ -16,17 +16,17 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What the machine may add to the shortest of many round trips. It may add more to others: the ends are threads of
-/// this test, and wait for their turn when the machine is busy.
+/// What the machine may add to the shortest of many round trips. It may add more to others, because both ends
+/// are threads of this test, which may have to wait for a CPU.
 const SLACK: Duration = Duration::from_millis(5);
 const RTT: Duration = Duration::from_millis(40);
-/// Long enough that what has not come until then will not come.
+/// If nothing arrives within this time, nothing will.
 const SILENCE: Duration = Duration::from_millis(400);
 
-/// One test at a time: they measure time, and count what is left.
+/// Runs one test at a time: the tests measure time, and count remaining threads and files.
 fn alone() -> MutexGuard<'static, ()> {
     static ONE: Mutex<()> = Mutex::new(());
-    ONE.lock().unwrap_or_else(PoisonError::into_inner)
+    ONE.lock()
 }
 
 /// Runs a test in the lab.
@@ -48,7 +48,7 @@ async fn at<T: Send + 'static>(host: &Host, work: impl AsyncFnOnce() -> T + Send
     .unwrap()
 }
 
-/// Echoes what comes, until the WAN is gone. Returns its address.
+/// Starts a server that echoes all bytes until the WAN is removed. Returns its address.
 fn echo_at(host: &Host) -> String {
     let listener = host.enter(|| std::net::TcpListener::bind((host.address(), 0)).unwrap()).unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -65,7 +65,7 @@ fn echo_at(host: &Host) -> String {
     address
 }
 
-/// A connection from a host; it keeps working on the runtime of the caller.
+/// Opens a connection from a host. The connection uses the caller's runtime.
 async fn connect(host: &Host, address: &str) -> std::io::Result<TcpStream> {
     let (host, address) = (host.clone(), address.to_owned());
     let connected = tokio::task::spawn_blocking(move || {
@@ -106,7 +106,7 @@ fn a_wan_is_available() {
 }
 
 #[test]
-fn a_round_trip_takes_the_delays_and_little_more() {
+fn a_round_trip_takes_the_delay_of_both_directions() {
     in_lab(&WanOptions::with_rtt(RTT), async |wan| {
         let echo = echo_at(wan.host("east").unwrap());
         let mut stream = connect(wan.host("west").unwrap(), &echo).await.unwrap();
@@ -115,7 +115,7 @@ fn a_round_trip_takes_the_delays_and_little_more() {
         println!("{RTT:?}: shortest {:?}, median {median:?}, longest {:?}", times[0], times[24]);
         assert!(times[0] >= RTT && times[0] < RTT + SLACK && median < 2 * RTT, "{times:?}");
 
-        // The lab is next to everybody, and a link may differ from the others, each way.
+        // The lab has no delay to any host. A link may differ from the others, and in each direction.
         let mut stream = connect(wan.lab(), &echo).await.unwrap();
         let times = pings(&mut stream, 25).await;
         println!("lab: shortest {:?}, median {:?}", times[0], times[12]);
@@ -129,7 +129,7 @@ fn a_round_trip_takes_the_delays_and_little_more() {
 }
 
 #[test]
-fn a_cut_is_silent_and_heals() {
+fn a_cut_drops_packets_until_it_is_healed() {
     in_lab(&WanOptions::with_rtt(Duration::from_millis(2)), async |wan| {
         let (east, west, north) =
             (wan.host("east").unwrap(), wan.host("west").unwrap(), wan.host("north").unwrap());
@@ -146,7 +146,7 @@ fn a_cut_is_silent_and_heals() {
         assert!(is_silent(&mut from_north).await);
         pings(&mut from_lab, 3).await;
         wan.heal_all();
-        // What was sent meanwhile is sent again, as over any network.
+        // TCP sends the lost bytes again.
         timeout(PATIENCE, from_west.read_u8()).await.unwrap().unwrap();
         timeout(PATIENCE, from_north.read_u8()).await.unwrap().unwrap();
         pings(&mut from_west, 1).await;
@@ -155,7 +155,7 @@ fn a_cut_is_silent_and_heals() {
 }
 
 #[test]
-fn a_one_way_cut_lets_the_question_through_and_not_the_answer() {
+fn a_one_way_cut_passes_requests_and_drops_answers() {
     in_lab(&WanOptions::with_rtt(Duration::from_millis(2)), async |wan| {
         let echo = echo_at(wan.host("east").unwrap());
         wan.cut_one_way("east", "west").unwrap();
@@ -170,7 +170,7 @@ fn a_one_way_cut_lets_the_question_through_and_not_the_answer() {
 }
 
 #[test]
-fn a_firewall_resets_new_connections_only_or_all() {
+fn a_firewall_resets_new_connections_or_all_of_them() {
     in_lab(&WanOptions::with_rtt(RTT), async |wan| {
         let west = wan.host("west").unwrap();
         let echo = echo_at(wan.host("east").unwrap());
@@ -196,7 +196,7 @@ fn a_firewall_resets_new_connections_only_or_all() {
 }
 
 #[test]
-fn a_firewall_that_resets_all_ends_the_connection_at_the_other_end_too() {
+fn a_firewall_that_resets_all_connections_resets_both_ends() {
     in_lab(&WanOptions::with_rtt(Duration::from_millis(2)), async |wan| {
         let east = wan.host("east").unwrap();
         let listener = east.enter(|| std::net::TcpListener::bind((east.address(), 0)).unwrap()).unwrap();
@@ -215,7 +215,7 @@ fn a_firewall_that_resets_all_ends_the_connection_at_the_other_end_too() {
 }
 
 #[test]
-fn a_filter_tells_hosts_of_a_site_apart() {
+fn a_filter_can_reject_a_single_host() {
     let mut options = WanOptions::with_rtt(Duration::from_millis(2));
     options.hosts = vec!["west/clients".into(), "east/clients".into()];
     in_lab(&options, async |wan| {
@@ -234,7 +234,7 @@ fn a_filter_tells_hosts_of_a_site_apart() {
         assert_eq!(connect(west, &echo).await.unwrap_err().kind(), ErrorKind::ConnectionRefused);
         pings(&mut connect(theirs, &echo).await.unwrap(), 1).await;
 
-        // Within a site, too, where nothing is delayed.
+        // A filter also works within a site, where there is no delay.
         let neighbour = wan.host("east/clients").unwrap();
         wan.set_link("east", "west", &WanLink::with_rtt(RTT)).unwrap();
         let times = pings(&mut connect(neighbour, &echo).await.unwrap(), 9).await;
@@ -245,7 +245,7 @@ fn a_filter_tells_hosts_of_a_site_apart() {
 }
 
 #[test]
-fn a_bulk_stream_keeps_to_the_rate_and_is_fast_without_one() {
+fn a_rate_limits_a_stream() {
     const RATE: u64 = 4 << 20;
     in_lab(&WanOptions::with_rtt(Duration::from_millis(10)), async |wan| {
         let (east, west) = (wan.host("east").unwrap(), wan.host("west").unwrap());
@@ -266,7 +266,7 @@ fn a_bulk_stream_keeps_to_the_rate_and_is_fast_without_one() {
     });
 }
 
-/// Sends bytes from one host to another and returns how long it took until the last had come.
+/// Sends bytes from one host to another and returns how long it took until the last one arrived.
 async fn push(to: &Host, from: &Host, bytes: usize) -> Duration {
     let listener = to.enter(|| std::net::TcpListener::bind((to.address(), 0)).unwrap()).unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -283,7 +283,7 @@ async fn push(to: &Host, from: &Host, bytes: usize) -> Duration {
 }
 
 #[test]
-fn redis_is_far_away_and_replicates_over_the_wan() {
+fn redis_replicates_over_the_wan_with_its_delays() {
     in_lab(&WanOptions::with_rtt(RTT), async |wan| {
         let dir = Workdir::create().unwrap();
         let sites = ["east", "north", "west"];
@@ -363,7 +363,7 @@ fn a_load_runs_at_a_host() {
 }
 
 #[test]
-fn names_that_nobody_has_are_refused() {
+fn unknown_sites_and_hosts_are_refused() {
     let mut options = WanOptions::with_rtt(RTT);
     in_lab(&options, async |wan| {
         assert!(wan.cut("east", "south").unwrap_err().to_string().contains("no site south"));
@@ -375,7 +375,7 @@ fn names_that_nobody_has_are_refused() {
     assert!(Wan::start(&options).unwrap_err().to_string().contains("no site south"));
 }
 
-/// The networks that processes and threads of this machine are in.
+/// The networks of all processes and threads on this machine.
 fn networks() -> BTreeSet<String> {
     let links = |dir: std::path::PathBuf| std::fs::read_link(dir.join("ns/net")).ok();
     let tasks = |pid: std::path::PathBuf| std::fs::read_dir(pid.join("task")).into_iter().flatten().flatten();
@@ -388,7 +388,7 @@ fn networks() -> BTreeSet<String> {
 }
 
 #[test]
-fn nothing_is_left_of_a_wan() {
+fn a_wan_leaves_no_threads_files_or_networks() {
     let threads = || {
         let names = std::fs::read_dir("/proc/self/task").unwrap().flatten();
         let names = names.filter_map(|task| std::fs::read_to_string(task.path().join("comm")).ok());
@@ -415,7 +415,7 @@ fn nothing_is_left_of_a_wan() {
         [redis, of("/proc/thread-self/ns/net".to_owned())]
     };
     let inside = Wan::run(&WanOptions::with_rtt(RTT), test).unwrap();
-    // A thread is seen a moment longer than it takes to join it.
+    // A thread is still visible for a moment after it was joined.
     let deadline = Instant::now() + PATIENCE;
     while (threads(), files()) != (0, 0) {
         assert!(Instant::now() < deadline, "{} threads and {} files are left", threads(), files());

@@ -1,9 +1,9 @@
-//! What is wrong with a message, and where.
+//! The error for a wrong message. Names the field.
 
 use crate::refusal::Refusal;
 use tonic::Status;
 
-/// A field that is missing or impossible. The value was not used.
+/// A field is missing or impossible. Its value was not used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {reason}")]
 pub struct WireError {
@@ -14,17 +14,17 @@ pub struct WireError {
 }
 
 impl WireError {
-    /// The field has a value that cannot be.
+    /// The field has an impossible value.
     pub fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { field: field.into(), reason: reason.into() }
     }
 
-    /// The field has no value and needs one; for an `oneof` also: a value that this version does not know.
+    /// A required field is unset. An `oneof` also counts as unset when this version does not know its value.
     pub fn missing(field: impl Into<String>) -> Self {
         Self::new(field, "is missing, or of a kind that this version does not know")
     }
 
-    /// The same error, seen from the message that holds the field.
+    /// Adds the field of the outer message to the path.
     pub fn within(self, outer: &str) -> Self {
         let field = match self.field.as_str() {
             "" => outer.to_owned(),

@@ -1,4 +1,5 @@
-//! What a node says of its gates, on its way to the leader. Ages, not moments: see [`crate::sighting`].
+//! Converts a node's reports about its gates for the leader. They hold ages instead of times: see
+//! [`crate::sighting`].
 
 use crate::convert::parsed;
 use crate::{WireError, v1};
@@ -6,7 +7,7 @@ use primacy_core::view::GateReport;
 use primacy_core::{Epoch, GroupName, Moment};
 use std::time::Duration;
 
-/// A report as this node made it, sent at `now` of this node.
+/// Makes the message for a report that this node sends at `now`, by its own clock.
 pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateReport {
     v1::GateReport {
         group: group.as_str().to_owned(),
@@ -16,7 +17,7 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
     }
 }
 
-/// The report in this node's monotonic time, sent at `sent`.
+/// Reads a report that was sent at `sent`, by this node's clock.
 ///
 /// # Errors
 /// Names the field that is impossible.

@@ -1,19 +1,19 @@
-//! What crosses the wire and what is kept on disk: the generated messages, and the way from them to core's types.
+//! The messages between processes and on disk, and their conversion to and from core's types.
 //!
-//! The problem: bytes from a peer, a client or a disk may be anything, and a rule must never run on a value that
-//! nobody sent. The idea: generated types stay at the edge; every conversion into a core type is fallible and names
-//! the field that is wrong. Nothing is defaulted: an unset `oneof` and the zero of an enumeration are errors. The one
-//! exception is what a later format added: where a record of an older format can lack it, its `.proto` says what
-//! that means.
+//! The problem: bytes from a peer, a client or a disk may be anything, and no rule may run on a value that
+//! was never sent. The idea: only the edge of the program uses generated types. Each conversion to a core
+//! type can fail, and its error names the wrong field. There are no default values: an unset `oneof` and the
+//! zero value of an enumeration are errors. The only exception are fields that a later format added. The
+//! `.proto` file says what such a field means when a record of an older format lacks it.
 //!
 //! This crate must not know sockets, files or rules.
 
 mod convert;
 mod error;
 pub mod gate;
-pub mod holder;
 pub mod mirror;
 pub mod refusal;
+pub mod remote_copy;
 pub mod rescue;
 pub mod sighting;
 pub mod witness;
@@ -22,7 +22,7 @@ pub use convert::{FORMAT, FORMAT_OLDEST, decode_command, decode_state, encode_co
 pub use error::WireError;
 pub use refusal::Refusal;
 
-/// The messages and services of `proto/primacy/v1`, as generated.
+/// The generated messages and services of `proto/primacy/v1`.
 #[allow(
     missing_docs,
     unreachable_pub,

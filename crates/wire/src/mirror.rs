@@ -1,5 +1,5 @@
-//! What nodes say of Kafka clusters and of the mirrors between them, on its way to the leader. Ages, not moments: see
-//! [`crate::sighting`].
+//! Converts a node's reports about Kafka clusters and mirrors for the leader. They hold ages instead of
+//! times: see [`crate::sighting`].
 
 use crate::convert::{chosen, mirror, parsed};
 use crate::v1::server_status::{Cluster, Partitions};
@@ -91,7 +91,7 @@ impl From<v1::MirrorItem> for MirrorItem {
     }
 }
 
-/// A period as this node knows it, sent at `now` of this node.
+/// Makes the message for a period, sent at `now` by this node's clock.
 pub fn period_to_wire(period: &MirrorPeriod, now: Moment) -> v1::MirrorPeriod {
     let age_us = |at: Moment| now.since(at).as_micros() as u64;
     v1::MirrorPeriod {
@@ -113,7 +113,7 @@ fn period_from_wire(period: v1::MirrorPeriod, sent: Moment) -> Result<MirrorPeri
 }
 
 impl v1::MirrorLag {
-    /// Its size; none where there are records whose size nobody knows, because none was copied yet.
+    /// The size in bytes; none when the size of the missing records is unknown, because none was copied yet.
     pub fn known_bytes(&self) -> Option<u64> {
         (self.bytes > 0 || self.records == 0).then_some(self.bytes)
     }
@@ -127,7 +127,7 @@ impl v1::MirrorReport {
     }
 }
 
-/// A report as this node made it or knows it, sent at `now` of this node.
+/// Makes the message for a report that this node sends at `now`, by its own clock.
 pub fn to_wire(
     group: &GroupName,
     member: &MemberName,
@@ -159,7 +159,7 @@ pub fn to_wire(
     }
 }
 
-/// The report in this node's monotonic time, sent at `sent`.
+/// Reads a report that was sent at `sent`, by this node's clock.
 ///
 /// # Errors
 /// Names the field that is impossible.
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_comes_back_as_it_was_and_an_unknown_mode_is_refused() {
+    fn a_report_survives_a_round_trip_and_an_unknown_mode_is_refused() {
         let now = Moment(9_000_000);
         let (group, member) = (GroupName::new("events").unwrap(), MemberName::new("west").unwrap());
         let lag = MirrorLag { records: 3, bytes: 300, ms: 12 };
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_comes_back_as_it_was() {
+    fn a_cluster_status_survives_a_round_trip() {
         let mut leaderless = PartitionList::default();
         leaderless.push("orders", 3);
         let status = ClusterStatus {

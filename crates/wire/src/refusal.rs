@@ -1,8 +1,9 @@
-//! Why a request was refused, for programs.
+//! Why a request was refused, in a form that programs can read.
 //!
-//! The problem: a status code alone does not tell "ask that node instead" from "a rule forbids it". The idea: every
-//! refusal travels as a `google.rpc.ErrorInfo` of domain `primacy` beside the standard code, and comes back as the
-//! same value. A status without it (a proxy, a broken connection) is none of ours and yields nothing.
+//! The problem: a status code alone does not tell "ask that node instead" from "a rule forbids it". The idea:
+//! every refusal carries a `google.rpc.ErrorInfo` of the domain `primacy` beside the standard code, and the
+//! receiver reads the same value from it. A status without it comes from a proxy or a broken connection, and
+//! yields no refusal.
 //!
 //! This module must not know who asks or how the answer is shown.
 
@@ -12,18 +13,18 @@ use std::collections::HashMap;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// The domain of our errors.
+/// The domain of Primacy's errors.
 pub const DOMAIN: &str = "primacy";
 
-/// Longer texts are cut to so many bytes, because they travel in HTTP headers.
+/// Longer texts are truncated to this size in bytes, because they travel in HTTP headers.
 pub const TEXT_BYTES_MAX: usize = 1_024;
 
-/// Who leads, as far as the refusing node knows.
+/// The leader, as far as the refusing node knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderHint {
     /// Its node id.
     pub id: u64,
-    /// Where to dial it, `HOST:PORT`.
+    /// Its address, `HOST:PORT`.
     pub address: String,
     /// Its Raft term.
     pub term: u64,
@@ -32,10 +33,10 @@ pub struct LeaderHint {
 /// Why a request was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Another node leads, or none does at the moment. `UNAVAILABLE`.
+    /// Another node leads, or there is no leader at the moment. `UNAVAILABLE`.
     #[error("{}", not_leader(leader.as_ref()))]
     NotLeader {
-        /// Who does.
+        /// The leader, if known.
         leader: Option<LeaderHint>,
     },
     /// A rule forbids it. `FAILED_PRECONDITION`.
@@ -49,7 +50,7 @@ pub enum Refusal {
     /// The request itself is wrong. `INVALID_ARGUMENT`.
     #[error("{field}: {reason}; {remedy}")]
     Invalid {
-        /// The field or key.
+        /// The field or configuration key.
         field: String,
         /// What is wrong with it.
         reason: String,
@@ -59,32 +60,32 @@ pub enum Refusal {
     /// There is no such group, member or node. `NOT_FOUND`.
     #[error("{message}")]
     NotFound {
-        /// Such as `unknown_group`.
+        /// A code such as `unknown_group`.
         code: String,
-        /// What is missing, and how to find what there is.
+        /// What is missing, and how to list what exists.
         message: String,
     },
-    /// This node is out of touch with the leader for too long to answer. `UNAVAILABLE`.
-    #[error("this node last heard from a leader {age_ms} ms ago, and answers only within {bound_ms} ms")]
+    /// This node has had no contact with a leader for too long to answer. `UNAVAILABLE`.
+    #[error("this node's last contact with a leader was {age_ms} ms ago, the limit is {bound_ms} ms")]
     Stale {
-        /// Milliseconds since it was in touch.
+        /// Milliseconds since the last contact.
         age_ms: u64,
-        /// The bound in milliseconds.
+        /// The limit in milliseconds.
         bound_ms: u64,
     },
-    /// The events that a watch asked for are gone. `OUT_OF_RANGE`.
+    /// The events that a watch asked for have been dropped. `OUT_OF_RANGE`.
     #[error("events are kept from revision {oldest}; list the groups, then watch from there")]
     Compacted {
-        /// The oldest revision from which a watch can begin.
+        /// The oldest revision at which a watch can start.
         oldest: u64,
     },
     /// The deadline passed and the request may or may not take effect. `DEADLINE_EXCEEDED`.
     #[error("{message}")]
     OutcomeUnknown {
-        /// How to find out.
+        /// How to find out whether it took effect.
         message: String,
     },
-    /// It cannot be done now; another try may work. `UNAVAILABLE`.
+    /// Not possible now; another attempt may succeed. `UNAVAILABLE`.
     #[error("{message}")]
     Unavailable {
         /// Why.
@@ -100,7 +101,7 @@ fn not_leader(leader: Option<&LeaderHint>) -> String {
 }
 
 impl Refusal {
-    /// The standard code it travels under.
+    /// The standard gRPC code of the refusal.
     pub fn code(&self) -> Code {
         match self {
             Refusal::NotLeader { .. } | Refusal::Stale { .. } | Refusal::Unavailable { .. } => {
@@ -114,7 +115,7 @@ impl Refusal {
         }
     }
 
-    /// The `reason` of its `ErrorInfo`.
+    /// The `reason` of the refusal's `ErrorInfo`.
     fn word(&self) -> &'static str {
         match self {
             Refusal::NotLeader { .. } => "NOT_LEADER",
@@ -152,7 +153,7 @@ impl Refusal {
         }
     }
 
-    /// The refusal that a status carries; nothing when it carries none of ours, or a damaged one.
+    /// The refusal in a status; none when the status carries no refusal of Primacy, or a damaged one.
     pub fn from_status(status: &Status) -> Option<Refusal> {
         let info = status.get_details_error_info().filter(|info| info.domain == DOMAIN)?;
         let text = |key: &str| info.metadata.get(key).cloned();
@@ -222,7 +223,8 @@ impl From<&Rejected> for Refusal {
     }
 }
 
-/// A check refused an operator's wish: `unknown_group` and `unknown_member` are not found, the rest are rules.
+/// Converts the refusal of an operator's request: `unknown_group` and `unknown_member` become `NotFound`, all
+/// others `Rule`.
 impl From<primacy_core::check::Refusal> for Refusal {
     fn from(refusal: primacy_core::check::Refusal) -> Refusal {
         let (code, message) = (refusal.code.to_owned(), refusal.message);
@@ -250,7 +252,7 @@ impl From<WireError> for Refusal {
 }
 
 impl LeaderHint {
-    /// A hint of these.
+    /// Makes a hint from core's types.
     pub fn new(id: primacy_core::NodeId, address: impl Into<String>, term: Term) -> Self {
         Self { id: id.0, address: address.into(), term: term.0 }
     }

@@ -1,11 +1,12 @@
-//! The promotion that ends a rescue, between the leader and the node beside the candidate.
+//! Converts the promotion at the end of a tail: the leader's request to a node at the candidate's site, and
+//! the result.
 
 use crate::convert::{parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{MemberName, NodeId, Promoted, Promotion};
 use std::time::Duration;
 
-/// What the candidate's node is asked to do at the end of the tail.
+/// Makes the message that asks a node to promote the candidate at the end of the tail.
 pub fn promotion_to(promotion: &Promotion) -> v1::RescuePromotion {
     v1::RescuePromotion {
         expected: promotion.expected.clone(),
@@ -28,7 +29,7 @@ pub fn promotion_from(promotion: v1::RescuePromotion) -> Result<Promotion, WireE
     })
 }
 
-/// What became of it.
+/// Makes the message with the result of the promotion.
 pub fn promoted_to(promoted: &Promoted, took: Duration) -> v1::RescuedPromotion {
     v1::RescuedPromotion {
         lineage: Some((&promoted.lineage).into()),
@@ -57,7 +58,7 @@ mod tests {
     use primacy_core::{Lineage, Position};
 
     #[test]
-    fn both_come_back_as_they_were_and_an_impossible_one_is_refused() {
+    fn promotions_survive_a_round_trip_and_impossible_ones_are_refused() {
         let member = |name: &str| MemberName::new(name).unwrap();
         let promotion = Promotion {
             expected: Some("a".repeat(40)),

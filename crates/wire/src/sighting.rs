@@ -1,10 +1,12 @@
-//! What a node saw of a member, on its way to the leader.
+//! Converts a node's observations of a member for the leader.
 //!
-//! The problem: monotonic clocks of two machines do not compare. The idea: the sender gives ages, the receiver counts
-//! them back from the earliest moment at which the batch can have been sent, so that an observation never looks younger
-//! than it is, and older at most by the time that a message takes.
+//! The problem: the monotonic clocks of two machines cannot be compared. The idea: the sender sends ages. The
+//! receiver subtracts them from the earliest moment at which the batch can have been sent. So an observation
+//! never looks newer than it is, and older at most by the time that a message takes.
 
-use crate::convert::{chosen, each, mirror, parsed, required};
+mod condition;
+
+use crate::convert::{chosen, each, hindrance, mirror, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::view::{
     AttachedReplica, BootFence, ConnectFailure, LinkEnd, MemberRole, MemberStatus, Observation, Reach,
@@ -18,19 +20,23 @@ use v1::server_status::{Attached, Endpoint, Primary, Replica, Role};
 mirror!(LinkEnd { Eof, Reset, Unanswered });
 mirror!(ConnectFailure { Refused, Unreachable, NameUnknown, Protocol });
 
-/// An observation as this node made it, sent at `now` of this node.
+/// Makes the message for an observation that this node sends at `now`, by its own clock.
 pub fn to_wire(group: &GroupName, member: &MemberName, seen: &Observation, now: Moment) -> v1::Sighting {
     use v1::sighting::Reach as Wire;
     let age_us = |at: Moment| now.since(at).as_micros() as u64;
     let reach = match &seen.reach {
         Reach::Up(status) => Wire::Up((&**status).into()),
-        Reach::Down { since, ended, connect, exited_pid, detail } => Wire::Down(v1::Unreached {
-            since_age_us: age_us(*since),
-            ended: ended.map(|e| v1::LinkEnd::from(e).into()),
-            connect: connect.map(|c| v1::ConnectFailure::from(c).into()),
-            exited_pid: *exited_pid,
-            detail: detail.clone(),
-        }),
+        Reach::Down { since, ended, connect, exited_pid, access, busy_since, detail } => {
+            Wire::Down(v1::Unreached {
+                since_age_us: age_us(*since),
+                ended: ended.map(|e| v1::LinkEnd::from(e).into()),
+                connect: connect.map(|c| v1::ConnectFailure::from(c).into()),
+                exited_pid: *exited_pid,
+                access: access.map(|a| v1::AccessFailure::from(a).into()),
+                busy_age_us: busy_since.map(age_us),
+                detail: detail.clone(),
+            })
+        }
     };
     let last_answer = |(at, status): &(Moment, Arc<MemberStatus>)| v1::LastAnswer {
         age_us: age_us(*at),
@@ -46,7 +52,7 @@ pub fn to_wire(group: &GroupName, member: &MemberName, seen: &Observation, now: 
     }
 }
 
-/// The observation in this node's monotonic time, sent at `sent`.
+/// Reads an observation that was sent at `sent`, by this node's clock.
 ///
 /// # Errors
 /// Names the field that is missing or impossible.
@@ -63,7 +69,15 @@ pub fn from_wire(
             let connect =
                 down.connect.map(|c| chosen::<v1::ConnectFailure, _>(c, "down.connect")).transpose()?;
             let since = at(down.since_age_us);
-            Reach::Down { since, ended, connect, exited_pid: down.exited_pid, detail: down.detail }
+            Reach::Down {
+                since,
+                ended,
+                connect,
+                exited_pid: down.exited_pid,
+                access: down.access.and_then(hindrance::access),
+                busy_since: down.busy_age_us.map(at),
+                detail: down.detail,
+            }
         }
     };
     let last_up = match sighting.last_up {
@@ -164,6 +178,7 @@ impl From<&MemberStatus> for v1::ServerStatus {
             clients: status.clients,
             sentinels: status.sentinels,
             boot: Some((&status.boot).into()),
+            condition: Some((&status.condition).into()),
             rtt_us: status.rtt_us,
         }
     }
@@ -186,7 +201,7 @@ impl From<v1::BootFence> for BootFence {
         match Verdict::try_from(verdict) {
             Ok(Verdict::Fenced) => BootFence::Fenced,
             Ok(Verdict::Open) => BootFence::Open { why },
-            // What a later version may say besides is no proof.
+            // A verdict that only a later version knows proves nothing.
             Ok(Verdict::Unproven | Verdict::Unspecified) | Err(_) => BootFence::Unproven { why },
         }
     }
@@ -214,8 +229,9 @@ impl TryFrom<v1::ServerStatus> for MemberStatus {
             sentinels: status.sentinels,
             boot: match status.boot {
                 Some(boot) => boot.into(),
-                None => BootFence::Unproven { why: "its node is of a version that does not look".to_owned() },
+                None => BootFence::Unproven { why: "the version of its node does not check this".to_owned() },
             },
+            condition: status.condition.map(Into::into).unwrap_or_default(),
             rtt_us: status.rtt_us,
         })
     }

@@ -1,6 +1,6 @@
-//! What a node says of its witness connections, on its way to the leader. Ages, not moments: see [`crate::sighting`].
-//!
-//! A report looks younger than it is by its time on the way, never older; so does the last byte that it tells of.
+//! Converts a node's reports about its witness connections for the leader. They hold ages instead of times:
+//! see [`crate::sighting`]. So a report, and the last byte that it names, may look older than they are, but
+//! never newer.
 
 use crate::convert::{chosen, parsed};
 use crate::{WireError, v1};
@@ -8,7 +8,7 @@ use primacy_core::view::WitnessReport;
 use primacy_core::{Epoch, GroupName, Moment};
 use std::time::Duration;
 
-/// A report as this node made it, sent at `now` of this node.
+/// Makes the message for a report that this node sends at `now`, by its own clock.
 pub fn to_wire(group: &GroupName, report: &WitnessReport, now: Moment) -> v1::WitnessReport {
     let age_us = |at: Moment| now.since(at).as_micros() as u64;
     v1::WitnessReport {
@@ -26,7 +26,7 @@ pub fn to_wire(group: &GroupName, report: &WitnessReport, now: Moment) -> v1::Wi
     }
 }
 
-/// The report in this node's monotonic time, sent at `sent`.
+/// Reads a report that was sent at `sent`, by this node's clock.
 ///
 /// # Errors
 /// Names the field that is missing or impossible.

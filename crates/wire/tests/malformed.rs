@@ -1,4 +1,4 @@
-//! Missing and impossible fields are named by their path. Nothing is defaulted.
+//! An error names the path of the missing or impossible field. There are no default values.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -55,7 +55,7 @@ fn command(kind: v1::command::Kind) -> v1::Command {
     v1::Command { format: 1, kind: Some(kind) }
 }
 
-/// Applies `damage` to a good message, and expects the error at that path.
+/// Applies `damage` to a valid message and expects an error for that field.
 fn refused<W, C>(good: W, damage: impl FnOnce(&mut W), field: &str) -> WireError
 where
     W: Clone + Debug,
@@ -70,7 +70,7 @@ where
 }
 
 #[test]
-fn group_specs() {
+fn malformed_group_specs_are_refused() {
     let check = |damage: fn(&mut v1::GroupSpec), field| refused::<_, GroupSpec>(spec(), damage, field);
     check(|s| s.name.clear(), "name");
     check(|s| s.kind = 0, "kind");
@@ -88,7 +88,7 @@ fn group_specs() {
 }
 
 #[test]
-fn transitions() {
+fn malformed_transitions_are_refused() {
     let check =
         |damage: fn(&mut v1::Transition), field| refused::<_, Transition>(transition(), damage, field);
     check(|t| t.from = Some(String::new()), "from");
@@ -102,7 +102,7 @@ fn transitions() {
 }
 
 #[test]
-fn states() {
+fn malformed_states_are_refused() {
     let good = v1::State { format: 1, groups: vec![group()], revision: 9, ..Default::default() };
     let batch = |revision| v1::EventBatch {
         revision,
@@ -130,7 +130,7 @@ fn states() {
 }
 
 #[test]
-fn commands() {
+fn malformed_commands_are_refused() {
     let settle = v1::command::Settle { group: "g".to_owned(), epoch: 1, ..Default::default() };
     let good = command(v1::command::Kind::Settle(settle));
     refused::<_, Command>(good.clone(), |c| c.format = 9, "format");
@@ -143,7 +143,7 @@ fn commands() {
     );
 }
 
-/// What was written before leases and the fence quorum is read, and proves nothing that it did not say.
+/// A record from before leases and the fence quorum is read. Fields that it lacks prove nothing.
 #[test]
 fn records_of_format_1_are_read() {
     let group = v1::Group { primary: Some(primary()), ..group() };
@@ -151,12 +151,12 @@ fn records_of_format_1_are_read() {
     let state = State::try_from(old).unwrap();
     let group = state.groups.values().next().unwrap();
     let spec = &group.spec;
-    assert_eq!((spec.tail_max_bytes, spec.may_kill), (64 << 20, false));
+    assert_eq!((spec.tail_max_bytes, spec.may_kill, spec.busy_max_ms), (64 << 20, false, 10_000));
     assert_eq!((spec.durability, spec.on_no_site), (Durability::Local, OnNoSite::Refuse));
     assert!(spec.members.iter().all(|m| m.probe == Probe::Native));
     let primary = group.primary.as_ref().unwrap();
     assert_eq!(primary.fence, FenceQuorum::default());
-    assert_eq!((primary.witness, primary.holder, primary.degraded), (None, None, false));
+    assert_eq!((primary.witness, primary.copy_node, primary.degraded), (None, None, false));
 
     let fence = v1::command::ConfirmFence {
         group: "g".to_owned(),
@@ -177,16 +177,16 @@ fn records_of_format_1_are_read() {
     assert_eq!((fence, witness), (FenceQuorum::default(), None));
 }
 
-/// The bytes of a proof that an older version wrote: field 2 was called `died`.
+/// The bytes of a proof from an older version, in which field 2 was called `died`.
 #[test]
-fn a_death_of_format_1_is_a_detachment() {
+fn a_proof_of_death_in_format_1_is_read() {
     let bytes = [0x12, 0x00];
     let proof = v1::Proof::decode(bytes.as_slice()).unwrap();
-    assert_eq!(Proof::try_from(proof).unwrap(), Proof::Detached { evidence: vec![] });
+    assert_eq!(Proof::try_from(proof).unwrap(), Proof::ProcessDead { evidence: vec![] });
 }
 
 #[test]
-fn witness_reports() {
+fn malformed_witness_reports_are_refused() {
     let good =
         v1::WitnessReport { group: "g".to_owned(), start_bytes: 3, end_bytes: 5, ..Default::default() };
     let check = |damage: &dyn Fn(&mut v1::WitnessReport), field: &str| {
@@ -200,7 +200,7 @@ fn witness_reports() {
     check(&|r| r.start_bytes = 6, "start_bytes");
 }
 
-/// A node of a later version proposes something that this one does not know: field 99 of the `oneof`.
+/// A node of a later version proposes a command that this version does not know: field 99 of the `oneof`.
 #[test]
 fn an_unknown_kind_of_command_is_an_error() {
     let mut bytes = v1::Command { format: 1, kind: None }.encode_to_vec();
@@ -211,7 +211,7 @@ fn an_unknown_kind_of_command_is_an_error() {
 }
 
 #[test]
-fn sightings() {
+fn malformed_sightings_are_refused() {
     let status = v1::ServerStatus {
         role: Some(v1::server_status::Role::Replica(v1::server_status::Replica {
             port: 6379,
@@ -241,9 +241,10 @@ fn sightings() {
     check(&|s| s.reach = Some(v1::sighting::Reach::Down(down.clone())), "down.ended");
 }
 
-/// Ages beyond the receiver's start saturate, they do not wrap.
+/// An age that reaches back before the receiver's start gives the moment of that start. The subtraction does
+/// not wrap.
 #[test]
-fn an_age_before_our_start_is_our_start() {
+fn an_age_before_the_receivers_start_is_its_start() {
     let down = v1::Unreached { since_age_us: u64::MAX, ..Default::default() };
     let sighting = v1::Sighting {
         group: "g".to_owned(),

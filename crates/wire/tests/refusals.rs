@@ -1,4 +1,4 @@
-//! A refusal comes out of a status as it went in, under the code that the protocol promises.
+//! A status gives back the refusal that was put into it, under the documented gRPC code.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -35,7 +35,7 @@ fn all() -> Vec<(Refusal, Code)> {
 }
 
 #[test]
-fn both_ways() {
+fn a_refusal_survives_a_round_trip() {
     for (refusal, code) in all() {
         let status = Status::from(refusal.clone());
         assert_eq!(status.code(), code, "{refusal:?}");
@@ -45,7 +45,7 @@ fn both_ways() {
 }
 
 #[test]
-fn through_headers() {
+fn a_refusal_survives_http_headers() {
     for (refusal, _) in all() {
         let headers = Status::from(refusal.clone()).into_http::<()>();
         let status = Status::from_header_map(headers.headers()).unwrap();
@@ -54,7 +54,7 @@ fn through_headers() {
 }
 
 #[test]
-fn what_is_not_ours_is_nothing() {
+fn a_foreign_status_yields_no_refusal() {
     let foreign = ErrorDetails::with_error_info("RULE", "elsewhere", [("code", "x")].map(own));
     let unknown = ErrorDetails::with_error_info("FUTURE", DOMAIN, [("code", "x")].map(own));
     let damaged = ErrorDetails::with_error_info("STALE", DOMAIN, [("age_ms", "many")].map(own));
@@ -70,7 +70,7 @@ fn own((key, value): (&str, &str)) -> (String, String) {
 }
 
 #[test]
-fn long_texts_are_cut_at_a_character() {
+fn long_texts_are_truncated_at_a_character() {
     let long = Refusal::Rule { code: "x".to_owned(), message: "é".repeat(4_000) };
     let Some(Refusal::Rule { message, .. }) = Refusal::from_status(&long.into()) else {
         panic!("a rule comes back");
@@ -79,7 +79,7 @@ fn long_texts_are_cut_at_a_character() {
 }
 
 #[test]
-fn what_core_rejects_keeps_its_name() {
+fn a_rejected_command_keeps_its_code() {
     let group: primacy_core::GroupName = "g".parse().unwrap();
     let rejected = Rejected::UnknownGroup { group: group.clone() };
     let refusal = Refusal::from(&rejected);

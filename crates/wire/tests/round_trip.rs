@@ -1,4 +1,4 @@
-//! What is sent is what arrives, for any value; and bytes that nobody sent are refused, never misread.
+//! Every value survives a round trip. Bytes that are not a message are refused.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -63,7 +63,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_refused_or_meant(bytes in prop::collection::vec(any::<u8>(), 0..256)) {
+    fn random_bytes_are_refused_or_decode(bytes in prop::collection::vec(any::<u8>(), 0..256)) {
         if let Ok(command) = decode_command(&bytes) {
             prop_assert_eq!(decode_command(&encode_command(&command)).unwrap(), command);
         }
@@ -120,7 +120,7 @@ proptest! {
 }
 
 #[test]
-fn an_empty_message_is_no_command_and_no_state() {
+fn an_empty_message_is_refused() {
     assert_eq!(decode_command(&[]).unwrap_err().field, "format");
     assert_eq!(decode_state(&[]).unwrap_err().field, "format");
     let fresh = State::default();

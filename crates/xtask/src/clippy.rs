@@ -1,17 +1,17 @@
 //! The lints of the workspace's lint table, in the code and in its tests.
 
 use anyhow::Result;
+use cargo_metadata::Metadata;
 
 use crate::verify::{Check, Report, cargo};
-use crate::workspace::Workspace;
 
 pub(crate) const CHECK: Check = Check {
     name: "clippy",
-    remedy: "mend what clippy names; where it is wrong, an `#[allow]` at the place with the reason beside it",
+    remedy: "fix what clippy reports; where clippy is wrong, add an `#[allow]` there with the reason",
     run,
 };
 
-fn run(workspace: &Workspace) -> Result<Report> {
+fn run(workspace: &Metadata) -> Result<Report> {
     let arguments = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
-    cargo(&workspace.root, &arguments, &[])
+    cargo(workspace, &arguments, &[])
 }

@@ -1,13 +1,13 @@
 //! The documentation builds without a warning: no dead link, no malformed example.
 
 use anyhow::Result;
+use cargo_metadata::Metadata;
 
 use crate::verify::{Check, Report, cargo};
-use crate::workspace::Workspace;
 
-pub(crate) const CHECK: Check = Check { name: "docs", remedy: "mend the comments that rustdoc names", run };
+pub(crate) const CHECK: Check = Check { name: "docs", remedy: "fix the comments that rustdoc names", run };
 
-fn run(workspace: &Workspace) -> Result<Report> {
+fn run(workspace: &Metadata) -> Result<Report> {
     let arguments = ["doc", "--workspace", "--no-deps", "--locked"];
-    cargo(&workspace.root, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
+    cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
 }

@@ -1,21 +1,22 @@
-//! The edges between our crates.
+//! Checks the dependencies of each crate: on other crates of this workspace, and on libraries that shape the
+//! design.
 //!
-//! The problem: layers hold only while nothing depends upwards, and one line in a `Cargo.toml` undoes them unseen.
-//! The idea: every permitted edge stands in the table below; a new one is a decision and changes the table.
+//! The problem: the layers hold only while no crate depends on a higher one, and one line in a `Cargo.toml`
+//! can break them unnoticed. A library that is used everywhere is hard to replace. The idea: the tables below
+//! list what is permitted. A new dependency is a decision, and changes a table.
 
-use anyhow::Result;
+use cargo_metadata::{DependencyKind, Metadata};
 
 use crate::verify::{Check, Report};
-use crate::workspace::{Package, Workspace};
 
 pub(crate) const CHECK: Check = Check {
     name: "edges",
-    remedy: "dependencies point down only; move the code, or, if the layering is meant to change, the table in \
-             crates/xtask/src/edges.rs and crates/ARCHITECTURE.md with it",
-    run,
+    remedy: "dependencies point down only, and few crates use openraft, sled, redis and tonic; move the code, or, if \
+             the design is meant to change, the tables in crates/xtask/src/edges.rs and crates/ARCHITECTURE.md",
+    run: |workspace| Ok(Report::of(check(workspace))),
 };
 
-/// Each crate and the crates of ours that it may depend on.
+/// Each crate, and the crates of this workspace that it may depend on.
 const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("runtime", &["core"]),
@@ -37,62 +38,71 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("xtask", &[]),
 ];
 
-/// What the tests of any crate may use besides.
-const PERMITTED_IN_TESTS: &[&str] = &["testbed"];
+/// The prefix of the packages of this workspace. The name of the directory follows.
+const PREFIX: &str = "primacy-";
 
-fn run(workspace: &Workspace) -> Result<Report> {
-    Ok(Report::of(check(&workspace.packages()?)))
+/// Whether a crate may use a library of others, `dev` only in its tests.
+fn may_use(package: &str, library: &str, dev: bool) -> bool {
+    match library {
+        _ if package == "core" && !dev => library == "thiserror",
+        "sled" => package == "storage",
+        "redis" => {
+            matches!(package, "redis" | "testbed" | "bench") || dev && matches!(package, "client" | "cli")
+        }
+        _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),
+        _ if library.starts_with("tonic") => !matches!(package, "core" | "runtime" | "storage" | "redis"),
+        _ => true,
+    }
 }
 
-fn check(packages: &[Package]) -> Vec<String> {
-    let forbidden = packages.iter().flat_map(forbidden_edges);
-    let stale = PERMITTED
-        .iter()
-        .filter(|(name, _)| !packages.iter().any(|package| package.name == *name))
-        .map(|(name, _)| format!("{name} has a row in the table of edges, and no such crate exists"));
-    forbidden.chain(stale).collect()
+fn check(workspace: &Metadata) -> Vec<String> {
+    let packages = || workspace.packages.iter().map(|package| (short(&package.name), &package.dependencies));
+    let names: Vec<&str> = packages().map(|(name, _)| name).collect();
+    let refused = packages().flat_map(|(name, dependencies)| {
+        dependencies.iter().filter_map(move |d| refusal(name, &d.name, d.kind == DependencyKind::Development))
+    });
+    unmatched(&names).into_iter().chain(refused).collect()
 }
 
-fn forbidden_edges(package: &Package) -> Vec<String> {
-    let Some((_, permitted)) = PERMITTED.iter().find(|(name, _)| *name == package.name) else {
-        return vec![format!("{} has no row in the table of edges", package.name)];
-    };
-    package
-        .dependencies
-        .iter()
-        .filter(|dependency| dependency.ours && !permitted.contains(&dependency.name.as_str()))
-        .filter(|dependency| !(dependency.dev && PERMITTED_IN_TESTS.contains(&dependency.name.as_str())))
-        .map(|dependency| {
-            let kind = if dependency.dev { "in its tests on" } else { "on" };
-            format!("{} must not depend {kind} {}", package.name, dependency.name)
-        })
+fn short(name: &str) -> &str {
+    name.strip_prefix(PREFIX).unwrap_or(name)
+}
+
+/// Crates without a row, and rows without a crate.
+fn unmatched(names: &[&str]) -> Vec<String> {
+    let has_row = |name: &str| PERMITTED.iter().any(|(row, _)| *row == name);
+    let without_row = names.iter().filter(|name| !has_row(name));
+    let without_crate = PERMITTED.iter().filter(|(row, _)| !names.contains(row));
+    without_row
+        .map(|name| format!("{name} has no row in the table of edges"))
+        .chain(without_crate.map(|(row, _)| format!("no crate {row} exists for its row")))
         .collect()
+}
+
+/// Says so if a crate must not have this dependency. `dev` is a dependency of its tests.
+fn refusal(package: &str, dependency: &str, dev: bool) -> Option<String> {
+    let permitted = match dependency.strip_prefix(PREFIX) {
+        Some("testbed") if dev => true,
+        Some(ours) => PERMITTED.iter().any(|(row, below)| *row == package && below.contains(&ours)),
+        None => may_use(package, dependency, dev),
+    };
+    let place = if dev { " in its tests" } else { "" };
+    (!permitted).then(|| format!("{package} must not depend{place} on {dependency}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workspace::sample::packages;
 
-    /// The whole table with one line in place of the crate's own.
-    fn with(line: &str) -> Vec<String> {
-        let changed = line.split(':').next().unwrap_or_default();
-        let mut lines: Vec<String> = PERMITTED
-            .iter()
-            .filter(|(name, _)| *name != changed)
-            .map(|(name, _)| format!("{name}:"))
-            .collect();
-        lines.push(line.to_owned());
-        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        check(&packages(&lines))
-    }
-
-    #[test]
-    fn every_permitted_edge_passes() {
-        let lines: Vec<String> =
-            PERMITTED.iter().map(|(name, permitted)| format!("{name}: {}", permitted.join(", "))).collect();
-        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
-        assert_eq!(check(&packages(&lines)), Vec::<String>::new());
+    /// Checks dependencies such as `core: dev sled`.
+    fn refused(edges: &[&str]) -> Vec<String> {
+        let parts = edges.iter().filter_map(|edge| edge.split_once(": "));
+        parts
+            .filter_map(|(package, dependency)| match dependency.strip_prefix("dev ") {
+                Some(dependency) => refusal(package, dependency, true),
+                None => refusal(package, dependency, false),
+            })
+            .collect()
     }
 
     #[test]
@@ -106,33 +116,45 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_upwards_fails() {
-        assert_eq!(with("core: wire"), ["core must not depend on wire"]);
-        assert_eq!(with("redis: core, consensus"), ["redis must not depend on consensus"]);
-        assert_eq!(with("client: build node"), ["client must not depend on node"]);
+    fn permitted_dependencies_pass() {
+        let permitted = [
+            "redis: primacy-core",
+            "consensus: dev primacy-testbed",
+            "core: thiserror",
+            "core: dev proptest",
+            "storage: sled",
+            "storage: openraft-rt-tokio",
+            "consensus: tonic",
+            "testbed: redis",
+            "cli: dev redis",
+        ];
+        assert_eq!(refused(&permitted), Vec::<String>::new());
     }
 
     #[test]
-    fn tests_may_use_the_testbed_and_nothing_else_from_above() {
-        assert_eq!(with("consensus: dev testbed"), Vec::<String>::new());
-        assert_eq!(with("consensus: testbed"), ["consensus must not depend on testbed"]);
-        assert_eq!(with("core: dev storage"), ["core must not depend in its tests on storage"]);
+    fn other_dependencies_fail() {
+        let forbidden = [
+            "core: primacy-wire",
+            "core: dev primacy-storage",
+            "testbed: primacy-redis",
+            "consensus: primacy-testbed",
+            "core: serde",
+            "core: dev sled",
+            "node: openraft-rt-tokio",
+            "node: dev sled",
+            "client: redis",
+            "storage: tonic-types",
+            "runtime: dev tonic",
+        ];
+        assert_eq!(refused(&forbidden).len(), forbidden.len(), "{:?}", refused(&forbidden));
+        assert_eq!(refused(&["core: dev sled"]), ["core must not depend in its tests on sled"]);
     }
 
     #[test]
-    fn a_published_crate_of_the_same_name_is_not_ours() {
-        assert_eq!(with("testbed: redis!"), Vec::<String>::new());
-        assert_eq!(with("testbed: redis"), ["testbed must not depend on redis"]);
-    }
-
-    #[test]
-    fn a_crate_without_a_row_fails() {
-        assert_eq!(with("gossip:"), ["gossip has no row in the table of edges"]);
-    }
-
-    #[test]
-    fn a_row_without_a_crate_fails() {
-        let failures = check(&packages(&["core:"]));
-        assert_eq!(failures.len(), PERMITTED.len() - 1, "{failures:?}");
+    fn each_crate_has_a_row_and_each_row_a_crate() {
+        let mut names: Vec<&str> = PERMITTED.iter().map(|(name, _)| *name).collect();
+        assert_eq!(unmatched(&names), Vec::<String>::new());
+        names[0] = "gossip";
+        assert_eq!(unmatched(&names).len(), 2, "{:?}", unmatched(&names));
     }
 }

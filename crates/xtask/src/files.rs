@@ -1,18 +1,18 @@
-//! The text files of the repository, whether git knows them yet or not.
+//! Lists the text files of the repository, including those that git does not track yet.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// Directories with a leading dot that are ours; all others belong to tools.
+/// Hidden directories of this repository. All others belong to tools.
 const OUR_HIDDEN: &[&str] = &[".cargo", ".ci"];
 
 /// One text file.
 pub(crate) struct TextFile {
     /// Relative to the root of the repository.
     pub(crate) path: PathBuf,
-    /// All of it.
+    /// The whole text.
     pub(crate) text: String,
 }
 
@@ -23,7 +23,7 @@ impl TextFile {
     }
 }
 
-/// Every file below `root` that is UTF-8, in the order of their paths; build output and tools' directories left out.
+/// All UTF-8 files below `root`, sorted by path, without build output and the directories of tools.
 pub(crate) fn text_files(root: &Path) -> Result<Vec<TextFile>> {
     let mut found = Vec::new();
     let mut pending = vec![root.to_path_buf()];
@@ -31,7 +31,7 @@ pub(crate) fn text_files(root: &Path) -> Result<Vec<TextFile>> {
         for entry in fs::read_dir(&directory).with_context(|| format!("reading {}", directory.display()))? {
             let path = entry?.path();
             if path.is_symlink() {
-                // What it leads to is listed under its own name, or is not ours.
+                // The target has an entry of its own, or lies outside the repository.
             } else if path.is_dir() {
                 pending.extend(is_ours(&path).then_some(path));
             } else if let Ok(text) = fs::read_to_string(&path) {
@@ -45,7 +45,7 @@ pub(crate) fn text_files(root: &Path) -> Result<Vec<TextFile>> {
 
 fn is_ours(directory: &Path) -> bool {
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
-    // Cargo marks its target directories so, wherever they are.
+    // Cargo marks each target directory with this file.
     let is_build_output = directory.join("CACHEDIR.TAG").exists();
     !is_build_output && (!name.starts_with('.') || OUR_HIDDEN.contains(&&*name))
 }

@@ -1,12 +1,12 @@
-//! The formatting of the code.
+//! Checks the formatting of the code.
 
 use anyhow::Result;
+use cargo_metadata::Metadata;
 
 use crate::verify::{Check, Report, cargo};
-use crate::workspace::Workspace;
 
 pub(crate) const CHECK: Check = Check { name: "format", remedy: "cargo fmt --all", run };
 
-fn run(workspace: &Workspace) -> Result<Report> {
-    cargo(&workspace.root, &["fmt", "--all", "--check"], &[])
+fn run(workspace: &Metadata) -> Result<Report> {
+    cargo(workspace, &["fmt", "--all", "--check"], &[])
 }

@@ -1,27 +1,27 @@
-//! The length of source files: one that is too long to hold in the head holds more than one idea.
+//! Checks the length of source files: a file that is too long usually holds more than one idea.
 
 use std::path::Path;
 
 use anyhow::Result;
+use cargo_metadata::Metadata;
 
 use crate::files::{TextFile, text_files};
 use crate::verify::{Check, Report};
-use crate::workspace::Workspace;
 
 pub(crate) const CHECK: Check = Check {
     name: "length",
-    remedy: "split the file where its ideas part: one file a command, a phase, a rule",
+    remedy: "split the file by ideas: one file for each command, phase or rule",
     run,
 };
 
-/// More fails.
+/// A longer file fails the check.
 const LINES_MAX: usize = 600;
 
-/// More is noted.
+/// A longer file is noted.
 const LINES_USUAL: usize = 300;
 
-fn run(workspace: &Workspace) -> Result<Report> {
-    Ok(check(&text_files(&workspace.root)?))
+fn run(workspace: &Metadata) -> Result<Report> {
+    Ok(check(&text_files(workspace.workspace_root.as_std_path())?))
 }
 
 fn check(files: &[TextFile]) -> Report {
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn too_long_fails_and_long_is_noted() {
+    fn a_file_that_is_too_long_fails_and_a_long_one_is_noted() {
         assert_eq!(of_length("a.rs", LINES_MAX + 1).failures, ["a.rs: 601 lines, more than 600"]);
         assert_eq!(of_length("a.rs", LINES_MAX).failures, Vec::<String>::new());
         assert_eq!(of_length("a.rs", LINES_MAX).notes, ["a.rs: 600 lines, more than the usual 300"]);
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_written_rust_counts() {
+    fn generated_files_and_other_languages_do_not_count() {
         for path in ["Cargo.lock", "crates/wire/src/generated/v1.rs"] {
             assert_eq!(of_length(path, LINES_MAX + 1).failures, Vec::<String>::new(), "{path}");
         }

@@ -1,13 +1,13 @@
-//! The licences and sources of everything we depend on, as `deny.toml` permits them.
+//! Checks the licences and sources of all dependencies against `deny.toml`.
 //!
-//! Runs without the network: what it needs was fetched with the dependencies.
+//! It runs without the network: its data was fetched with the dependencies.
 
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
+use cargo_metadata::Metadata;
 
 use crate::verify::{Check, Report, cargo, cargo_program};
-use crate::workspace::Workspace;
 
 pub(crate) const CHECK: Check = Check {
     name: "licences",
@@ -16,10 +16,10 @@ pub(crate) const CHECK: Check = Check {
     run,
 };
 
-fn run(workspace: &Workspace) -> Result<Report> {
+fn run(workspace: &Metadata) -> Result<Report> {
     let installed = Command::new(cargo_program())
         .args(["deny", "--version"])
-        .current_dir(&workspace.root)
+        .current_dir(&workspace.workspace_root)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status()?;
@@ -27,5 +27,5 @@ fn run(workspace: &Workspace) -> Result<Report> {
         return Ok(Report::of(vec!["cargo-deny is not installed: run scripts/setup".to_owned()]));
     }
     let arguments = ["deny", "--offline", "--locked", "check", "licenses", "bans", "sources"];
-    cargo(&workspace.root, &arguments, &[])
+    cargo(workspace, &arguments, &[])
 }

@@ -1,27 +1,24 @@
-//! `cargo xtask`: the checks that the compiler does not do by itself, behind one command for people and for CI.
+//! `cargo xtask`: checks that the compiler does not make, in one command for people and for CI.
 //!
-//! The problem: rules that are only written down rot. The idea: each rule of the house is one check in one file,
-//! says what broke it with file and line, and says how to put it right. What a check looks for is data at the top
-//! of its file.
+//! The problem: written rules are forgotten unless a program checks them. The idea: each rule of the project
+//! is one check in one file. It reports what breaks the rule, with file and line, and how to fix it. What a
+//! check looks for is a table at the top of its file.
 //!
-//! This crate must not know any crate of the product: it reads files and `cargo metadata`, so that it still runs
+//! This crate must not depend on the other crates. It reads files and `cargo metadata`, so that it runs even
 //! when nothing else compiles.
 
 #![allow(clippy::print_stdout)] // the report is what this program is for
 
 mod clippy;
-mod confine;
 mod docs;
 mod edges;
 mod files;
 mod format;
 mod length;
 mod licences;
-mod seam;
 mod sim;
 mod verify;
 mod words;
-mod workspace;
 
 use std::process::ExitCode;
 

@@ -1,11 +1,13 @@
-//! Starts the simulations, built as they must be to be worth their time.
+//! Starts the simulations, each built with the right profile.
 //!
-//! They are programs of their own, so that this crate goes on knowing nothing of the product.
+//! The simulations are separate programs, so that this crate does not depend on the other crates.
 
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use clap::Args;
+
+use crate::verify::cargo_program;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -14,10 +16,9 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// Runs `package`, built with `profile`, with `first` and then the options as they are.
+/// Runs `package`, built with `profile`, with the arguments `first` and then those of `options`.
 pub(crate) fn sim(package: &str, profile: &str, first: &[&str], options: &Options) -> Result<ExitCode> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let status = Command::new(cargo)
+    let status = Command::new(cargo_program())
         .args(["run", "--profile", profile, "--locked", "--quiet", "--package", package, "--"])
         .args(first)
         .args(&options.arguments)

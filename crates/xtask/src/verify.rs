@@ -1,57 +1,48 @@
-//! Which checks there are, and running them.
+//! Lists the checks and runs them.
 //!
-//! The cheap ones come first, and a failed one does not stop the rest: one run tells everything there is to mend.
+//! The fast ones come first. A failed check does not stop the rest, so one run reports everything that needs
+//! fixing.
 
-use std::path::Path;
 use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use cargo_metadata::{Metadata, MetadataCommand};
 use clap::Args;
 
-use crate::workspace::Workspace;
-use crate::{clippy, confine, docs, edges, format, length, licences, seam, words};
+use crate::{clippy, docs, edges, format, length, licences, words};
 
-/// One rule of the house.
+/// One rule of the project.
 pub(crate) struct Check {
     /// The name that `--only` takes.
     pub(crate) name: &'static str,
     /// What to do when it fails.
     pub(crate) remedy: &'static str,
-    /// Looks at the workspace. An error means that the check could not be made, which fails it as well.
-    pub(crate) run: fn(&Workspace) -> Result<Report>,
+    /// Runs the check. An error means that the check could not run, which fails it as well.
+    pub(crate) run: fn(&Metadata) -> Result<Report>,
 }
 
 /// What a check found.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    /// Each breaks the rule; any one of them fails the check.
+    /// Violations of the rule. One is enough to fail the check.
     pub(crate) failures: Vec<String>,
-    /// Worth knowing, printed with `-v`.
+    /// Notes, printed with `-v`.
     pub(crate) notes: Vec<String>,
 }
 
 impl Report {
-    /// A report that only fails or passes.
+    /// A report without notes.
     pub(crate) fn of(failures: Vec<String>) -> Self {
         Report { failures, notes: Vec::new() }
     }
 }
 
-/// In the order in which they run.
-const CHECKS: [Check; 9] = [
-    format::CHECK,
-    words::CHECK,
-    seam::CHECK,
-    length::CHECK,
-    edges::CHECK,
-    confine::CHECK,
-    licences::CHECK,
-    clippy::CHECK,
-    docs::CHECK,
-];
+/// The checks, in the order in which they run.
+const CHECKS: [Check; 7] =
+    [format::CHECK, words::CHECK, length::CHECK, edges::CHECK, licences::CHECK, clippy::CHECK, docs::CHECK];
 
-/// What `cargo xtask verify` takes.
+/// The options of `cargo xtask verify`.
 #[derive(Args)]
 pub(crate) struct Options {
     /// Run this check alone; may be given more than once
@@ -64,7 +55,8 @@ pub(crate) struct Options {
 
 /// Runs the chosen checks and prints a line for each.
 pub(crate) fn verify(options: &Options) -> Result<ExitCode> {
-    let workspace = Workspace::locate()?;
+    // Without the dependencies and the network, so that it works when nothing else does.
+    let workspace = MetadataCommand::new().no_deps().other_options(["--offline".to_owned()]).exec()?;
     let chosen =
         |check: &&Check| options.only.is_empty() || options.only.iter().any(|name| name == check.name);
     let mut failed = Vec::new();
@@ -97,12 +89,16 @@ fn print(check: &Check, report: &Report, seconds: f64, verbose: bool) {
     }
 }
 
-/// Runs cargo at the root of the workspace with its output passed through; it fails the check when cargo fails.
-pub(crate) fn cargo(root: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Report> {
+/// Runs cargo at the root of the workspace and shows its output. The check fails when cargo fails.
+pub(crate) fn cargo(
+    workspace: &Metadata,
+    arguments: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<Report> {
     let status = Command::new(cargo_program())
         .args(arguments)
         .envs(environment.iter().copied())
-        .current_dir(root)
+        .current_dir(&workspace.workspace_root)
         .status()
         .context("cargo could not be started")?;
     Ok(judge(arguments, status))

@@ -1,16 +1,16 @@
-//! Words that must not be in the repository.
+//! Searches the repository for forbidden words.
 //!
-//! The problem: a wrong word spreads by imitation, and a note to do something later is work that nobody sees.
-//! The idea: search for them. On the Redis wire the protocol's own words are right, so the crates that speak it
-//! are exempt from the first rule.
+//! The problem: wrong words spread by imitation, and notes about unfinished work are forgotten. The idea:
+//! search for them. The first rule does not apply to crates that speak the Redis protocol, which has these
+//! words itself.
 
 use std::path::Path;
 
 use anyhow::Result;
+use cargo_metadata::Metadata;
 
 use crate::files::{TextFile, text_files};
 use crate::verify::{Check, Report};
-use crate::workspace::Workspace;
 
 pub(crate) const CHECK: Check = Check {
     name: "words",
@@ -19,10 +19,11 @@ pub(crate) const CHECK: Check = Check {
     run,
 };
 
-/// Roles under their old names, found anywhere in a word and in any case. Spelt in two parts, so that this file passes.
+/// The old names of roles, found in any case and inside words. Each is written in two parts, so that this
+/// file passes.
 const ROLES: [&str; 2] = [concat!("mas", "ter"), concat!("sla", "ve")];
 
-/// Where Redis's own words are read and written.
+/// Where the words of the Redis protocol are allowed.
 const REDIS_SPOKEN: [&str; 8] = [
     "crates/redis",
     "crates/sim/src/conformance",
@@ -34,11 +35,11 @@ const REDIS_SPOKEN: [&str; 8] = [
     "tests",
 ];
 
-/// Marks of unfinished work, found as whole words.
+/// Marks of unfinished work, found only as whole words.
 const MARKS: [&str; 3] = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X")];
 
-fn run(workspace: &Workspace) -> Result<Report> {
-    Ok(Report::of(text_files(&workspace.root)?.iter().flat_map(check).collect()))
+fn run(workspace: &Metadata) -> Result<Report> {
+    Ok(Report::of(text_files(workspace.workspace_root.as_std_path())?.iter().flat_map(check).collect()))
 }
 
 fn check(file: &TextFile) -> Vec<String> {
@@ -84,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn redis_may_be_spoken_where_it_is_spoken_to() {
+    fn old_names_pass_where_the_redis_protocol_needs_them() {
         for path in ["crates/redis/src/a.rs", "crates/client/tests/a.rs", "tests/e2e/src/a.rs", "README.md"] {
             assert_eq!(check_text(path, ROLES[0]), Vec::<String>::new(), "{path}");
         }

@@ -1,7 +1,8 @@
-//! Clients that each send the next request when the last was answered, for a time.
+//! Clients in a closed loop: each sends its next request once the last one was answered.
 //!
-//! The rate is counted over a window that begins after a warm-up and ends before the clients stop, so neither the
-//! first connection nor the last answer distorts it. A loop is bounded in time and in calls, whichever ends first.
+//! The rate is counted over a window that begins after a warm-up and ends before the clients stop, so
+//! neither the first connection nor the last answer distorts it. A loop is bounded in time and in
+//! calls, whichever ends first.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,29 +12,29 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::task::JoinSet;
 
-/// How long and how often at most.
+/// The bounds of a round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    /// Not counted.
+    /// The time before the window, which does not count.
     pub(crate) warm_up: Duration,
-    /// Counted.
+    /// The time in which answers count.
     pub(crate) window: Duration,
-    /// Each client stops after so many calls.
+    /// The number of calls after which each client stops.
     pub(crate) calls_max: u64,
 }
 
-/// Calls of one round.
+/// The calls of one round.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Round {
-    /// Answered in the window, each second.
+    /// Answers a second in the window.
     pub(crate) per_second: f64,
-    /// Answered at all, the warm-up included.
+    /// All answers, including the warm-up.
     pub(crate) answered: u64,
-    /// Failed at all.
+    /// All failures.
     pub(crate) failed: u64,
 }
 
-/// More failures than this share of the answers make a round worthless.
+/// A round with a larger share of failures than this is invalid.
 const FAILED_SHARE_MAX: f64 = 0.01;
 
 #[derive(Default)]
@@ -42,9 +43,9 @@ struct Counters {
     failed: AtomicU64,
 }
 
-/// What a client does again and again.
+/// The request that a client repeats.
 pub(crate) trait Call: Send + 'static {
-    /// One request, until its answer; bounded in time.
+    /// Sends one request and waits for its answer, within a time limit.
     fn call(&mut self) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -66,8 +67,8 @@ pub(crate) async fn run<C: Call>(clients: Vec<C>, bounds: Bounds) -> Result<Roun
     let per_second = (after - before) as f64 / from.elapsed().as_secs_f64();
     let mut last_error = None;
     while let Some(ended) = tasks.join_next().await {
-        let ended = ended.context("a client of the load broke down")?;
-        ensure!(!ended.used_up, "a client sent {} requests before the time was over", bounds.calls_max);
+        let ended = ended.context("a client panicked")?;
+        ensure!(!ended.used_up, "a client sent {} requests before the end of the window", bounds.calls_max);
         last_error = ended.last_error.or(last_error);
     }
     let round = Round {
@@ -78,8 +79,7 @@ pub(crate) async fn run<C: Call>(clients: Vec<C>, bounds: Bounds) -> Result<Roun
     let failed_max = (round.answered as f64 * FAILED_SHARE_MAX) as u64;
     match last_error {
         Some(error) if round.failed > failed_max => {
-            Err(error
-                .context(format!("{} calls failed beside {} that did not", round.failed, round.answered)))
+            Err(error.context(format!("{} calls failed, {} succeeded", round.failed, round.answered)))
         }
         _ => Ok(round),
     }
@@ -103,7 +103,7 @@ async fn one_client(mut client: impl Call, calls_max: u64, until: Instant, count
             Err(error) => {
                 counters.failed.fetch_add(1, Ordering::Relaxed);
                 last_error = Some(error);
-                // A server that refuses everything must not be flooded.
+                // Do not flood a server that refuses everything.
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         }
@@ -141,21 +141,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_rate_is_that_of_the_window() {
+    async fn the_rate_counts_only_answers_in_the_window() {
         let round = run([(); 4].map(|()| Millisecond).into(), BOUNDS).await.unwrap();
-        // A call takes at least 1 ms, of which a busy machine may make more.
+        // A call takes at least 1 ms, and more on a busy machine.
         assert!(round.per_second > 100.0 && round.per_second <= 4_100.0, "{round:?}");
         assert!(round.answered as f64 > round.per_second * 0.1 && round.failed == 0);
     }
 
     #[tokio::test]
-    async fn failures_are_reported_and_their_number_too() {
+    async fn failures_are_reported_with_their_number() {
         let error = run(vec![Failing], BOUNDS).await.unwrap_err();
-        assert!(format!("{error:#}").contains("calls failed beside 0 that did not: no leader"), "{error:#}");
+        assert!(format!("{error:#}").contains("calls failed, 0 succeeded: no leader"), "{error:#}");
     }
 
     #[tokio::test]
-    async fn a_loop_ends_by_its_number_of_calls() {
+    async fn a_client_stops_after_its_last_call() {
         let bounds = Bounds { calls_max: 3, ..BOUNDS };
         let error = run(vec![Millisecond], bounds).await.unwrap_err();
         assert!(error.to_string().contains("sent 3 requests"), "{error}");

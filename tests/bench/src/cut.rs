@@ -1,12 +1,14 @@
-//! The primary's site reaches no other site, while clients reach them all: the fault that makes two writers.
+//! The primary's site is cut off from all other sites, while clients still reach every site. Without a fence
+//! this fault gives two writers.
 //!
-//! There is no peer. Redis Sentinel promotes another member meanwhile, and whoever asked a Sentinel at the lost site
-//! goes on at the old primary without noticing: no outage, and all of it lost.
+//! There is no peer. Redis Sentinel promotes another member, but a client that asked a Sentinel at the lost
+//! site continues to write to the old primary. That client sees no outage, and all its writes are lost.
 //!
-//! The outage ends with the first record that the next primary acknowledges, directly and through a gate, the later of
-//! both. Until the old one shuts, clients that reach it are answered there: that is what may be lost.
+//! The outage ends when the next primary has acknowledged a record both directly and through a
+//! gate. Until the old primary refuses writes, it acknowledges records of the clients that reach
+//! it. Those records may be lost.
 //!
-//! One deployment after the other: a cut is a cut for all that is at the site.
+//! The deployments run one after the other, because a cut affects everything at the site.
 
 use std::path::Path;
 
@@ -26,7 +28,7 @@ pub(crate) fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     over_a_wan(async |wan| measure(binary, plan, &wan).await)
 }
 
-/// Who is where, and how long an outage may last then.
+/// The placement of members and leader, and the longest acceptable outage.
 struct Case {
     name: &'static str,
     text: &'static str,
@@ -94,7 +96,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     for case in cases(plan).iter().filter(|case| case.rounds > 0) {
         let (tally, phases) = outages(binary, wan, case).await?;
         let silence =
-            format!("nobody at all acknowledged a record for {:.0} ms, median", tally.silence()?.median());
+            format!("median time without any acknowledged record {:.0} ms", tally.silence()?.median());
         figures.push(Figure {
             name: case.name,
             title: format!("{FAULT}, {}: outage", case.text),
@@ -109,7 +111,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     let all = Tally::of(&tallies);
     figures.push(Figure {
         name: "cut.overlap",
-        title: format!("{FAULT}: times that two members accepted writes at once"),
+        title: format!("{FAULT}: how often two members accepted writes at the same time"),
         unit: "times",
         ours: all.overlaps()?,
         peer: None,

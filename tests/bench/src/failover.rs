@@ -1,7 +1,7 @@
-//! Failover by kill -9, beside Redis Sentinel.
+//! Failover after kill -9, compared with Redis Sentinel.
 //!
-//! The writers are the same; each side's find the primary in that side's own way. Ours bears further writers, that go
-//! through its gates.
+//! Both sides have the same writers, which find the primary in the usual way of each side. Primacy has
+//! further writers that use its gates.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::progress;
 const GOAL: Goal = Goal::RatioAtMost(1.0 / 20.0);
 const FAULT: &str = "primary killed";
 
-/// Measures outage and loss of both.
+/// Measures outage and loss of both sides.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("failover: starting a deployment of primacy and one of Redis Sentinel");
     let (mut ours, mut peer) = try_join(Ours::start(binary, &[]), SentinelDeployment::start(None)).await?;
@@ -34,7 +34,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     Ok(vec![
         Figure {
             name: "failover.first_ack",
-            title: format!("{FAULT}: first record acknowledged by the next"),
+            title: format!("{FAULT}: time to the next acknowledged record"),
             unit: "ms",
             ours: tally.outage()?,
             peer: sentinel(of_peer.outage()?),

@@ -1,7 +1,7 @@
-//! A figure: samples of ours, samples of what it is measured against, and the goal that their ratio must reach.
+//! A figure: the samples of Primacy, the samples of a peer, and the goal for their ratio.
 //!
-//! The problem: an absolute number says more about the machine than about the program. The idea: both sides are
-//! measured in the same run, turn by turn, and what counts is the ratio of their medians.
+//! The problem: an absolute number says more about the machine than about the program. The idea: measure both
+//! sides in the same run, in turns, and judge the ratio of their medians.
 
 use serde::{Serialize, Serializer};
 use std::fmt;
@@ -13,7 +13,7 @@ pub(crate) struct Samples {
 }
 
 impl Samples {
-    /// `None` when nothing was measured.
+    /// `None` if there are no values.
     pub(crate) fn new(mut values: Vec<f64>) -> Option<Self> {
         values.retain(|value| value.is_finite());
         values.sort_by(f64::total_cmp);
@@ -32,7 +32,7 @@ impl Samples {
         self.sorted[self.n() - 1]
     }
 
-    /// The middle value; of an even number of values the mean of the two in the middle.
+    /// The middle value, or the mean of the two middle values.
     pub(crate) fn median(&self) -> f64 {
         f64::midpoint(self.sorted[(self.n() - 1) / 2], self.sorted[self.n() / 2])
     }
@@ -52,7 +52,7 @@ struct Summary {
     max: f64,
 }
 
-/// What a figure is measured against.
+/// The samples of the system that Primacy is compared with.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Peer {
     pub(crate) name: &'static str,
@@ -60,34 +60,34 @@ pub(crate) struct Peer {
     pub(crate) samples: Samples,
 }
 
-/// What must be reached.
+/// The goal of a figure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Goal {
-    /// Our median is at least so many times the peer's.
+    /// Our median is at least this multiple of the peer's.
     RatioAtLeast(f64),
-    /// Our median is at most so many times the peer's.
+    /// Our median is at most this multiple of the peer's.
     RatioAtMost(f64),
     /// None of our values is above this.
     MaxAtMost(f64),
     /// Our median is not above this.
     MedianAtMost(f64),
-    /// Our median is not above this, or at most so many times the peer's.
+    /// Our median is not above the first number, or at most the second number times the peer's median.
     MedianOrRatioAtMost(f64, f64),
 }
 
 /// One line of the result.
 #[derive(Clone, Debug)]
 pub(crate) struct Figure {
-    /// Short and stable, for programs: `raft.commits_64`.
+    /// A short and stable name for programs, such as `raft.commits_64`.
     pub(crate) name: &'static str,
-    /// In words.
+    /// The description for people.
     pub(crate) title: String,
-    /// Of all values.
+    /// The unit of all values.
     pub(crate) unit: &'static str,
     pub(crate) ours: Samples,
     pub(crate) peer: Option<Peer>,
     pub(crate) goal: Goal,
-    /// How it was measured, where that differs from what the title promises.
+    /// A remark, for example if the measurement differs from what the title suggests.
     pub(crate) note: Option<String>,
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct Figure {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Verdict {
     Met,
-    /// By so much of the goal; of a goal of zero, by no finite part.
+    /// The distance to the goal as a percentage of the goal. It is infinite for a goal of zero.
     Missed {
         percent: f64,
     },
@@ -126,7 +126,7 @@ impl Figure {
         if short <= 0.0 { Verdict::Met } else { Verdict::Missed { percent: short / goal * 100.0 } }
     }
 
-    /// The goal in words: `>= 1.0x etcd`.
+    /// The goal as text, such as `at least 1.00x etcd`.
     pub(crate) fn goal_text(&self) -> String {
         let peer = self.peer.as_ref().map_or("its peer", |peer| peer.name);
         match self.goal {
@@ -178,7 +178,7 @@ struct FigureJson<'a> {
     note: Option<&'a str>,
 }
 
-/// A multiple as people read it: `1.03x`, and `1/24` where it is far below one.
+/// A ratio in readable form: `1.03x`, or `1/24` if it is far below one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ratio(pub(crate) f64);
 
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_one_flat_object_a_figure() {
+    fn json_has_one_flat_object_for_each_figure() {
         let json = serde_json::to_value(figure(&[5.0], &[10.0], Goal::RatioAtLeast(1.0))).unwrap();
         let expected = serde_json::json!({
             "name": "raft.commits_1", "title": "commits/s", "unit": "1/s",

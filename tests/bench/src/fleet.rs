@@ -1,4 +1,4 @@
-//! A cluster that looks after many small groups, each with servers of its own.
+//! A cluster with many small groups, each with its own servers.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -13,36 +13,37 @@ use primacy_testbed::{
 use primacy_wire::v1;
 use primacy_wire::v1::directory_client::DirectoryClient;
 
-/// Servers that are started at the same time.
+/// The number of servers that start at the same time.
 const STARTS_MAX: usize = 8;
-/// Until all groups have a primary and all standbys follow.
+/// The time limit until all groups have a primary and all standbys follow.
 const SERVING_DEADLINE: Duration = Duration::from_mins(2);
 
-/// How many groups, and what kind.
+/// The number and kind of the groups.
 #[derive(Clone, Debug)]
 pub(crate) struct FleetOptions {
     pub(crate) cluster: ClusterOptions,
     pub(crate) groups: usize,
-    /// In each group, one at each of the first sites.
+    /// The number of members of each group, one at each of the first sites.
     pub(crate) members: usize,
-    /// Lines of each group in groups.toml.
+    /// Further lines of each group in groups.toml.
     pub(crate) group_settings: Vec<String>,
-    /// Lines of each server's redis.conf after those that `primacy redis-conf` prints.
+    /// Further lines of each server's redis.conf, after those that `primacy redis-conf` prints.
     pub(crate) redis_config: Vec<String>,
 }
 
-/// Three nodes at three sites that connect to Redis as the user whose rights `primacy redis-conf` prints.
+/// Three nodes at three sites. They connect to Redis as the user with the permissions that
+/// `primacy redis-conf` prints.
 pub(crate) fn cluster_options(binary: &Path) -> ClusterOptions {
     let (username, password) = ("primacy".to_owned(), "bench-secret".to_owned());
     ClusterOptions { redis: Some(Credentials { username, password }), ..ClusterOptions::new(binary) }
 }
 
-/// Nodes and servers. Dropping it kills all and removes their data.
+/// Nodes and servers. Dropping it kills all of them and removes their data.
 pub(crate) struct Fleet {
     pub(crate) cluster: Cluster,
     _servers: Vec<RedisServer>,
     groups: Vec<String>,
-    // Last, so that the processes are gone before their data is.
+    // The last field, so that the processes end before their data is removed.
     _workdir: Workdir,
 }
 
@@ -59,7 +60,8 @@ impl MemberPlan {
 }
 
 impl Fleet {
-    /// Starts all, applies the groups, and returns when each has its primary and its standbys.
+    /// Starts all nodes and servers, applies the groups, and returns when each group has a
+    /// primary and its standbys.
     pub(crate) async fn start(options: FleetOptions) -> Result<Self> {
         let workdir = Workdir::create()?;
         let groups: Vec<String> = (0..options.groups).map(|index| format!("group-{index:03}")).collect();
@@ -147,7 +149,7 @@ fn groups_toml(members: &[MemberPlan], settings: &[String]) -> String {
 }
 
 async fn printed_config(cluster: &Cluster, file: &Path, member: &MemberPlan) -> Result<Vec<String>> {
-    // Any node's file tells the users and their passwords.
+    // Every node's file contains the users and their passwords.
     let node = cluster.nodes().first().context("the cluster has no node")?.dir().join("node.toml");
     let name = member.name();
     let args: [&OsStr; 9] = [

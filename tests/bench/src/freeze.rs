@@ -1,8 +1,8 @@
-//! SIGSTOP: a primary that answers nothing and may wake up. Waited out as it is by default, and killed by the node on its
-//! host where the group allows that, beside Redis Sentinel, which proves nothing.
+//! A primary frozen by SIGSTOP, which answers nothing and may resume. By default the leader waits for the
+//! passive bound. If the group permits it, the node on the primary's host kills the process. The peer is
+//! Redis Sentinel, which promotes without a proof of a fence.
 //!
-//! The outage ends with the first record that the next primary acknowledges, directly and through a gate, the later of
-//! both.
+//! The outage ends when the next primary has acknowledged a record both directly and through a gate.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::progress;
 
 const FAULT: &str = "primary frozen";
 
-/// Measures outage and loss of both.
+/// Measures outage and loss of both sides.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("freeze: starting two deployments of primacy and one of Redis Sentinel");
     let (mut waiting, mut killing, mut peer) = Box::pin(try_join3(
@@ -35,7 +35,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
             let waited = cost(&mut waiting, Fault::Freeze, writers, &key).await?;
             Ok((waited, cost(&mut killing, Fault::Freeze, writers, &key).await?))
         };
-        // Sentinel settles in ten seconds in which it has nothing to do.
+        // Sentinel needs ten idle seconds to settle.
         let ((of_waiting, of_killing), theirs) = try_join(both, count(&mut peer, &trial)).await?;
         progress!("{FAULT}: {of_waiting}; may_kill {of_killing}; peer {theirs}");
         of_waited.add(of_waiting.caused_us, &last_transition(&waiting.deployment).await?);

@@ -1,8 +1,9 @@
-//! What a gate costs, against a direct connection to the same server, which has the same replicas and the same witness
-//! meanwhile; and against HAProxy before that server, which looks at no lease and holds no reply.
+//! The cost of a gate, compared with a direct connection to the same server, which has the same
+//! replicas and the same witness. A second comparison is HAProxy in front of that server, which checks
+//! no lease and holds no reply.
 //!
-//! Throughput with many clients and a pipeline; added latency with one client that sends one by one, since many
-//! clients in a closed loop only show their throughput again.
+//! Many clients with a pipeline measure the throughput. One client without a pipeline measures the added
+//! latency, because the latency of many clients in a closed loop only reflects their throughput.
 
 use std::path::Path;
 
@@ -15,7 +16,7 @@ use crate::plan::{BenchmarkPlan, Plan};
 use crate::progress;
 use crate::redis_benchmark::{Sets, set};
 
-/// What is promised of one kind of replies.
+/// The goals for one kind of replies.
 struct Promise {
     durability: &'static str,
     throughput: &'static str,
@@ -53,7 +54,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Of one way to the server.
+/// The measurements over one path to the server.
 struct Way {
     address: String,
     per_second: Vec<f64>,
@@ -83,7 +84,8 @@ async fn measure(binary: &Path, promise: &Promise, plan: BenchmarkPlan) -> Resul
     progress!("gate: starting a deployment with durability {durability}");
     let setting = format!("durability = {durability:?}");
     let mut options = options(binary, &[&setting]);
-    // One standby: on a small machine every further one takes CPU from what is measured, on both sides.
+    // Only one standby, because on a small machine every further one takes CPU time from the
+    // measurement on both sides.
     options.member_sites = options.cluster.sites.iter().take(2).cloned().collect();
     let mut ours = Ours::start_with(options).await?;
     let primary = ours.ready().await?;
@@ -91,7 +93,7 @@ async fn measure(binary: &Path, promise: &Promise, plan: BenchmarkPlan) -> Resul
     let haproxy = Haproxy::start(&direct).await?;
     let mut ways = [ours.gate_at(site_of(&primary))?, &direct, haproxy.address()].map(Way::new);
     for round in 0..plan.rounds {
-        // Each begins in its turn.
+        // Each path comes first in turn.
         for turn in 0..ways.len() {
             ways[(round + turn) % 3].measure(plan).await?;
         }
@@ -130,13 +132,13 @@ async fn measure(binary: &Path, promise: &Promise, plan: BenchmarkPlan) -> Resul
         },
         Figure {
             name: promise.added,
-            title: format!("gate, {durability}: p50 added, one client"),
+            title: format!("gate, {durability}: added latency (p50), one client"),
             unit: "us",
             ours: samples(added(&by_gate.p50_us, &by_itself.p50_us))?,
             peer: Some(Peer { name: "HAProxy", samples: added_by_haproxy }),
             goal: Goal::MedianAtMost(promise.added_us_max),
             note: Some(format!(
-                "directly {:.0} us, median; added with 50 clients and no pipeline {:.0} us",
+                "median of a direct connection {:.0} us; added with 50 clients and no pipeline {:.0} us",
                 samples(by_itself.p50_us)?.median(),
                 added_many.median()
             )),

@@ -1,4 +1,4 @@
-//! HAProxy as Debian ships it, passing TCP on to one server: what most people put before Redis.
+//! HAProxy from Debian as a TCP relay to one server, a common setup for Redis.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use primacy_testbed::{Process, Workdir, ports, wait_for};
 use tokio::net::TcpStream;
 
 const START_DEADLINE: Duration = Duration::from_secs(10);
-/// Debian keeps it where only root looks.
+/// Debian installs it in a directory that is not on the path of ordinary users.
 const PROGRAM: &str = "/usr/sbin/haproxy";
 
 /// A running relay. Dropping it kills it.
@@ -20,7 +20,7 @@ pub(crate) struct Haproxy {
 }
 
 impl Haproxy {
-    /// Starts it before `server` and waits until it listens.
+    /// Starts HAProxy in front of `server` and waits until it listens.
     pub(crate) async fn start(server: &str) -> Result<Self> {
         let program = PathBuf::from(PROGRAM);
         if !program.exists() {
@@ -47,7 +47,7 @@ impl Haproxy {
         Ok(Self { address, _process: process, _workdir: workdir })
     }
 
-    /// Where clients connect.
+    /// The address for clients.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }

@@ -1,6 +1,6 @@
-//! Finding the primary as a user of the SDK does.
+//! Finds the primary with the SDK, like an application.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -10,10 +10,10 @@ use primacy_client::Client;
 use primacy_client::v1::Primary;
 use primacy_testbed::{Locate, Target};
 
-/// A writer that failed waits so long for news before it looks again and tries again.
+/// After a failure a writer waits this long for news before it tries again.
 const NEWS: Duration = Duration::from_millis(5);
 
-/// One client of the SDK for all writers of a load.
+/// One SDK client for all writers of a load.
 pub(crate) struct SdkLocate {
     client: Client,
     group: String,
@@ -21,7 +21,7 @@ pub(crate) struct SdkLocate {
 }
 
 impl SdkLocate {
-    /// Connects, and looks the group up once, so that the cache is fed before anything happens.
+    /// Connects and looks the group up once, so that the cache has the primary before the fault.
     pub(crate) async fn new(endpoints: Vec<String>, group: &str) -> Result<Self> {
         let client = Client::connect(endpoints).await?;
         let last = client.primary(group).await?;
@@ -45,7 +45,7 @@ impl SdkLocate {
     }
 
     fn last(&self) -> MutexGuard<'_, Option<Primary>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What this machine is while the figures are taken, printed above them.
+//! Describes the machine and its load, printed above the figures.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
@@ -12,18 +12,18 @@ use crate::figure::Samples;
 
 const SYNCS: usize = 50;
 
-/// The machine and how busy it is.
+/// The machine and its load.
 #[derive(Debug, Serialize)]
 pub(crate) struct Machine {
     cores: usize,
-    /// Runnable processes over the last minute, before this run added its own.
+    /// The load average of the last minute, before this run starts its own processes.
     load_average: Option<f64>,
-    /// One write of 256 bytes and one fdatasync, where the logs of both sides lie.
+    /// The duration of one write of 256 bytes with fdatasync, on the disk that has the logs of both sides.
     sync_us: Samples,
 }
 
 impl Machine {
-    /// Looks at it; takes less than a second unless the disk is very slow.
+    /// Measures the machine. This takes less than a second unless the disk is very slow.
     pub(crate) fn look() -> Result<Self> {
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         Ok(Self {
@@ -33,7 +33,7 @@ impl Machine {
         })
     }
 
-    /// In one line.
+    /// The description on one line.
     pub(crate) fn text(&self) -> String {
         let load = self.load_average.map_or("unknown".to_owned(), |load| format!("{load:.1}"));
         format!(
@@ -57,5 +57,5 @@ fn sync_us() -> Result<Samples> {
         file.sync_data()?;
         took_us.push(began.elapsed().as_secs_f64() * 1_000_000.0);
     }
-    Samples::new(took_us).context("the disk was not looked at")
+    Samples::new(took_us).context("the disk was not measured")
 }

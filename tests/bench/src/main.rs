@@ -1,8 +1,8 @@
-//! The figures: how fast, how soon, how frugal, each beside what it is measured against in the same run.
+//! The performance figures of Primacy, each compared with a peer in the same run.
 //!
-//! The problem: a machine that is slow or busy makes every absolute number a story about the machine. The idea: ours
-//! and its peer run on the same machine at the same time, take turns under the same load, and are compared by the
-//! ratio of their medians. Everything runs as real processes that end with this one.
+//! The problem: on a slow or busy machine every absolute number mostly describes the machine. The idea:
+//! Primacy and its peer run on the same machine at the same time and take turns under the same load. The
+//! benchmark compares the ratio of their medians. All processes are real, and they end with the benchmark.
 
 mod closed_loop;
 mod cut;
@@ -40,23 +40,24 @@ use figure::Figure;
 use machine::Machine;
 use plan::Plan;
 
-/// Takes the figures of Primacy, each beside what it is measured against.
+/// Measures the performance of Primacy, each figure beside that of a peer.
 #[derive(Debug, Parser)]
 #[command(name = "primacy-bench")]
 struct Args {
-    /// How results are printed; JSON is one object a line.
+    /// The output format. JSON prints one object a line.
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     output: Format,
-    /// Only these, in any number; all when not given.
+    /// Measures only these subjects, separated by commas. The default is all.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Subject>,
-    /// A short run that shows whether everything works; its figures mean little.
+    /// A short run that only checks whether everything works. Its figures mean little.
     #[arg(long)]
     quick: bool,
-    /// Mirrors a topic between two clusters, for the bench that started this: source, target, topic.
+    /// Mirrors a topic between two clusters: source, target, topic. The benchmark starts
+    /// itself with this option.
     #[arg(long, hide = true, num_args = 3)]
     mirror: Option<Vec<String>>,
-    /// The program to measure; the one beside this program when not given.
+    /// The program to measure. The default is the one in the directory of this program.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
 }
@@ -69,32 +70,32 @@ enum Format {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Subject {
-    /// Commits, reads and a killed leader, beside etcd.
+    /// Commits, reads and a killed leader, compared with etcd.
     Raft,
-    /// A killed primary, beside Redis Sentinel.
+    /// A killed primary, compared with Redis Sentinel.
     Failover,
-    /// The same at sites that are far apart.
+    /// A killed primary at distant sites, compared with Redis Sentinel.
     #[value(alias = "wan_failover")]
     WanFailover,
-    /// A frozen primary, beside Redis Sentinel.
+    /// A frozen primary, compared with Redis Sentinel.
     Freeze,
-    /// A primary whose site is cut off, beside Redis Sentinel.
+    /// A primary whose site is cut off.
     Cut,
-    /// A switchover under load, beside the same by hand.
+    /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
-    /// A gate, beside a direct connection.
+    /// A gate, compared with a direct connection.
     Gate,
-    /// A witness, beside a group without.
+    /// A witness, compared with a group without a witness.
     Witness,
     /// Replies that wait for another site.
     Site,
-    /// Kafka's mirror, beside MirrorMaker 2.
+    /// The Kafka mirror, compared with MirrorMaker 2.
     Kafka,
-    /// The same between sites that are far apart.
+    /// The Kafka mirror between distant sites.
     KafkaFar,
-    /// What consumer groups read twice after a failover, beside MirrorMaker 2.
+    /// Records that consumer groups read twice after a failover, compared with MirrorMaker 2.
     KafkaReaders,
-    /// Memory and CPU of nodes that watch 100 groups.
+    /// Memory and CPU time of nodes that watch 100 groups.
     Watch100,
 }
 
@@ -110,7 +111,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// False when something could not be measured. A missed goal is a result, not a failure.
+/// Returns false if a figure could not be measured. A missed goal is a result, not a failure.
 async fn run(args: Args) -> Result<bool> {
     if let Some([source, target, topic]) = args.mirror.as_deref() {
         return kafka::run_child(source, target, topic).await.map(|()| true);

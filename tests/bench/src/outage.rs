@@ -1,4 +1,5 @@
-//! How long writers wait while the primary changes: the same load and the same measure for every side.
+//! How long writers wait during a change of primary, with the same load and the same
+//! measurement for every side.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -8,24 +9,25 @@ use primacy_testbed::{Ledger, Load, LoadOptions, Locate, wait_for};
 
 use crate::phases::wall_us;
 
-/// Acknowledged before anything happens, and again afterwards.
+/// The number of records that the writers write before the change, and again afterwards.
 const RECORDS: u64 = 2_000;
 const DEADLINE: Duration = Duration::from_mins(1);
 
-/// What the writers saw of one change.
+/// What the writers saw of one change of primary.
 pub(crate) struct Outage {
-    /// The longest time that any single writer went without an acknowledgement.
+    /// The longest time that a single writer had no acknowledgement.
     pub(crate) longest: Duration,
-    /// When the change began, in microseconds as transitions count time.
+    /// When the change began, in microseconds on the same clock as the times of transitions.
     pub(crate) caused_us: u64,
-    /// All that they saw.
+    /// All records of the writers.
     pub(crate) ledger: Ledger,
 }
 
-/// Four writers at full speed while `change` runs, until all go on at another member than `primary`.
+/// Runs `change` while four writers write at full speed, until all of them continue at
+/// another member than `primary`.
 ///
 /// # Errors
-/// When the change fails, or the writers do not go on within a minute.
+/// If the change fails, or the writers do not continue within a minute.
 pub(crate) async fn measure<F>(
     primary: &str,
     locate: impl Locate + 'static,
@@ -44,11 +46,11 @@ where
     acknowledged(&load, load.progress().acked + RECORDS, Some(primary)).await?;
     let ledger = load.stop().await;
     let gap = ledger.longest_writer_gap(began..Instant::now());
-    ensure!(gap.ended, "a writer did not go on after the change of {primary}");
+    ensure!(gap.ended, "a writer did not continue after {primary} was replaced");
     Ok(Outage { longest: gap.length(), caused_us, ledger })
 }
 
-/// Waits for so many records in all, the last of them not by `before`.
+/// Waits for this number of records in all, with the last one not acknowledged by `before`.
 async fn acknowledged(load: &Load, records: u64, before: Option<&str>) -> Result<()> {
     let what = format!("{records} acknowledged records, by another member than {before:?}");
     wait_for(&what, DEADLINE, async || {

@@ -1,5 +1,5 @@
-//! Where the time of a transition goes, by the leader's own record of it: the first thing to look at when a goal is
-//! missed.
+//! The duration of each phase of a transition, as the leader recorded it. These times show
+//! the cause of a missed goal.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,27 +10,27 @@ use primacy_wire::v1::{HistoryRequest, Phase, Transition};
 
 use crate::figure::Samples;
 
-/// The last transition of the group of a deployment, finished or not.
+/// The last transition of the deployment's group, finished or not.
 pub(crate) async fn last_transition(ours: &Deployment) -> Result<Transition> {
     let client = Client::connect(ours.cluster.endpoints()).await?;
     let request = HistoryRequest { group: ours.group.name().to_owned(), last: 1 };
     client.admin().history(request).await?.transitions.pop().context("the group has no history")
 }
 
-/// Milliseconds of each step, over several transitions.
+/// The durations of each step in milliseconds, over several transitions.
 #[derive(Default)]
 pub(crate) struct Phases {
     steps: Vec<(&'static str, Vec<f64>)>,
 }
 
-/// Now, as transitions count time. Leader and bench run on one machine.
+/// The current time, on the same clock as the times of transitions. The leader runs on this machine.
 pub(crate) fn wall_us() -> u64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX)
 }
 
 impl Phases {
-    /// Takes a finished transition into account; what caused it happened at `caused_us`.
+    /// Adds a finished transition, whose cause happened at `caused_us`.
     pub(crate) fn add(&mut self, caused_us: u64, transition: &Transition) {
         self.step("until detected", transition.detected_at_us.saturating_sub(caused_us));
         self.step("until intended", transition.started_at_us.saturating_sub(transition.detected_at_us));
@@ -44,7 +44,7 @@ impl Phases {
         }
     }
 
-    /// The median of each step, in one line; `None` when there was no transition.
+    /// The median of each step on one line. `None` if there was no transition.
     pub(crate) fn text(&self) -> Option<String> {
         let medians = self.steps.iter().filter_map(|(name, values)| {
             Some(format!("{name} {:.1}", Samples::new(values.clone())?.median()))
@@ -69,7 +69,7 @@ fn name(phase: Phase) -> Option<&'static str> {
         Phase::Promote => Some("promote"),
         Phase::Redirect => Some("redirect"),
         Phase::RollBack => Some("roll back"),
-        // Its end is that of the old primary's return, which no writer waits for.
+        // This phase ends with the return of the old primary. No writer waits for that.
         Phase::Settle | Phase::Unspecified => None,
     }
 }

@@ -1,4 +1,4 @@
-//! How often and how long: for figures that count, and for a look whether everything still runs.
+//! The number and duration of the measurements, for a full run and for a quick check.
 
 use std::time::Duration;
 
@@ -7,65 +7,65 @@ use crate::closed_loop::Bounds;
 /// The size of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// Of commits and of reads, for each side.
+    /// Rounds of commits and of reads for each side.
     pub(crate) rate_rounds: usize,
     pub(crate) rate_bounds: Bounds,
-    /// Killed leaders, for each side.
+    /// Killed leaders for each side.
     pub(crate) takeover_rounds: usize,
-    /// Killed primaries, for each side.
+    /// Killed primaries for each side.
     pub(crate) failover_rounds: usize,
-    /// The same, of sites that are far apart; of the peer, half as many.
+    /// Killed primaries at distant sites. The peer has half as many.
     pub(crate) wan_failover_rounds: usize,
-    /// Frozen primaries, for each side and setting.
+    /// Frozen primaries for each side and setting.
     pub(crate) freeze_rounds: usize,
-    /// Primaries that are cut off, for each number of members.
+    /// Cut-off primaries for each number of members.
     pub(crate) cut_rounds: usize,
-    /// The same together with the leader.
+    /// Primaries that are cut off together with the leader.
     pub(crate) cut_leader_rounds: usize,
-    /// Switchovers, for each side.
+    /// Switchovers for each side.
     pub(crate) switchover_rounds: usize,
     pub(crate) watch: WatchPlan,
     pub(crate) benchmark: BenchmarkPlan,
     pub(crate) kafka: KafkaPlan,
 }
 
-/// How much is mirrored.
+/// The amount of mirrored data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KafkaPlan {
-    /// Copies, for each side and kind.
+    /// Copies for each side and kind.
     pub(crate) rounds: usize,
-    /// Of 100 bytes each; of larger ones, a fifth.
+    /// The number of records of 100 bytes. Of larger records there are a fifth as many.
     pub(crate) records: u64,
-    /// For how long lag is sampled.
+    /// The duration of the lag measurement.
     pub(crate) lag_seconds: u64,
 }
 
-/// How much `redis-benchmark` does, each time for each side.
+/// The requests of `redis-benchmark` in each round, for each side.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BenchmarkPlan {
     pub(crate) rounds: usize,
     /// Requests of many clients with a pipeline.
     pub(crate) pipelined: u32,
-    /// Requests of one client, one by one.
+    /// Requests of one client without a pipeline.
     pub(crate) single: u32,
-    /// Round trips over a WAN of each of the clients there.
+    /// Round trips over a WAN for each client.
     pub(crate) far: u32,
 }
 
-/// How much a node watches, and how long it is looked at.
+/// The groups that the nodes watch, and the duration of the measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WatchPlan {
     pub(crate) groups: usize,
-    /// One at each of so many sites.
+    /// The number of members of each group, each at its own site.
     pub(crate) members: usize,
     pub(crate) windows: usize,
     pub(crate) window: Duration,
-    /// Before the first window.
+    /// The time before the first window.
     pub(crate) settle: Duration,
 }
 
 impl Plan {
-    /// For figures that count.
+    /// A full run.
     pub(crate) fn full() -> Self {
         Self {
             rate_rounds: 3,
@@ -93,7 +93,7 @@ impl Plan {
         }
     }
 
-    /// Whether everything still runs; its figures mean little.
+    /// A quick check whether everything works. Its figures mean little.
     pub(crate) fn quick() -> Self {
         Self {
             rate_rounds: 1,

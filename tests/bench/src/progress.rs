@@ -1,13 +1,13 @@
-//! What happens meanwhile, on standard error: a run takes minutes.
+//! Progress messages on standard error, because a run takes minutes.
 
 use std::io::Write;
 
-/// Writes a line to standard error, where nobody may be listening.
+/// Writes a line to standard error, and ignores errors.
 pub(crate) fn line(text: &str) {
     let _ = writeln!(std::io::stderr(), "   {text}");
 }
 
-/// Says what happens meanwhile.
+/// Prints a progress message.
 #[macro_export]
 macro_rules! progress {
     ($($words:tt)*) => {

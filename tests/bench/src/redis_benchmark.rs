@@ -1,14 +1,14 @@
-//! `redis-benchmark` as the load: what everybody who knows Redis measures with.
+//! Runs `redis-benchmark`, the usual load generator for Redis.
 
 use anyhow::{Context, Result, bail, ensure};
 use primacy_testbed::{Host, Process, ProcessSpec, Workdir, on_path};
 use std::time::Duration;
 
-/// Other keys than these are not written, so that the data stays small.
+/// The number of different keys, which limits the size of the data.
 const KEYS: u32 = 100_000;
 const DEADLINE: Duration = Duration::from_mins(2);
 
-/// How many SETs, and how.
+/// The number of SETs, and how they are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sets {
     pub(crate) clients: u32,
@@ -16,17 +16,17 @@ pub(crate) struct Sets {
     pub(crate) requests: u32,
 }
 
-/// What came of them.
+/// The result of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Served {
     pub(crate) per_second: f64,
     pub(crate) p50_us: f64,
 }
 
-/// Sends them to `address`, from a host of a WAN or from this machine.
+/// Sends the SETs to `address`, from a host of a WAN or from this machine.
 ///
 /// # Errors
-/// When the program is not installed, does not end in two minutes, or does not say what came of them.
+/// If the program is not installed, does not end in two minutes, or prints no result.
 pub(crate) async fn set(from: Option<&Host>, address: &str, sets: Sets) -> Result<Served> {
     let program =
         on_path("redis-benchmark").context("redis-benchmark is not installed (Debian: redis-tools)")?;
@@ -48,14 +48,14 @@ pub(crate) async fn set(from: Option<&Host>, address: &str, sets: Sets) -> Resul
     let status = process.wait_exit(DEADLINE).await?;
     let said = std::fs::read_to_string(process.log())?;
     ensure!(status.success(), "redis-benchmark {text} failed: {said}");
-    read(&said).with_context(|| format!("redis-benchmark {text} said {said}"))
+    read(&said).with_context(|| format!("cannot read the output of redis-benchmark {text}: {said}"))
 }
 
 /// The last line is `"SET","requests a second","average ms","min ms","p50 ms",...`.
 fn read(said: &str) -> Result<Served> {
-    let last = said.trim_end().lines().last().context("it said nothing")?;
+    let last = said.trim_end().lines().last().context("there is no output")?;
     let cells: Vec<&str> = last.split(',').map(|cell| cell.trim_matches('"')).collect();
-    let ["SET", per_second, _, _, p50_ms, ..] = cells[..] else { bail!("no line of SET") };
+    let ["SET", per_second, _, _, p50_ms, ..] = cells[..] else { bail!("no result of SET") };
     Ok(Served { per_second: per_second.parse()?, p50_us: p50_ms.parse::<f64>()? * 1_000.0 })
 }
 
@@ -66,7 +66,7 @@ mod tests {
     use primacy_testbed::{RedisOptions, RedisServer};
 
     #[test]
-    fn the_last_line_is_read() {
+    fn the_result_is_read_from_the_last_line() {
         let said = "WARNING: Could not fetch server CONFIG\n\"test\",\"rps\",\"avg\"\n\
                     \"SET\",\"190114.06\",\"0.143\",\"0.048\",\"0.135\",\"0.207\",\"0.295\",\"0.431\"\n";
         assert_eq!(read(said).unwrap(), Served { per_second: 190_114.06, p50_us: 135.0 });
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_serves_so_many() {
+    async fn the_benchmark_measures_a_real_server() {
         let workdir = Workdir::create().unwrap();
         let server = RedisServer::start(RedisOptions::new("alone", workdir.path().join("a"))).await.unwrap();
         let sets = Sets { clients: 2, pipeline: 1, requests: 1_000 };

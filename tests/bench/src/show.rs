@@ -1,4 +1,4 @@
-//! Figures on standard output: a table for people, or one JSON object a line for programs.
+//! Prints the figures on standard output, as a table for people or as one JSON object a line for programs.
 
 use std::io::{self, Write};
 
@@ -8,21 +8,21 @@ use serde::Serialize;
 
 use crate::figure::{Figure, Ratio, Samples, Verdict};
 
-/// One JSON object on a line of its own.
+/// Prints one JSON object on a line of its own.
 pub(crate) fn json(value: &impl Serialize) -> io::Result<()> {
     let mut text = serde_json::to_string(value).map_err(io::Error::other)?;
     text.push('\n');
     write(&text)
 }
 
-/// Text as it is, at once.
+/// Prints text without buffering.
 pub(crate) fn write(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;
     out.flush()
 }
 
-/// All figures, and what is said about them.
+/// All figures with their notes.
 pub(crate) fn table(figures: &[Figure]) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -72,7 +72,7 @@ fn spread(samples: &Samples) -> String {
     format!("{min} / {median} / {max}, {}", samples.n())
 }
 
-/// Three digits that count.
+/// A number with three significant digits.
 fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
@@ -88,7 +88,7 @@ mod tests {
     use crate::figure::{Goal, Peer};
 
     #[test]
-    fn a_line_a_figure_and_its_note_below() {
+    fn each_figure_has_a_line_with_its_note_below() {
         let samples = |values: &[f64]| Samples::new(values.to_vec()).unwrap();
         let figures = [
             Figure {

@@ -1,8 +1,8 @@
-//! Replies that wait for another site (`durability = "site"`), at sites that are far apart: how much later than a round
-//! trip, and how many a second.
+//! Replies that wait for another site (`durability = "site"`), with distant sites: the latency beyond a round
+//! trip, and the throughput.
 //!
-//! The clients are at the primary's site and go through the gate there. With so many clients no more than clients / RTT
-//! is possible, and no more than a gate that waits for nobody else gets through.
+//! The clients are at the primary's site and use the gate there. The throughput cannot exceed the number of
+//! clients divided by the round-trip time, nor the throughput of a gate that waits for no other site.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use crate::redis_benchmark::{Sets, set};
 
 const FEW: u32 = 32;
 const MANY: u32 = 512;
-/// Above the round trip.
+/// The largest latency beyond the round trip, in milliseconds.
 const ADDED_MAX: f64 = 3.0;
 
 /// Measures latency and throughput.
@@ -80,7 +80,7 @@ async fn start(binary: &Path, wan: &Wan, durability: &str) -> Result<Ours> {
     Ours::start_with(options_over(binary, wan, &settings)).await
 }
 
-/// The gate at the primary's site, and the host there: its clients need no network between hosts.
+/// The gate at the primary's site, and the host there. Clients on that host need no network between hosts.
 struct Gate {
     host: Host,
     address: String,

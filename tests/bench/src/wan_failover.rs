@@ -1,7 +1,7 @@
-//! Failover by kill -9 at three sites that are far apart, beside Redis Sentinel at the same sites.
+//! Failover after kill -9 at three distant sites, compared with Redis Sentinel at the same sites.
 //!
-//! The clients reach all sites at once, so that what is measured is the failover and not their own way. Each node leads
-//! in turn: where the leader is decides how many round trips a failover takes.
+//! The clients reach all sites without delay, so the figure measures only the failover. Each node leads in
+//! turn, because the site of the leader determines the number of round trips of a failover.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::progress;
 
 const GOAL: Goal = Goal::MedianAtMost(350.0);
 
-/// Measures outage and loss of both.
+/// Measures outage and loss of both sides.
 pub(crate) fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     over_a_wan(async |wan| measure(binary, plan, &wan).await)
 }
@@ -40,7 +40,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
         let nodes = ours.nodes();
         let leader = nodes[round % nodes.len()];
         ours.lead(leader).await?;
-        // Sentinel needs several times as long until it may fail over again.
+        // Sentinel needs several times as long until it can fail over again.
         let cost = if round % 2 == 0 {
             let (cost, theirs) = in_turns(&mut ours, &mut peer, Fault::Kill, writers, &key).await?;
             progress!("{fault}: peer {theirs}");
@@ -60,7 +60,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     Ok(vec![
         Figure {
             name: "wan_failover.first_ack",
-            title: format!("{fault}: first record acknowledged by the next"),
+            title: format!("{fault}: time to the next acknowledged record"),
             unit: "ms",
             ours: tally.outage()?,
             peer: sentinel(of_peer.outage()?),
@@ -69,7 +69,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
         },
         Figure {
             name: "wan_failover.first_ack_gate",
-            title: format!("{fault}: the same through a gate"),
+            title: format!("{fault}: time to the next acknowledged record through a gate"),
             unit: "ms",
             ours: tally.outage_gate()?,
             peer: sentinel(of_peer.outage()?),
@@ -81,7 +81,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     ])
 }
 
-/// The rounds by where the leader was.
+/// The rounds by the site of the leader.
 type Places = BTreeMap<&'static str, Tally>;
 
 fn place(leader: &str, transition: &Transition) -> &'static str {

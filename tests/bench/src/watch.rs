@@ -1,4 +1,4 @@
-//! What a node takes of its machine while it watches many groups and nothing happens.
+//! The memory and CPU time of a node that watches many idle groups.
 
 use std::path::Path;
 use std::time::Instant;
@@ -21,7 +21,7 @@ struct Role {
     memory_mib: Vec<f64>,
 }
 
-/// Measures memory and CPU of the leader and of the followers.
+/// Measures memory and CPU time of the leader and of the followers.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let watch = plan.watch;
     progress!("watch: starting {} servers", watch.groups * watch.members);
@@ -30,7 +30,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         groups: watch.groups,
         members: watch.members,
         group_settings: Vec::new(),
-        // Idle servers leave more of the machine to what is measured.
+        // Idle servers leave more CPU time for the nodes.
         redis_config: vec!["hz 1".to_owned(), "dynamic-hz no".to_owned()],
     })
     .await?;

@@ -1,5 +1,6 @@
-//! What the witness costs the primary: the same group with it, and with `fence = "none"`, which has none; and what one more
-//! replica costs instead, since that is what somebody adds who wants a second copy at the primary's site.
+//! The cost of the witness for the primary, compared with the same group with `fence = "none"`, which has no
+//! witness. A second comparison is a group with one more replica, which is the usual way to have a second
+//! copy at the primary's site.
 
 use std::path::Path;
 
@@ -14,10 +15,10 @@ use crate::progress;
 use crate::redis_benchmark::{Sets, set};
 use crate::usage::cpu_time;
 
-/// Measures the throughput of both, with and without a pipeline, and what the primary itself spent on it: where server,
-/// load and node share few cores, the witness takes CPU from the load as well.
+/// Measures the throughput with and without a pipeline, and the CPU time of the primary itself. On a machine
+/// with few cores the witness also takes CPU time from the load generator.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
-    progress!("witness: starting a deployment with witness, one without, and one with a replica more");
+    progress!("witness: starting a deployment with a witness, one without, and one with another replica");
     let unfenced = |members| Deployment::start_serving(small(binary, members, &["fence = \"none\""]));
     let with = Ours::start_with(small(binary, 2, &[]));
     let (mut ours, peer, replica) = try_join3(with, unfenced(2), unfenced(3)).await?;
@@ -40,7 +41,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// With two members one standby: every further one is the same cost on both sides.
+/// Two members have one standby. Further standbys would add the same cost on both sides.
 fn small(binary: &Path, members: usize, settings: &[&str]) -> DeploymentOptions {
     let mut options = options(binary, settings);
     options.member_sites = options.cluster.sites.iter().take(members).cloned().collect();
@@ -48,11 +49,11 @@ fn small(binary: &Path, members: usize, settings: &[&str]) -> DeploymentOptions 
 }
 
 async fn primary_of(deployment: &Deployment) -> Result<&RedisServer> {
-    let primary = deployment.primary().await?.member.context("a group without witness has no primary")?;
+    let primary = deployment.primary().await?.member.context("a group without a witness has no primary")?;
     deployment.group.member(&primary)
 }
 
-/// What one server did.
+/// The measurements of one server.
 #[derive(Default)]
 struct Served {
     per_second: Vec<f64>,
@@ -78,7 +79,7 @@ async fn compare(
 ) -> Result<[Figure; 3]> {
     let mut served = [Served::default(), Served::default(), Served::default()];
     for round in 0..rounds {
-        // Each begins in its turn.
+        // Each server comes first in turn.
         for turn in 0..servers.len() {
             let which = (round + turn) % 3;
             served[which].measure(servers[which], sets).await?;

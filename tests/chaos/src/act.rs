@@ -1,4 +1,5 @@
-//! One deployment from its start to its end: round after round of faults, each followed by rest and by all checks.
+//! One act: a deployment from its start to its end. It runs rounds of faults. After each round the deployment
+//! comes to rest, and all checks run.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -17,66 +18,66 @@ use crate::record::{Pages, Record};
 use crate::schedule::{self, Setting, Step};
 use crate::world::World;
 
-/// Writers are in full swing after so many writes.
+/// The act begins after this many writes.
 const WARM_UP: u64 = 100;
 
-/// What an act is given.
+/// The parameters of an act.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Order<'a> {
     /// The program under test.
     pub(crate) binary: &'a Path,
-    /// Of the whole run.
+    /// The seed of the whole run.
     pub(crate) seed: u64,
-    /// Which act of it.
+    /// The number of the act in the run.
     pub(crate) number: u64,
-    /// No round begins after this.
+    /// No round begins after this moment.
     pub(crate) until: Instant,
-    /// Where evidence goes.
+    /// The directory for the evidence.
     pub(crate) report: &'a Path,
 }
 
-/// What a round was and what came of it.
+/// The times of a round.
 #[derive(Clone, Debug)]
 pub(crate) struct Round {
     /// When it began.
     pub(crate) began: Instant,
-    /// When the last fault was over.
+    /// When the last fault ended.
     pub(crate) healed: Instant,
-    /// When all was well again, if it was.
+    /// When all checks had passed; none if one failed.
     pub(crate) settled: Option<Instant>,
 }
 
-/// What an act was and what came of it.
+/// The setting and the results of an act.
 #[derive(Debug)]
 pub(crate) struct Act {
-    /// Which.
+    /// The number of the act in the run.
     pub(crate) number: u64,
-    /// How it was set up.
+    /// Its setting.
     pub(crate) setting: Setting,
-    /// When everything ran.
+    /// When all processes and clients ran.
     pub(crate) began: Instant,
     /// Its rounds.
     pub(crate) rounds: Vec<Round>,
-    /// What was broken.
+    /// The violations that the checks found.
     pub(crate) violations: Vec<Violation>,
-    /// What happened and what was seen.
+    /// The faults, and what the clients of the Directory saw.
     pub(crate) pages: Pages,
-    /// What writers saw, directly and through the gates.
+    /// The ledgers of the writers: direct, and through the gates.
     pub(crate) ledgers: (Ledger, Ledger),
-    /// Losses and transitions.
+    /// Lost records and transitions.
     pub(crate) account: Account,
-    /// What processes held before and after.
+    /// The resources of the processes, before the first fault and after the last check.
     pub(crate) held: (Vec<Held>, Vec<Held>),
-    /// Acknowledgements of frozen servers that were set aside.
+    /// How many acknowledgements of frozen servers were excluded.
     pub(crate) set_aside: u64,
-    /// Faults that were left out.
+    /// How many faults were skipped.
     pub(crate) skipped: u64,
 }
 
 /// Runs one act on a network of its own.
 ///
 /// # Errors
-/// When something could not be started or driven: that is no verdict.
+/// When something could not be started or controlled. Then there is no verdict.
 pub(crate) fn run(order: Order<'_>) -> Result<Act> {
     let setting = schedule::setting(order.seed, order.number);
     let mut options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
@@ -106,7 +107,7 @@ async fn perform(wan: Wan, order: Order<'_>, setting: Setting) -> Result<Act> {
         set_aside: 0,
         record,
     };
-    // What setting up took is nobody's loss.
+    // The transition that set the group up must not count as a loss.
     play.judge(&world, &clients, &[]).await?;
     while play.violations.is_empty() && Instant::now() < order.until {
         let number = play.rounds.len() as u64;
@@ -149,7 +150,7 @@ async fn warm_up(clients: &Clients) -> Result<()> {
     Ok(())
 }
 
-/// An act under way.
+/// An act in progress.
 struct Play {
     began: Instant,
     before: Vec<Held>,
@@ -181,7 +182,7 @@ impl Play {
         Ok(())
     }
 
-    /// Waits for rest, then asks all checkers.
+    /// Waits until the deployment is at rest, then runs all checks.
     async fn judge(&mut self, world: &World, clients: &Clients, steps: &[Step]) -> Result<()> {
         match converges::check(world, clients, &self.record).await {
             Err(violation) => self.violations.push(violation),
@@ -207,20 +208,21 @@ impl Play {
     }
 }
 
-/// Whether gates must have kept all that they acknowledged: where every witness lived on and no operator accepted a loss;
-/// with `durability = "site"` also where the primary's site was lost and nothing else.
+/// Whether the gates must have kept all writes that they acknowledged. They must if every witness survived
+/// and no operator allowed a loss. With `durability = "site"` they must also if only the primary's site was
+/// lost.
 fn gates_lose_nothing(steps: &[Step], durability: &str) -> bool {
     let site_lost = steps.len() == 1 && steps[0].fault.takes_primary_site();
     let spared = steps.iter().all(|step| step.fault.spares_witnesses() && !harsh(step.fault));
     spared || (durability == "site" && site_lost)
 }
 
-/// An operator who said that any loss will do may get one.
+/// Whether an operator allowed any loss.
 fn harsh(fault: Fault) -> bool {
     fault == Fault::Operator(crate::fault::Command::FailoverAtAnyPrice)
 }
 
-/// What only the running deployment can tell.
+/// Saves what can be read only from the running deployment.
 async fn keep(world: &World, report: &Path) -> Result<()> {
     world.keep_logs(&report.join("logs"))?;
     // Writing to a string cannot fail.

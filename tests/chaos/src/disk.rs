@@ -1,5 +1,5 @@
-//! Disks of the nodes' own, which can be filled: a small tmpfs each, in a mount namespace of ours, so that nothing of it
-//! is left whatever happens to this process.
+//! Disks for the nodes, which can be filled. Each is a small tmpfs in a mount namespace of this process. So
+//! the kernel removes them when this process ends.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -9,25 +9,25 @@ use anyhow::{Context, Result};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 
-/// Plenty for a log and its snapshots.
+/// Enough for a log and its snapshots.
 const DISK_BYTES: u64 = 96 << 20;
 const BALLAST: &str = "ballast";
 
-/// Gives this process a mount namespace of its own. Call it before any thread is started.
+/// Moves this process into a new mount namespace. Must be called before any thread is started.
 pub(crate) fn isolate_mounts() -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS).context("no mount namespace: this takes root")?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
         .context("the mounts of this process cannot be made its own")
 }
 
-/// A small disk, gone when it is dropped.
+/// A small disk. Dropping it unmounts it.
 #[derive(Debug)]
 pub(crate) struct Disk {
     path: PathBuf,
 }
 
 impl Disk {
-    /// An empty one.
+    /// Mounts an empty disk at `path`.
     pub(crate) fn mount(path: PathBuf) -> Result<Self> {
         std::fs::create_dir_all(&path)?;
         let options = format!("size={DISK_BYTES}");
@@ -36,12 +36,12 @@ impl Disk {
         Ok(Self { path })
     }
 
-    /// Where a node has its data.
+    /// The data directory of the node.
     pub(crate) fn data(&self) -> PathBuf {
         self.path.join("data")
     }
 
-    /// Writes until nothing more goes in.
+    /// Fills the disk completely.
     pub(crate) fn fill(&self) -> Result<()> {
         let mut ballast = OpenOptions::new().create(true).append(true).open(self.path.join(BALLAST))?;
         for size in [1 << 20, 4096, 1] {
@@ -51,7 +51,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Takes away what [`Disk::fill`] wrote.
+    /// Deletes what [`Disk::fill`] wrote.
     pub(crate) fn free(&self) -> Result<()> {
         match std::fs::remove_file(self.path.join(BALLAST)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
@@ -62,7 +62,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // It is gone with this process's namespace at the latest.
+        // If this fails, the disk disappears with this process's namespace.
         let _ = umount2(&self.path, MntFlags::MNT_DETACH);
     }
 }

@@ -1,4 +1,4 @@
-//! What can go wrong, in words that name no process: where a fault strikes is found out when it does.
+//! The faults. They name no process: the nemesis finds the process or site when the fault begins.
 
 use std::fmt;
 
@@ -7,27 +7,27 @@ use serde::Serialize;
 /// The sites of every deployment here.
 pub(crate) const SITES: [&str; 3] = ["east", "north", "west"];
 
-/// A site, by its part in what goes on or by its name.
+/// A site, by its present role or by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum Place {
-    /// Where the primary is.
+    /// The site of the primary.
     Primary,
-    /// Where the leader is.
+    /// The site of the leader.
     Leader,
-    /// The one after the primary's, in the order of [`SITES`]; the one after that.
+    /// The n-th site after that of the primary, in the order of [`SITES`].
     Beyond(usize),
-    /// One of [`SITES`].
+    /// A fixed site, as an index into [`SITES`].
     At(usize),
 }
 
-/// What an operator does.
+/// A command of an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum Command {
-    /// `switchover`, to whichever member is best.
+    /// `switchover`, to the best candidate.
     Switchover,
     /// `switchover --to` the member at a site.
     SwitchoverTo(Place),
-    /// `failover`, within the loss that is allowed.
+    /// `failover`, within the loss budget.
     Failover,
     /// `failover --allow-data-loss`.
     FailoverAtAnyPrice,
@@ -41,52 +41,52 @@ pub(crate) enum Command {
     Snapshot,
 }
 
-/// One fault. What lasts is undone at its end.
+/// One fault. If it lasts, it is undone at its end.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) enum Fault {
     /// SIGKILL of a Redis server.
     KillRedis(Place),
     /// SIGKILL of a node.
     KillNode(Place),
-    /// Of both at a site.
+    /// SIGKILL of the Redis server and the node at a site.
     KillBoth(Place),
-    /// Of both, and nothing reaches or leaves the site.
+    /// SIGKILL of both, and the site is cut off.
     LoseSite(Place),
     /// SIGSTOP of a Redis server.
     FreezeRedis(Place),
     /// SIGSTOP of a node.
     FreezeNode(Place),
-    /// Of both at a site.
+    /// SIGSTOP of both at a site.
     FreezeBoth(Place),
-    /// Nothing reaches or leaves a site.
+    /// The site is cut off in both directions.
     Isolate(Place),
-    /// Nothing leaves it.
+    /// No packet leaves the site.
     Mute(Place),
-    /// Nothing reaches it.
+    /// No packet reaches the site.
     Deafen(Place),
-    /// Nothing between two sites.
+    /// No packet passes between two sites.
     Cut(Place, Place),
-    /// Nothing from the one to the other.
+    /// No packet passes from the first site to the second.
     CutOneWay(Place, Place),
-    /// A site is cut off and joined again, for so many milliseconds each.
+    /// The site is cut off and reconnected in turn, for this many milliseconds each.
     Flap(Place, u64),
-    /// All that leaves or reaches a site is so many milliseconds later.
+    /// Packets from and to the site are delayed by this many milliseconds.
     Delay(Place, u64),
-    /// So many of a thousand packets from and to a site are lost.
+    /// This many of a thousand packets from and to the site are lost.
     Lose(Place, u64),
-    /// The wall clock of a Redis host is so many milliseconds ahead.
+    /// The wall clock of a Redis server is this many milliseconds ahead.
     RedisClock(Place, i64),
-    /// The wall clock of a node is so many milliseconds ahead.
+    /// The wall clock of a node is this many milliseconds ahead.
     NodeClock(Place, i64),
     /// The disk of a node is full.
     FillDisk(Place),
-    /// Each sync of a node takes so many milliseconds longer.
+    /// Each sync of a node takes this many milliseconds longer.
     SlowDisk(Place, u64),
-    /// SIGTERM of a node, and its restart, as in a rolling upgrade.
+    /// SIGTERM of a node and a restart, as in a rolling upgrade.
     Restart(Place),
     /// A node is replaced by one with a new id.
     Replace(Place),
-    /// An operator's command.
+    /// A command of an operator.
     Operator(Command),
 }
 
@@ -102,7 +102,7 @@ impl Place {
 }
 
 impl Fault {
-    /// Its name, for counts.
+    /// The fault's name, for counts.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::KillRedis(_) => "kill redis",
@@ -136,7 +136,7 @@ impl Fault {
         }
     }
 
-    /// Where it strikes first; operators are nowhere.
+    /// The site of the fault, or its first site. None for commands of operators.
     pub(crate) fn place(&self) -> Option<Place> {
         match *self {
             Self::KillRedis(place)
@@ -164,7 +164,7 @@ impl Fault {
         }
     }
 
-    /// Whether it is the loss of the primary's site, and of nothing else.
+    /// Whether only the primary's site is lost.
     pub(crate) fn takes_primary_site(&self) -> bool {
         matches!(
             self,
@@ -172,8 +172,8 @@ impl Fault {
         )
     }
 
-    /// Whether a gate with `durability = "local"` may lose what it acknowledged: not when primaries are killed and
-    /// operators ask, for the witness of each primary lives then.
+    /// Whether every witness survives this fault. Then a gate with `durability = "local"` may not lose a
+    /// write that it acknowledged.
     pub(crate) fn spares_witnesses(&self) -> bool {
         matches!(self, Self::KillRedis(_) | Self::Operator(_) | Self::SlowDisk(..))
     }

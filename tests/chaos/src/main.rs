@@ -1,16 +1,16 @@
-//! Chaos on real processes: nodes, Redis servers and the network between three sites are broken as a seed says, and
-//! what clients saw is judged.
+//! Chaos with real processes. A seed decides how nodes, Redis servers and the network between three sites
+//! fail. Checkers judge what the clients saw.
 //!
-//! The problem: a simulation is as good as its models; what was never modelled breaks real processes. The idea: real
-//! ones, on real (if small) networks and disks, with a nemesis whose schedule follows from a seed, and checkers that
-//! know nothing of how Primacy decides. A run is divided into acts, each a fresh deployment, and acts into rounds: some
-//! faults, then rest, then all checks.
+//! The problem: a simulation finds only faults that its models contain. The idea: real processes, on real but
+//! small networks and disks. A nemesis causes faults on a schedule that follows from the seed. The checkers
+//! know nothing about how Primacy decides. A run has several acts, and each act is a fresh deployment. An act
+//! has rounds: some faults, then rest, then all checks.
 
-/// Says something to whoever waits, beside the results.
+/// Prints a line to stderr, apart from the results.
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write;
-        // Nobody listens: then there is nobody to tell.
+        // A closed stderr is no reason to stop.
         let _ = writeln!(std::io::stderr(), $($text)*);
     }};
 }
@@ -37,26 +37,26 @@ use clap::Parser;
 
 use act::{Act, Order};
 
-/// An act is as long as this at most: ledgers are read back whole after each round.
+/// The longest act. The limit is needed because the checks read all records after each round.
 const ACT_MAX: Duration = Duration::from_mins(8);
 
-/// Breaks things for a while, and says what broke with them.
+/// Causes faults for a while, and reports which promises were broken.
 #[derive(Debug, Parser)]
 #[command(name = "primacy-chaos")]
 struct Args {
-    /// No round begins after so many minutes.
+    /// No round begins after this many minutes.
     #[arg(long, default_value_t = 2)]
     minutes: u64,
-    /// What goes wrong follows from it; drawn when not given, and printed.
+    /// The seed of the schedule. Random when not given, and printed.
     #[arg(long)]
     seed: Option<u64>,
-    /// Where the report goes; chaos-report/SEED when not given.
+    /// The directory of the report. chaos-report/SEED when not given.
     #[arg(long)]
     report: Option<PathBuf>,
-    /// The program under test; the one beside this program when not given.
+    /// The program under test. The `primacy` beside this program when not given.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
-    /// Prints what would go wrong in the first act, and does nothing.
+    /// Only prints the faults of the first rounds.
     #[arg(long)]
     dry_run: bool,
 }
@@ -72,14 +72,14 @@ fn main() -> ExitCode {
     }
 }
 
-/// False when something was violated.
+/// Returns false if a promise was broken.
 fn run(args: &Args) -> Result<bool> {
     let seed = args.seed.unwrap_or_else(|| rand::random_range(1..1_000_000));
     say!("chaos: {} minutes, seed {seed}", args.minutes);
     if args.dry_run {
         return dry_run(seed).map(|()| true);
     }
-    // Before there is any other thread.
+    // Before this process starts another thread.
     disk::isolate_mounts()?;
     let binary = binary(args)?;
     let report = args.report.clone().unwrap_or_else(|| Path::new("chaos-report").join(seed.to_string()));

@@ -1,7 +1,8 @@
-//! Does to a world what a schedule says.
+//! Causes the faults of a schedule.
 //!
-//! Several faults may hold the same process or link. So what lasts is worked out anew from all faults that are in force,
-//! and only what differs from how things are is changed: a site is joined again when the last cut of it is over.
+//! Several faults may affect the same process or link. So the wanted state is computed from all active
+//! faults, and only the differences from the present state are applied. For instance, a site is reconnected
+//! when its last cut has ended.
 
 mod force;
 
@@ -20,23 +21,23 @@ use crate::world::{Addition, World};
 use force::Force;
 
 const TICK: Duration = Duration::from_millis(20);
-/// A node that does not end so soon after SIGTERM is killed, as an init system does.
+/// A node that still runs this long after SIGTERM is killed, as an init system does.
 const TERM_WITHIN: Duration = Duration::from_secs(6);
-/// Redis servers whose data may be gone at a time: one always has it.
+/// How many Redis servers may lose their data in one round: one always keeps it.
 const KILLED_MAX: usize = 2;
 
-/// A fault in force.
+/// An active fault.
 #[derive(Debug)]
 struct Active {
     fault: Fault,
-    /// Where, and the other end of a link.
+    /// The site, and the other end of a link.
     sites: (usize, usize),
     since: Instant,
     until: Instant,
     mark: usize,
 }
 
-/// What goes wrong now.
+/// The active faults, and what must be undone.
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     record: Record,
@@ -44,7 +45,7 @@ pub(crate) struct Nemesis {
     force: Force,
     /// Redis servers that were killed in this round.
     killed: BTreeSet<usize>,
-    /// Sites whose Redis server or node is to be started when its kill is over.
+    /// Sites whose Redis server or node must be started when the fault ends.
     down: Down,
     /// Nodes that were told to end and will be started again.
     ending: Vec<(usize, Instant, usize)>,
@@ -53,7 +54,7 @@ pub(crate) struct Nemesis {
     /// Nodes whose disk was full.
     filled: BTreeSet<usize>,
     paused: bool,
-    /// How many faults were left out because they would have destroyed all data, or found nothing to strike.
+    /// How many faults were skipped, because they would have destroyed all data or had no target.
     pub(crate) skipped: u64,
 }
 
@@ -64,7 +65,7 @@ struct Down {
 }
 
 impl Nemesis {
-    /// Nothing is wrong yet.
+    /// A nemesis without active faults.
     pub(crate) fn new(record: Record) -> Self {
         Self {
             record,
@@ -81,7 +82,7 @@ impl Nemesis {
         }
     }
 
-    /// Does all that a round's schedule says; returns when the last fault is over.
+    /// Runs the schedule of a round. Returns when the last fault has ended.
     pub(crate) async fn round(&mut self, world: &mut World, steps: &[Step]) -> Result<()> {
         self.killed.clear();
         let began = Instant::now();
@@ -99,14 +100,14 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Undoes everything, starts what is down, and waits until operators are done.
+    /// Ends all faults, starts all processes that are down, and waits for the operators' commands.
     pub(crate) async fn heal(&mut self, world: &mut World) -> Result<()> {
         for active in std::mem::take(&mut self.active) {
             self.record.end(active.mark);
         }
         self.tick(world, Instant::now())?;
         for site in std::mem::take(&mut self.filled) {
-            // Storage that failed once refuses everything until it is opened again.
+            // After an error, a node's storage refuses all writes until it is opened again.
             world.respawn_node(site)?;
         }
         for site in 0..SITES.len() {
@@ -142,7 +143,7 @@ impl Nemesis {
         };
         if !struck {
             self.skipped += 1;
-            self.record.note("left out", site, said);
+            self.record.note("skipped", site, said);
             return Ok(());
         }
         let since = Instant::now();
@@ -152,7 +153,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Does what is done in a moment; false when it cannot be done.
+    /// Causes the part of a fault that happens at once. Returns false if the fault is not possible now.
     fn strike(&mut self, world: &mut World, fault: Fault, site: usize) -> Result<bool> {
         match fault {
             Fault::KillRedis(_) => return self.kill_redis(world, site),
@@ -248,7 +249,7 @@ impl Nemesis {
         });
     }
 
-    /// Ends what is over, and makes everything be as the faults that are left want it.
+    /// Ends the faults whose time is over, and applies the state that the remaining ones want.
     fn tick(&mut self, world: &mut World, now: Instant) -> Result<()> {
         let (over, active) = std::mem::take(&mut self.active).into_iter().partition(|a| a.until <= now);
         self.active = active;
@@ -256,7 +257,7 @@ impl Nemesis {
             self.record.end(mark);
             if fault == Fault::Operator(Command::Pause) {
                 let cli = world.d.cluster.cli();
-                // One that does not get through is made good when the round is over.
+                // If this fails, `heal` resumes the group.
                 self.operators
                     .spawn(async move { drop(operator::resume(&cli, Duration::from_secs(20)).await) });
             }
@@ -316,7 +317,7 @@ impl Nemesis {
         }
     }
 
-    /// Where a place is now.
+    /// The present site of a place.
     fn site(&self, place: Place) -> usize {
         let of = |name: &str| SITES.iter().position(|site| *site == name);
         let primary = || {

@@ -1,4 +1,4 @@
-//! An operator at work: commands on the command line, and the replacement of a node.
+//! The operator: runs commands on the command line, and replaces nodes.
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +11,15 @@ use crate::fault::{Command, Place, SITES};
 use crate::record::Record;
 use crate::world::{Addition, GROUP, World};
 
-/// An operator does not wait longer for one command.
+/// The time limit of one command.
 const PATIENCE: &str = "20s";
-/// A group that comes to rest by itself does so within this.
+/// A group that can recover without an operator does so within this time.
 const BLOCKED_FOR: Duration = Duration::from_secs(20);
 const RETRY: Duration = Duration::from_millis(500);
-/// How long an operator goes on trying to replace a node: faults may last for most of it.
+/// How long the operator tries to replace a node. Faults may last for most of this time.
 const REPLACE_WITHIN: Duration = Duration::from_secs(150);
 
-/// The words of a command; `at` says where a place is.
+/// The arguments of a command; `at` returns the site of a place.
 pub(crate) fn words(command: Command, at: impl Fn(Place) -> usize) -> Vec<String> {
     let text = match command {
         Command::Switchover => format!("switchover {GROUP} --reason chaos"),
@@ -34,7 +34,7 @@ pub(crate) fn words(command: Command, at: impl Fn(Place) -> usize) -> Vec<String
     text.split(' ').map(str::to_owned).collect()
 }
 
-/// Runs a command once, whatever comes of it.
+/// Runs a command once, and returns its outcome in one line.
 pub(crate) async fn run(cli: &Cli, words: Vec<String>) -> String {
     match cli.run(["--timeout".to_owned(), PATIENCE.to_owned()].into_iter().chain(words)).await {
         Ok(output) => outcome(&output),
@@ -42,7 +42,7 @@ pub(crate) async fn run(cli: &Cli, words: Vec<String>) -> String {
     }
 }
 
-/// What became of a command, in one line.
+/// The exit code and the last line of the output.
 fn outcome(output: &CliOutput) -> String {
     let code = output.status.map_or("a signal".to_owned(), |code| code.to_string());
     let said = if output.status == Some(0) { &output.stdout } else { &output.stderr };
@@ -50,15 +50,15 @@ fn outcome(output: &CliOutput) -> String {
     format!("exit {code}: {}", last.trim())
 }
 
-/// Resumes the group, as often as it takes.
+/// Resumes the group. Retries until this succeeds.
 ///
 /// # Errors
-/// When it is not resumed within `limit`.
+/// When the group is still paused after `limit`.
 pub(crate) async fn resume(cli: &Cli, limit: Duration) -> Result<()> {
     let began = Instant::now();
     loop {
         let output = cli.run(["--timeout", "5s", "resume", GROUP]).await?;
-        // A group that is not paused refuses, which is as good.
+        // The command is refused if the group is not paused, which is as good.
         if matches!(output.status, Some(0 | 3)) {
             return Ok(());
         }
@@ -67,8 +67,9 @@ pub(crate) async fn resume(cli: &Cli, limit: Duration) -> Result<()> {
     }
 }
 
-/// Does what the status tells an operator to do when no member can be promoted automatically, because each may lack
-/// what was acknowledged: chooses the member with the most data. A group that is not blocked for so long is left alone.
+/// Follows the remedy in the status if no member can be promoted automatically because each may lack
+/// acknowledged writes: fails over to the member with the most data. Does nothing if the group is not blocked
+/// for that long.
 ///
 /// # Errors
 /// When the command line cannot be run.
@@ -84,7 +85,7 @@ pub(crate) async fn follow_remedy(cli: &Cli, record: &Record) -> Result<()> {
     let Some(group) = group(cli).await else { return Ok(()) };
     let members = group["members"].as_array().context("a group without members")?;
     let most = members.iter().max_by_key(|member| member["offset_bytes"].as_u64());
-    let Some(name) = most.and_then(|member| member["name"].as_str()) else { return Ok(()) };
+    let Some(name) = most.and_then(|member| member["member"].as_str()) else { return Ok(()) };
     record.note("remedy", None, format!("operator: no member could be promoted by itself, {name} has most"));
     let words = format!("failover {GROUP} --to {name} --allow-data-loss");
     let said = run(cli, words.split(' ').map(str::to_owned).collect()).await;
@@ -92,17 +93,17 @@ pub(crate) async fn follow_remedy(cli: &Cli, record: &Record) -> Result<()> {
     Ok(())
 }
 
-/// The group as its status says.
+/// The group in the status.
 async fn group(cli: &Cli) -> Option<Value> {
     let output = cli.run(["--timeout", "5s", "status", GROUP, "-o", "json"]).await.ok()?.success().ok()?;
     let status: Value = output.json().ok()?;
     Some(status["groups"][0].clone())
 }
 
-/// Makes a new node a member and removes the old one, from wherever an earlier attempt got.
+/// Adds a new node to the cluster and removes the old one. Continues where an earlier attempt stopped.
 ///
 /// # Errors
-/// When it is not done in time.
+/// When this takes too long.
 pub(crate) async fn replace(cli: Cli, addition: Addition) -> Result<()> {
     let began = Instant::now();
     let mut last = String::new();
@@ -117,7 +118,7 @@ pub(crate) async fn replace(cli: Cli, addition: Addition) -> Result<()> {
     bail!("n{} did not take the place of n{} in {REPLACE_WITHIN:?}: {last}", addition.id, addition.old)
 }
 
-/// The next step towards it; nothing when it is done.
+/// Runs the next command of the replacement. Returns its outcome, or none when the replacement is complete.
 async fn next(cli: &Cli, addition: &Addition) -> Result<Option<String>> {
     let output = cli.run(["--timeout", "5s", "cluster", "status", "-o", "json"]).await?.success()?;
     let status: Value = output.json()?;

@@ -1,14 +1,15 @@
-//! What happened and what was seen, with the times of this process's monotonic clock.
+//! The record of an act: the faults, and what clients saw, with the times of this process's monotonic clock.
 //!
-//! Everything that runs beside something else writes here; checkers and reports read it afterwards. A report of a run
-//! that went wrong needs the same things as a checker, so nothing is thrown away.
+//! All concurrent tasks write here. Checkers and reports read it afterwards. The record keeps everything,
+//! because the report of a failed run needs the same data as the checkers.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Instant;
 
 use serde::Serialize;
 
-/// Who is primary, as an answer says.
+/// The answer of GetPrimary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Answer {
     /// The revision of the state that it was read from.
@@ -17,89 +18,89 @@ pub(crate) struct Answer {
     pub(crate) epoch: u64,
     /// The primary.
     pub(crate) member: Option<String>,
-    /// Milliseconds since the node was in touch with a leader.
+    /// Milliseconds since the node last had contact with a leader.
     pub(crate) age_ms: u64,
 }
 
-/// How fresh an answer was asked to be.
+/// The consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum Freshness {
-    /// A round of the leader.
+    /// The leader confirms its leadership with a quorum.
     Linearizable,
-    /// From the leader's lease.
+    /// The leader answers from its lease.
     Lease,
-    /// Whatever the node has.
+    /// The node answers from its own state.
     Local,
 }
 
 /// One successful GetPrimary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Read {
-    /// When it was asked.
+    /// When the request was sent.
     pub(crate) asked: Instant,
-    /// When the answer was here.
+    /// When the answer arrived.
     pub(crate) answered: Instant,
-    /// Which process of a node was asked: (id, process id).
+    /// The process that answered: (node id, process id).
     pub(crate) node: (u64, u32),
-    /// How fresh.
+    /// The consistency of the request.
     pub(crate) freshness: Freshness,
-    /// What it said.
+    /// The answer.
     pub(crate) answer: Answer,
 }
 
-/// What a watcher got.
+/// The content of a watch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
-    /// A stream begins or a sign of life: everything up to this revision was sent.
+    /// A progress message: everything up to this revision was sent.
     Progress,
-    /// The events of one revision, as text that is equal when they are.
+    /// The events of one revision.
     Batch {
-        /// The events.
+        /// The events that matter to checkers and reports.
         events: Vec<Noted>,
-        /// All of them, to compare.
+        /// All events as text, for comparison.
         text: String,
     },
-    /// The stream says that events are gone.
+    /// The node has compacted the events that the watcher asked for.
     Compacted,
 }
 
-/// Events that a checker or a reader of the report cares about.
+/// An event that matters to a checker or to a reader of the report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Noted {
-    /// A transition began; `automatic` when nobody asked for it.
+    /// A transition began.
     Started {
         /// Its epoch.
         epoch: u64,
-        /// Without an operator.
+        /// Whether it began without an operator.
         automatic: bool,
     },
     /// A new primary.
     Primary {
         /// Its epoch.
         epoch: u64,
-        /// Which.
+        /// The member.
         member: String,
     },
     /// The group was paused.
     Paused,
     /// The group was resumed.
     Resumed,
-    /// Another one.
+    /// Any other event.
     Other,
 }
 
 /// One response of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WatchLine {
-    /// When it was here.
+    /// When it arrived.
     pub(crate) at: Instant,
-    /// Of which watcher.
+    /// The watcher's number.
     pub(crate) watcher: usize,
     /// Whether it is the first of a stream.
     pub(crate) first: bool,
     /// Its revision.
     pub(crate) revision: u64,
-    /// What it said.
+    /// Its content.
     pub(crate) seen: Seen,
 }
 
@@ -108,58 +109,58 @@ pub(crate) struct WatchLine {
 pub(crate) struct Mark {
     /// When it began.
     pub(crate) from: Instant,
-    /// When it ended, where it lasted.
+    /// When it ended, if it lasted.
     pub(crate) to: Option<Instant>,
-    /// Where, as an index into the sites; nowhere for operators and for the run itself.
+    /// The site, as an index. None for operators and for the run itself.
     pub(crate) site: Option<usize>,
-    /// A word that is counted.
+    /// The kind, for counts.
     pub(crate) kind: String,
-    /// What it was.
+    /// The description.
     pub(crate) text: String,
 }
 
-/// A node was seen to lead, or nobody.
+/// A change of the leader that a client saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Led {
-    /// Since when.
+    /// When the client saw it.
     pub(crate) at: Instant,
-    /// The node's id and site.
+    /// The leader's node id and site; none without a leader.
     pub(crate) leader: Option<(u64, String)>,
 }
 
-/// All of it.
+/// The whole record.
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
     /// Answers of the Directory.
     pub(crate) reads: Vec<Read>,
     /// Responses of watches.
     pub(crate) watched: Vec<WatchLine>,
-    /// Faults and what else happened.
+    /// Faults and other events of the run.
     pub(crate) marks: Vec<Mark>,
     /// Changes of the leader.
     pub(crate) led: Vec<Led>,
-    /// (member, when it went on) of each Redis that was frozen.
+    /// (member, time) of each Redis server that woke up after a freeze.
     pub(crate) woken: Vec<(String, Instant)>,
     /// Reads that failed.
     pub(crate) reads_failed: u64,
 }
 
-/// The open record; cheap to clone.
+/// The record while it is written. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Record(Arc<Mutex<Pages>>);
 
 impl Record {
-    /// To write or to read; hold it shortly.
+    /// Locks the record to read or write it. Callers must not keep the lock for long.
     pub(crate) fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
-    /// Something happened that does not last.
+    /// Adds an event without a duration.
     pub(crate) fn note(&self, kind: &str, site: Option<usize>, text: impl Into<String>) {
         self.begin(kind, site, text);
     }
 
-    /// Something begins; its number is for [`Record::end`].
+    /// Adds an event that lasts. Returns its number, for [`Record::end`].
     pub(crate) fn begin(&self, kind: &str, site: Option<usize>, text: impl Into<String>) -> usize {
         let mark = Mark { from: Instant::now(), to: None, site, kind: kind.to_owned(), text: text.into() };
         let mut pages = self.pages();
@@ -167,21 +168,21 @@ impl Record {
         pages.marks.len() - 1
     }
 
-    /// What began has ended.
+    /// Sets the end of an event.
     pub(crate) fn end(&self, mark: usize) {
         if let Some(mark) = self.pages().marks.get_mut(mark) {
             mark.to.get_or_insert_with(Instant::now);
         }
     }
 
-    /// The primary and its epoch as the newest linearizable answer says.
+    /// The answer of the newest linearizable read.
     pub(crate) fn primary(&self) -> Option<Answer> {
         let pages = self.pages();
         let fresh = |read: &&Read| read.freshness == Freshness::Linearizable;
         pages.reads.iter().rev().find(fresh).map(|read| read.answer.clone())
     }
 
-    /// The node that was last seen to lead.
+    /// The leader that was seen last.
     pub(crate) fn leader(&self) -> Option<(u64, String)> {
         self.pages().led.iter().rev().find_map(|led| led.leader.clone())
     }

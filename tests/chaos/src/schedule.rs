@@ -1,10 +1,11 @@
-//! What goes wrong and when, drawn from a seed.
+//! The schedule of faults, which follows from a seed.
 //!
-//! The problem: a run that found something must be repeated. Processes and packets never run twice alike, but what is
-//! done to them can. The idea: the whole schedule of a round follows from (seed, act, round) alone, and names sites by
-//! their part, so that "kill the primary 200 ms after its site was cut off" is the same thing again.
+//! The problem: a run that found a violation must be repeatable. Processes and packets never behave exactly
+//! the same, but the faults can be the same. The idea: the schedule of a round depends only on (seed, act,
+//! round), and names sites by their role. So "kill the primary 200 ms after its site was cut off" can be
+//! repeated.
 //!
-//! It must not know what a fault does, nor how a run went so far.
+//! This module must not know what a fault does, nor how the run went so far.
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -12,9 +13,9 @@ use serde::Serialize;
 
 use crate::fault::{Command, Fault, Place};
 
-/// Faults of a round that are drawn by themselves; each may bring an operator along.
+/// The largest number of independent faults in a round. Each may add a command of an operator.
 const FAULTS_MAX: u64 = 5;
-/// Within this time all of them begin.
+/// All independent faults begin within this time.
 const BEGIN_WITHIN_MS: u64 = 7_000;
 
 /// A fault with its times, in milliseconds from the beginning of the round.
@@ -22,13 +23,13 @@ const BEGIN_WITHIN_MS: u64 = 7_000;
 pub(crate) struct Step {
     /// When it begins.
     pub(crate) at_ms: u64,
-    /// How long it lasts; without meaning for what is done in a moment.
+    /// How long it lasts. Ignored for faults without a duration.
     pub(crate) for_ms: u64,
-    /// What it is.
+    /// The fault.
     pub(crate) fault: Fault,
 }
 
-/// How the deployment of an act is set up.
+/// The settings of an act's deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Setting {
     /// Round trip time between any two sites.
@@ -44,35 +45,32 @@ fn generator(seed: u64, act: u64, round: u64) -> SmallRng {
 
 /// The setting of an act.
 pub(crate) fn setting(seed: u64, act: u64) -> Setting {
-    let mut luck = generator(seed, act, u64::MAX);
+    let mut rng = generator(seed, act, u64::MAX);
     Setting {
-        rtt_ms: [4, 20, 50][luck.random_range(0..3)],
-        durability: ["local", "local", "site"][luck.random_range(0..3)],
+        rtt_ms: [4, 20, 50][rng.random_range(0..3)],
+        durability: ["local", "local", "site"][rng.random_range(0..3)],
     }
 }
 
-/// What goes wrong in a round, in the order of time.
+/// The faults of a round, in order of time.
 pub(crate) fn round(seed: u64, act: u64, round: u64) -> Vec<Step> {
-    let mut luck = generator(seed, act, round);
+    let mut rng = generator(seed, act, round);
     let mut steps = Vec::new();
-    let count = luck.random_range(1..=FAULTS_MAX);
+    let count = rng.random_range(1..=FAULTS_MAX);
     for _ in 0..count {
-        let at_ms = luck.random_range(0..BEGIN_WITHIN_MS);
-        let for_ms = if luck.random_bool(0.3) {
-            luck.random_range(100..1_500)
-        } else {
-            luck.random_range(1_500..12_000)
-        };
-        steps.push(Step { at_ms, for_ms, fault: fault(&mut luck) });
-        if luck.random_bool(0.25) {
-            // The worst moment is just after something else has begun.
-            let at_ms = at_ms + luck.random_range(0..900);
-            let fault = Fault::Operator(command(&mut luck));
+        let at_ms = rng.random_range(0..BEGIN_WITHIN_MS);
+        let for_ms =
+            if rng.random_bool(0.3) { rng.random_range(100..1_500) } else { rng.random_range(1_500..12_000) };
+        steps.push(Step { at_ms, for_ms, fault: fault(&mut rng) });
+        if rng.random_bool(0.25) {
+            // A command is most likely to cause trouble just after another fault has begun.
+            let at_ms = at_ms + rng.random_range(0..900);
+            let fault = Fault::Operator(command(&mut rng));
             steps.push(Step { at_ms, for_ms, fault });
         }
     }
-    if luck.random_bool(0.15) {
-        let at_ms = luck.random_range(0..BEGIN_WITHIN_MS);
+    if rng.random_bool(0.15) {
+        let at_ms = rng.random_range(0..BEGIN_WITHIN_MS);
         steps.extend((0..3).map(|site| Step {
             at_ms: at_ms + site * 3_000,
             for_ms: 0,
@@ -83,23 +81,23 @@ pub(crate) fn round(seed: u64, act: u64, round: u64) -> Vec<Step> {
     steps
 }
 
-fn place(luck: &mut SmallRng) -> Place {
-    match luck.random_range(0..10) {
+fn place(rng: &mut SmallRng) -> Place {
+    match rng.random_range(0..10) {
         0..=4 => Place::Primary,
         5..=6 => Place::Leader,
-        7..=8 => Place::Beyond(luck.random_range(1..=2)),
-        _ => Place::At(luck.random_range(0..3)),
+        7..=8 => Place::Beyond(rng.random_range(1..=2)),
+        _ => Place::At(rng.random_range(0..3)),
     }
 }
 
-fn step_ms(luck: &mut SmallRng) -> i64 {
-    let size = [400, 2_000, 15_000, 3_600_000][luck.random_range(0..4)];
-    if luck.random_bool(0.5) { size } else { -size }
+fn step_ms(rng: &mut SmallRng) -> i64 {
+    let size = [400, 2_000, 15_000, 3_600_000][rng.random_range(0..4)];
+    if rng.random_bool(0.5) { size } else { -size }
 }
 
-fn fault(luck: &mut SmallRng) -> Fault {
-    let here = place(luck);
-    match luck.random_range(0..40) {
+fn fault(rng: &mut SmallRng) -> Fault {
+    let here = place(rng);
+    match rng.random_range(0..40) {
         0..=4 => Fault::KillRedis(here),
         5..=6 => Fault::KillNode(here),
         7 => Fault::KillBoth(here),
@@ -110,29 +108,29 @@ fn fault(luck: &mut SmallRng) -> Fault {
         15..=16 => Fault::Isolate(here),
         17 => Fault::Mute(here),
         18 => Fault::Deafen(here),
-        19..=20 => Fault::Cut(Place::Primary, Place::Beyond(luck.random_range(1..=2))),
+        19..=20 => Fault::Cut(Place::Primary, Place::Beyond(rng.random_range(1..=2))),
         21 => Fault::Cut(Place::Beyond(1), Place::Beyond(2)),
-        22..=23 => match luck.random_range(0..3) {
-            0 => Fault::CutOneWay(Place::Primary, Place::Beyond(luck.random_range(1..=2))),
-            1 => Fault::CutOneWay(Place::Beyond(luck.random_range(1..=2)), Place::Primary),
+        22..=23 => match rng.random_range(0..3) {
+            0 => Fault::CutOneWay(Place::Primary, Place::Beyond(rng.random_range(1..=2))),
+            1 => Fault::CutOneWay(Place::Beyond(rng.random_range(1..=2)), Place::Primary),
             _ => Fault::CutOneWay(Place::Beyond(1), Place::Beyond(2)),
         },
-        24 => Fault::Flap(here, luck.random_range(100..1_500)),
-        25..=26 => Fault::Delay(here, luck.random_range(20..600)),
-        27 => Fault::Lose(here, luck.random_range(10..250)),
-        28..=29 => Fault::RedisClock(here, step_ms(luck)),
-        30..=31 => Fault::NodeClock(here, step_ms(luck)),
+        24 => Fault::Flap(here, rng.random_range(100..1_500)),
+        25..=26 => Fault::Delay(here, rng.random_range(20..600)),
+        27 => Fault::Lose(here, rng.random_range(10..250)),
+        28..=29 => Fault::RedisClock(here, step_ms(rng)),
+        30..=31 => Fault::NodeClock(here, step_ms(rng)),
         32..=33 => Fault::FillDisk(here),
-        34..=35 => Fault::SlowDisk(here, luck.random_range(20..1_500)),
+        34..=35 => Fault::SlowDisk(here, rng.random_range(20..1_500)),
         36..=37 => Fault::Replace(here),
-        _ => Fault::Operator(command(luck)),
+        _ => Fault::Operator(command(rng)),
     }
 }
 
-fn command(luck: &mut SmallRng) -> Command {
-    match luck.random_range(0..11) {
+fn command(rng: &mut SmallRng) -> Command {
+    match rng.random_range(0..11) {
         0..=2 => Command::Switchover,
-        3..=4 => Command::SwitchoverTo(Place::At(luck.random_range(0..3))),
+        3..=4 => Command::SwitchoverTo(Place::At(rng.random_range(0..3))),
         5 => Command::Failover,
         6 => Command::FailoverAtAnyPrice,
         7 => Command::Failback,
@@ -148,7 +146,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_same_seed_is_the_same_schedule() {
+    fn the_same_seed_gives_the_same_schedule() {
         for seed in 0..50 {
             assert_eq!(round(seed, 1, 2), round(seed, 1, 2));
             assert_eq!(setting(seed, 1), setting(seed, 1));

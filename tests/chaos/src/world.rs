@@ -1,7 +1,8 @@
-//! Three sites with a node and a Redis server each, on a WAN, on clocks and disks that can fail.
+//! The deployment: three sites with a node and a Redis server each. Their network, clocks and disks can fail.
 
+use parking_lot::RwLock;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -15,17 +16,17 @@ use crate::disk::Disk;
 use crate::fault::SITES;
 use crate::schedule::Setting;
 
-/// The one group.
+/// The only group.
 pub(crate) const GROUP: &str = "features";
-/// Processes of an act carry this variable, so that one that is left behind is known.
+/// The processes of an act have this environment variable, so that remaining ones can be found.
 pub(crate) const MARK: &str = "PRIMACY_CHAOS_ACT";
 
-/// A node, for clients.
+/// The addresses of a node, for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     /// Its id.
     pub(crate) id: u64,
-    /// Its process.
+    /// Its process id.
     pub(crate) pid: u32,
     /// `host:port` of gRPC.
     pub(crate) grpc: String,
@@ -35,23 +36,23 @@ pub(crate) struct Entry {
     pub(crate) gate: String,
 }
 
-/// The node of each site as it is now, for clients that do not know the deployment.
+/// The present node of each site, for clients that do not know the deployment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Phonebook(Arc<RwLock<Vec<Entry>>>);
+pub(crate) struct AddressBook(Arc<RwLock<Vec<Entry>>>);
 
-impl Phonebook {
-    /// The node of a site.
+impl AddressBook {
+    /// The node at a site.
     pub(crate) fn at(&self, site: usize) -> Option<Entry> {
         self.all().get(site).cloned()
     }
 
-    /// All, in the order of the sites.
+    /// All nodes, in the order of the sites.
     pub(crate) fn all(&self) -> Vec<Entry> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     fn set(&self, site: usize, entry: Entry) {
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.write();
         match entries.get_mut(site) {
             Some(slot) => *slot = entry,
             None => entries.push(entry),
@@ -59,27 +60,27 @@ impl Phonebook {
     }
 }
 
-/// All that runs, and the handles to break it.
+/// The deployment, with access to all parts that can fail.
 #[derive(Debug)]
 pub(crate) struct World {
     /// The nodes and the servers.
     pub(crate) d: Deployment,
     /// The network.
     pub(crate) wan: Wan,
-    /// For clients.
-    pub(crate) phonebook: Phonebook,
-    /// Clock and syncs of the first node of each site.
+    /// The addresses of the nodes, for clients.
+    pub(crate) address_book: AddressBook,
+    /// The clock and the syncs of the first node at each site.
     pub(crate) node_plans: Vec<FaultPlan>,
     /// The clock of each Redis server.
     pub(crate) redis_plans: Vec<FaultPlan>,
-    /// The disk of the first node of each site.
+    /// The disk of the first node at each site.
     pub(crate) disks: Vec<Disk>,
-    /// As it was drawn.
+    /// The setting that the seed has chosen.
     pub(crate) setting: Setting,
     link: WanLink,
     node_ids: [u64; SITES.len()],
     next_id: u64,
-    // Last, so that the processes are gone before their files are.
+    // Last, so that the processes end before their files are removed.
     _dir: TempDir,
 }
 
@@ -114,7 +115,7 @@ impl World {
         let world = Self {
             d,
             wan,
-            phonebook: Phonebook::default(),
+            address_book: AddressBook::default(),
             node_plans,
             redis_plans,
             disks,
@@ -130,38 +131,38 @@ impl World {
         Ok(world)
     }
 
-    /// How the sites are joined when nothing is wrong.
+    /// The link between sites without faults.
     pub(crate) fn link(&self) -> WanLink {
         self.link.clone()
     }
 
-    /// The node of a site.
+    /// The node at a site.
     pub(crate) fn node(&self, site: usize) -> Result<&Node> {
         self.d.cluster.node(self.node_ids[site])
     }
 
-    /// The node of a site, to restart it.
+    /// The node at a site, to restart it.
     pub(crate) fn node_mut(&mut self, site: usize) -> Result<&mut Node> {
         self.d.cluster.node_mut(self.node_ids[site])
     }
 
-    /// The id of the node of a site.
+    /// The id of the node at a site.
     pub(crate) fn node_id(&self, site: usize) -> u64 {
         self.node_ids[site]
     }
 
-    /// Whether the node of a site is one of the first, with a disk and a clock of its own.
+    /// Whether the node at a site is the first one there, which has a disk and a clock that can fail.
     pub(crate) fn is_first(&self, site: usize) -> bool {
         self.node_ids[site] as usize == site + 1
     }
 
-    /// Starts the node of a site again; returns before it is ready.
+    /// Starts the node at a site again. Returns before it is ready.
     pub(crate) fn respawn_node(&mut self, site: usize) -> Result<()> {
         self.node_mut(site)?.respawn()?;
         self.list(site)
     }
 
-    /// Starts a node with a new id that is not yet a member.
+    /// Starts a node with a new id, which is not in the cluster yet.
     pub(crate) fn add_node(&mut self, site: usize) -> Result<Addition> {
         let id = self.next_id;
         self.next_id += 1;
@@ -169,25 +170,25 @@ impl World {
         Ok(Addition { id, old: self.node_ids[site], site, address })
     }
 
-    /// The new node is a member and the old one is not: that one's machine is lost.
+    /// Makes the new node the node of its site, and removes the old node with its data.
     pub(crate) fn replaced(&mut self, addition: &Addition) -> Result<()> {
         self.node_ids[addition.site] = addition.id;
         self.list(addition.site)?;
         self.d.cluster.discard(addition.old)
     }
 
-    /// The member of a site.
+    /// The name of the member at a site.
     pub(crate) fn member(site: usize) -> String {
         RedisGroup::member_name(SITES[site])
     }
 
-    /// What a node says by itself of the primary.
+    /// The primary according to a local read at the node.
     pub(crate) async fn local_primary(&self, site: usize) -> Result<PrimaryAnswer> {
         let cli = Cli { endpoints: vec![self.node(site)?.address().to_owned()], ..self.d.cluster.cli() };
         cli.run(["primary", GROUP, "--consistency", "local", "-o", "json"]).await?.success()?.json()
     }
 
-    /// Copies the logs of all processes, for whoever looks into a run that failed.
+    /// Copies the logs of all processes, for the analysis of a failed run.
     pub(crate) fn keep_logs(&self, into: &Path) -> Result<()> {
         std::fs::create_dir_all(into)?;
         for node in self.d.cluster.nodes() {
@@ -203,21 +204,21 @@ impl World {
         let node = self.node(site)?;
         let gate = node.gate(GROUP).context("a node without a gate")?.to_owned();
         let (grpc, http) = (node.address().to_owned(), node.http().to_owned());
-        self.phonebook.set(site, Entry { id: node.id(), pid: node.process().pid(), grpc, http, gate });
+        self.address_book.set(site, Entry { id: node.id(), pid: node.process().pid(), grpc, http, gate });
         Ok(())
     }
 }
 
-/// A node that is to take another's place.
+/// A node that replaces another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Addition {
     /// The new id.
     pub(crate) id: u64,
-    /// The one whose place it takes.
+    /// The id of the old node.
     pub(crate) old: u64,
-    /// Where.
+    /// The site of both.
     pub(crate) site: usize,
-    /// `host:port` of the new one.
+    /// `host:port` of the new node.
     pub(crate) address: String,
 }
 

@@ -1,17 +1,18 @@
-//! Two minutes of chaos with a seed that is printed: `PRIMACY_CHAOS_SEED` repeats its schedule.
+//! Two minutes of chaos with a random seed, which is printed. `PRIMACY_CHAOS_SEED` repeats the schedule of a
+//! seed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The program under test, which another package of this workspace builds.
+/// The program under test. Another package of this workspace builds it.
 fn primacy() -> PathBuf {
     let beside = || Path::new(env!("CARGO_BIN_EXE_primacy-chaos")).with_file_name("primacy");
     std::env::var_os("PRIMACY_BINARY").map_or_else(beside, PathBuf::from)
 }
 
 #[test]
-fn two_minutes_of_chaos_violate_nothing() {
+fn two_minutes_of_chaos_break_no_promise() {
     let primacy = primacy();
     assert!(primacy.is_file(), "{} is missing: cargo build -p primacy-cli --bins", primacy.display());
     let seed =
@@ -28,6 +29,6 @@ fn two_minutes_of_chaos_violate_nothing() {
     let said = String::from_utf8_lossy(&output.stderr);
     println!("{said}");
     let status = output.status;
-    // The evidence is kept for whoever looks into it.
+    // `keep` leaves the evidence on disk.
     assert!(status.success(), "seed {seed}: {status}; report in {}", report.keep().display());
 }

@@ -1,5 +1,6 @@
-//! The primary's site is cut off while a standby's question for the stream is on its way. The standby is taken away and
-//! takes over, but its kernel goes on sending the question, and whoever asks for the stream counts as a replica.
+//! The primary's site is cut off while a standby's request for the stream is on its way. The standby is
+//! detached and becomes the primary, but its kernel still sends the request. The old primary counts any
+//! replica that requests the stream.
 
 use super::{ByGate, PATIENCE, SITES, Scene, far_apart, over_a_wan};
 use anyhow::ensure;
@@ -8,27 +9,27 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
-/// What a replica logs just before it asks.
+/// A replica logs this just before it requests the stream.
 const ASKS: &str = "Trying a partial resynchronization";
-/// What a primary logs of whoever counts from then on.
+/// A primary logs this when it accepts a request. The replica counts from then on.
 const ACCEPTED: &str = "accepted. Sending";
-/// One way; much longer than it takes to notice that line.
+/// The delay in one direction. It is much longer than the test needs to notice the replica's log line.
 const SLOW: Duration = Duration::from_millis(300);
-/// The state of a connection whose process is gone and whose last bytes nobody has acknowledged, in `/proc/net/tcp`.
+/// In `/proc/net/tcp`, the state of a closed connection whose last bytes have no acknowledgement.
 const FIN_WAIT_1: &str = "04";
 
 fn times(words: &str, log: &Path) -> usize {
     std::fs::read_to_string(log).unwrap().matches(words).count()
 }
 
-/// Has the standby connect anew, and cuts the primary's site off while its question is on its way.
+/// Makes the standby reconnect, and cuts the primary's site off while the standby's request is on its way.
 async fn cut_while_it_asks(scene: &Scene, wan: &Wan) {
     let standby = scene.d.group.member("north-a").unwrap().log().to_owned();
     let before = times(ASKS, &standby);
     let mut primary = scene.d.group.member("east-a").unwrap().connection().await.unwrap();
     let mut kill = redis::cmd("CLIENT");
     let closed: u64 = kill.arg("KILL").arg("TYPE").arg("replica").query_async(&mut primary).await.unwrap();
-    assert!(closed > 0, "nobody was attached");
+    assert!(closed > 0, "no replica was attached");
     tokio::time::timeout(PATIENCE, async {
         while times(ASKS, &standby) == before {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -39,7 +40,7 @@ async fn cut_while_it_asks(scene: &Scene, wan: &Wan) {
     wan.isolate("east").unwrap();
 }
 
-/// How many connections to `target` the kernel of `host` still tries to end.
+/// How many closed connections to `target` still have unacknowledged bytes in the kernel of `host`.
 fn unfinished(host: &Host, target: Ipv4Addr) -> usize {
     let connections = host.enter(|| std::fs::read_to_string("/proc/thread-self/net/tcp")).unwrap().unwrap();
     let remote = format!("{:08X}:", u32::from_le_bytes(target.octets()));
@@ -50,7 +51,7 @@ fn unfinished(host: &Host, target: Ipv4Addr) -> usize {
     connections.lines().filter(|line| ends(line)).count()
 }
 
-/// Lets the two servers reach each other, and nobody else the east site.
+/// Lets the two servers reach each other. The cut remains for all other traffic of the east site.
 fn join_servers(wan: &Wan, servers: [Ipv4Addr; 2]) {
     wan.heal("east", "north").unwrap();
     for (from, to) in [("east", "north"), ("north", "east")] {
@@ -63,7 +64,7 @@ fn join_servers(wan: &Wan, servers: [Ipv4Addr; 2]) {
 }
 
 #[test]
-fn a_question_that_the_network_kept_opens_no_old_primary() {
+fn a_delayed_request_for_the_stream_does_not_open_the_old_primary() {
     over_a_wan(&["east/redis", "north/redis"], async |wan| {
         let mut options = far_apart(&wan);
         options.member_sites = SITES[..2].iter().map(|&site| site.to_owned()).collect();
@@ -93,6 +94,6 @@ fn a_question_that_the_network_kept_opens_no_old_primary() {
         scene.at_rest().await;
         let t = scene.next_transition(1).await;
         assert_eq!((&t["proof"], &t["outcome"]), (&"expired".into(), &"settled".into()), "{t}");
-        scene.reckon("a question for the stream that the network kept", ByGate::WithinReport).await;
+        scene.reckon("a delayed request for the stream", ByGate::WithinReport).await;
     });
 }

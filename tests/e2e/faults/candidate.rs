@@ -1,4 +1,5 @@
-//! The candidate's site is cut off while it takes over: at its beginning, in each later phase, and just after.
+//! The candidate's site is cut off during the failover: at its beginning, in a later phase, and just after
+//! it.
 
 use super::{ByGate, GROUP, Scene, far_apart, fence_is_whole, over_a_wan, site};
 use crate::harness::{PATIENCE, transitions};
@@ -7,10 +8,11 @@ use primacy_testbed::{Wan, wait_for};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// After somebody was chosen. From the intent to the open door go about 250 ms at these distances.
+/// The times from the choice of the candidate to the cut. At these distances the new primary accepts writes
+/// about 250 ms after the intent.
 const AFTER: [Duration; 3] = [Duration::ZERO, Duration::from_millis(160), Duration::from_millis(400)];
 
-/// Who is taking over from `old`, or has.
+/// The member that replaces `old`, or has replaced it.
 async fn chosen(scene: &Scene, old: &str) -> String {
     wait_for("a candidate", PATIENCE, async || {
         let status: Value = scene.d.cli(["status", GROUP, "-o", "json"]).await?.success()?.json()?;
@@ -27,7 +29,7 @@ async fn cut_candidate_off(scene: &mut Scene, wan: &Wan, after: Duration) {
     let fault = Instant::now();
     scene.d.group.member(&old).unwrap().kill().unwrap();
     let candidate = chosen(scene, &old).await;
-    // This is the fault: it comes so long after the choice.
+    // This delay is part of the fault.
     tokio::time::sleep(after).await;
     wan.isolate(site(&candidate)).unwrap();
     let cut = Instant::now();
@@ -46,7 +48,7 @@ async fn cut_candidate_off(scene: &mut Scene, wan: &Wan, after: Duration) {
 }
 
 #[test]
-fn the_candidates_site_is_cut_off_during_each_phase() {
+fn a_failover_survives_the_loss_of_the_candidates_site() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         for after in AFTER {

@@ -1,7 +1,9 @@
-//! The wall clock of a site's machines is stepped by an hour, each way: nobody may rely on it, and Redis does.
+//! The wall clocks at a site are stepped by an hour, in both directions. Nothing may rely on them, but Redis
+//! does.
 //!
-//! Redis counts how long it has not heard from its replicas by the time of day. Ahead, it misses them for a second; back,
-//! it would count them for an hour after they were gone, and a primary that is cut off would stay open.
+//! Redis measures the silence of its replicas with its wall clock. After a step ahead, the replicas do not
+//! count for a second. After a step back, lost replicas would count for an hour, and a primary that is cut
+//! off would keep accepting writes.
 
 use super::cut_off::isolate_primary;
 use super::{ByGate, SITES, Scene, far_apart, fence_is_whole, over_a_wan, site};
@@ -11,14 +13,14 @@ use std::time::Instant;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The clocks of the machines at each site.
+/// The clocks of the processes at each site.
 struct Clocks {
     plans: Vec<(String, FaultPlan)>,
     _dir: Workdir,
 }
 
 impl Clocks {
-    /// Of the node and of the server at a site.
+    /// Steps the clocks of the node and the server at a site.
     fn step(&self, at: &str, ahead_ms: i64) {
         for (_, plan) in self.plans.iter().filter(|(of, _)| of == at) {
             plan.set_clock_ahead_ms(ahead_ms).unwrap();
@@ -41,7 +43,7 @@ async fn start(wan: &Wan) -> (Scene, Clocks) {
 }
 
 #[test]
-fn clocks_that_are_stepped_move_nobody_and_keep_nobody_open() {
+fn a_clock_step_causes_no_failover_and_delays_no_fence() {
     over_a_wan(&[], async |wan| {
         let (mut scene, clocks) = start(&wan).await;
         for (ahead_ms, what) in [(HOUR_MS, "an hour ahead"), (-HOUR_MS, "an hour back")] {
@@ -52,7 +54,7 @@ fn clocks_that_are_stepped_move_nobody_and_keep_nobody_open() {
             clocks.step(&at, ahead_ms);
             scene.writes_go_on(1_000).await;
             eprintln!("FIGURE clocks at the primary's site {what}: no write for {:?}", scene.outage(fault));
-            assert_eq!(transitions(&scene.d, 1).await.len(), before, "{what}: nobody moves");
+            assert_eq!(transitions(&scene.d, 1).await.len(), before, "{what}: no failover");
             assert_eq!(scene.primary().await, primary, "{what}");
             fence_is_whole(&scene.d, 2).await;
             isolate_primary(&mut scene, &wan, &format!("primary's site cut off, its clocks {what}")).await;

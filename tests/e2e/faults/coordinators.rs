@@ -1,11 +1,11 @@
-//! Nodes are down, some or all: the primary goes on while its replicas are attached.
+//! Some or all nodes are down. The primary accepts writes while its replicas are attached.
 
 use super::{ByGate, Scene, fence_is_whole, options};
 use crate::harness::{PATIENCE, transitions, writes_go_on};
 use std::time::{Duration, Instant};
 
 const DOWN: Duration = Duration::from_secs(10);
-/// A busy machine may stop a client for so long; a refused write shows as a failure.
+/// The longest pause of a client on a busy machine. A refused write would show as a failure.
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]

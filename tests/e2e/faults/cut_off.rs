@@ -1,4 +1,4 @@
-//! Sites that do not reach each other. The test itself reaches them all, and so do its clients.
+//! Sites that cannot reach each other. The test and its clients reach all of them.
 
 use super::{
     ByGate, OUTAGE_MAX, Outage, SITES, Scene, far_apart, fence_is_whole, node_at, node_beside, over_a_wan,
@@ -9,14 +9,14 @@ use primacy_testbed::Wan;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// The primary was waited out, and nobody had to help.
+/// Checks that the passive bound proved the fence, and that the failover ended by itself.
 fn check_waited_out(t: &Value, old: &str) {
     assert_eq!((&t["from"], &t["outcome"]), (&old.into(), &"settled".into()), "{t}");
     assert_eq!((&t["cause"], &t["proof"]), (&"silence".into(), &"expired".into()), "{t}");
     assert!(!t["proof_evidence"].as_array().unwrap().is_empty(), "{t}");
 }
 
-/// Cuts the primary's site off, waits for its successor, and heals.
+/// Cuts the primary's site off, waits for the new primary, and heals the network.
 pub(super) async fn isolate_primary(scene: &mut Scene, wan: &Wan, what: &str) {
     let old = scene.primary().await;
     let fault = Instant::now();
@@ -32,7 +32,7 @@ pub(super) async fn isolate_primary(scene: &mut Scene, wan: &Wan, what: &str) {
 }
 
 #[test]
-fn the_primarys_site_is_cut_off_with_and_without_the_leader() {
+fn a_failover_replaces_a_primary_that_is_cut_off_with_or_without_the_leader() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         let_lead(&scene.d, 2).await;
@@ -47,7 +47,7 @@ fn the_primarys_site_is_cut_off_with_and_without_the_leader() {
 }
 
 #[test]
-fn the_primarys_site_hears_and_is_not_heard_and_the_other_way_round() {
+fn a_failover_replaces_a_primary_that_is_cut_off_in_one_direction() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         for (outwards, what) in
@@ -73,18 +73,18 @@ fn the_primarys_site_hears_and_is_not_heard_and_the_other_way_round() {
     });
 }
 
-/// Which node leads while the primary's site and another do not reach each other.
+/// Which node leads while the primary's site and another site cannot reach each other.
 #[derive(Clone, Copy, Debug)]
 enum Leads {
-    /// The one beside the primary.
+    /// The node at the primary's site.
     Beside,
-    /// The one that reaches both.
+    /// The node that reaches both sites.
     Between,
-    /// The one that does not reach the primary.
+    /// The node that cannot reach the primary's site.
     Beyond,
 }
 
-/// Cuts the link between the primary's site and the first of the two others for `time`; returns what was not written.
+/// Cuts the link between the primary's site and the first of the two others for `time`. Returns the outage.
 async fn cut_one_link(scene: &mut Scene, wan: &Wan, leads: Leads, time: Duration) -> Outage {
     let primary = scene.primary().await;
     let others: Vec<&str> = SITES.into_iter().filter(|name| *name != site(&primary)).collect();
@@ -107,13 +107,13 @@ async fn cut_one_link(scene: &mut Scene, wan: &Wan, leads: Leads, time: Duration
     outage
 }
 
-/// Two of three pairs of sites reach each other, and the leader reaches the primary: nothing happens.
+/// Two of the three links still work, and the leader reaches the primary: no failover.
 #[test]
-fn one_link_of_three_is_cut() {
+fn a_cut_of_one_link_causes_no_failover() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         for leads in [Leads::Beside, Leads::Between] {
-            // Longer than silence may last and than any lease.
+            // Longer than `down_after` and any lease.
             let outage = cut_one_link(&mut scene, &wan, leads, Duration::from_secs(6)).await;
             eprintln!("FIGURE one link cut, leader {leads:?}: {outage:?}");
             assert!(outage.direct < Duration::from_secs(1), "{outage:?}");
@@ -124,9 +124,10 @@ fn one_link_of_three_is_cut() {
     });
 }
 
-/// The leader does not reach the primary, and the third site reaches both: writes go on, or go on soon.
+/// The leader cannot reach the primary, and the third site reaches both: writes continue, perhaps after a
+/// short outage.
 #[test]
-fn the_primarys_site_is_cut_off_from_the_leader_only() {
+fn writes_continue_when_only_the_leader_cannot_reach_the_primary() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         let outage = cut_one_link(&mut scene, &wan, Leads::Beyond, Duration::from_secs(12)).await;
@@ -138,13 +139,14 @@ fn the_primarys_site_is_cut_off_from_the_leader_only() {
 }
 
 #[test]
-fn a_member_is_lost_for_long_and_then_the_primarys_site_is_cut_off() {
+fn a_failover_succeeds_with_one_standby_lost_before() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         let_lead(&scene.d, 2).await;
         scene.d.group.member("west-a").unwrap().kill().unwrap();
         scene.writes_go_on(100).await;
-        // Without it the fence is the witness and one replica, of which the replica alone keeps the primary open.
+        // Without that member the fence quorum is the witness and one replica. The replica alone keeps the
+        // primary open.
         fence_is_whole(&scene.d, 1).await;
         let fault = Instant::now();
         wan.isolate("east").unwrap();

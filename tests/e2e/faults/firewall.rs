@@ -6,10 +6,10 @@ use primacy_testbed::{Reject, Verdict, Wan};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-/// Longer than silence may last, and than a lease does.
+/// Longer than `down_after` and any lease.
 const LONG: Duration = Duration::from_secs(6);
 
-/// Answers what the nodes send to the Redis server of the east site.
+/// Sets a firewall for packets from the nodes to the Redis server at the east site.
 fn raise(wan: &Wan, what: Reject) {
     let target = wan.host("east/redis").unwrap().address();
     let nodes: Vec<Ipv4Addr> = SITES.map(|site| wan.host(site).unwrap().address()).to_vec();
@@ -30,7 +30,7 @@ fn raise(wan: &Wan, what: Reject) {
 }
 
 #[test]
-fn a_firewall_that_resets_is_no_death() {
+fn resets_by_a_firewall_are_not_taken_for_a_death() {
     over_a_wan(&["east/redis", "north/redis", "west/redis"], async |wan| {
         let mut options = far_apart(&wan);
         options.member_hosts = SITES.map(|site| (site.to_owned(), format!("{site}/redis"))).to_vec();
@@ -53,7 +53,7 @@ fn a_firewall_that_resets_is_no_death() {
         fence_is_whole(&scene.d, 2).await;
         scene.nothing_lost_by_gate().await;
 
-        // Clients still reach it, and so do its replicas, until these are taken away from it.
+        // Clients and replicas still reach the primary, until the leader detaches the replicas.
         let fault = Instant::now();
         raise(&wan, Reject::Everything);
         scene.written_elsewhere(&old).await;

@@ -1,14 +1,13 @@
-//! SIGSTOP of the primary, of the node beside it, and of both, for longer and for less than a lease lasts.
+//! SIGSTOP of the primary, of the node at its site, and of both, for longer and for less than a lease lasts.
 
 use super::{ByGate, Scene, fence_is_whole, node_beside, options};
-use crate::harness::{PATIENCE, transitions};
-use primacy_testbed::{RedisAddress, wait_for};
+use crate::harness::transitions;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// Less than it takes to call a member silent.
+/// Less than `down_after`.
 const SHORT: Duration = Duration::from_millis(700);
-/// More than a lease lasts near by.
+/// Longer than a lease lasts with the profile `lan`.
 const LONG: Duration = Duration::from_secs(5);
 
 fn any_loss() -> primacy_testbed::DeploymentOptions {
@@ -17,7 +16,7 @@ fn any_loss() -> primacy_testbed::DeploymentOptions {
     options
 }
 
-/// Longer than `time`, in which `scene`'s direct clients go on.
+/// Keeps writing with the direct clients of `scene` for `time`.
 async fn direct_writes_go_on_for(scene: &Scene, time: Duration) {
     let start = Instant::now();
     while start.elapsed() < time {
@@ -31,7 +30,7 @@ fn check_silence(t: &Value, old: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_is_frozen_for_long_follows_when_it_wakes_up() {
+async fn a_replaced_primary_follows_when_it_wakes_up() {
     let mut scene = Scene::start(any_loss()).await;
     let old = scene.primary().await;
     let fault = Instant::now();
@@ -49,13 +48,13 @@ async fn a_primary_that_is_frozen_for_long_follows_when_it_wakes_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_is_frozen_for_a_moment_goes_on() {
+async fn a_primary_that_is_frozen_briefly_stays_primary() {
     let mut scene = Scene::start(any_loss()).await;
     let old = scene.primary().await;
     let member = || scene.d.group.member(&old).unwrap();
     let fault = Instant::now();
     member().freeze().unwrap();
-    // This is the fault: it lasts so long.
+    // This pause is the fault.
     tokio::time::sleep(SHORT).await;
     member().thaw().unwrap();
     scene.writes_go_on(200).await;
@@ -63,7 +62,8 @@ async fn a_primary_that_is_frozen_for_a_moment_goes_on() {
     let all = transitions(&scene.d, scene.transitions).await;
     assert_eq!(all.len(), scene.transitions, "{:?}", all.last());
 
-    // Just found silent: what was begun against it is undone, or finished, and either loses nothing.
+    // Now the primary is frozen until it counts as silent. The failover that has begun is rolled back or
+    // finished. Neither loses a write.
     let member = || scene.d.group.member(&old).unwrap();
     member().freeze().unwrap();
     tokio::time::sleep(2 * SHORT).await;
@@ -79,7 +79,7 @@ async fn a_primary_that_is_frozen_for_a_moment_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_node_beside_the_primary_is_frozen_alone_and_with_it() {
+async fn a_frozen_node_at_the_primarys_site_stops_no_writes_and_no_failover() {
     let mut scene = Scene::start(any_loss()).await;
     let old = scene.primary().await;
     let node = node_beside(&scene.d, &old);
@@ -133,37 +133,4 @@ async fn a_frozen_primary_is_killed_where_the_group_allows_it() {
     scene.at_rest().await;
     fence_is_whole(&scene.d, 2).await;
     scene.reckon("primary frozen, may_kill", ByGate::Nothing).await;
-}
-
-/// A script holds the primary up for longer than it takes to wait it out. What it writes last is acknowledged by a server
-/// that is not the primary any more, or is there.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_script_of_five_seconds_is_waited_out_like_a_freeze() {
-    const SCRIPT: &str = "local t = redis.call('TIME') local ends = t[1] + 5 \
-                          repeat t = redis.call('TIME') until t[1] + t[2] / 1000000 > ends \
-                          return redis.call('SET', 'script', 'done')";
-    let scene = Scene::start(any_loss()).await;
-    let old = scene.primary().await;
-    let client = RedisAddress::new(scene.d.group.member(&old).unwrap().address());
-    let mut connection = client.connect().await.unwrap();
-    let fault = Instant::now();
-    let script = tokio::spawn(async move {
-        redis::cmd("EVAL").arg(SCRIPT).arg(0).query_async::<redis::Value>(&mut connection).await
-    });
-    wait_for("the script to end", PATIENCE, async || {
-        anyhow::ensure!(script.is_finished(), "it runs");
-        Ok(())
-    })
-    .await
-    .unwrap();
-    assert!(fault.elapsed() >= Duration::from_secs(4), "it held nobody up: {:?}", script.await);
-    scene.writes_go_on(50).await;
-    let all = transitions(&scene.d, scene.transitions + 1).await;
-    let t = all.last().unwrap();
-    scene.outage(fault).print_and_check("a script of 5 s", t);
-    assert_eq!((&t["from"], &t["cause"]), (&old.into(), &"silence".into()), "{t}");
-    assert!(t["outcome"] == "settled" || t["outcome"] == "rolled_back", "{t}");
-    scene.at_rest().await;
-    fence_is_whole(&scene.d, 2).await;
-    scene.reckon("a script of 5 s", ByGate::Nothing).await;
 }

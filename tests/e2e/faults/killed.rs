@@ -14,11 +14,13 @@ fn check_death(t: &Value, old: &str) {
     assert_eq!((&t["cause"], &t["proof"]), (&"death".into(), &"detached".into()), "{t}");
 }
 
-/// Has the primary save for long, by a child that holds its connections open beyond its death.
+/// Makes the primary save for a long time, in a child process that keeps the connections open after the
+/// primary's death.
 async fn begin_to_save(scene: &Scene, primary: &str) {
     let server = scene.d.group.member(primary).unwrap();
-    // Half a second a key, of which there is one for each client at least. After its first key the child reports to its
-    // parent, and ends where that is gone; one whose parent was killed later saves on, and holds the connections.
+    // Saving a key takes half a second, and there is at least one key for each client. After its first key
+    // the child reports to its parent, and exits if the parent is dead. If the parent is killed later, the
+    // child continues to save and keeps the connections open.
     let mut ours = server.connection().await.unwrap();
     let slowly = ["SET", "rdb-key-save-delay", "500000"];
     redis::cmd("CONFIG").arg(&slowly).query_async::<()>(&mut ours).await.unwrap();
@@ -33,14 +35,16 @@ async fn begin_to_save(scene: &Scene, primary: &str) {
     .unwrap();
 }
 
-/// The connections of a primary that saved end with its child: before `down_after` or after it.
+/// The connections of a primary that was saving end with its child process, either before `down_after` or
+/// after it.
 fn check_death_or_silence(t: &Value, old: &str) {
     assert_eq!((&t["from"], &t["outcome"]), (&old.into(), &"settled".into()), "{t}");
     assert!(t["cause"] == "death" || t["cause"] == "silence", "{t}");
     assert_eq!(t["proof"], "detached", "{t}");
 }
 
-/// Kills the primary, and its node with it where asked; waits for its successor; starts again what was killed.
+/// Kills the primary, and the node at its site if `with_node`. Waits for the new primary, and restarts what
+/// was killed.
 async fn kill_primary(scene: &mut Scene, with_node: bool, what: &str, check: fn(&Value, &str)) {
     let old = scene.primary().await;
     let node = node_beside(&scene.d, &old);
@@ -62,7 +66,7 @@ async fn kill_primary(scene: &mut Scene, with_node: bool, what: &str, check: fn(
     scene.at_rest().await;
 }
 
-/// Back to the member that the gates' clients are nearest to.
+/// Fails back to the member with the highest priority.
 async fn fail_back(scene: &mut Scene) {
     fence_is_whole(&scene.d, 2).await;
     ok(&scene.d, &format!("failback {GROUP}")).await;
@@ -84,13 +88,14 @@ async fn kill_in_all_ways(mut scene: Scene, far: &str) {
     let primary = scene.primary().await;
     let what = format!("primary and the node at {} killed{far}", site(&primary));
     kill_primary(&mut scene, true, &what, check_death).await;
-    // The witness died with what it held.
+    // The witness died with the node, and its tail with it.
     scene.reckon(&format!("primary killed{far}"), ByGate::WithinReport).await;
 }
 
-/// As by `systemctl stop`. Redis 7 would refuse writes for ten seconds first, for a witness that acknowledges nothing.
+/// As with `systemctl stop`. By default Redis 7 would refuse writes for ten seconds first, because a witness
+/// acknowledges nothing.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_is_told_to_exit_does_so_at_once() {
+async fn a_primary_exits_at_once_after_sigterm() {
     let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     let fault = Instant::now();
@@ -110,19 +115,19 @@ async fn a_primary_that_is_told_to_exit_does_so_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_primary_is_killed_near_by() {
+async fn a_killed_primary_is_replaced_in_a_lan() {
     kill_in_all_ways(Scene::start(options()).await, "").await;
 }
 
 #[test]
-fn the_primary_is_killed_far_away() {
+fn a_killed_primary_is_replaced_over_a_wan() {
     over_a_wan(&[], async |wan| {
         kill_in_all_ways(Scene::start(far_apart(&wan)).await, ", 50 ms RTT").await;
     });
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_primary_is_killed_idle_and_under_two_hundred_clients() {
+async fn a_killed_primary_is_replaced_when_idle_and_under_200_clients() {
     let mut d = Deployment::start_serving(options()).await.unwrap();
     for clients in [0, 200] {
         at_rest(&d).await;
@@ -148,7 +153,7 @@ async fn the_primary_is_killed_idle_and_under_two_hundred_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_standby_is_killed_and_no_write_is_refused() {
+async fn the_loss_of_a_standby_refuses_no_write() {
     let mut scene = Scene::start(options()).await;
     let primary = scene.primary().await;
     for standby in SITES.map(RedisGroup::member_name).into_iter().filter(|member| *member != primary) {

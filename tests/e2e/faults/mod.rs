@@ -1,9 +1,9 @@
-//! Faults of processes and of the network between sites, under load from clients that reach Redis directly and from
-//! clients that go through the gates.
+//! Faults of processes and of the network between sites, under load. Some clients reach Redis directly,
+//! others through the gates.
 //!
-//! Each test ends with the same reckoning: no acknowledged write is missing but what history reports, nothing at all of
-//! what a gate acknowledged when no more than the primary was killed, never two writers, one primary that all others
-//! follow, and all nodes of one mind.
+//! Each test ends with the same checks. No acknowledged write is missing beyond what the history reports. No
+//! write that a gate acknowledged is missing if only the primary was killed. Two members never accepted
+//! writes at once. All other members follow one primary, and all nodes agree on it.
 
 mod asked;
 mod candidate;
@@ -14,6 +14,7 @@ mod firewall;
 mod frozen;
 mod killed;
 mod returning;
+mod versions;
 
 use crate::harness::{self, BINARY, GROUP, PATIENCE, transitions};
 use anyhow::{anyhow, bail, ensure};
@@ -26,18 +27,18 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const SITES: [&str; 3] = ["east", "north", "west"];
-/// Between any two sites.
+/// The round trip time between any two sites.
 const RTT: Duration = Duration::from_millis(50);
-/// An outage must end. How long it takes is a figure, printed here and measured elsewhere: on a busy machine the nodes
-/// alone may need seconds for an election.
+/// Each outage must end within this time. The tests only print how long it lasts: on a busy machine an
+/// election alone may take seconds.
 const OUTAGE_MAX: Duration = PATIENCE;
 
-/// What clients of the gates may have lost.
+/// Which writes of the gates' clients may be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ByGate {
-    /// The witness of the primary lived, so all that it covered was rescued.
+    /// None: the witness of the primary survived, so its tail was rescued.
     Nothing,
-    /// As much as history reports.
+    /// At most what the history reports.
     WithinReport,
 }
 
@@ -46,7 +47,7 @@ struct Scene {
     d: Deployment,
     direct: Load,
     gated: Load,
-    /// What the history held before the first fault.
+    /// How many transitions the test has seen in the history.
     transitions: usize,
 }
 
@@ -56,7 +57,7 @@ fn options() -> DeploymentOptions {
     options
 }
 
-/// Three sites with [`RTT`] between them, where a failover may lose any amount.
+/// Three sites with [`RTT`] between them. A failover may lose any amount.
 fn far_apart(wan: &Wan) -> DeploymentOptions {
     let mut options = options();
     "wan".clone_into(&mut options.cluster.profile);
@@ -73,7 +74,7 @@ fn over_a_wan(hosts: &[&str], test: impl AsyncFnOnce(Wan) + Send) {
 }
 
 impl Scene {
-    /// Starts everything, and returns when the group serves, all checks pass and both loads are in full swing.
+    /// Starts everything. Returns when the group serves, all checks pass and both loads write at full speed.
     async fn start(options: DeploymentOptions) -> Scene {
         let d = Deployment::start_serving(options).await.unwrap();
         harness::at_rest(&d).await;
@@ -87,7 +88,7 @@ impl Scene {
     async fn in_full_swing(&self) {
         harness::writes_go_on(&self.direct, 1_000).await;
         harness::writes_go_on(&self.gated, 500).await;
-        // Of the standbys and the witness it can do without one.
+        // The quorum is one less than the number of standbys and witness.
         fence_is_whole(&self.d, self.d.group.servers().count() as u64 - 1).await;
     }
 
@@ -96,7 +97,7 @@ impl Scene {
         harness::writes_go_on(&self.gated, more).await;
     }
 
-    /// Waits until clients write somewhere else than at `old`; returns where.
+    /// Waits until clients write to another member than `old`, and returns its name.
     async fn written_elsewhere(&self, old: &str) -> String {
         wait_for(&format!("writes to another member than {old}"), PATIENCE, async || {
             let last = self.direct.progress().last_ack.map(|(_, member)| member);
@@ -106,7 +107,7 @@ impl Scene {
         .unwrap()
     }
 
-    /// Waits until clients write to the member that is left when these are not there, later than `since`.
+    /// Waits until a client writes after `since` to the member that is not in `others`.
     async fn written_at_the_third(&self, since: Instant, others: [&str; 2]) {
         wait_for("writes to the third member", PATIENCE, async || match self.direct.progress().last_ack {
             Some((at, member)) if at > since && !others.contains(&member.as_str()) => Ok(()),
@@ -116,7 +117,7 @@ impl Scene {
         .unwrap();
     }
 
-    /// Where the writers write now.
+    /// The present primary.
     async fn primary(&self) -> String {
         self.d.wait_settled(PATIENCE).await.unwrap().member.unwrap()
     }
@@ -125,20 +126,20 @@ impl Scene {
         harness::at_rest(&self.d).await;
     }
 
-    /// Waits until `more` transitions have ended since the last time, and returns the last.
+    /// Waits until `more` transitions have ended since the last call, and returns the last one.
     async fn next_transition(&mut self, more: usize) -> Value {
         let all = transitions(&self.d, self.transitions + more).await;
         self.transitions = all.len();
         all.last().unwrap().clone()
     }
 
-    /// The longest time without an acknowledgement since `fault`: to a direct client, and through the gates.
+    /// The longest time without an acknowledgement since `fault`, for direct clients and through the gates.
     fn outage(&self, fault: Instant) -> Outage {
         let gap = |load: &Load| load.ledger().longest_gap(fault..Instant::now()).length();
         Outage { direct: gap(&self.direct), gated: gap(&self.gated) }
     }
 
-    /// Nothing that a gate acknowledged until now is missing.
+    /// Checks that no write that a gate has acknowledged is missing.
     async fn nothing_lost_by_gate(&self) {
         let primary = self.primary().await;
         let address = RedisAddress::new(self.d.group.member(&primary).unwrap().address());
@@ -146,7 +147,7 @@ impl Scene {
         assert_eq!(lost.count(), 0, "{:?}", lost.records);
     }
 
-    /// Stops the writers and counts.
+    /// Stops the writers and runs the final checks.
     async fn reckon(self, what: &str, by_gate: ByGate) {
         let Scene { d, direct, gated, .. } = self;
         let (direct, gated) = (direct.stop().await, gated.stop().await);
@@ -223,7 +224,7 @@ impl Outage {
     }
 }
 
-/// Writers that try the gates in a circle, as clients with a list of addresses do.
+/// Writers that try the gates in turn, as clients with a list of addresses do.
 fn gated(d: &Deployment) -> Load {
     let targets = d.cluster.nodes().iter().map(|node| Target::new("gate", node.gate(GROUP).unwrap()));
     let options = LoadOptions {
@@ -231,7 +232,7 @@ fn gated(d: &Deployment) -> Load {
         pace: Some(Duration::from_millis(1)),
         duration_max: Duration::from_mins(3),
         key_prefix: "gated".to_owned(),
-        // A gate of another site passes each write on over the WAN, and each reply waits for its witness.
+        // A gate at another site sends each write over the WAN, and each reply waits for the witness.
         response_timeout: Duration::from_secs(2),
         retry_pause: Duration::from_millis(5),
         ..LoadOptions::default()
@@ -239,14 +240,14 @@ fn gated(d: &Deployment) -> Load {
     Load::start(options, StaticLocate::new(targets)).unwrap()
 }
 
-/// Waits until the primary stays open only while `min_replicas` of witness and replicas are attached, and they are.
+/// Waits until the fence quorum is `min_replicas`, and that many replicas and witnesses are attached.
 async fn fence_is_whole(d: &Deployment, min_replicas: u64) {
     wait_for(&format!("a fence of {min_replicas}"), PATIENCE, async || d.fence_is_whole(min_replicas).await)
         .await
         .unwrap();
 }
 
-/// Waits until each node by itself names the same primary and epoch.
+/// Waits until each node names the same primary and epoch in a local read.
 async fn all_nodes_agree(d: &Deployment, primary: &PrimaryAnswer) {
     for node in d.cluster.nodes() {
         let cli = Cli { binary: BINARY.into(), endpoints: vec![node.address().to_owned()] };

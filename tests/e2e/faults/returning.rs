@@ -1,4 +1,4 @@
-//! Old primaries that come back early, and new ones that die early.
+//! Old primaries that come back early, and new primaries that die early.
 
 use super::{ByGate, Scene, fence_is_whole, options};
 use crate::harness::{PATIENCE, transitions};
@@ -6,9 +6,9 @@ use anyhow::bail;
 use primacy_testbed::wait_for;
 use std::time::Instant;
 
-/// A supervisor starts it again at once, and it has lost its data.
+/// A supervisor restarts the primary at once, without its data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_a_supervisor_restarts_empty_wipes_nobody() {
+async fn a_primary_that_restarts_empty_wipes_no_standby() {
     let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     let fault = Instant::now();
@@ -28,7 +28,7 @@ async fn a_primary_that_a_supervisor_restarts_empty_wipes_nobody() {
     scene.reckon("primary restarted empty", ByGate::Nothing).await;
 }
 
-/// Kills the first member that is found promoted; returns its name.
+/// Kills the first member that becomes a primary, and returns its name.
 async fn kill_whoever_is_promoted(scene: &Scene, old: &str) -> String {
     wait_for("a member to be promoted", PATIENCE, async || {
         for server in scene.d.group.servers().filter(|server| server.name() != old) {
@@ -44,7 +44,7 @@ async fn kill_whoever_is_promoted(scene: &Scene, old: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_new_primary_is_killed_before_it_is_settled() {
+async fn a_new_primary_that_is_killed_before_settle_is_replaced() {
     let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     let fault = Instant::now();
@@ -65,7 +65,7 @@ async fn the_new_primary_is_killed_before_it_is_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_old_primary_is_back_during_the_next_failover() {
+async fn the_next_failover_succeeds_while_the_old_primary_comes_back() {
     let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     scene.d.group.member(&old).unwrap().kill().unwrap();

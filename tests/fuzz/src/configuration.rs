@@ -1,9 +1,9 @@
-//! Whatever a file says: a configuration, or its problems.
+//! Any text is a configuration or gives a list of problems.
 
 use primacy_node::config::{GroupsFile, NodeConfig};
 use std::path::Path;
 
-/// Reads it as each file that people write.
+/// Parses the text as each configuration file.
 pub fn configuration(text: &str) {
     let _ = NodeConfig::parse(text, Path::new("/nowhere"));
     let _ = GroupsFile::parse(text);

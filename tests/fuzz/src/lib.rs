@@ -1,7 +1,8 @@
-//! What hostile input is given to: every parser and listener that faces a network or a file.
+//! The functions that get hostile input: every parser and listener that reads from a network or a file.
 //!
-//! `cargo test` gives each of them hundreds of damaged inputs or more; `cargo fuzz` (in `fuzzer/`, by hand) looks for worse ones for as long as
-//! it may. Parsers that are private to their crate have property tests there.
+//! `cargo test` calls each with hundreds of damaged inputs or more. `cargo fuzz` (in `fuzzer/`, started by
+//! hand) searches for worse ones without a time limit. Parsers that are private to their crate have property
+//! tests there.
 
 mod configuration;
 mod messages;

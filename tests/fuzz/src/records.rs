@@ -1,8 +1,8 @@
-//! Whatever a damaged disk gives behind a checksum that fits: a record, or a fault.
+//! Any bytes from a damaged disk whose checksum matches are a record or an error.
 
 use primacy_storage::read_as_every_record;
 
-/// Reads it as each kind of record.
+/// Parses the bytes as each kind of record.
 pub fn records(body: &[u8]) {
     read_as_every_record(body);
 }

@@ -1,4 +1,4 @@
-//! Whatever a server, or somebody who takes us for one, says in place of Redis: an answer, or the end of the connection.
+//! Any bytes in place of Redis' replies, or of a replica's commands, are an answer or end the connection.
 
 use futures::future::{BoxFuture, FutureExt};
 use primacy_core::{Address, GroupName, Lineage, MemberName, Moment, Position, WallTime};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Time that passes where everything waits for it, and servers that all say the same.
+/// A simulated clock that advances when all tasks wait, and servers that all send the same bytes.
 struct Hostile {
     began: Instant,
     said: Vec<u8>,
@@ -44,7 +44,7 @@ impl Backend for Hostile {
     }
 }
 
-/// Says this and ends; takes whatever it is told.
+/// A stream that returns these bytes and then ends. It accepts all writes.
 fn says(bytes: Vec<u8>) -> impl Stream {
     tokio::io::join(Cursor::new(bytes), tokio::io::sink())
 }
@@ -52,13 +52,13 @@ fn says(bytes: Vec<u8>) -> impl Stream {
 async fn listen_to(said: Vec<u8>) {
     let (Ok(group), Ok(member)) = (GroupName::new("g"), MemberName::new("m")) else { return };
     let address = Address { host: "10.0.0.1".to_owned(), port: 6379, tls: false };
-    let _ = inspect(&address, &Access::default(), &[], &TailAccess::anybody(), PATIENCE).await;
+    let _ = inspect(&address, &Access::default(), &[], &TailAccess::any_client(), PATIENCE).await;
 
     let server = TailServer::new();
     let tail = Tail::new("h".repeat(40), 100, 1 << 16);
     let _ = tail.append(100, b"*1\r\n$4\r\nPING\r\n");
     tail.seal();
-    let _offered = server.offer(&group, tail, TailAccess::anybody());
+    let _offered = server.offer(&group, tail, TailAccess::any_client());
     let _ = tokio::time::timeout(PATIENCE, server.answer(says(said), "somebody")).await;
 
     let start = Position { replid: "h".repeat(40), offset_bytes: 0 };
@@ -79,10 +79,10 @@ async fn listen_to(said: Vec<u8>) {
     assert!(status.start_bytes <= status.end_bytes, "{status:?}");
 }
 
-/// Lets everything of ours that speaks with a server listen to it.
+/// Gives the bytes to each function that reads from a Redis server or a replica.
 ///
 /// # Panics
-/// When a witness ends before it begins.
+/// When the tail of a witness ends before its start.
 pub fn redis(said: &[u8]) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()
     else {

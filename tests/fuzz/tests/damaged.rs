@@ -1,4 +1,5 @@
-//! Targets survive valid inputs with bytes changed, doubled or left out, and noise: 2,000 cases a test, 300 for `redis`.
+//! The targets accept damaged inputs without a panic: valid inputs with bytes changed, repeated or removed,
+//! and random bytes. Each test has 2,000 cases, that of `redis` 300.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,7 +12,7 @@ use proptest::sample::Index;
 
 const GROUPS: &str = include_str!("../../../deploy/example/groups.toml");
 
-/// A change at some place of an input.
+/// A change at some position of an input.
 #[derive(Clone, Debug)]
 enum Damage {
     Byte(Index, u8),
@@ -46,7 +47,7 @@ fn damaged(valid: &[u8], damage: Vec<Damage>) -> Vec<u8> {
     bytes
 }
 
-/// Groups that were configured, as a command and as the state that it leads to.
+/// A command that configures groups, and the state that results from it.
 fn valid_messages() -> [Vec<u8>; 2] {
     let groups = GroupsFile::parse(GROUPS).unwrap();
     let (by, at) = ("op".to_owned(), WallTime(1));
@@ -62,14 +63,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn messages_and_records(damage in damage(), which in 0..2_usize) {
+    fn damaged_messages_and_records_cause_no_panic(damage in damage(), which in 0..2_usize) {
         let bytes = damaged(&valid_messages()[which], damage);
         messages(&bytes);
         records(&bytes);
     }
 
     #[test]
-    fn files(damage in damage(), which in 0..2_usize) {
+    fn damaged_configuration_files_cause_no_panic(damage in damage(), which in 0..2_usize) {
         let valid = [
             include_str!("../../../deploy/example/node.toml"),
             GROUPS,
@@ -78,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn noise(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         messages(&bytes);
         records(&bytes);
         configuration(&String::from_utf8_lossy(&bytes));
@@ -89,7 +90,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn servers(damage in damage()) {
+    fn damaged_replies_of_servers_cause_no_panic(damage in damage()) {
         redis(&damaged(DIALOGUE, damage));
     }
 }

@@ -8,14 +8,14 @@ use std::path::PathBuf;
 
 /// Makes the cluster's groups equal to a file, and prints what changes
 ///
-/// The file is checked here, then against the cluster and the servers themselves: each must answer, be new enough,
-/// and belong to nobody else. Whatever is wrong is listed at once, and then nothing is changed. Groups that the
-/// file does not mention stay, unless --prune is given.
+/// This command checks the file first. Then the leader checks it against the cluster and the servers: each
+/// server must answer, be new enough, and belong to no other member. If anything is wrong, the command lists
+/// every problem and changes nothing. Groups that the file does not mention stay, unless --prune is given.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy apply -f groups.toml --dry-run    what would change
   primacy apply -f groups.toml
-  primacy apply -f groups.toml --prune      and forget the groups that the file no longer has
+  primacy apply -f groups.toml --prune      and remove the groups that the file no longer has
 
 Exits with 2 when something in the file is wrong.")]
 pub(crate) struct ApplyArgs {
@@ -27,7 +27,7 @@ pub(crate) struct ApplyArgs {
     #[arg(long)]
     dry_run: bool,
 
-    /// Remove groups that the file does not have; their servers go on as they are
+    /// Remove groups that the file does not have; their servers keep running as they are
     #[arg(long)]
     prune: bool,
 }

@@ -1,4 +1,4 @@
-//! Asking the cluster: the client of one command, and what its errors mean for the exit code.
+//! The client of one command, and the exit code for each of its errors.
 
 use crate::args::Global;
 use crate::exit::{Exit, Failure};
@@ -6,8 +6,9 @@ use crate::screen::Screen;
 use primacy_client::{Client, ClientError};
 use primacy_wire::{WireError, v1};
 use std::time::Duration;
+use tonic::Code;
 
-/// The client of one command, and where its answer goes.
+/// The client of one command, and the screen for its answer.
 pub(crate) struct Ask {
     pub(crate) client: Client,
     pub(crate) screen: Screen,
@@ -16,7 +17,7 @@ pub(crate) struct Ask {
 }
 
 impl Ask {
-    /// Connects to nobody yet.
+    /// Opens no connection yet.
     pub(crate) fn new(global: &Global, screen: Screen) -> Result<Self, Failure> {
         let client = Client::builder(global.endpoints.clone())
             .deadline(global.timeout)
@@ -25,14 +26,14 @@ impl Ask {
         Ok(Ask { client, screen, timeout: global.timeout })
     }
 
-    /// The site of the primary, if somebody knows it.
+    /// The site of the primary, if it is known.
     pub(crate) async fn site_of_primary(&self, group: &str) -> Option<String> {
         let primary = self.client.get_primary(group, v1::Consistency::Linearizable).await;
         primary.ok().and_then(|primary| primary.site)
     }
 }
 
-/// A part of an answer in words of ours.
+/// Converts a part of an answer, or says that this version does not understand it.
 pub(crate) fn understood<T>(converted: Result<T, WireError>) -> Result<T, Failure> {
     converted.map_err(|error| {
         Failure::failed(format!("the answer has a part that this version does not understand: {error}"))
@@ -40,7 +41,7 @@ pub(crate) fn understood<T>(converted: Result<T, WireError>) -> Result<T, Failur
     })
 }
 
-/// What an error of the client means for whoever runs the command.
+/// Turns an error of the client into a failure of the command.
 pub(crate) fn failure_of(error: &ClientError) -> Failure {
     let message = error.to_string();
     match error {
@@ -48,19 +49,24 @@ pub(crate) fn failure_of(error: &ClientError) -> Failure {
         ClientError::Invalid { field, reason, remedy } => {
             Failure::usage(format!("{field}: {reason}")).remedy(remedy)
         }
-        // Their message says what to do.
+        // The message already says what to do.
         ClientError::NotFound { .. } => Failure::usage(message),
+        ClientError::Other(status) if status.code() == Code::Unimplemented => {
+            Failure::failed("the node at that address does not offer this command").remedy(
+                "name the `listen` address of a node by --endpoints, not its `directory`; update older nodes",
+            )
+        }
         ClientError::Compacted { .. } | ClientError::Other(_) => Failure::failed(message),
         ClientError::NoLeader { .. } | ClientError::Stale { .. } => Failure::new(Exit::NoLeader, message)
             .remedy(
-                "a majority of the nodes must run and see each other; primacy cluster status tells who does",
+                "a majority of the nodes must run and see each other; primacy cluster status shows which do",
             ),
         ClientError::Unreachable { .. } => Failure::new(Exit::NoLeader, message).remedy(
             "is a node running there? name others with --endpoints HOST:PORT,... or PRIMACY_ENDPOINTS",
         ),
-        // The head of the message says already that the outcome is unknown.
+        // `Exit::Unknown` already says that the outcome is unknown.
         ClientError::TimedOut { outcome_unknown: true, detail } => Failure::new(Exit::Unknown, detail)
-            .remedy("it may have happened or may yet happen; primacy status shows what is"),
+            .remedy("it may have been executed, or may still be; primacy status shows the state"),
         ClientError::TimedOut { outcome_unknown: false, .. } => Failure::new(Exit::NoLeader, message)
             .remedy("nothing was changed; wait longer with --timeout, or ask other nodes with --endpoints"),
     }
@@ -77,6 +83,7 @@ mod tests {
         let invalid = ClientError::Invalid { field: text(), reason: text(), remedy: text() };
         for (error, code) in [
             (ClientError::Other(tonic::Status::internal("no")), 1),
+            (ClientError::Other(tonic::Status::unimplemented("")), 1),
             (ClientError::Compacted { oldest: 5 }, 1),
             (invalid, 2),
             (ClientError::NotFound { code: text(), message: text() }, 2),

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 /// Validates configuration files, and lists every problem with its key, reason and remedy
 ///
-/// Works on the files alone and asks nobody: it can run before anything else does, and in a pipeline.
+/// Reads only the files, and connects to no node or server. So it can run before anything else, and in a
+/// pipeline.
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
 #[command(group = clap::ArgGroup::new("files").args(["config", "file"]).required(true).multiple(true))]
@@ -28,9 +29,15 @@ pub(crate) struct CheckArgs {
 }
 
 pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
-    let node = args.config.as_ref().map(|path| (path, NodeConfig::load(path)));
+    let mut node = args.config.as_ref().map(|path| (path, NodeConfig::load(path)));
     let groups = args.file.as_ref().map(|path| (path, GroupsFile::load(path)));
-    // What one file alone cannot tell.
+    // Some problems show only when both files are compared.
+    if let (Some((_, loaded)), Some((_, Ok(groups)))) = (&mut node, &groups) {
+        let unusable = loaded.as_ref().map(|node| node.unusable_gates(groups)).unwrap_or_default();
+        if !unusable.is_empty() {
+            *loaded = Err(Problems(unusable));
+        }
+    }
     let (gates, sites) = match (&node, &groups) {
         (Some((_, Ok(node))), Some((_, Ok(groups)))) => {
             (gates_without_group(node, groups), sites_without_node(groups, node))
@@ -54,7 +61,7 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
     }
 }
 
-/// Reports one file; what is wrong with it comes back as text.
+/// Reports one file. Returns its problems as text.
 fn report(
     path: &Path,
     problems: Option<Problems>,
@@ -82,20 +89,20 @@ fn report(
     Ok((!valid).then(|| format!("{file} is not valid\n{listed}")))
 }
 
-/// A gate to a group that nobody applies never opens.
+/// A gate never opens if its group is not applied.
 fn gates_without_group(node: &NodeConfig, groups: &[primacy_core::GroupSpec]) -> Vec<Problem> {
     let gates = node.gates.iter().enumerate();
     gates
         .filter(|(_, gate)| groups.iter().all(|group| group.name != gate.group))
         .map(|(n, gate)| Problem {
             key: format!("gate[{n}].group"),
-            reason: format!("the groups file has no group {}, so the gate stays shut", gate.group),
+            reason: format!("the groups file has no group {}, so the gate never opens", gate.group),
             remedy: "correct the name, or add the group to the file".to_owned(),
         })
         .collect()
 }
 
-/// A group can only be watched from sites that have a node.
+/// A group can be observed only from sites that have a node.
 fn sites_without_node(groups: &[primacy_core::GroupSpec], node: &NodeConfig) -> Vec<Problem> {
     let sites: Vec<_> = node.founding_sites().into_values().collect();
     let members = groups.iter().flat_map(|group| group.members.iter().map(move |member| (group, member)));
@@ -104,7 +111,7 @@ fn sites_without_node(groups: &[primacy_core::GroupSpec], node: &NodeConfig) -> 
         .map(|(group, member)| Problem {
             key: format!("{}.{}.member.{}.site", group.kind, group.name, member.name),
             reason: format!("no founding node is at site {}", member.site),
-            remedy: "correct the site, or have a node join there by `primacy cluster add`".to_owned(),
+            remedy: "correct the site, or add a node there with `primacy cluster add`".to_owned(),
         })
         .collect()
 }

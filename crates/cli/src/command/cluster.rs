@@ -8,11 +8,11 @@ use std::io::Write;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long the next leader is waited for; an election takes less while a majority of nodes is up.
+/// How long to wait for the next leader. An election takes less while a majority of the nodes is up.
 const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// The coordinator nodes themselves: list, add, promote, remove, transfer, snapshot
+/// Manages the coordinator nodes: status, add, promote, remove, transfer, snapshot
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "To replace a lost node, under a new id:
   1. start it: primacy serve -c node.toml, with id = 4, an empty data_dir and the founding [[cluster.peer]] list
@@ -32,20 +32,20 @@ pub(crate) enum ClusterCommand {
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {}
 
-/// Adds a node as a learner: it follows, and does not count for majorities
+/// Adds a node as a learner: it replicates the log, and does not count for majorities
 ///
-/// The node must run already, under this id: `primacy serve` waits until it is added.
+/// Start the node first, under this id: `primacy serve` waits until the node is added.
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
-    /// Its id, never used before
+    /// The id of the node; no node may have used it before
     #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
 
-    /// Its site
+    /// The site of the node
     #[arg(long, value_name = "SITE")]
     site: String,
 
-    /// Where others reach it
+    /// The address at which the other nodes reach it
     #[arg(long, value_name = "HOST:PORT")]
     address: String,
 }
@@ -58,7 +58,7 @@ pub(crate) struct PromoteArgs {
     id: u64,
 }
 
-/// Removes a node for good: its id never comes back
+/// Removes a node for good: its id cannot be used again
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
     /// The node
@@ -66,9 +66,10 @@ pub(crate) struct RemoveArgs {
     id: u64,
 }
 
-/// Hands leadership over, to the best node or to the one named
+/// Transfers leadership to the best node, or to the one named
 ///
-/// With `leader_placement = "auto"` in node.toml the leader leaves the site of a primary again after some ten seconds.
+/// With `leader_placement = "auto"` in node.toml, the leader moves away from the site of a primary again
+/// after about ten seconds.
 #[derive(Debug, Args)]
 pub(crate) struct TransferArgs {
     /// The next leader
@@ -113,7 +114,7 @@ pub(crate) async fn run(command: ClusterCommand, ask: &Ask) -> Result<(), Failur
     Ok(())
 }
 
-/// Whoever removed the leader is shown the next one, once there is one.
+/// After the removal of the leader, waits until the answer can name the next one.
 async fn once_led(mut answer: v1::ClusterStatusResponse, ask: &Ask) -> v1::ClusterStatusResponse {
     let until = Instant::now() + ELECTED_WITHIN;
     let led = |answer: &v1::ClusterStatusResponse| {
@@ -128,9 +129,9 @@ async fn once_led(mut answer: v1::ClusterStatusResponse, ask: &Ask) -> v1::Clust
     answer
 }
 
-/// Nobody stands beside the members of a site that has lost its last node.
+/// Warns of sites that have members of a group, but no node any more.
 async fn warn_of_deserted_sites(report: &ClusterReport, ask: &Ask) -> Result<(), Failure> {
-    // The node is removed, whether or not this can be said.
+    // The node is removed, even if this warning cannot be given.
     let Ok(status) = ask.client.admin().status(v1::StatusRequest { group: None }).await else {
         return Ok(());
     };

@@ -4,28 +4,28 @@ use clap::Args;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Three sites on this machine, real servers, load, faults, and a report
+/// Runs three sites, load and faults on this machine, and prints a report
 ///
-/// Starts three nodes and three Redis servers on loopback, writes at full speed, kills the primary and the leading
-/// coordinator, switches over and fails back, and counts what clients saw. Takes about half a minute, and leaves
+/// Starts three nodes and three Redis servers on loopback, writes at full speed, kills the primary and the
+/// leader, switches over and fails back, and counts what clients saw. Takes about half a minute, and leaves
 /// nothing behind.
 #[derive(Debug, Args)]
 #[command(
-    after_long_help = "Exits with 0 only when never two members wrote at once, the switchovers lost nothing, and no failover lost more
-than it reported.
+    after_long_help = "Exits with 0 only if no two members accepted writes at once, the switchovers lost nothing, and no
+failover lost more than it reported.
 
 Needs redis-server, or with --kafka a Java and Kafka: scripts/setup installs them."
 )]
 pub(crate) struct DemoArgs {
-    /// Keep the directory with logs and data, and say where it is
+    /// Keep the directory with logs and data, and print its path
     #[arg(long)]
     keep: bool,
-    /// Show a group of two real Kafka clusters instead: the mirror, and what becomes of it when things die
+    /// Show a group of two real Kafka clusters instead: the mirror between them, and how it survives faults
     #[arg(long)]
     kafka: bool,
 }
 
-/// Set, it makes the testbed keep its directories and name them in the log.
+/// If set, the testbed keeps its directories and names them in the log.
 const KEEP: &str = "PRIMACY_TESTBED_KEEP";
 
 pub(crate) async fn run(args: DemoArgs, screen: Screen) -> Result<(), Failure> {
@@ -35,7 +35,8 @@ pub(crate) async fn run(args: DemoArgs, screen: Screen) -> Result<(), Failure> {
     if args.kafka { crate::demo::run_kafka(screen).await } else { crate::demo::run(screen).await }
 }
 
-/// Becomes the same command with the variable set: a running process cannot change its environment safely.
+/// Replaces this process by the same command with the variable set: a running process cannot change its
+/// environment safely.
 fn again_with_keep() -> Failure {
     let error = match std::env::current_exe() {
         Ok(binary) => Command::new(binary).args(std::env::args_os().skip(1)).env(KEEP, "1").exec(),

@@ -1,4 +1,4 @@
-use super::transition::{Wish, follow};
+use super::transition::{Wanted, follow};
 use super::{Ask, Asked, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
@@ -6,7 +6,7 @@ use primacy_wire::v1;
 
 /// Moves a group back to its most preferred healthy member
 ///
-/// The same road as a switchover, with the same checks, to the member with the highest priority.
+/// This is a switchover, with the same checks, to the member with the highest priority.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy failback features --dry-run
@@ -16,7 +16,7 @@ pub(crate) struct FailbackArgs {
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// Only check, and say what speaks against it
+    /// Only run the checks, and print them
     #[arg(long)]
     dry_run: bool,
 
@@ -25,7 +25,7 @@ pub(crate) struct FailbackArgs {
 }
 
 pub(crate) async fn run(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
-    let wish = Wish { verb: "failback", group: &args.group, dry_run: args.dry_run };
+    let wanted = Wanted { verb: "failback", group: &args.group, dry_run: args.dry_run };
     let request = v1::SwitchoverRequest {
         group: args.group.clone(),
         to: None,
@@ -35,5 +35,5 @@ pub(crate) async fn run(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
         failback: true,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
-    follow(&wish, news, ask).await
+    follow(&wanted, news, ask).await
 }

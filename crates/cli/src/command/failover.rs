@@ -1,14 +1,15 @@
-use super::transition::{Wish, follow};
+use super::transition::{Wanted, follow};
 use super::{Ask, Asked, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1;
 
-/// Replaces a primary that is gone, by hand
+/// Replaces a lost primary by hand
 ///
-/// A failover starts by itself when the primary is proven dead and the loss is within the group's budget. This
-/// is for the other cases: the group says failover = "manual", or the loss would be above `max_loss`. It never
-/// promotes anybody while the old primary may still accept writes: stop that one first.
+/// The leader fails over by itself when the primary is proven dead and the loss is within the group's budget.
+/// Use this command in the other cases: the group has failover = "manual", or the loss would be above
+/// `max_loss`. It never promotes a member while the old primary may still accept writes: stop the old primary
+/// first.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy failover features --dry-run
@@ -21,15 +22,15 @@ pub(crate) struct FailoverArgs {
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// The member that shall be primary; the one with the most data when none is given
+    /// The new primary; by default the member with the most data
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
 
-    /// Accept the loss of what only the old primary has, also when nobody knows how much that is
+    /// Accept the loss of writes that only the old primary has, even if their amount is unknown
     #[arg(long)]
     allow_data_loss: bool,
 
-    /// Only check, and say what speaks against it
+    /// Only run the checks, and print them
     #[arg(long)]
     dry_run: bool,
 
@@ -38,7 +39,7 @@ pub(crate) struct FailoverArgs {
 }
 
 pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
-    let wish = Wish { verb: "failover", group: &args.group, dry_run: args.dry_run };
+    let wanted = Wanted { verb: "failover", group: &args.group, dry_run: args.dry_run };
     let request = v1::FailoverRequest {
         group: args.group.clone(),
         to: args.to,
@@ -48,5 +49,5 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         requested_by: requested_by(),
     };
     let news = ask.client.admin().failover(request).await.map_err(|error| failure_of(&error))?;
-    follow(&wish, news, ask).await
+    follow(&wanted, news, ask).await
 }

@@ -13,21 +13,22 @@ use primacy_wire::v1;
   primacy history features --last 1 -o json    the last one, with the start and length of each phase
   primacy history events --mirrors -o json     what the mirrors of a Kafka group did lately
 
-DETECTED is the time from the first sign of trouble to the decision, OUTAGE the time without an open primary, LOST
-what the old primary had acknowledged and the new one does not have: exact, a bound, or unknown, never hidden.
+DETECTED is the time from the first sign of trouble to the decision. OUTAGE is the time without an
+open primary. LOST is what the old primary had acknowledged and the new one lacks: an exact number,
+an upper bound, or unknown.
 
-Of a Kafka group it also says what each mirror did lately, and how far behind it was at worst. That is kept by the
-nodes that ran the mirrors, 32 periods each, and gone when they restart.")]
+For a Kafka group, it also lists what each mirror did lately, and its largest lag. The nodes that
+ran the mirrors keep the last 32 periods of each, and lose them when they restart.")]
 pub(crate) struct HistoryArgs {
     /// The group
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// How many, counted from the newest
+    /// How many transitions to list, counted from the newest
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     last: u32,
 
-    /// Only what the mirrors of a Kafka group did: first copy, catch-up, live, a cluster out of reach
+    /// List only what the mirrors of a Kafka group did: first copy, catch-up, live, a cluster out of reach
     #[arg(long)]
     mirrors: bool,
 }

@@ -1,4 +1,4 @@
-//! One file a command: its arguments with the help that teaches it, and what it does.
+//! One file for each command: its arguments, its help, and what it does.
 
 pub(crate) mod apply;
 mod ask;
@@ -33,15 +33,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Why something is asked for, for the record.
+/// The reason of a request.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Asked {
-    /// Why, for the record
+    /// The reason, recorded with the request
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
 }
 
-/// Runs what was asked for.
+/// Runs the command.
 pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let screen = Screen::stdout(cli.global.output);
     match cli.command {
@@ -55,7 +55,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     }
 }
 
-/// The commands that talk to nodes.
+/// Runs the commands that connect to nodes.
 async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<(), Failure> {
     let ask = || Ask::new(global, screen);
     match command {
@@ -73,7 +73,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::RedisConf(args) => redis_conf::run(args, &ask()?).await,
         Command::Cluster(command) => cluster::run(command, &ask()?).await,
         Command::Demo(args) => demo::run(args, screen).await,
-        // These ask nobody and were run before.
+        // These connect to no node, and `run` has handled them before.
         Command::Check(args) => check::run(&args, screen),
         Command::Completions(args) => completions::run(&args, screen),
         Command::Serve(args) => serve::run(args, global).await,
@@ -88,7 +88,7 @@ fn in_runtime(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Fai
     runtime.block_on(work)
 }
 
-/// Who asks: `$USER@hostname`.
+/// The user who makes the request: `$USER@hostname`.
 fn requested_by() -> String {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let user = set("USER").or_else(|| set("LOGNAME")).unwrap_or_else(owner_of_this_process);
@@ -97,7 +97,7 @@ fn requested_by() -> String {
     format!("{user}@{host}")
 }
 
-/// Where the environment names nobody, as in a container.
+/// The user's name if the environment has none, as in a container.
 fn owner_of_this_process() -> String {
     let Ok(process) = std::fs::metadata("/proc/self") else { return "unknown".to_owned() };
     let uid = process.uid().to_string();
@@ -115,7 +115,7 @@ fn now_us() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
 }
 
-/// What is wrong with a file, as an error.
+/// The problems of a file, as an error.
 fn invalid_file(path: &Path, problems: &Problems) -> Failure {
     let problems: Vec<_> = problems.0.iter().map(ProblemReport::from).collect();
     Failure::usage(format!("{} is not valid\n{}", path.display(), problems_text(&problems)))

@@ -5,10 +5,10 @@ use crate::show::cluster::DoneReport;
 use clap::Args;
 use primacy_wire::v1;
 
-/// Stops automatic action on a group; a healthy primary goes on serving
+/// Stops automatic action on a group; a healthy primary keeps serving
 ///
-/// While a group is paused nothing is promoted and nothing is re-pointed, whatever happens to its members. What
-/// an operator asks for still works.
+/// While a group is paused, no standby is promoted and no replica gets another primary, whatever happens to
+/// the members. Requests of an operator still work.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy pause features --reason 'replacing the disks of east-a'
@@ -34,7 +34,7 @@ pub(crate) async fn run(args: PauseArgs, ask: &Ask) -> Result<(), Failure> {
         let (revision, already) = (answer.revision, answer.already);
         ask.screen.object(&DoneReport { done: "paused", group, revision, already })?;
     } else {
-        // It is paused, whether or not anybody can say how its primary is.
+        // The group is paused, even if the state of its primary is unknown.
         let status = fetch(Some(group.clone()), ask).await.ok();
         let primary = status.and_then(|status| Some(status.groups.first()?.primary_while_paused()));
         let primary = primary.map(|words| format!("; {words}")).unwrap_or_default();

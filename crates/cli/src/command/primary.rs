@@ -4,10 +4,10 @@ use crate::show::primary::PrimaryReport;
 use clap::{Args, ValueEnum};
 use primacy_wire::v1::Consistency;
 
-/// Says who is primary of a group, and where
+/// Prints the primary of a group and its address
 ///
-/// Prints the address first. Exits with 1 when the group has no primary yet; a group that is blocked, paused or
-/// switching answers with its last primary and its state.
+/// The address comes first. Exits with 1 when the group has no primary yet. For a group that is blocked,
+/// paused or switching, it prints the last primary and the state.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Consistency:
   linearizable  the leader confirms with a majority that it still leads: never out of date (default)
@@ -23,12 +23,12 @@ pub(crate) struct PrimaryArgs {
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// How sure the answer must be
+    /// How up to date the answer must be
     #[arg(long, value_enum, value_name = "LEVEL", default_value = "linearizable")]
     consistency: Level,
 }
 
-/// How sure the answer must be.
+/// How up to date the answer must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Level {
     Linearizable,
@@ -56,7 +56,7 @@ pub(crate) async fn run(args: PrimaryArgs, ask: &Ask) -> Result<(), Failure> {
     }
     if report.member.is_none() {
         return Err(Failure::failed(format!("{} has no primary yet", args.group))
-            .remedy(format!("primacy status {} says what speaks against each member", args.group)));
+            .remedy(format!("primacy status {} shows the members and what they lack", args.group)));
     }
     Ok(())
 }

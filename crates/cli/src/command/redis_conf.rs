@@ -2,21 +2,24 @@ use super::{Ask, failure_of, invalid_file, understood};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_core::{GroupName, GroupSpec, MemberName};
-use primacy_node::config::{GroupsFile, NodeConfig};
-use primacy_redis::ConfSecrets;
+use primacy_node::config::{GroupsFile, NodeConfig, Secret};
+use primacy_redis::{ConfSecrets, backup_user};
 use primacy_wire::{WireError, v1};
 use std::path::{Path, PathBuf};
 
 /// Prints the lines that a member's redis.conf needs
 ///
-/// With them a server that boots is nobody's primary and refuses writes: Primacy opens it at run time and never
-/// rewrites the file. Append them to redis.conf, or include them from it.
+/// With these lines, a server that boots refuses writes until Primacy opens it at run time. Primacy never
+/// rewrites the file. Append the lines to redis.conf, or include them from it.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy redis-conf --group features --member east-a                    as the cluster knows the group
   primacy redis-conf --group features --member east-a -f groups.toml     before the group is applied
   primacy redis-conf --group features --member east-a -f groups.toml -c node.toml
-                                                                         with the ACL user of node.toml")]
+                                                                         with the ACL user of node.toml
+  primacy redis-conf --group features --member east-a --backup-password-file backup.password
+                                                                         with a user for redis-cli --rdb
+  primacy redis-conf --group features --member east-a --systemd          the drop-in for the server's unit")]
 pub(crate) struct RedisConfArgs {
     /// The group
     #[arg(long, value_name = "GROUP")]
@@ -26,16 +29,25 @@ pub(crate) struct RedisConfArgs {
     #[arg(long, value_name = "MEMBER")]
     member: String,
 
-    /// Take the group from this file and ask no node
+    /// Read the group from this file instead of asking a node
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 
-    /// Take the user and password of the members from this node's configuration
+    /// Read the user and password of the members from this node's configuration
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
+
+    /// Add a user `primacy-backup` for backups by `redis-cli --rdb`, with the password in this file
+    #[arg(long, value_name = "FILE")]
+    backup_password_file: Option<PathBuf>,
+
+    /// Print a drop-in for the systemd unit of the server instead; it moves the primary away before the
+    /// server stops
+    #[arg(long, conflicts_with_all = ["config", "backup_password_file"])]
+    systemd: bool,
 }
 
-/// Whom Primacy logs in as, where no configuration says otherwise.
+/// The user that Primacy logs in as, if no configuration names another.
 const USERNAME: &str = "primacy";
 
 pub(crate) async fn run(args: RedisConfArgs, ask: &Ask) -> Result<(), Failure> {
@@ -45,10 +57,43 @@ pub(crate) async fn run(args: RedisConfArgs, ask: &Ask) -> Result<(), Failure> {
     };
     let member: MemberName =
         args.member.parse().map_err(|error| Failure::usage(format!("--member: {error}")))?;
+    if args.systemd {
+        if spec.member(&member).is_none() {
+            return Err(Failure::usage(format!("group {} has no member {member}", spec.name)));
+        }
+        ask.screen.write(&drop_in(&spec.name, &member))?;
+        return Ok(());
+    }
     let secrets = secrets(args.config.as_deref(), &spec.name)?;
-    let lines = primacy_redis::redis_conf(&spec, &member, &secrets);
-    ask.screen.write(&lines.map_err(|error| Failure::usage(error.to_string()))?)?;
+    let mut lines = primacy_redis::redis_conf(&spec, &member, &secrets)
+        .map_err(|error| Failure::usage(error.to_string()))?;
+    if let Some(path) = &args.backup_password_file {
+        let password = Secret::load(path).map_err(|problems| invalid_file(path, &problems))?;
+        lines.push_str(&backup_user(password.expose()));
+    }
+    ask.screen.write(&lines)?;
     Ok(())
+}
+
+/// A server that stops saves its data first, however long that takes, and serves no client meanwhile. So the
+/// drop-in moves the primary away before.
+fn drop_in(group: &GroupName, member: &MemberName) -> String {
+    format!(
+        "# Primacy: group {group}, member {member}.
+# Save as /etc/systemd/system/redis-server.service.d/primacy.conf, then run `systemctl daemon-reload`.
+[Unit]
+# The server stops before the node on this host does.
+After=primacy.service
+
+[Service]
+# Where no node runs on this host, name the nodes:
+# Environment=PRIMACY_ENDPOINTS=HOST:7101,HOST:7101
+ExecStop=
+ExecStop=-/usr/local/bin/primacy switchover {group} --from {member} --reason 'the server stops'
+# The server saves its data then, and must not be killed while it does.
+TimeoutStopSec=10min
+"
+    )
 }
 
 fn from_file(path: &Path, group: &str) -> Result<GroupSpec, Failure> {
@@ -73,6 +118,6 @@ fn secrets(config: Option<&Path>, group: &GroupName) -> Result<ConfSecrets, Fail
     let credentials = config.redis.of(group);
     Ok(ConfSecrets {
         username: credentials.username.clone().unwrap_or_else(|| USERNAME.to_owned()),
-        password: credentials.password.as_ref().map(|password| password.expose().to_owned()),
+        password: credentials.passwords(),
     })
 }

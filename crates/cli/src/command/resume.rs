@@ -4,7 +4,7 @@ use crate::show::cluster::DoneReport;
 use clap::Args;
 use primacy_wire::v1;
 
-/// Starts automatic action on a paused group again
+/// Resumes automatic action on a paused group
 #[derive(Debug, Args)]
 #[command(after_long_help = "Example:
   primacy resume features")]
@@ -26,7 +26,7 @@ pub(crate) async fn run(args: ResumeArgs, ask: &Ask) -> Result<(), Failure> {
             already: None,
         })?;
     } else {
-        ask.screen.line(&format!("{group} is looked after again."))?;
+        ask.screen.line(&format!("{group} is no longer paused."))?;
     }
     Ok(())
 }

@@ -11,8 +11,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Runs a node
 ///
-/// On SIGTERM or SIGINT it hands leadership over, leaves every primary serving, and exits with 0. A second signal
-/// ends it at once.
+/// On SIGTERM or SIGINT, the node transfers its leadership, leaves every primary serving, and exits with 0. A
+/// second signal stops it at once.
 #[derive(Debug, Args)]
 #[command(
     after_long_help = "Logs go to standard error, as JSON with -o json; -v logs more, and PRIMACY_LOG takes a filter such as debug.
@@ -47,12 +47,12 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
     tokio::select! {
         ended = handover => ended.map_err(|error| Failure::failed(format!("the node has ended: {error}"))),
         () = async { stop_again.asked().await; stop_again.asked().await } => {
-            Err(Failure::failed("stopped at once by a second signal, without handing over"))
+            Err(Failure::failed("stopped at once by a second signal, without transferring leadership"))
         }
     }
 }
 
-/// The signals that ask the node to end.
+/// The signals that stop the node.
 struct Stop {
     terminate: Signal,
     interrupt: Signal,

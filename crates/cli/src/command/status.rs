@@ -8,8 +8,9 @@ use std::time::Duration;
 
 /// Shows nodes, leader and groups; with a group, its members
 ///
-/// One line a group: primary, epoch, state, ready standbys, the lag of the standby that is furthest behind, and
-/// the last change with its outage and loss. A group that needs somebody says why, and what to do, in that place.
+/// Prints one line for each group: primary, epoch, state, ready standbys, the lag of the standby that is
+/// furthest behind, and the last change with its outage and loss. When a group needs an operator, the reason
+/// and the remedy replace the last change.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy status                    everything, a line a group
@@ -21,7 +22,7 @@ pub(crate) struct StatusArgs {
     #[arg(value_name = "GROUP")]
     group: Option<String>,
 
-    /// Go on and show what changes, until interrupted
+    /// Keep running and show changes, until interrupted
     #[arg(short, long)]
     watch: bool,
 }
@@ -46,7 +47,7 @@ pub(super) async fn fetch(group: Option<String>, ask: &Ask) -> Result<StatusRepo
     understood(StatusReport::try_from(answer.map_err(|error| failure_of(&error))?))
 }
 
-/// Draws the status again and again on a terminal; elsewhere prints it when something has happened.
+/// On a terminal, redraws the status repeatedly. Elsewhere, prints it after each change.
 async fn watch(group: Option<String>, ask: &Ask) -> Result<(), Failure> {
     let with_members = group.is_some();
     let drawn = ask.screen.tty && !ask.screen.json();
@@ -58,7 +59,7 @@ async fn watch(group: Option<String>, ask: &Ask) -> Result<(), Failure> {
         match &now {
             Ok(report) if drawn => ask.screen.redraw(&report.text(now_us(), with_members, ask.screen))?,
             Ok(report) if changed => show(report, with_members, ask)?,
-            // It may come back: that is what is being watched.
+            // A leader may come back, so the command keeps watching.
             Err(failure) if failure.exit != Exit::NoLeader => return Err(failure.clone()),
             Err(failure) if drawn => ask.screen.redraw(&failure.to_string())?,
             Err(failure) if changed => write!(std::io::stderr(), "{failure}")?,

@@ -1,19 +1,22 @@
-use super::transition::{Wish, follow};
+use super::transition::{Wanted, follow};
 use super::{Ask, Asked, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
-use primacy_wire::v1;
+use primacy_wire::v1::{self, Consistency};
 
 /// Moves a group to another member, planned and without loss
 ///
-/// Checks first: the primary and the target are seen by a majority of sites, the target replicates and has
-/// caught up, no other transition is under way. Then the old primary is closed, the target reads the last byte,
-/// is promoted and opened. Whatever fails before the promotion is rolled back, and the old primary serves again.
+/// The leader first checks that a majority of sites reaches the primary and the target, that the target
+/// replicates and has caught up, and that no other transition is under way. Then it fences the old primary,
+/// waits until the target has read the last byte, promotes the target and lets it accept writes. If a step
+/// before the promotion fails, the leader rolls the switchover back, and the old primary accepts writes
+/// again.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy switchover features --dry-run                    only the checks
   primacy switchover features                              to the best standby
   primacy switchover features --to north-a --reason 'kernel update'
+  primacy switchover features --from east-a                before the server of east-a stops
 
 Exits with 3 when a check fails (it is named), with 1 when it was rolled back.")]
 pub(crate) struct SwitchoverArgs {
@@ -21,11 +24,15 @@ pub(crate) struct SwitchoverArgs {
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// The member that shall be primary; the best standby when none is given
+    /// The new primary; by default the best standby
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
 
-    /// Only check, and say what speaks against it
+    /// Move the group only if this member is the primary; otherwise do nothing
+    #[arg(long, value_name = "MEMBER")]
+    from: Option<String>,
+
+    /// Only run the checks, and print them
     #[arg(long)]
     dry_run: bool,
 
@@ -34,7 +41,20 @@ pub(crate) struct SwitchoverArgs {
 }
 
 pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
-    let wish = Wish { verb: "switchover", group: &args.group, dry_run: args.dry_run };
+    if let Some(from) = &args.from {
+        let answer = ask.client.get_primary(&args.group, Consistency::Linearizable).await;
+        let primary = answer.map_err(|error| failure_of(&error))?.member;
+        if primary.as_ref() != Some(from) {
+            if !ask.screen.json() {
+                let primary = primary.as_deref().unwrap_or("no member");
+                let line =
+                    format!("{primary} is the primary of {}, not {from}: nothing is moved", args.group);
+                ask.screen.line(&line)?;
+            }
+            return Ok(());
+        }
+    }
+    let wanted = Wanted { verb: "switchover", group: &args.group, dry_run: args.dry_run };
     let request = v1::SwitchoverRequest {
         group: args.group.clone(),
         to: args.to,
@@ -44,5 +64,5 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
         failback: false,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
-    follow(&wish, news, ask).await
+    follow(&wanted, news, ask).await
 }

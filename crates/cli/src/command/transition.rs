@@ -1,5 +1,4 @@
-//! What switchover, failover and failback share: the checks, then the phases as they pass, then the sentence that
-//! ends it.
+//! Shared by switchover, failover and failback: prints the checks, the phases and the conclusion.
 
 use super::{Ask, failure_of, understood};
 use crate::exit::{Exit, Failure};
@@ -11,17 +10,17 @@ use primacy_wire::v1::{TransitionProgress, transition_progress::News};
 use std::pin::pin;
 use tokio::time::{Instant, timeout_at};
 
-/// What was asked for.
-pub(super) struct Wish<'a> {
-    /// `switchover`, for messages.
+/// What the operator asked for.
+pub(super) struct Wanted<'a> {
+    /// The name of the command for messages, such as `switchover`.
     pub(super) verb: &'static str,
     pub(super) group: &'a str,
     pub(super) dry_run: bool,
 }
 
-/// Prints what happens until it has ended.
+/// Prints the progress until the transition has ended.
 pub(super) async fn follow(
-    wish: &Wish<'_>,
+    wanted: &Wanted<'_>,
     news: impl Stream<Item = Result<TransitionProgress, ClientError>>,
     ask: &Ask,
 ) -> Result<(), Failure> {
@@ -32,12 +31,12 @@ pub(super) async fn follow(
     loop {
         let Ok(next) = timeout_at(deadline, news.next()).await else {
             return match under_way.filter(|_| open) {
-                Some(transition) => unsettled(wish, &transition, ask),
-                None => Err(unknown(wish, "it is not over within --timeout")),
+                Some(transition) => unsettled(wanted, &transition, ask),
+                None => Err(unknown(wanted, "it is not over within --timeout")),
             };
         };
         match next.transpose().map_err(|error| failure_of(&error))?.and_then(|progress| progress.news) {
-            Some(News::Checks(checks)) => refusal = checked(wish, checks, ask)?,
+            Some(News::Checks(checks)) => refusal = checked(wanted, checks, ask)?,
             Some(News::Started(transition)) => {
                 let transition = understood(Transition::try_from(transition))?;
                 started(&transition, ask)?;
@@ -50,29 +49,33 @@ pub(super) async fn follow(
             }
             Some(News::Ended(transition)) => {
                 let transition = understood(Transition::try_from(transition))?;
-                return ended(wish, TransitionReport::from(&transition), ask).await;
+                return ended(wanted, TransitionReport::from(&transition), ask).await;
             }
             None => match refusal {
                 Some(failure) => return Err(failure),
-                None if wish.dry_run => return Ok(()),
-                None => return Err(unknown(wish, "the connection ended before it did")),
+                None if wanted.dry_run => return Ok(()),
+                None => return Err(unknown(wanted, "the connection ended before it did")),
             },
         }
     }
 }
 
-/// Prints the checks; the first that fails is why it is refused.
-fn checked(wish: &Wish<'_>, checks: primacy_wire::v1::Checks, ask: &Ask) -> Result<Option<Failure>, Failure> {
+/// Prints the checks. The first one that fails is the reason of the refusal.
+fn checked(
+    wanted: &Wanted<'_>,
+    checks: primacy_wire::v1::Checks,
+    ask: &Ask,
+) -> Result<Option<Failure>, Failure> {
     let checks: Vec<CheckReport> = checks.checks.into_iter().map(CheckReport::from).collect();
     let failed = checks.iter().find(|check| !check.passed);
     let refusal = failed.map(|check| {
-        Failure::refused(&check.name, format!("{} of {}: {}", wish.verb, wish.group, check.detail))
-            .remedy(format!("primacy status {} shows its members", wish.group))
+        Failure::refused(&check.name, format!("{} of {}: {}", wanted.verb, wanted.group, check.detail))
+            .remedy(format!("primacy status {} shows its members", wanted.group))
     });
     if ask.screen.json() {
         ask.screen.object(&ProgressReport::Checks { checks })?;
     } else {
-        ask.screen.write(&checks_text(&checks, wish.dry_run, ask.screen))?;
+        ask.screen.write(&checks_text(&checks, wanted.dry_run, ask.screen))?;
     }
     Ok(refusal)
 }
@@ -94,42 +97,42 @@ fn passed(phase: PhaseReport, ask: &Ask) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn ended(wish: &Wish<'_>, transition: TransitionReport, ask: &Ask) -> Result<(), Failure> {
+async fn ended(wanted: &Wanted<'_>, transition: TransitionReport, ask: &Ask) -> Result<(), Failure> {
     let rolled_back = transition.outcome == "rolled_back";
     let failure = transition.failure.clone().unwrap_or_else(|| "no reason was recorded".to_owned());
     if ask.screen.json() {
         ask.screen.object(&ProgressReport::Ended { transition: Box::new(transition) })?;
     } else if !rolled_back {
-        // The site is a courtesy: the transition is over, with or without it.
-        let site = ask.site_of_primary(wish.group).await;
+        // The site is optional: the transition is over, with or without it.
+        let site = ask.site_of_primary(wanted.group).await;
         ask.screen.line(&transition.conclusion(site.as_deref()))?;
     }
     if rolled_back {
-        let message = format!("the {} of {} was rolled back: {failure}", wish.verb, wish.group);
+        let message = format!("the {} of {} was rolled back: {failure}", wanted.verb, wanted.group);
         return Err(
-            Failure::failed(message).remedy(format!("primacy status {} shows its members", wish.group))
+            Failure::failed(message).remedy(format!("primacy status {} shows its members", wanted.group))
         );
     }
     Ok(())
 }
 
-/// Time is up, but the new primary is open, which is not taken back: what is left is that every member follows. That
-/// takes until the dead one counts as gone, and in a paused group until it is resumed.
-fn unsettled(wish: &Wish<'_>, transition: &Transition, ask: &Ask) -> Result<(), Failure> {
+/// `--timeout` has passed, but the new primary is open, and that is final. Some members do not follow it yet.
+/// They do when a dead member counts as gone, and in a paused group when the group is resumed.
+fn unsettled(wanted: &Wanted<'_>, transition: &Transition, ask: &Ask) -> Result<(), Failure> {
     if !ask.screen.json() {
         ask.screen.line(&format!(
             "{group} is served by {}, epoch {}. Not every member follows yet: primacy status {group}",
             transition.to,
             transition.epoch.0,
-            group = wish.group
+            group = wanted.group
         ))?;
     }
     Ok(())
 }
 
-fn unknown(wish: &Wish<'_>, why: &str) -> Failure {
-    Failure::new(Exit::Unknown, format!("{} of {}: {why}", wish.verb, wish.group))
-        .remedy(format!("primacy history {} --last 1 tells how it ended", wish.group))
+fn unknown(wanted: &Wanted<'_>, why: &str) -> Failure {
+    Failure::new(Exit::Unknown, format!("{} of {}: {why}", wanted.verb, wanted.group))
+        .remedy(format!("primacy history {} --last 1 tells how it ended", wanted.group))
 }
 
 #[cfg(test)]
@@ -142,17 +145,17 @@ mod tests {
     use primacy_wire::v1;
     use std::time::Duration;
 
-    /// What comes of this news, when nothing comes after it and the stream stays open or ends.
+    /// The result of `follow` for these messages, after which the stream stays open or ends.
     async fn told(news: Vec<News>, dry_run: bool, stays_open: bool) -> Result<(), Failure> {
         let client = Client::builder(["127.0.0.1:1"]).deadline(Duration::from_millis(50)).build().unwrap();
         let screen = Screen { format: Format::Json, tty: false, colour: false };
         let ask = Ask { client, screen, timeout: Duration::from_millis(50) };
         let news = stream::iter(news.into_iter().map(|news| Ok(TransitionProgress { news: Some(news) })));
-        let wish = Wish { verb: "switchover", group: "features", dry_run };
+        let wanted = Wanted { verb: "switchover", group: "features", dry_run };
         if stays_open {
-            follow(&wish, news.chain(stream::pending()), &ask).await
+            follow(&wanted, news.chain(stream::pending()), &ask).await
         } else {
-            follow(&wish, news, &ask).await
+            follow(&wanted, news, &ask).await
         }
     }
 
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_open_primary_is_no_unknown_outcome() {
+    async fn a_timeout_after_the_new_primary_is_open_is_no_failure() {
         let started = || {
             let News::Ended(mut transition) = ended(v1::TransitionOutcome::Settled) else { unreachable!() };
             transition.outcome = None;
@@ -201,7 +204,7 @@ mod tests {
             News::Phase(v1::PhaseRecord { phase: phase.into(), ..v1::PhaseRecord::default() })
         };
         let promoted = vec![started(), passed(v1::Phase::Promote)];
-        assert_eq!(told(promoted, false, true).await.unwrap_err().exit.code(), 5, "nobody is open yet");
+        assert_eq!(told(promoted, false, true).await.unwrap_err().exit.code(), 5, "no primary is open yet");
         let open = vec![started(), passed(v1::Phase::Promote), passed(v1::Phase::Redirect)];
         assert!(told(open, false, true).await.is_ok(), "only the settling is not over");
     }

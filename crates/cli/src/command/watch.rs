@@ -9,16 +9,16 @@ use std::pin::pin;
 
 /// Prints events as they are committed, until interrupted
 ///
-/// Nothing is left out and nothing is repeated, across reconnects and changes of leader. Start from a revision
-/// that you have seen, and the first event is the one after it.
+/// No event is missing or repeated, even across reconnects and changes of leader. With --from, the first
+/// event is the one after that revision.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy watch                         everything from now on
   primacy watch features --from 57      what happened to one group after revision 57
   primacy watch -o json | jq -c 'select(.event == \"primary_changed\")'
 
-A revision that is too old was compacted: read the present state with `primacy groups -o json` and watch from the
-revision in that answer.")]
+Events after an old revision may be compacted. Then read the current state with
+`primacy groups -o json`, and watch from the revision in that answer.")]
 pub(crate) struct WatchArgs {
     /// The groups to watch; all of them when none is given
     #[arg(value_name = "GROUP")]

@@ -1,7 +1,7 @@
-//! The other story: two real Kafka clusters, a mirror between them, and what becomes of it when things die.
+//! The Kafka demo: two real clusters, a mirror between them, and what happens when processes fail.
 //!
-//! The problem: "every record at its own offset" is a claim until somebody compares. The idea: Kafka's own programs write
-//! and read, and both clusters are read from end to end when all is over.
+//! The problem: "every record at its own offset" is a claim until it is checked. The idea: Kafka's own
+//! programs write and read. At the end, the demo reads both clusters completely and compares them.
 
 use super::timeline::Timeline;
 use crate::screen::Screen;
@@ -23,50 +23,50 @@ const TOPIC: &str = "orders";
 const RECORDS_PER_SECOND: u32 = 2_000;
 const CALM: Duration = Duration::from_secs(4);
 const FROZEN: Duration = Duration::from_secs(3);
-/// JVMs start slowly where other work is done.
+/// JVMs start slowly on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Something that went wrong, and how the mirror came out of it.
+/// A fault, and how the mirror recovered from it.
 #[derive(Debug, Serialize)]
-struct Act {
+struct KafkaDemoEvent {
     event: String,
-    /// From the fault, or from its end, until the mirror was live.
+    /// The time from the fault, or from its end, until the mirror was live.
     live_after_ms: f64,
-    /// The most that the standby was seen to lack.
+    /// The largest lag that was seen.
     lag_records_max: u64,
 }
 
 /// What both clusters hold.
 #[derive(Debug, Serialize)]
-struct Held {
+struct KafkaDemoRecords {
     at_source: u64,
     at_standby: u64,
-    /// At the same offset with the same bytes and time.
+    /// Records with the same offset, bytes and timestamp on both clusters.
     equal: u64,
 }
 
 /// `demo --kafka -o json`.
 #[derive(Debug, Serialize)]
-pub(super) struct Report {
+pub(super) struct KafkaDemoReport {
     passed: bool,
-    events: Vec<Act>,
-    records: Held,
+    events: Vec<KafkaDemoEvent>,
+    records: KafkaDemoRecords,
 }
 
-/// Two clusters, one node beside the first and two beside the second. Dropping it ends everything.
+/// Two clusters, one node beside the first and two beside the second. Dropping it stops everything.
 struct Stage {
     timeline: Timeline,
     writer: Process,
     nodes: Cluster,
     east: KafkaCluster,
     west: KafkaCluster,
-    acts: Vec<Act>,
-    // Last, so that the processes are gone before their data is.
+    acts: Vec<KafkaDemoEvent>,
+    // Dropped last, so that the processes end before their data is deleted.
     dir: Workdir,
 }
 
-/// Tells the whole story.
-pub(super) async fn tell(timeline: &Timeline) -> Result<Report> {
+/// Runs the whole demo.
+pub(super) async fn tell(timeline: &Timeline) -> Result<KafkaDemoReport> {
     let mut stage = Stage::set(timeline).await?;
     stage.kill_owner().await?;
     stage.freeze_standby().await?;
@@ -74,10 +74,10 @@ pub(super) async fn tell(timeline: &Timeline) -> Result<Report> {
     stage.finish().await
 }
 
-impl Report {
-    /// What speaks against the promise.
+impl KafkaDemoReport {
+    /// Why the demo failed, if it did.
     pub(super) fn problem(&self) -> Option<String> {
-        let Held { at_source, at_standby, equal } = self.records;
+        let KafkaDemoRecords { at_source, at_standby, equal } = self.records;
         (!self.passed).then(|| {
             format!("of {at_source} records {equal} are on the standby as they should be, which holds {at_standby}")
         })
@@ -90,7 +90,7 @@ impl Report {
             let cells = [act.event.clone(), millis(act.live_after_ms), lag];
             table.row(cells.map(|cell| (cell, Tone::Plain)));
         }
-        let Held { at_source, at_standby, equal } = self.records;
+        let KafkaDemoRecords { at_source, at_standby, equal } = self.records;
         let counted = format!(
             "{} records at the source, {} on the standby, {} of them at the same offset with the same bytes.",
             count(at_source),
@@ -170,8 +170,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Stops the writer, and compares.
-    async fn finish(self) -> Result<Report> {
+    /// Stops the producer, and compares both clusters.
+    async fn finish(self) -> Result<KafkaDemoReport> {
         self.calm().await?;
         self.timeline.say("stopping the writer, and reading both clusters from end to end");
         self.writer.kill()?;
@@ -185,22 +185,23 @@ impl Stage {
         })
         .await?;
         let (east, west) = tokio::try_join!(self.read(&self.east, records), self.read(&self.west, records))?;
-        let held = Held {
+        let held = KafkaDemoRecords {
             at_source: east.len() as u64,
             at_standby: west.len() as u64,
             equal: east.intersection(&west).count() as u64,
         };
         let passed = held.at_source > 0 && held.at_source == held.equal && held.at_standby == held.equal;
-        Ok(Report { passed, events: self.acts, records: held })
+        Ok(KafkaDemoReport { passed, events: self.acts, records: held })
     }
 
-    /// A quiet time; returns who mirrors after it.
+    /// Waits a few seconds. Returns the node that then runs the mirror.
     async fn calm(&self) -> Result<u64> {
         tokio::time::sleep(CALM).await;
         Ok(self.live(|_| true).await?.0)
     }
 
-    /// Waits until a node that is wanted mirrors, and is live; returns it and the largest lag that was seen meanwhile.
+    /// Waits until a mirror is live on a node that `wanted` accepts. Returns the node, and the largest lag
+    /// seen meanwhile.
     async fn live(&self, wanted: impl Fn(u64) -> bool) -> Result<(u64, u64)> {
         let largest = std::cell::Cell::new(0);
         let node = wait_for("a live mirror", PATIENCE, async || {
@@ -210,7 +211,7 @@ impl Stage {
             largest.set(largest.get().max(lag));
             let node = mirror["node"].as_u64().filter(|node| wanted(*node));
             let live = mirror["running"] == true && mirror["mode"] == "live" && mirror["trouble"].is_null();
-            // A second of what is written: then nothing is left of the fault.
+            // With a lag below one second of writes, the mirror has recovered.
             ensure!(live && lag < RECORDS_PER_SECOND.into(), "{mirror}");
             node.ok_or_else(|| anyhow!("{mirror}"))
         })
@@ -230,10 +231,11 @@ impl Stage {
 
     fn act(&mut self, event: &str, from: Instant, lag_records_max: u64) {
         let live_after_ms = from.elapsed().as_secs_f64() * 1e3;
-        self.acts.push(Act { event: event.to_owned(), live_after_ms, lag_records_max });
+        self.acts.push(KafkaDemoEvent { event: event.to_owned(), live_after_ms, lag_records_max });
     }
 
-    /// All records of a cluster by Kafka's own consumer, one a line with time, partition and offset.
+    /// Reads all records of a cluster with Kafka's own consumer: one a line, with timestamp, partition and
+    /// offset.
     async fn read(&self, cluster: &KafkaCluster, records: u64) -> Result<BTreeSet<String>> {
         let log = self.dir.path().join(format!("{}.records", cluster.name()));
         let args = [
@@ -272,7 +274,7 @@ fn groups_toml(east: &KafkaCluster, west: &KafkaCluster) -> String {
     format!("[[kafka]]\nname = \"{GROUP}\"\ntopics = [\"{TOPIC}\"]\n{members}")
 }
 
-/// Kafka's own load generator, until it is killed.
+/// Kafka's own load generator, which runs until it is killed.
 fn writer(cluster: &KafkaCluster, dir: &Workdir) -> Result<Process> {
     let bootstrap = cluster.bootstrap().join(",");
     let words = [

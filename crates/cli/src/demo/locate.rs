@@ -1,4 +1,4 @@
-//! The writers of the demo find the primary as any client of the SDK does.
+//! The writers of the demo find the primary like any client of the SDK.
 
 use anyhow::{Result, anyhow};
 use futures::FutureExt;
@@ -7,10 +7,11 @@ use primacy_client::Client;
 use primacy_testbed::{Locate, Target};
 use std::time::Duration;
 
-/// A primary that refuses may only be about to open: then no news comes, and it is worth another try.
+/// How long to wait for a change. A primary that refuses writes may only be about to accept them, so a second
+/// attempt is worthwhile.
 const NEWS_WITHIN: Duration = Duration::from_millis(10);
 
-/// Asks the SDK, and after a failed write waits for its news.
+/// Asks the SDK for the primary. After a failed write, it first waits for a change.
 pub(super) struct ByPrimacy {
     pub(super) client: Client,
     pub(super) group: String,

@@ -1,10 +1,11 @@
-//! The demo: three sites on this machine, real servers, load, faults, and a report that is counted, not believed.
+//! The demo: three sites on this machine, real servers, load, faults, and a report with counted results.
 //!
-//! The problem: "never two writers" and "nothing lost" are claims until somebody kills a primary under load and
-//! counts. The idea: the deployment and the ledger of the testbed, one fault after the other, and a verdict that
-//! follows from the ledger alone. Everything that was started ends with the value that owns it, on every path.
+//! The problem: "never two writers" and "nothing lost" are claims until a test kills a primary under load and
+//! counts. The idea: use the deployment and the ledger of the testbed, cause one fault after another, and
+//! derive the verdict from the ledger alone. Each process ends when the value that owns it is dropped, on
+//! every path.
 //!
-//! This module must not know how Primacy decides: it asks through the SDK like any client.
+//! This module must not know how Primacy decides. It uses the SDK like any client.
 
 mod kafka;
 mod locate;
@@ -18,12 +19,13 @@ use primacy_testbed::KafkaVersion;
 use timeline::Timeline;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs the demo and prints its report; fails when something was lost or two wrote.
+/// Runs the demo and prints its report. Fails when the report has a problem.
 pub(crate) async fn run(screen: Screen) -> Result<(), Failure> {
     check_redis().await?;
     let interrupted = interrupted()?;
     let timeline = Timeline::new(screen);
-    // Dropping the story, finished or not, ends every process and removes every file that it started.
+    // Dropping the story ends every process and removes every file that it started, even if it is
+    // interrupted.
     let rows = tokio::select! {
         told = story::tell(&timeline) => told,
         () = interrupted => return Err(Failure::failed("interrupted: everything that was started has ended")),
@@ -32,14 +34,15 @@ pub(crate) async fn run(screen: Screen) -> Result<(), Failure> {
     let rows = rows.map_err(|error| Failure::failed(format!("the demo cannot go on: {error:#}")))?;
     let problems = verdict::problems(&rows);
     if screen.json() {
-        screen.object(&verdict::Report::new(&rows, &problems))?;
+        screen.object(&verdict::DemoReport::new(&rows, &problems))?;
     } else {
         screen.write(&verdict::text(&rows, &problems, screen))?;
     }
     if problems.is_empty() { Ok(()) } else { Err(Failure::failed(problems.join("\n  "))) }
 }
 
-/// Runs the demo of a Kafka group; fails when the standby does not hold exactly what the active cluster holds.
+/// Runs the demo of a Kafka group. Fails when the standby does not hold exactly what the active cluster
+/// holds.
 pub(crate) async fn run_kafka(screen: Screen) -> Result<(), Failure> {
     if !KafkaVersion::V4_1.is_installed() {
         let message =
@@ -62,7 +65,7 @@ pub(crate) async fn run_kafka(screen: Screen) -> Result<(), Failure> {
     report.problem().map_or(Ok(()), |problem| Err(Failure::failed(problem)))
 }
 
-/// Fails at once, and not after the nodes were started, when there is no redis-server.
+/// Checks for redis-server first, so that the demo does not fail after it has started the nodes.
 async fn check_redis() -> Result<(), Failure> {
     let program = std::env::var_os("PRIMACY_REDIS_SERVER").unwrap_or_else(|| "redis-server".into());
     let version = tokio::process::Command::new(&program).arg("--version").output().await;
@@ -78,7 +81,7 @@ async fn check_redis() -> Result<(), Failure> {
     ))
 }
 
-/// Ends at the first SIGINT or SIGTERM.
+/// Completes at the first SIGINT or SIGTERM.
 fn interrupted() -> Result<impl Future<Output = ()>, Failure> {
     let listen =
         |kind| signal(kind).map_err(|error| Failure::failed(format!("cannot listen for signals: {error}")));

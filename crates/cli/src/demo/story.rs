@@ -1,8 +1,8 @@
-//! The story: what is started, what goes wrong, in which order.
+//! The steps of the demo: what it starts, and which faults it causes in which order.
 
 use super::locate::ByPrimacy;
 use super::timeline::{SAMPLE_MS, Timeline};
-use super::verdict::Row;
+use super::verdict::DemoEvent;
 use crate::screen::units::{count, millis};
 use crate::show::transition::{LostReport, PhaseReport, TransitionReport};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -21,14 +21,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::task::JoinSet;
 
 const WRITERS: u16 = 4;
-/// A quiet time before each event, so that the load is seen to be steady.
+/// The pause before each step, so that the timeline shows a steady load.
 const CALM: Duration = Duration::from_secs(4);
-/// Nothing here takes longer, unless something is wrong.
+/// The time limit of each step.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The load stops by itself after this time: nothing runs on when the demo hangs.
+/// The load stops by itself after this time, so that nothing keeps running when the demo hangs.
 const LOAD_MAX: Duration = Duration::from_mins(3);
 
-/// An event: when it began and ended, and what Primacy says of it.
+/// A step: when it began and ended, and what Primacy reported.
 struct Act {
     event: String,
     planned: bool,
@@ -38,20 +38,20 @@ struct Act {
     reported: Option<LostReport>,
 }
 
-/// What runs while the story is told. Dropping it ends everything.
+/// Everything that runs during the demo. Dropping it stops everything.
 struct Stage {
     client: Client,
     group: String,
     timeline: Timeline,
-    // Stopped before the servers are: a load without servers would only fill its ledger with failures.
+    // Dropped before the servers: a load without servers would fill its ledger with failures.
     load: Arc<Load>,
     watchers: JoinSet<()>,
     deployment: Deployment,
     acts: Vec<Act>,
 }
 
-/// Tells the whole story, and returns what came of each event.
-pub(super) async fn tell(timeline: &Timeline) -> Result<Vec<Row>> {
+/// Runs the whole demo, and returns the result of each step.
+pub(super) async fn tell(timeline: &Timeline) -> Result<Vec<DemoEvent>> {
     let mut stage = Stage::set(timeline).await?;
     stage.kill_primary().await?;
     stage.kill_leader().await?;
@@ -142,7 +142,7 @@ impl Stage {
         Ok(())
     }
 
-    /// To a member that is not the most preferred, so that there is something to fail back from.
+    /// Switches to a member that is not the most preferred one, so that the next step can fail back.
     async fn switch_over(&mut self) -> Result<()> {
         let old = self.calm().await?;
         let mut less_preferred = self.deployment.group.servers().skip(1).map(RedisServer::name);
@@ -179,8 +179,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Stops the load, and counts.
-    async fn finish(mut self) -> Result<Vec<Row>> {
+    /// Stops the load, and counts the lost writes.
+    async fn finish(mut self) -> Result<Vec<DemoEvent>> {
         let primary = self.calm().await?;
         self.timeline.say("stopping the writers, and reading every record back");
         self.watchers.shutdown().await;
@@ -196,7 +196,7 @@ impl Stage {
         Ok(rows(&self.acts, &ledger, &lost))
     }
 
-    /// A quiet time; returns who is primary after it.
+    /// Waits a few seconds. Returns the name of the primary after that.
     async fn calm(&self) -> Result<String> {
         tokio::time::sleep(CALM).await;
         self.primary().await
@@ -294,7 +294,7 @@ fn load_options(deployment: &Deployment) -> LoadOptions {
     }
 }
 
-/// Nobody needs to know it: the servers listen on loopback, for half a minute.
+/// A random password. No person needs it: the servers listen on loopback for half a minute.
 fn password() -> String {
     use std::hash::{BuildHasher, RandomState};
     format!("{:016x}{:016x}", RandomState::new().hash_one(1), RandomState::new().hash_one(2))
@@ -323,7 +323,7 @@ async fn show_events(client: Client, group: String, timeline: Timeline) {
     }
 }
 
-/// What the timeline says of an event; nothing of those that the story tells itself.
+/// The line of the timeline for an event. None for events that the demo reports itself.
 fn effect_of(event: &Event) -> Option<String> {
     match event {
         Event::PhasePassed { phase, us, note, .. } => Some(
@@ -360,21 +360,21 @@ async fn show_load(load: Arc<Load>, timeline: Timeline) {
     loop {
         interval.tick().await;
         let progress = load.progress();
-        let by = progress.last_ack.map_or_else(|| "nobody yet".to_owned(), |(_, member)| member);
+        let by = progress.last_ack.map_or_else(|| "no member yet".to_owned(), |(_, member)| member);
         timeline.sample(progress.acked.saturating_sub(before), &by);
         before = progress.acked;
     }
 }
 
-/// What clients saw of each event. A write belongs to the event that ended next after its acknowledgement.
-fn rows(acts: &[Act], ledger: &Ledger, lost: &Lost) -> Vec<Row> {
+/// What clients saw of each step. A write belongs to the first step that ended after its acknowledgement.
+fn rows(acts: &[Act], ledger: &Ledger, lost: &Lost) -> Vec<DemoEvent> {
     let overlaps = ledger.overlaps();
     let first = ledger.acks().map(|ack| ack.at).min();
     let mut begin = first.map(|first| first.checked_sub(Duration::from_nanos(1)).unwrap_or(first));
     let end = Instant::now();
     let mut rows = Vec::new();
     for (index, act) in acts.iter().enumerate() {
-        // The last event has what came after it as well.
+        // The last step includes everything after it.
         let to = if index + 1 == acts.len() { end } else { act.to };
         let from = begin.replace(to).unwrap_or(act.from);
         let within = |at: Instant| at > from && at <= to;
@@ -387,7 +387,7 @@ fn rows(acts: &[Act], ledger: &Ledger, lost: &Lost) -> Vec<Row> {
         writers.sort_unstable();
         writers.dedup();
         let acknowledged = ledger.acks().filter(|ack| within(ack.at)).count() as u64;
-        rows.push(Row {
+        rows.push(DemoEvent {
             event: act.event.clone(),
             planned: act.planned,
             detection_ms: act.detection.map(in_ms),

@@ -1,13 +1,15 @@
-//! What happens, as it happens: a line an event, and on a terminal a moving picture of the writes below them.
+//! Prints what happens as it happens: a line for each event, and on a terminal a moving chart of the writes
+//! below.
 
 use crate::screen::Screen;
 use crate::screen::table::Tone;
 use crate::screen::units::count;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
-/// Acknowledgements in a column of the picture are those of this many milliseconds.
+/// How many milliseconds of acknowledgements one column of the chart shows.
 pub(super) const SAMPLE_MS: u64 = 100;
 const COLUMNS: usize = 40;
 const BARS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -23,7 +25,7 @@ pub(super) struct Timeline {
 #[derive(Default)]
 struct Picture {
     samples: VecDeque<u64>,
-    /// What stands on the last line of the terminal at the moment.
+    /// Whether the chart is on the last line of the terminal at the moment.
     drawn: bool,
     ended: bool,
 }
@@ -33,22 +35,22 @@ impl Timeline {
         Timeline { screen, origin: Instant::now(), picture: Arc::default() }
     }
 
-    /// Something was done or found.
+    /// Prints what was done or found.
     pub(super) fn say(&self, text: &str) {
         self.print(Tone::Plain, text);
     }
 
-    /// The next event of the story.
+    /// Prints the next step of the demo.
     pub(super) fn fault(&self, text: &str) {
         self.print(Tone::Busy, &format!("-- {text}"));
     }
 
-    /// Something that follows from it.
+    /// Prints a consequence of that step.
     pub(super) fn effect(&self, text: &str) {
         self.print(Tone::Plain, &format!("   {text}"));
     }
 
-    /// So many writes were acknowledged since the last sample.
+    /// Adds the number of writes acknowledged since the last sample.
     pub(super) fn sample(&self, acked: u64, primary: &str) {
         if !self.screen.tty || self.screen.json() {
             return;
@@ -70,12 +72,12 @@ impl Timeline {
         picture.drawn = self.screen.write(&line).is_ok();
     }
 
-    /// Leaves the terminal to what comes after.
+    /// Removes the chart from the terminal.
     pub(super) fn end(&self) {
         let mut picture = self.lock();
         picture.ended = true;
         if std::mem::take(&mut picture.drawn) {
-            // What cannot be written is noticed by the report, which matters more.
+            // If the terminal refuses this, it also refuses the report, and that error is shown.
             let _ = self.screen.write("\r\x1b[K");
         }
     }
@@ -88,16 +90,16 @@ impl Timeline {
         let erase = if std::mem::take(&mut picture.drawn) { "\r\x1b[K" } else { "" };
         let text = self.screen.tone(tone, text);
         let line = format!("{erase}{:>6.1} s  {text}\n", self.origin.elapsed().as_secs_f64());
-        // As above: the report is what must not be lost.
+        // As above: the error shows when the report is printed.
         let _ = self.screen.write(&line);
     }
 
     fn lock(&self) -> MutexGuard<'_, Picture> {
-        self.picture.lock().unwrap_or_else(PoisonError::into_inner)
+        self.picture.lock()
     }
 }
 
-/// A column a sample; only no write at all is drawn as none.
+/// Draws one column for each sample. Only a sample without any write has an empty column.
 fn bars(samples: &[u64]) -> String {
     let most = samples.iter().copied().max().unwrap_or(0).max(1);
     let top = (BARS.len() - 1) as u64;
@@ -111,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_is_seen_and_a_trickle_is_no_outage() {
+    fn only_a_sample_without_writes_has_an_empty_column() {
         let picture = bars(&[800, 400, 0, 1, 800]);
         assert_eq!(picture.trim_start(), "█▄·▁█");
         assert_eq!(picture.chars().count(), COLUMNS);

@@ -1,4 +1,4 @@
-//! What the demo proves: one row an event, and what speaks against the promises.
+//! The results of the demo: one row for each step, and the promises that were broken.
 
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
@@ -6,45 +6,45 @@ use crate::screen::units::{bytes, count, millis};
 use crate::show::transition::LostReport;
 use serde::Serialize;
 
-/// One event and what clients saw of it, counted from the end of the event before to its own.
+/// A step and what clients saw of it, counted from the end of the step before to its own end.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Row {
+pub(super) struct DemoEvent {
     pub(super) event: String,
-    /// Whether somebody asked for it, so that it must lose nothing.
+    /// Whether it was requested. Then it must lose nothing.
     pub(super) planned: bool,
-    /// From the fault to the decision; none where nothing had to be detected.
+    /// From the fault to the decision. None where nothing had to be detected.
     pub(super) detection_ms: Option<f64>,
     /// The longest time without an acknowledgement to any writer.
     pub(super) outage_ms: f64,
     pub(super) acknowledged: u64,
     pub(super) lost: u64,
-    /// The bytes of the replication stream that the lost writes were.
+    /// How many bytes of the replication stream the lost writes took.
     pub(super) lost_bytes: u64,
-    /// What Primacy reported; none where it changed no primary.
+    /// The loss that Primacy reported. None where the primary did not change.
     pub(super) reported: Option<LostReport>,
     pub(super) writers_at_once: usize,
 }
 
 /// `demo -o json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Report<'a> {
+pub(super) struct DemoReport<'a> {
     passed: bool,
-    events: &'a [Row],
+    events: &'a [DemoEvent],
     problems: &'a [String],
 }
 
-impl<'a> Report<'a> {
-    pub(super) fn new(events: &'a [Row], problems: &'a [String]) -> Self {
-        Report { passed: problems.is_empty(), events, problems }
+impl<'a> DemoReport<'a> {
+    pub(super) fn new(events: &'a [DemoEvent], problems: &'a [String]) -> Self {
+        DemoReport { passed: problems.is_empty(), events, problems }
     }
 }
 
-/// What speaks against the promises; empty when all were kept.
-pub(super) fn problems(rows: &[Row]) -> Vec<String> {
-    rows.iter().flat_map(Row::problems).collect()
+/// The promises that were broken. Empty if all were kept.
+pub(super) fn problems(rows: &[DemoEvent]) -> Vec<String> {
+    rows.iter().flat_map(DemoEvent::problems).collect()
 }
 
-impl Row {
+impl DemoEvent {
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let event = &self.event;
@@ -69,8 +69,8 @@ impl Row {
     }
 }
 
-/// The table, and the sentence below it.
-pub(super) fn text(rows: &[Row], problems: &[String], screen: Screen) -> String {
+/// The table, and the verdict below it.
+pub(super) fn text(rows: &[DemoEvent], problems: &[String], screen: Screen) -> String {
     let columns = [
         left("EVENT"),
         right("DETECTION"),
@@ -96,7 +96,7 @@ pub(super) fn text(rows: &[Row], problems: &[String], screen: Screen) -> String 
     let verdict = if problems.is_empty() {
         screen.tone(
             Tone::Good,
-            "Never two wrote, no switchover lost anything, no failover lost more than it reported.",
+            "No two members accepted writes at once, no switchover lost a write, no failover lost more than it reported.",
         )
     } else {
         screen.tone(Tone::Bad, "Not everything was as promised.")
@@ -113,8 +113,8 @@ mod tests {
 
     const PLAIN: Screen = Screen { format: Format::Table, tty: false, colour: false };
 
-    fn killed() -> Row {
-        Row {
+    fn killed() -> DemoEvent {
+        DemoEvent {
             event: "kill -9 of the primary".into(),
             planned: false,
             detection_ms: Some(21.4),
@@ -127,8 +127,8 @@ mod tests {
         }
     }
 
-    fn switched() -> Row {
-        Row {
+    fn switched() -> DemoEvent {
+        DemoEvent {
             event: "switchover to west-a".into(),
             planned: true,
             detection_ms: None,
@@ -141,15 +141,17 @@ mod tests {
     }
 
     #[test]
-    fn a_failover_may_lose_what_it_reports_and_nobody_else_may() {
+    fn only_a_failover_may_lose_writes_and_only_as_many_as_it_reports() {
         assert_eq!(problems(&[killed(), switched()]), Vec::<String>::new());
-        let hidden = Row { lost_bytes: 5_000, ..killed() };
-        let unknown =
-            Row { reported: Some(LostReport { bytes: None, records: None, exact: false }), ..hidden.clone() };
-        let lossy = Row { lost: 1, lost_bytes: 60, ..switched() };
-        let leader = Row { event: "kill -9 of the leader".into(), reported: None, ..killed() };
-        let split = Row { writers_at_once: 2, ..switched() };
-        let idle = Row { acknowledged: 0, ..switched() };
+        let hidden = DemoEvent { lost_bytes: 5_000, ..killed() };
+        let unknown = DemoEvent {
+            reported: Some(LostReport { bytes: None, records: None, exact: false }),
+            ..hidden.clone()
+        };
+        let lossy = DemoEvent { lost: 1, lost_bytes: 60, ..switched() };
+        let leader = DemoEvent { event: "kill -9 of the leader".into(), reported: None, ..killed() };
+        let split = DemoEvent { writers_at_once: 2, ..switched() };
+        let idle = DemoEvent { acknowledged: 0, ..switched() };
         expect![[r"
             kill -9 of the primary: 2 acknowledged writes are missing, 4.9 KiB, and only 4.0 KiB were reported
             switchover to west-a: 1 acknowledged writes are missing (60 B)
@@ -167,7 +169,7 @@ mod tests {
             kill -9 of the primary      21 ms   61 ms       120,322     2  up to 4.0 KiB lost                1
             switchover to west-a            -  3.1 ms       120,322     0  0 lost                            1
 
-            Never two wrote, no switchover lost anything, no failover lost more than it reported.
+            No two members accepted writes at once, no switchover lost a write, no failover lost more than it reported.
         "#]]
         .assert_eq(&text(&[killed(), switched()], &[], PLAIN));
     }
@@ -176,6 +178,6 @@ mod tests {
     fn json() {
         let rows = [switched()];
         expect![[r#"{"passed":true,"events":[{"event":"switchover to west-a","planned":true,"detection_ms":null,"outage_ms":3.1,"acknowledged":120322,"lost":0,"lost_bytes":0,"reported":{"bytes":0,"records":null,"exact":true},"writers_at_once":1}],"problems":[]}"#]]
-            .assert_eq(&serde_json::to_string(&Report::new(&rows, &[])).unwrap());
+            .assert_eq(&serde_json::to_string(&DemoReport::new(&rows, &[])).unwrap());
     }
 }

@@ -2,7 +2,7 @@
 
 use comfy_table::{Cell, CellAlignment, Color, ContentArrangement, Table as Grid};
 
-/// What a cell says by its colour, where colour is shown.
+/// What the colour of a cell means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
     Plain,
@@ -36,7 +36,7 @@ impl Tone {
     }
 }
 
-/// A column: its heading, and whether numbers stand in it.
+/// A column: its heading, and whether it is aligned to the right.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Column {
     heading: &'static str,
@@ -70,7 +70,7 @@ impl Table {
         self.rows.push(cells.into_iter().collect());
     }
 
-    /// The table as text that ends with a newline; nothing when it has no rows.
+    /// The table as text that ends with a newline. Empty if the table has no rows.
     pub(crate) fn text(&self, coloured: bool) -> String {
         if self.rows.is_empty() {
             return String::new();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_without_rows_is_nothing() {
+    fn a_table_without_rows_is_empty() {
         assert_eq!(Table::new([left("GROUP")]).text(true), "");
     }
 

@@ -1,4 +1,4 @@
-//! What applying a groups file changes, and what is wrong with a file.
+//! The changes that a groups file makes, and the problems of a file.
 
 use super::word;
 use crate::screen::Screen;
@@ -7,7 +7,7 @@ use crate::screen::units::plural;
 use primacy_wire::v1;
 use serde::Serialize;
 
-/// What happens to one group.
+/// The change of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct ChangeReport {
     pub(crate) group: String,
@@ -17,7 +17,7 @@ pub(crate) struct ChangeReport {
     pub(crate) lines: Vec<String>,
 }
 
-/// Something wrong with a file.
+/// A problem of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct ProblemReport {
     pub(crate) key: String,
@@ -41,9 +41,9 @@ pub(crate) struct FileReport {
     pub(crate) file: String,
     pub(crate) valid: bool,
     pub(crate) problems: Vec<ProblemReport>,
-    /// What works and should still be put right.
+    /// Settings that work but should be corrected.
     pub(crate) warnings: Vec<ProblemReport>,
-    /// What follows from what it says.
+    /// What follows from the settings.
     pub(crate) notes: Vec<String>,
 }
 

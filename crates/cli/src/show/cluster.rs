@@ -1,4 +1,4 @@
-//! The coordinator nodes themselves.
+//! The coordinator nodes.
 
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
@@ -13,17 +13,17 @@ pub(crate) struct NodeReport {
     pub(crate) id: u64,
     pub(crate) site: String,
     pub(crate) address: String,
-    /// False for a learner, which follows and does not count.
+    /// False for a learner, which replicates the log and does not vote.
     pub(crate) voter: bool,
     pub(crate) leader: bool,
     pub(crate) reachable: bool,
     pub(crate) last_heard_ms: Option<u64>,
-    /// Up to where its log equals the leader's.
+    /// The last index up to which its log equals the leader's.
     pub(crate) matched_index: Option<u64>,
     pub(crate) version: Option<String>,
 }
 
-/// Who leads.
+/// The leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct LeaderReport {
     pub(crate) id: u64,
@@ -54,7 +54,7 @@ impl ClusterReport {
         format!("{}  {nodes}  {leader}  revision {}", self.cluster, self.revision)
     }
 
-    /// A line for each node that does not answer, and what it means when they are too many: nothing when all do.
+    /// A line for each node that does not answer, and a warning if no majority answers. Empty if all answer.
     pub(crate) fn troubles(&self, screen: Screen) -> String {
         let away = self.nodes.iter().filter(|node| !node.reachable);
         let mut lines: String = away
@@ -74,7 +74,7 @@ impl ClusterReport {
         lines
     }
 
-    /// A line for each site where `groups` have members and no node is.
+    /// A line for each site where `groups` have members but there is no node.
     pub(crate) fn deserted(&self, groups: impl Iterator<Item = v1::GroupSpec>) -> String {
         let mut sites: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for group in groups {
@@ -140,14 +140,14 @@ impl NodeReport {
     }
 }
 
-/// What a request answers that only changes something.
+/// The answer to a request that only changes something.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct DoneReport {
     /// `paused` or `resumed`.
     pub(crate) done: &'static str,
     pub(crate) group: String,
     pub(crate) revision: u64,
-    /// Set when it was paused before and stays so: by whom, and why.
+    /// Set if the group was paused before and stays so: who paused it, and why.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) already: Option<String>,
 }

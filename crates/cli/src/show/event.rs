@@ -1,4 +1,4 @@
-//! Events as they are committed.
+//! Events, as `watch` prints them.
 
 use super::transition::LostReport;
 use super::{Stamp, ms};
@@ -15,7 +15,7 @@ pub(crate) struct EventReport {
     pub(crate) event: EventKind,
 }
 
-/// What happened: the words of core's events.
+/// What happened, in the words of core's events.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum EventKind {
@@ -116,21 +116,21 @@ impl EventKind {
             EventKind::GroupConfigured { group } => (group, "configured".to_owned()),
             EventKind::GroupRemoved { group } => (group, "removed".to_owned()),
             EventKind::TransitionStarted { group, epoch, from, to, cause } => {
-                let from = from.as_deref().unwrap_or("nobody");
+                let from = from.as_deref().unwrap_or("no member");
                 (group, format!("transition started: {from} -> {to}, {cause}, epoch {epoch}"))
             }
             EventKind::PhasePassed { group, phase, ms, note, .. } => {
                 (group, format!("{phase} passed in {}: {note}", millis(*ms)))
             }
             EventKind::PrimaryChanged { group, epoch, member, site, address, previous, .. } => {
-                let previous = previous.as_deref().unwrap_or("nobody");
+                let previous = previous.as_deref().unwrap_or("no member");
                 (
                     group,
                     format!("primary changed: {previous} -> {member} ({site}) at {address}, epoch {epoch}"),
                 )
             }
             EventKind::FenceChanged { group, min_replicas, replicas, .. } => {
-                let admitted = if replicas.is_empty() { "nobody".to_owned() } else { replicas.join(", ") };
+                let admitted = if replicas.is_empty() { "none".to_owned() } else { replicas.join(", ") };
                 (group, format!("fence changed: min-replicas-to-write {min_replicas}, admitted {admitted}"))
             }
             EventKind::WitnessAppointed { group, node, .. } => match node {
@@ -143,7 +143,7 @@ impl EventKind {
                 (None, false) => (group, "no other site holds the stream, gates wait".to_owned()),
             },
             EventKind::OrphanedFound { group, member, bytes, .. } => {
-                (group, format!("{member} is back with {bytes} bytes that nobody else has; they are dropped"))
+                (group, format!("{member} is back with {bytes} bytes that no other has; they are dropped"))
             }
             EventKind::TransitionEnded { group, outcome, lost, failure, .. } => {
                 let why = failure.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn who_keeps_the_primary_open_is_told() {
+    fn changes_of_the_fence_quorum_are_printed() {
         let group = || "features".to_owned();
         let fence = |replicas: &[&str]| EventKind::FenceChanged {
             group: group(),
@@ -310,20 +310,20 @@ mod tests {
             min_replicas: 1,
             replicas: replicas.iter().map(|m| (*m).to_owned()).collect(),
         };
-        let holder =
+        let copy_node =
             |node, degraded| EventKind::HolderAppointed { group: group(), epoch: 42, node, degraded };
         let told = [
             fence(&["north-a", "west-a"]),
             fence(&[]),
             EventKind::WitnessAppointed { group: group(), epoch: 42, node: Some(1) },
-            holder(Some(3), false),
-            holder(None, true),
+            copy_node(Some(3), false),
+            copy_node(None, true),
         ];
         assert_eq!(
             told.map(|event| event.words().1),
             [
                 "fence changed: min-replicas-to-write 1, admitted north-a, west-a",
-                "fence changed: min-replicas-to-write 1, admitted nobody",
+                "fence changed: min-replicas-to-write 1, admitted none",
                 "n1 is the witness",
                 "n3 holds the stream for gates",
                 "no other site holds the stream, gates go on without",

@@ -1,44 +1,44 @@
-//! Who keeps a primary open, as status shows it.
+//! The fence quorum of a primary, as `status` shows it.
 
 use crate::screen::units::{bytes, count, millis, plural};
 use primacy_wire::v1;
 use serde::Serialize;
 
-/// Who keeps the primary open.
+/// The fence quorum, which keeps the primary open.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct FenceReport {
-    /// It accepts writes only while so many of `replicas` and its witness are attached.
+    /// The primary accepts writes only while this many of `replicas` and the witness are attached.
     pub(crate) min_replicas: u64,
-    /// `min-replicas-to-write` by its last answer.
+    /// The `min-replicas-to-write` of the primary, as of its last answer.
     pub(crate) min_replicas_in_force: Option<u64>,
     pub(crate) replicas: Vec<String>,
-    /// How many of them and the witness are attached, by its last answer.
+    /// How many of `replicas` and the witness are attached, as of the primary's last answer.
     pub(crate) attached: Option<u64>,
-    /// Replicas that are neither.
+    /// Attached replicas that do not belong to the fence quorum.
     pub(crate) strangers: u64,
     pub(crate) witness_node: Option<u64>,
-    /// None where the answering node does not know.
+    /// None if the answering node does not know.
     pub(crate) witness: Option<WitnessStatusReport>,
-    /// Until the last lease is over; none where the answering node granted none.
+    /// The time until the last lease ends. None if the answering node has granted none.
     pub(crate) lease_left_ms: Option<u64>,
     pub(crate) holder_node: Option<u64>,
-    /// Whether gates go on without a holder.
+    /// Whether gates stay open without a remote copy.
     pub(crate) degraded: bool,
 }
 
-/// What a witness says of its connection.
+/// What a witness reports about its connection.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct WitnessStatusReport {
     pub(crate) attached: bool,
     pub(crate) end_bytes: u64,
     pub(crate) tail_bytes: u64,
-    /// Full copies that it was forced to take and threw away.
+    /// Full copies that the primary sent and the witness discarded.
     pub(crate) copies: u64,
     pub(crate) age_ms: u64,
 }
 
 impl FenceReport {
-    /// `2.4 s`, `over`, or nothing where it is not known.
+    /// `2.4 s`, `over`, or `-` if it is not known.
     pub(crate) fn lease_words(&self) -> String {
         match self.lease_left_ms {
             None => "-".to_owned(),
@@ -47,7 +47,7 @@ impl FenceReport {
         }
     }
 
-    /// Who keeps the primary open, and what its witness has.
+    /// The fence quorum, the connection of the witness, and the remote copy.
     pub(crate) fn lines(&self) -> Vec<String> {
         let witness = self.witness_node.map(|node| format!("witness n{node}"));
         let all: Vec<String> = self.replicas.iter().cloned().chain(witness).collect();
@@ -66,12 +66,12 @@ impl FenceReport {
             ));
         }
         lines.extend(self.witness_node.zip(self.witness.as_ref()).map(|(node, witness)| witness.line(node)));
-        let holder = if self.degraded {
+        let copy_node = if self.degraded {
             "is to hold the stream at another site"
         } else {
             "has the stream at another site"
         };
-        lines.extend(self.holder_node.map(|node| format!("holder: n{node} {holder}")));
+        lines.extend(self.holder_node.map(|node| format!("remote copy: n{node} {copy_node}")));
         lines
     }
 }

@@ -8,10 +8,10 @@ use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
 
-/// Wide enough for a sentence, narrow enough for a terminal.
+/// The width of a reason: wide enough for a sentence, narrow enough for a terminal.
 pub(super) const REASON_WIDTH: usize = 58;
 
-/// A group in few words.
+/// A summary of a group.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct GroupReport {
     pub(crate) group: String,
@@ -19,10 +19,10 @@ pub(crate) struct GroupReport {
     /// None while the group is unassigned.
     pub(crate) primary: Option<PrimaryReport>,
     pub(crate) state: String,
-    /// Why it is not serving, and what can be done.
+    /// Why it is not serving, and what to do.
     pub(crate) reason: Option<String>,
     pub(crate) remedy: Option<String>,
-    /// None where the answering node does not know: it does not lead.
+    /// None if the answering node does not lead, because then it does not know.
     pub(crate) standbys_ready: Option<u32>,
     pub(crate) standbys_total: u32,
     pub(crate) last_transition: Option<TransitionReport>,
@@ -55,7 +55,7 @@ impl GroupReport {
         format!("{ready}/{}", self.standbys_total)
     }
 
-    /// The last change when all is well, be it under way or over; else the reason and the remedy below it.
+    /// The reason and the remedy if there is a problem. Otherwise the transition under way, or the last one.
     pub(crate) fn last_words(&self, under_way: Option<&TransitionReport>, now_us: u64) -> String {
         let trouble: Vec<String> =
             self.reason.iter().chain(&self.remedy).map(|text| wrapped(text, REASON_WIDTH)).collect();

@@ -1,4 +1,4 @@
-//! A member of a group: what speaks for and against it.
+//! A member of a group: its health, lag, fence and evidence.
 
 use super::mirror::{self, KafkaReport, MirrorLinkReport};
 use super::{gathered, ms, word};
@@ -26,26 +26,29 @@ pub(crate) struct MemberReport {
     pub(crate) lag_bytes: Option<u64>,
     /// Whether its replication link is up; none for a primary.
     pub(crate) link_up: Option<bool>,
+    /// Whether it receives or loads a full copy of the primary's data.
+    pub(crate) syncing: bool,
     /// Whether it refuses writes of clients: the fence.
     pub(crate) shut: Option<bool>,
     pub(crate) rtt_ms: Option<f64>,
     pub(crate) version: Option<String>,
-    /// What becomes of a Redis server that restarts, by the configuration on its disk: `fenced`, `open` or `unproven`.
+    /// What a Redis server does after a restart, according to the configuration on its disk: `fenced`, `open`
+    /// or `unproven`.
     pub(crate) restarts: Option<String>,
     /// Whether it could be promoted, and why not.
     pub(crate) eligible: bool,
     pub(crate) why_not: Option<String>,
     pub(crate) evidence: Vec<String>,
-    /// Of a Kafka cluster.
+    /// Set for a Kafka cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<KafkaReport>,
-    /// The mirror into a Kafka cluster.
+    /// The mirror that copies into this Kafka cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) mirror: Option<MirrorLinkReport>,
 }
 
 impl MemberReport {
-    /// Whether another one is needed.
+    /// Whether the member must be replaced.
     pub(super) fn is_lost(&self) -> bool {
         ["dead", "silent"].contains(&&*self.health)
     }
@@ -70,7 +73,7 @@ impl MemberReport {
         ]
     }
 
-    /// What it lacks: bytes of a stream, or records of a cluster.
+    /// What it lacks: bytes of the replication stream, or records of a Kafka cluster.
     pub(super) fn lag_words(&self) -> Option<String> {
         let of_mirror = self.mirror.as_ref().filter(|mirror| mirror.sample_age_ms.is_some());
         let records = of_mirror.map(|mirror| {
@@ -81,10 +84,12 @@ impl MemberReport {
         records.or(self.lag_bytes.map(bytes)).filter(|_| self.role == "standby")
     }
 
-    /// Why it is not what it should be; nothing when it is.
+    /// Its problems. Empty if there are none.
     fn remark(&self) -> String {
         let mut remarks: Vec<String> = Vec::new();
-        if self.role == "standby" && self.link_up == Some(false) {
+        if self.syncing {
+            remarks.push("takes a full copy".to_owned());
+        } else if self.role == "standby" && self.link_up == Some(false) {
             remarks.push("replication link down".to_owned());
         }
         if !self.eligible && self.role == "standby" {
@@ -117,6 +122,7 @@ impl TryFrom<v1::MemberStatus> for MemberReport {
             offset_bytes: status.offset_bytes,
             lag_bytes: status.lag_bytes,
             link_up: status.link_up,
+            syncing: status.syncing,
             shut: status.shut,
             rtt_ms: status.rtt_us.map(ms),
             version: status.version,

@@ -1,4 +1,4 @@
-//! Kafka clusters and the mirrors between them: which kind of work a mirror does, how far it is, what is missing.
+//! Kafka clusters and the mirrors between them: the kind of synchronisation, its progress, and the lag.
 
 use crate::screen::units::{bytes, count, millis, plural};
 use primacy_core::view::MirrorReport;
@@ -6,12 +6,12 @@ use primacy_wire::v1;
 use primacy_wire::v1::server_status::{Cluster, Partitions};
 use serde::Serialize;
 
-/// A bar on a terminal has so many places.
+/// The width of the progress bar in characters.
 const BAR_WIDTH: u64 = 24;
-/// How many topics and groups with something to tell get a line.
+/// The most topics and groups to list.
 const ITEMS_SHOWN: usize = 5;
 
-/// What a Kafka cluster answered last.
+/// The last answer of a Kafka cluster.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct KafkaReport {
     pub(crate) cluster_id: String,
@@ -21,14 +21,14 @@ pub(crate) struct KafkaReport {
     pub(crate) controller: Option<i32>,
     pub(crate) topics: u64,
     pub(crate) partitions: u64,
-    /// The sum of the offsets at which all partitions end.
+    /// The sum of the end offsets of all partitions.
     pub(crate) end_records: u64,
     pub(crate) leaderless: PartitionsReport,
     pub(crate) under_replicated: PartitionsReport,
     pub(crate) problems: Vec<String>,
 }
 
-/// Partitions, of which the first few are named.
+/// A number of partitions, and the names of the first few.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct PartitionsReport {
     pub(crate) count: u64,
@@ -39,7 +39,7 @@ pub(crate) struct PartitionsReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct LagReport {
     pub(crate) records: u64,
-    /// None where nobody knows the size of the records.
+    /// None if the size of the records is unknown.
     pub(crate) bytes: Option<u64>,
     pub(crate) ms: u64,
 }
@@ -70,17 +70,18 @@ pub(crate) struct MirrorLinkReport {
     pub(crate) records_per_second: u64,
     pub(crate) bytes_per_second: u64,
     pub(crate) lag: LagReport,
-    /// How old the figures of lag are; none when the active cluster was never heard.
+    /// The age of the lag. None if the active cluster has never answered.
     pub(crate) sample_age_ms: Option<u64>,
-    /// For how long the active cluster has been out of reach of it; none while it answers.
+    /// For how long the node has not reached the active cluster. None while it answers.
     pub(crate) source_unreachable_ms: Option<u64>,
-    /// The same of the standby.
+    /// The same for the standby.
     pub(crate) target_unreachable_ms: Option<u64>,
     pub(crate) trouble: Option<String>,
-    /// The user as whom it writes, where brokers refuse what earlier owners send; none where that is detected.
+    /// The user that it writes as, if brokers refuse earlier owners. None if writes of earlier owners are
+    /// only detected.
     pub(crate) writes_as: Option<String>,
     pub(crate) topic_count: u64,
-    /// With trouble or lag first; not all of many.
+    /// Those with a problem or a lag come first. A long list is cut.
     pub(crate) topics: Vec<MirrorItemReport>,
     pub(crate) group_count: u64,
     pub(crate) groups: Vec<MirrorItemReport>,
@@ -127,7 +128,7 @@ fn listed(partitions: Option<Partitions>) -> PartitionsReport {
 }
 
 impl MirrorLinkReport {
-    /// The lines under the members, with a bar where a person looks on.
+    /// The lines below the members, with a progress bar on a terminal.
     pub(crate) fn lines(&self, member: &str, bar: bool) -> Vec<String> {
         let mut lines = vec![format!("mirror to {member}: {}", self.words(bar))];
         for (what, items) in [("topic", &self.topics), ("group", &self.groups)] {
@@ -141,7 +142,7 @@ impl MirrorLinkReport {
         let at =
             if self.running { format!("by n{}", self.node) } else { format!("stopped, n{} last", self.node) };
         let age = match self.sample_age_ms {
-            None => "the active cluster was not heard yet".to_owned(),
+            None => "the active cluster has not answered yet".to_owned(),
             Some(ms) => format!("{}, sample {} old", self.lag.words(), millis(ms as f64)),
         };
         let of = format!("{} {}{}", plural(self.topic_count, "topic"), self.alignment(), self.owners());
@@ -160,14 +161,14 @@ impl MirrorLinkReport {
         }
     }
 
-    /// Which cluster is out of reach, and for how long.
+    /// Which cluster the node does not reach, and for how long.
     pub(crate) fn silent(&self) -> Option<String> {
         let source = self.source_unreachable_ms.map(|ms| ("the active cluster", ms));
         let (which, ms) = source.or(self.target_unreachable_ms.map(|ms| ("the standby", ms)))?;
         Some(format!("{which} has been out of reach of n{} for {}", self.node, millis(ms as f64)))
     }
 
-    /// The same without the numbers that move all the time.
+    /// Removes the numbers that change all the time.
     pub(crate) fn rest(&mut self) {
         for since in [&mut self.source_unreachable_ms, &mut self.target_unreachable_ms] {
             *since = since.map(|_| 0);
@@ -189,7 +190,7 @@ impl MirrorLinkReport {
         }
     }
 
-    /// Whether somebody else copies.
+    /// Whether another program copies, such as MirrorMaker 2.
     fn is_of_others(&self) -> bool {
         self.topics.iter().any(|topic| topic.state.is_none())
     }
@@ -207,12 +208,12 @@ impl MirrorLinkReport {
         }
     }
 
-    /// Which topics are left alone.
+    /// The topics that are not copied.
     pub(crate) fn not_copied(&self) -> Option<String> {
         let left = self.topics.iter().filter(|topic| topic.state.as_deref() == Some("unaligned"));
         let names: Vec<&str> = left.map(|topic| topic.name.as_str()).collect();
         let shown = names.iter().take(ITEMS_SHOWN).copied().collect::<Vec<_>>().join(", ");
-        // Not all of many are told.
+        // The answer lists only the first ones of many.
         let least = if names.len() == MirrorReport::ITEMS_MAX { "at least " } else { "" };
         let more = if names.len() > ITEMS_SHOWN { ", ..." } else { "" };
         match names.len() as u64 {
@@ -275,7 +276,7 @@ impl From<v1::MirrorItem> for MirrorItemReport {
     }
 }
 
-/// The report of a mirror; none where the answer lacks it.
+/// The report of a mirror. None if the answer has no report.
 pub(crate) fn link(status: v1::MirrorStatus) -> Option<MirrorLinkReport> {
     let report = status.report?;
     let mode = v1::MirrorMode::try_from(report.mode).ok().map(|mode| mode.as_str_name());
@@ -354,7 +355,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn each_kind_of_work_says_how_far_it_is() {
+    fn each_mode_shows_its_progress() {
         let full = mirror("full").lines("west", true);
         let plain = mirror("incremental").lines("west", false);
         let shut = Some("primacy-mirror-2".into());
@@ -383,7 +384,7 @@ pub(crate) mod tests {
               topic orders: 340 records behind (33 KiB, 40 ms)
             mirror to west: live by n3, 340 records behind (33 KiB, 40 ms), sample 12 ms old, 2,013 records/s; 2 topics aligned; writes as primacy-mirror-2, earlier owners are shut out
               topic orders: 340 records behind (33 KiB, 40 ms)
-            mirror to west: connecting stopped, n3 last, the active cluster was not heard yet; 2 topics aligned; earlier owners are detected
+            mirror to west: connecting stopped, n3 last, the active cluster has not answered yet; 2 topics aligned; earlier owners are detected
             mirror to west: the active cluster has been out of reach of n3 for 40 s; nothing behind, sample 41 s old; 2 topics aligned; earlier owners are detected"]]
         .assert_eq(&all);
     }

@@ -1,9 +1,9 @@
-//! What is shown: one report a kind of answer, printed as a table or as JSON from the same fields.
+//! The reports: one for each kind of answer, printed as a table or as JSON from the same fields.
 //!
-//! The reports are what programs rely on, so they are types of their own: a field that the wire renames does not
-//! rename itself in a script. Field names are snake_case with their unit, times are RFC 3339 with milliseconds.
+//! Programs rely on the reports, so they are types of their own: when a field of the protocol is renamed,
+//! scripts still work. Field names are snake_case with their unit, times are RFC 3339 with milliseconds.
 //!
-//! Nothing here may ask the cluster or the clock: ages are counted from a time that is given.
+//! This module must not ask the cluster or the clock. It computes ages from a given time.
 
 pub(crate) mod apply;
 pub(crate) mod cluster;
@@ -43,8 +43,8 @@ impl Serialize for Stamp {
     }
 }
 
-/// The word of the contract for a value of an enumeration of the wire: `GROUP_STATE_SERVING` is `serving`. A value
-/// that this version does not know is `unknown`.
+/// The word for a value of an enumeration in the protocol: `GROUP_STATE_SERVING` becomes `serving`. A value
+/// that this version does not know becomes `unknown`.
 pub(crate) fn word(name: Option<&str>, prefix: &str) -> String {
     name.and_then(|name| name.strip_prefix(prefix)).map_or_else(|| "unknown".to_owned(), str::to_lowercase)
 }
@@ -54,13 +54,13 @@ pub(crate) fn ms(us: u64) -> f64 {
     us as f64 / 1_000.0
 }
 
-/// Milliseconds to the microsecond: no digits that arithmetic alone has made.
+/// Rounds milliseconds to the microsecond, which removes digits of rounding errors.
 pub(crate) fn to_the_us(ms: f64) -> f64 {
     (ms * 1_000.0).round() / 1_000.0
 }
 
-/// Evidence for people: a finding once, with all who saw it. `n1 (east): x is down` and `n2 (north): x is down` make
-/// `x is down (n1 n2)`.
+/// Evidence for people: lists each finding once, with all nodes that have seen it. `n1 (east): x is down` and
+/// `n2 (north): x is down` become `x is down (n1 n2)`.
 pub(crate) fn gathered(evidence: &[String]) -> Vec<String> {
     let mut findings: Vec<(&str, Vec<&str>)> = Vec::new();
     for line in evidence {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_is_told_once() {
+    fn a_finding_is_listed_once() {
         let evidence = [
             "n1 (east): connection to a ended by EOF",
             "n1 (east): a refuses connections",
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_no_digits_of_their_own() {
+    fn digits_of_rounding_errors_are_removed() {
         assert_eq!(serde_json::to_string(&to_the_us(46.802_000_000_000_01)).ok().as_deref(), Some("46.802"));
         assert_eq!(Stamp(1_795_511_696_123_999).clock(), "09:14:56.123");
     }

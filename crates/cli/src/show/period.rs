@@ -14,7 +14,7 @@ pub(crate) struct PeriodReport {
     pub(crate) group: String,
     /// The standby.
     pub(crate) member: String,
-    /// Who ran the mirror.
+    /// The node that ran the mirror.
     pub(crate) node: u64,
     /// `full`, `incremental`, `live`, `source_unreachable` or `target_unreachable`.
     pub(crate) work: String,
@@ -22,11 +22,11 @@ pub(crate) struct PeriodReport {
     /// None while it lasts.
     pub(crate) ended_at: Option<Stamp>,
     pub(crate) ms: u64,
-    /// The most that the standby lacked meanwhile, each figure by itself.
+    /// The largest lag in this period, each figure by itself.
     pub(crate) lag_max: LagReport,
 }
 
-/// The periods of all mirrors of a group, the last `last` of each standby, by when they began.
+/// The last `last` periods of each standby, ordered by their start, whichever node ran the mirror.
 pub(crate) fn periods(
     group: &str,
     mirrors: Vec<v1::MirrorHistory>,
@@ -57,7 +57,7 @@ pub(crate) fn periods(
     all.into_iter().zip(kept).filter_map(|(period, kept)| kept.then_some(period)).collect()
 }
 
-/// A line a period, the newest last.
+/// One line for each period, the newest last.
 pub(crate) fn periods_text(periods: &[PeriodReport], now_us: u64, screen: Screen) -> String {
     if periods.is_empty() {
         return "no mirror is remembered\n".to_owned();
@@ -108,7 +108,7 @@ mod tests {
 
     fn told() -> Vec<PeriodReport> {
         let period = |work: v1::MirrorWork, from_s: u64, to_s: Option<u64>, records| {
-            // Who never copied a record does not know how large they are.
+            // A node that has not copied a record does not know the size of records.
             let bytes = if work == v1::MirrorWork::SourceUnreachable { 0 } else { records * 100 };
             v1::MirrorPeriod {
                 work: work.into(),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_periods_are_told_in_order_whoever_ran_the_mirror() {
+    fn the_last_periods_of_all_nodes_are_listed_in_order() {
         expect![[r"
             MIRROR TO  NODE  SINCE      FOR  WORK                WORST LAG
             west       n3    11m ago    10m  live                340 records behind (33 KiB, 34 ms)

@@ -6,7 +6,7 @@ use crate::screen::table::Tone;
 use primacy_wire::v1;
 use serde::Serialize;
 
-/// How a group is: the words of the contract and their colours.
+/// The colour of a group's state.
 pub(crate) fn state_tone(state: &str) -> Tone {
     match state {
         "serving" => Tone::Good,
@@ -35,7 +35,7 @@ pub(crate) struct PrimaryReport {
 }
 
 impl PrimaryReport {
-    /// One line, the address first: that is what was asked for.
+    /// One line that begins with the address.
     pub(crate) fn text(&self, screen: Screen) -> String {
         let state = screen.tone(state_tone(&self.state), &self.state);
         let place = match (&self.address, &self.member, &self.site) {
@@ -107,13 +107,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_json_is_that_of_the_contract() {
+    fn the_json_has_the_documented_fields() {
         let contract = r#"{"group":"features","kind":"redis","member":"east-a","site":"east","address":"10.0.0.1:6379","epoch":42,"revision":57,"state":"serving","consistency":"linearizable","age_ms":0}"#;
         assert_eq!(serde_json::to_string(&report()).ok().as_deref(), Some(contract));
     }
 
     #[test]
-    fn a_reason_and_an_age_are_told() {
+    fn the_reason_and_the_age_are_printed() {
         let blocked = PrimaryReport {
             state: "blocked".into(),
             reason: Some("east-a does not answer".into()),

@@ -1,4 +1,4 @@
-//! How everything is: nodes, leader, groups, and the members of a group with what speaks for and against each.
+//! The status of the nodes, the groups and their members.
 
 use super::Stamp;
 use super::cluster::ClusterReport;
@@ -9,12 +9,12 @@ use super::mirror::MirrorLinkReport;
 use super::transition::TransitionReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
-use crate::screen::units::ago;
+use crate::screen::units::{ago, millis};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
 
-/// Automatic action is stopped.
+/// Who paused a group, and why.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct PausedReport {
     pub(crate) by: String,
@@ -22,13 +22,22 @@ pub(crate) struct PausedReport {
     pub(crate) at: Stamp,
 }
 
-/// Somebody is needed.
+/// Why a group needs an operator.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct BlockedReport {
     pub(crate) code: String,
     pub(crate) reason: String,
     pub(crate) remedy: String,
     pub(crate) since: Stamp,
+}
+
+/// What the leader waits for before it acts.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct WaitReport {
+    pub(crate) reason: String,
+    pub(crate) for_ms: u64,
+    /// After so long it goes on at the latest, where that is known.
+    pub(crate) left_ms: Option<u64>,
 }
 
 /// A group with its members.
@@ -43,7 +52,9 @@ pub(crate) struct GroupStatusReport {
     pub(crate) transition: Option<TransitionReport>,
     pub(crate) paused: Option<PausedReport>,
     pub(crate) blocked: Option<BlockedReport>,
-    /// What else is worth knowing: weaker settings, missing sites.
+    /// None while nothing is waited for.
+    pub(crate) wait: Option<WaitReport>,
+    /// What else is worth knowing, such as weaker settings and missing sites.
     pub(crate) notes: Vec<String>,
 }
 
@@ -56,7 +67,7 @@ pub(crate) struct StatusReport {
 }
 
 impl StatusReport {
-    /// All groups, a line each; the members too when one group was asked for.
+    /// All groups, one line each. Lists the members too if one group was asked for.
     pub(crate) fn text(&self, now_us: u64, with_members: bool, screen: Screen) -> String {
         let mut text = self.cluster.headline(screen) + "\n";
         text += &self.cluster.troubles(screen);
@@ -75,7 +86,7 @@ impl StatusReport {
         text
     }
 
-    /// The same without the numbers that move all the time: when this changes, something has happened.
+    /// Removes the numbers that change all the time. If the rest differs, something has happened.
     pub(crate) fn at_rest(mut self) -> Self {
         self.cluster.revision = 0;
         for node in &mut self.cluster.nodes {
@@ -95,6 +106,9 @@ impl StatusReport {
                 if let Some(mirror) = &mut member.mirror {
                     mirror.rest();
                 }
+            }
+            if let Some(wait) = &mut status.wait {
+                (wait.for_ms, wait.left_ms) = (0, None);
             }
             if let Some(fence) = &mut status.fence {
                 fence.lease_left_ms = fence.lease_left_ms.map(|left| left.min(1));
@@ -138,8 +152,8 @@ impl StatusReport {
 }
 
 impl GroupStatusReport {
-    /// What the group says of itself; that a primary which was lost while it is paused is not replaced; and what its
-    /// mirrors do not copy.
+    /// The last change of the group, or its problem. Adds a lost primary that is not replaced because the
+    /// group is paused, and what the mirrors do not copy.
     fn last_words(&self, now_us: u64) -> String {
         let words = self.group.last_words(self.transition.as_ref(), now_us);
         let lost = self.primary().filter(|member| self.paused.is_some() && member.is_lost());
@@ -153,7 +167,7 @@ impl GroupStatusReport {
         [words].into_iter().chain(lost).chain(self.mirror_words()).collect::<Vec<_>>().join("\n")
     }
 
-    /// What becomes of the primary of a group that was just paused.
+    /// How the primary is, for the answer to `pause`.
     pub(crate) fn primary_while_paused(&self) -> String {
         match self.primary() {
             None => "it has no primary, and gets none meanwhile".to_owned(),
@@ -174,12 +188,13 @@ impl GroupStatusReport {
         self.members.iter().find(|member| member.role == "primary")
     }
 
-    /// What makes another member the primary; nothing does in a group of Kafka clusters.
+    /// The command that replaces the primary. None for a group of Kafka clusters.
     fn replaced_by_hand(&self) -> Option<String> {
         (self.group.kind != "kafka").then(|| format!("primacy failover {}", self.group.group))
     }
 
-    /// Mirrors that copy nothing, unless the group says why, and topics that are left alone.
+    /// Mirrors that do not reach a cluster, unless the group's reason says it, and topics that are not
+    /// copied.
     fn mirror_words(&self) -> impl Iterator<Item = String> {
         let told = self.members.iter().flat_map(|member| {
             let silent = member.mirror.as_ref().filter(|_| self.group.reason.is_none());
@@ -224,7 +239,7 @@ impl GroupStatusReport {
         table
     }
 
-    /// What is under way, who paused it, and the notes: whatever does not belong to one member.
+    /// What does not belong to one member: the fence, the transition under way, the pause and the notes.
     fn remarks(&self, now_us: u64, tty: bool) -> String {
         let under_way = self.transition.iter().map(|transition| {
             let phases: Vec<&str> = transition.phases.iter().map(|phase| phase.name.as_str()).collect();
@@ -243,6 +258,11 @@ impl GroupStatusReport {
             .blocked
             .iter()
             .map(|blocked| format!("blocked since {} ({}): {}", blocked.since, blocked.code, blocked.reason));
+        let waits = self.wait.iter().map(|wait| {
+            let left =
+                wait.left_ms.map(|ms| format!(", {} more at most", millis(ms as f64))).unwrap_or_default();
+            format!("waits for {}{left}: {}", millis(wait.for_ms as f64), wait.reason)
+        });
         let paused = self.paused.iter().map(|paused| {
             let why = paused.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("paused by {} {}{why}", paused.by, ago(now_us, paused.at.0))
@@ -255,8 +275,14 @@ impl GroupStatusReport {
             cluster.chain(mirror).collect::<Vec<_>>()
         };
         let kafka = self.members.iter().flat_map(of_member);
-        let lines: Vec<String> =
-            fence.chain(kafka).chain(under_way).chain(blocked).chain(paused).chain(notes).collect();
+        let lines: Vec<String> = fence
+            .chain(kafka)
+            .chain(under_way)
+            .chain(waits)
+            .chain(blocked)
+            .chain(paused)
+            .chain(notes)
+            .collect();
         if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
     }
 }
@@ -282,6 +308,11 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
                 reason: blocked.reason,
                 remedy: blocked.remedy,
                 since: Stamp(blocked.since_us),
+            }),
+            wait: status.wait.map(|wait| WaitReport {
+                reason: wait.reason,
+                for_ms: wait.for_ms,
+                left_ms: wait.left_ms,
             }),
             notes: status.notes,
         })
@@ -321,6 +352,7 @@ mod tests {
             offset_bytes: Some(88_231_904),
             lag_bytes: Some(0),
             link_up: (!primary).then_some(true),
+            syncing: false,
             shut: Some(!primary),
             rtt_ms: Some(0.21),
             version: Some("7.0.15".into()),
@@ -375,6 +407,7 @@ mod tests {
             group,
             members,
             fence,
+            wait: None,
             transition: None,
             paused: None,
             blocked: None,
@@ -420,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_pauses_a_group_is_told_how_its_primary_is() {
+    fn pause_reports_the_state_of_the_primary() {
         let mut status = report().groups.remove(0);
         let mut told = |health: &str| {
             status.members[0].health = health.into();
@@ -436,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mirror_without_its_source_says_of_when_its_lag_is() {
+    fn a_mirror_that_does_not_reach_its_source_shows_the_age_of_its_lag() {
         let mut status = report().groups.remove(0);
         let cut_off = MirrorLinkReport {
             sample_age_ms: Some(41_000),
@@ -487,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fence_that_is_weak_shows_it() {
+    fn a_weak_fence_quorum_is_shown() {
         let witness = WitnessStatusReport { attached: false, copies: 2, ..fence().witness.unwrap() };
         let weak = FenceReport {
             attached: None,
@@ -499,7 +532,7 @@ mod tests {
         expect![[r"
             fence: ? of 3 attached (north-a, west-a, witness n1), 2 must be; lease over
             witness: n1 not attached, at offset 88,231,904, keeps the last 64 MiB, 2 full syncs thrown away
-            holder: n3 has the stream at another site"]]
+            remote copy: n3 has the stream at another site"]]
         .assert_eq(&weak.lines().join("\n"));
         let none = FenceReport {
             replicas: vec![],
@@ -512,14 +545,14 @@ mod tests {
     }
 
     #[test]
-    fn json_has_the_members_always() {
+    fn json_always_has_the_members() {
         let mut report = report();
         report.cluster.nodes.clear();
         report.groups.truncate(1);
         report.groups[0].group.last_transition = None;
         report.groups[0].group.primary = None;
         report.groups[0].members.drain(1..);
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"holder_node":null,"degraded":false},"transition":null,"paused":null,"blocked":null,"notes":[]}]}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"holder_node":null,"degraded":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[]}]}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
     }
 }

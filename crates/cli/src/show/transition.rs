@@ -1,4 +1,4 @@
-//! Transitions: history, the progress of one under way, and the sentence that ends it.
+//! Transitions: the history, the progress, and the sentence that ends one.
 
 use super::{Stamp, gathered, ms, to_the_us};
 use crate::screen::Screen;
@@ -8,14 +8,14 @@ use primacy_core::{Loss, PhaseRecord, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
 
-/// What was lost. Redis counts bytes of the replication stream.
+/// The loss. Redis counts it in bytes of the replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct LostReport {
-    /// None when nobody knows.
+    /// None if it is unknown.
     pub(crate) bytes: Option<u64>,
     /// None for kinds that do not count records.
     pub(crate) records: Option<u64>,
-    /// Whether the number is exact, and not a bound.
+    /// Whether the number is exact. Otherwise it is an upper bound.
     pub(crate) exact: bool,
 }
 
@@ -31,7 +31,7 @@ impl LostReport {
     }
 }
 
-/// A phase that is over.
+/// A completed phase.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct PhaseReport {
     pub(crate) name: String,
@@ -59,15 +59,16 @@ pub(crate) struct TransitionReport {
     pub(crate) requested_by: Option<String>,
     pub(crate) reason: Option<String>,
     pub(crate) evidence: Vec<String>,
-    /// Why the old primary was known to be shut: `acknowledged`, `detached`, `expired`, `vacant` or `waived`.
+    /// Why the old primary was known to refuse writes: `acknowledged`, `detached`, `expired`, `vacant` or
+    /// `waived`.
     pub(crate) proof: Option<String>,
-    /// What was seen that proves it.
+    /// The evidence of that proof.
     pub(crate) proof_evidence: Vec<String>,
-    /// The node whose tail of the old primary's stream was read.
+    /// The node whose tail the new primary read.
     pub(crate) rescued_from_node: Option<u64>,
-    /// What the new primary got from that tail.
+    /// How many bytes the new primary read from that tail.
     pub(crate) rescued_bytes: u64,
-    /// What the old primary held that the new one does not have, once it was back.
+    /// How many bytes the old primary had and the new one lacks, counted when the old primary returned.
     pub(crate) orphaned_bytes: Option<u64>,
     pub(crate) phases: Vec<PhaseReport>,
     /// `settled`, `rolled_back`, or `waiting` while it is under way.
@@ -77,15 +78,15 @@ pub(crate) struct TransitionReport {
     pub(crate) detected_at: Stamp,
     pub(crate) started_at: Stamp,
     pub(crate) opened_at: Option<Stamp>,
-    /// From the first sign of trouble to the intent.
+    /// From the first sign of trouble to the start of the transition.
     pub(crate) detected_ms: f64,
-    /// How long no primary accepted writes; none while it is under way.
+    /// How long no primary accepted writes. None while the transition is under way.
     pub(crate) outage_ms: Option<f64>,
     pub(crate) lost: LostReport,
 }
 
 impl TransitionReport {
-    /// Whether it ended, or at least has a primary that serves.
+    /// Whether a new primary accepts writes.
     pub(crate) fn serves(&self) -> bool {
         self.opened_at.is_some() && self.outcome != "rolled_back"
     }
@@ -102,7 +103,7 @@ impl TransitionReport {
         }
     }
 
-    /// The sentence that ends a transition which somebody waited for. `site` is that of the new primary.
+    /// The sentence that ends the output of a command. `site` is the site of the new primary.
     pub(crate) fn conclusion(&self, site: Option<&str>) -> String {
         let place = site.map(|site| format!(" ({site})")).unwrap_or_default();
         let loss = self.lost.words();
@@ -146,10 +147,10 @@ pub(crate) enum ProgressReport {
     Ended { transition: Box<TransitionReport> },
 }
 
-/// Says whom a failback would rather go to: worth a line though it hinders nothing.
+/// The check that names the member that a failback would prefer. It is always shown, although it never fails.
 const PREFERRED: &str = "preferred";
 
-/// One line when all is well; else, or where only the checks were asked for, a line each.
+/// One line with the result. Adds a line for each failed check, or for all of them with `all`.
 pub(crate) fn checks_text(checks: &[CheckReport], all: bool, screen: Screen) -> String {
     let failed = checks.iter().filter(|check| !check.passed).count();
     let sum = match failed {
@@ -168,7 +169,7 @@ pub(crate) fn checks_text(checks: &[CheckReport], all: bool, screen: Screen) -> 
     sum + &screen.text(&table)
 }
 
-/// `history G`: a line a transition, the newest last, and below each what a person asks next.
+/// `history G`: one line for each transition, the newest last, with the details below it.
 pub(crate) fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Screen) -> String {
     if transitions.is_empty() {
         return "no transition yet\n".to_owned();
@@ -201,14 +202,14 @@ pub(crate) fn history_text(transitions: &[TransitionReport], now_us: u64, screen
     screen.text(&table)
 }
 
-/// What proves that the old primary accepted no more writes, a line a finding.
+/// The evidence that the old primary accepts no more writes, one finding a line.
 fn proof_lines(proof: &Proof) -> Vec<String> {
     match proof {
         Proof::Acknowledged { code } if code == "GATES_CLOSED" => {
-            vec![format!("every gate that led to it said that it is shut ({code})")]
+            vec![format!("every gate to it confirmed that it is closed ({code})")]
         }
         Proof::Acknowledged { code } => vec![format!("it refused a write ({code})")],
-        Proof::Detached { evidence } => evidence.iter().map(ToString::to_string).collect(),
+        Proof::ProcessDead { evidence } => evidence.iter().map(ToString::to_string).collect(),
         Proof::Expired { evidence, min_replicas, undetached } => {
             let short = match min_replicas {
                 0 => "no gate leads to it without a lease".to_owned(),
@@ -235,7 +236,7 @@ fn outcome_tone(outcome: &str) -> Tone {
     }
 }
 
-/// Who asked and why, what failed, the evidence, the phases: as many lines as there is to say.
+/// Who asked and why, what failed, the evidence and the phases, one a line.
 fn why(transition: &TransitionReport) -> String {
     let mut lines = Vec::new();
     match (&transition.requested_by, &transition.reason) {
@@ -245,7 +246,7 @@ fn why(transition: &TransitionReport) -> String {
         (None, None) => {}
     }
     lines.extend(transition.failure.iter().cloned());
-    // What proves it is told with the proof.
+    // Evidence that is part of the proof is shown with the proof.
     let proves = |line: &&String| transition.proof_evidence.contains(line);
     lines.extend(gathered(&transition.evidence.iter().filter(|l| !proves(l)).cloned().collect::<Vec<_>>()));
     lines.extend(
@@ -259,7 +260,7 @@ fn why(transition: &TransitionReport) -> String {
         lines.push(format!("{} rescued from n{node}", bytes(transition.rescued_bytes)));
     }
     if let (Some(orphaned), Some(from)) = (transition.orphaned_bytes, &transition.from) {
-        lines.push(format!("{} that only {from} had were dropped when it was back", bytes(orphaned)));
+        lines.push(format!("{} that only {from} had were dropped when it returned", bytes(orphaned)));
     }
     let phases: Vec<String> =
         transition.phases.iter().map(|phase| format!("{} {}", phase.name, millis(phase.ms))).collect();
@@ -391,13 +392,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_json_is_that_of_the_contract() {
+    fn the_json_has_the_documented_fields() {
         expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true}}"#]]
             .assert_eq(&serde_json::to_string(&report()).unwrap());
     }
 
     #[test]
-    fn a_history_says_why() {
+    fn the_history_shows_reasons_and_evidence() {
         expect![[r#"
             EPOCH  WHEN    CHANGE            CAUSE     OUTCOME      DETECTED  OUTAGE  LOST    WHY
                42  3m ago  west-a -> east-a  death     settled         21 ms   61 ms  0 lost  detached: connection to west-a ended by EOF (n1), west-a

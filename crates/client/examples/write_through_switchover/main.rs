@@ -1,8 +1,9 @@
-//! Writes to a Redis group for a while, through whatever happens to its primary, and says how long the slowest write
+//! Writes to a Redis group for some seconds while its primary changes, and prints how long the slowest write
 //! took. The caller of `Writer::write` sees latency and no error.
 //!
 //! ```text
-//! cargo run -p primacy-client --example write_through_switchover -- 127.0.0.1:7101,127.0.0.1:7111 features 10
+//! cargo run -p primacy-client --example write_through_switchover -- \
+//!     127.0.0.1:7101,127.0.0.1:7111 features 10
 //! primacy switchover features        # meanwhile, in another terminal
 //! ```
 

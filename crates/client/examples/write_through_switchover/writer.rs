@@ -1,6 +1,6 @@
 //! A Redis connection that follows the primary of its group.
 //!
-//! A write that was sent and not answered is sent again, so it must mean the same when it is done twice.
+//! The writer repeats a write that had no answer, so each command must be idempotent.
 
 use primacy_client::{Client, v1};
 use redis::aio::MultiplexedConnection;
@@ -9,17 +9,17 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
-/// A primary that does not answer for so long is doubted.
+/// How long the writer waits for an answer before it reports the primary as failed.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// Between two attempts, unless news of the group arrive before.
+/// The pause between two attempts. It ends early when the group changes.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Writes to the primary of a group, whoever that is.
+/// Writes to the current primary of a group.
 pub(crate) struct Writer {
     client: Client,
     group: String,
-    /// The primary that was written to last, and the connection to it.
+    /// The primary of the last write, and the connection to it.
     target: Option<(v1::Primary, MultiplexedConnection)>,
 }
 
@@ -33,7 +33,7 @@ impl Writer {
         self.target.as_ref().and_then(|(primary, _)| primary.address.as_deref())
     }
 
-    /// Sends the command until a primary has done it, or `within` is over.
+    /// Repeats the command until a primary has executed it or `within` has passed.
     pub(crate) async fn write(
         &mut self,
         command: &Cmd,
@@ -61,7 +61,8 @@ impl Writer {
             }
             Some(_) | None => connect(primary).await?,
         };
-        // A refusal (NOREPLICAS, READONLY, LOADING) leaves the connection good; anything else gives it up.
+        // After a refusal (NOREPLICAS, READONLY, LOADING) the connection is still good. Any other error drops
+        // it.
         let answer = timeout(ANSWER_MAX, command.query_async::<()>(&mut connection)).await;
         let Ok(result) = answer else { return Err(silent()) };
         if result.as_ref().err().is_none_or(|e| e.code().is_some()) {

@@ -11,10 +11,10 @@ use v1::transition_progress::News;
 type Progress = Pin<Box<dyn Stream<Item = Result<v1::TransitionProgress, Status>> + Send>>;
 
 impl Service {
-    /// Does it as leader, and answers unless it is told to lose the answer.
+    /// Executes a request as the leader, and answers unless the test makes the node lose its answers.
     async fn perform(&self, what: &str) -> Result<(), Status> {
         self.enter_as_leader().await?;
-        self.world.done.lock().unwrap().push(format!("n{} {what}", self.id));
+        self.world.done.lock().push(format!("n{} {what}", self.id));
         if self.behaviour.loses_answers.load(Ordering::SeqCst) {
             pending::<()>().await;
         }
@@ -22,7 +22,7 @@ impl Service {
     }
 
     fn cluster(&self) -> v1::ClusterStatusResponse {
-        let leader = self.world.leader.lock().unwrap().clone();
+        let leader = self.world.leader.lock().clone();
         let leader = leader.map(|LeaderHint { id, address, term }| v1::LeaderStatus {
             id,
             site: "east".to_owned(),

@@ -19,7 +19,7 @@ impl v1::directory_server::Directory for Service {
             let message = "there is no such group".to_owned();
             return Err(Refusal::NotFound { code: "unknown_group".to_owned(), message }.into());
         }
-        let mut primary = self.world.primary.lock().unwrap().clone();
+        let mut primary = self.world.primary.lock().clone();
         primary.revision = self.world.revision();
         Ok(Response::new(primary))
     }
@@ -29,7 +29,7 @@ impl v1::directory_server::Directory for Service {
         _: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         self.enter().await?;
-        let mut primary = self.world.primary.lock().unwrap().clone();
+        let mut primary = self.world.primary.lock().clone();
         primary.revision = self.world.revision();
         let group =
             v1::GroupSummary { group: primary.group.clone(), primary: Some(primary), ..Default::default() };
@@ -42,7 +42,7 @@ impl v1::directory_server::Directory for Service {
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Watch>, Status> {
         let mut log = self.world.log.subscribe();
         let from = request.get_ref().from_revision.unwrap_or_else(|| self.world.revision());
-        // Counted last: who sees the count knows that nothing is missed from here on.
+        // Counted after subscribing: a test that sees the count knows that the watch misses no later event.
         self.behaviour.watches.fetch_add(1, Ordering::SeqCst);
         let oldest = self.world.compacted.load(Ordering::SeqCst);
         if from < oldest {
@@ -54,7 +54,7 @@ impl v1::directory_server::Directory for Service {
             let alive = v1::WatchResponse { revision: from, progress: true, ..Default::default() };
             sender.send(Ok(alive)).await.ok()?;
             loop {
-                // The last one is sent again: a node that repeats must not disturb a watcher.
+                // Sends the last entry again: a client must ignore repeated events.
                 let news: Vec<_> = log
                     .borrow_and_update()
                     .iter()

@@ -1,16 +1,17 @@
-//! Nodes that answer as they are told to, in place of a cluster. Each has a runtime of its own, so that it can be
-//! killed with everything that it has open.
+//! Mock nodes that answer as a test tells them to. Each has its own runtime, so that a test can kill it with
+//! all its connections.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, dead_code)]
 
 mod admin;
 mod directory;
 
+use parking_lot::Mutex;
 use primacy_client::v1;
 use primacy_wire::refusal::{LeaderHint, Refusal};
 use std::future::pending;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -19,13 +20,13 @@ use tonic::Status;
 use v1::admin_server::AdminServer;
 use v1::directory_server::DirectoryServer;
 
-/// What all nodes agree on.
+/// The state that all nodes share.
 pub(crate) struct World {
     pub(crate) primary: Mutex<v1::Primary>,
     pub(crate) leader: Mutex<Option<LeaderHint>>,
     /// Events up to this revision are gone.
     pub(crate) compacted: AtomicU64,
-    /// What was done by requests, in order.
+    /// The changes that requests made, in order.
     pub(crate) done: Mutex<Vec<String>>,
     log: watch::Sender<Vec<v1::WatchResponse>>,
 }
@@ -55,7 +56,7 @@ impl World {
         self.log.borrow().last().map_or(0, |entry| entry.revision)
     }
 
-    /// Commits an entry. Revisions rise in steps of 3: not every entry of a log has events.
+    /// Commits an entry. Revisions rise in steps of 3, because not every log entry has events.
     pub(crate) fn commit(&self, kind: v1::event::Kind) -> u64 {
         let revision = self.revision() + 3;
         let events = vec![v1::Event { kind: Some(kind) }];
@@ -72,7 +73,7 @@ impl World {
     pub(crate) fn promote(&self, member: &str, address: &str) -> u64 {
         let epoch = self.revision() + 1;
         {
-            let mut primary = self.primary.lock().unwrap();
+            let mut primary = self.primary.lock();
             primary.member = Some(member.to_owned());
             primary.address = Some(address.to_owned());
             primary.epoch = epoch;
@@ -88,7 +89,7 @@ impl World {
     }
 
     pub(crate) fn done(&self) -> Vec<String> {
-        self.done.lock().unwrap().clone()
+        self.done.lock().clone()
     }
 }
 
@@ -98,13 +99,13 @@ pub(crate) struct Behaviour {
     pub(crate) leads: AtomicBool,
     /// It accepts requests and never answers.
     pub(crate) hangs: AtomicBool,
-    /// It does what is asked, and never says so.
+    /// It executes requests and never answers them.
     pub(crate) loses_answers: AtomicBool,
-    /// It ends a transition's news after the start.
+    /// It sends no progress of a transition after its start.
     pub(crate) breaks_news: AtomicBool,
-    /// It answers so many requests with this before it behaves.
+    /// It answers with these refusals first.
     pub(crate) refusals: Mutex<Vec<Refusal>>,
-    /// Requests that reached it, watches not counted.
+    /// Requests that reached it, without watches.
     pub(crate) asked: AtomicU64,
     /// Watches that it served.
     pub(crate) watches: AtomicU64,
@@ -134,7 +135,7 @@ impl Node {
     /// The node that leads; followers name it from now on.
     pub(crate) fn leader(world: &Arc<World>, id: u64) -> Self {
         let node = Self::start(world, id, Behaviour { leads: true.into(), ..Behaviour::default() });
-        *world.leader.lock().unwrap() = Some(LeaderHint { id, address: node.address.clone(), term: 1 });
+        *world.leader.lock() = Some(LeaderHint { id, address: node.address.clone(), term: 1 });
         node
     }
 
@@ -158,10 +159,10 @@ impl Node {
         Self { id, address, behaviour, runtime: Some(runtime) }
     }
 
-    /// Ends it with all its connections; returns when they are closed.
+    /// Stops the node. Returns when its connections are closed.
     pub(crate) fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // A runtime must not be waited for on a thread of another one.
+            // Tokio does not allow waiting for a runtime on a thread of another runtime.
             let ending = std::thread::spawn(|| runtime.shutdown_timeout(Duration::from_secs(10)));
             ending.join().unwrap();
         }
@@ -180,7 +181,7 @@ impl Node {
     }
 
     pub(crate) fn refuse(&self, refusals: impl IntoIterator<Item = Refusal>) {
-        *self.behaviour.refusals.lock().unwrap() = refusals.into_iter().collect();
+        *self.behaviour.refusals.lock() = refusals.into_iter().collect();
     }
 }
 
@@ -191,13 +192,13 @@ impl Drop for Node {
 }
 
 impl Service {
-    /// What comes before every answer.
+    /// Counts the request, then hangs or refuses if the test says so.
     async fn enter(&self) -> Result<(), Status> {
         self.behaviour.asked.fetch_add(1, Ordering::SeqCst);
         if self.behaviour.hangs.load(Ordering::SeqCst) {
             pending::<()>().await;
         }
-        let refusal = self.behaviour.refusals.lock().unwrap().pop();
+        let refusal = self.behaviour.refusals.lock().pop();
         match refusal {
             Some(refusal) => Err(refusal.into()),
             None => Ok(()),
@@ -209,11 +210,11 @@ impl Service {
         if self.behaviour.leads.load(Ordering::SeqCst) {
             return Ok(());
         }
-        Err(Refusal::NotLeader { leader: self.world.leader.lock().unwrap().clone() }.into())
+        Err(Refusal::NotLeader { leader: self.world.leader.lock().clone() }.into())
     }
 }
 
-/// Waits until it holds.
+/// Waits at most 10 s until `holds` returns true.
 pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !holds() {

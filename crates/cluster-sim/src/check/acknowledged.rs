@@ -1,10 +1,10 @@
-//! What was acknowledged stays, and what was refused never was.
+//! `acknowledged`: an acknowledged change stays in the state, and a refused change never gets there.
 
 use super::Checker;
 use primacy_consensus::{Committed, ProposeError};
 
 impl Checker {
-    /// What came of the proposal of `mark`.
+    /// Checks the result of the proposal of `mark`.
     pub(crate) fn proposed(&mut self, now_us: u64, mark: u64, outcome: &Result<Committed, ProposeError>) {
         match outcome {
             Ok(committed) => {
@@ -15,7 +15,8 @@ impl Checker {
                 if at.is_ok_and(|at| self.applied[at].mark == mark) {
                     return;
                 }
-                // It is applied where it was proposed, and that is looked at after this step.
+                // The proposing node has applied the change, and the checker compares its
+                // state only after this step.
                 if self.applied.last().is_some_and(|last| last.batch.revision >= committed.revision) {
                     let text =
                         format!("{mark} is acknowledged at revision {}, where it is not", committed.revision);
@@ -34,19 +35,19 @@ impl Checker {
         }
     }
 
-    /// At the end: nothing that was acknowledged is missing.
+    /// Checks at the end of a run that no acknowledged change is missing.
     pub(crate) fn all_there(&mut self, now_us: u64) {
         let lost = self.acknowledged.iter().find(|(mark, revision)| {
             let at = self.applied.binary_search_by(|applied| applied.batch.revision.cmp(revision));
             at.map_or(true, |at| self.applied[at].mark != **mark)
         });
         if let Some((mark, revision)) = lost {
-            let text = format!("{mark}, acknowledged at revision {revision}, is nowhere");
+            let text = format!("{mark}, acknowledged at revision {revision}, is not in the state");
             self.violate("acknowledged", now_us, text);
         }
     }
 
-    /// At the end: how many changes `node` holds, of how many.
+    /// How many changes `node` has applied at the end of a run, and how many there are.
     pub(crate) fn holds(&self, node: u64) -> (usize, usize) {
         (self.seen.get(&node).map_or(0, |seen| seen.marks), self.applied.len())
     }

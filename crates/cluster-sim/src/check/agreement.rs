@@ -1,4 +1,4 @@
-//! All nodes apply the same entries in the same order, and none takes one back.
+//! `agreement`: all nodes apply the same entries in the same order, and no node reverts an entry.
 
 use super::{Applied, Checker, Seen, mark_of};
 use crate::cluster::Living;

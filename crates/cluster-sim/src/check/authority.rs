@@ -1,4 +1,5 @@
-//! No two nodes have authority at once: not after any step, a frozen one included, for it may go on at any moment.
+//! `authority`: at most one node has a valid quorum lease after any step. This includes frozen nodes, because
+//! they may resume at any moment.
 
 use super::Checker;
 use crate::cluster::Living;
@@ -9,7 +10,8 @@ fn has_it(executor: &Executor, living: &Living) -> bool {
 }
 
 impl Checker {
-    /// Authority begins with a step of the node that gets it, so the others are looked at only when it has it.
+    /// A node can only get authority in a step of its own, so the other nodes are checked only
+    /// if this one has authority.
     pub(super) fn authority(
         &mut self,
         executor: &Executor,

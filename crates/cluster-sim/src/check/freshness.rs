@@ -1,19 +1,20 @@
-//! What a node holds is no older than it says.
+//! `freshness`: the state of a node is no older than the node claims.
 
 use super::Checker;
 use crate::cluster::Living;
 
-/// A clock of the cluster may run so much faster than the world's, in hundredths: what it calls a second is less.
+/// How much faster than true time the clocks of the cluster may run, in per cent. An age that a node reports
+/// may be too small by this much.
 const DRIFT_PERCENT: u64 = 1;
 
 impl Checker {
-    /// It held all that any node had applied so long ago as it says.
+    /// Checks that the node had applied everything that any node had applied at the time that it claims.
     pub(super) fn freshness(&mut self, now_us: u64, living: &Living) {
         let Some(age) = living.consensus.staleness() else { return };
         let age_us = age.as_micros() as u64;
         let then_us = now_us.saturating_sub(age_us + age_us * DRIFT_PERCENT / 100 + 2);
         let held = self.seen.get(&living.place.node).map_or(0, |seen| seen.marks);
-        // Only the first that it lacks can tell.
+        // The first missing change is the oldest one, so checking that one is enough.
         if let Some(lacks) = self.applied.get(held).filter(|lacks| lacks.at_us < then_us) {
             let text = format!(
                 "node {} says that it held all {:.3} s ago, but lacks {} (revision {}), applied elsewhere {:.3} s ago",

@@ -1,4 +1,4 @@
-//! A term has one leader.
+//! `leader`: a term has one leader.
 
 use super::Checker;
 use crate::cluster::Living;

@@ -1,7 +1,7 @@
-//! What must hold, one module each, looked at after every step.
+//! The invariants, one module each, checked after every step.
 //!
-//! The state that a cluster agrees on is here a list of marks, each proposed once. The first node to apply one says
-//! what the list is; from then on all must say the same.
+//! Here the replicated state is a list of marks, and each mark is proposed once. The first node that applies
+//! a mark defines its position in the list. All other nodes must apply the same list.
 
 mod acknowledged;
 mod agreement;
@@ -17,43 +17,41 @@ use crate::executor::{Executor, Place};
 use crate::whole::check::Truth;
 use primacy_core::{Event, EventBatch, Revision};
 use primacy_sim::Violation;
+use primacy_sim::driver::Counts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-
-/// What a run counted, by name; for the table of what was exercised.
-pub(crate) type Counts = BTreeMap<&'static str, u64>;
 
 /// One applied change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Applied {
     mark: u64,
     batch: EventBatch,
-    /// When a node applied it first.
+    /// When the first node applied it.
     at_us: u64,
 }
 
-/// What is known of a node's process.
+/// What the checker knows about the process of a node.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     place: Place,
-    /// How many marks it has applied, by the last look.
+    /// The number of marks that it had applied at the last check.
     marks: usize,
     revision: Revision,
 }
 
-/// Follows a run.
+/// Checks a run step by step.
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
-    /// All that was applied anywhere.
+    /// All changes that any node has applied.
     applied: Vec<Applied>,
     seen: BTreeMap<u64, Seen>,
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
-    /// The proposals that were acknowledged.
+    /// The acknowledged proposals.
     acknowledged: BTreeMap<u64, Revision>,
-    /// The proposals that were refused.
+    /// The refused proposals.
     refused: BTreeSet<u64>,
-    /// What the servers did, where there are any.
+    /// What the Redis servers did, in a run with whole nodes.
     pub(crate) truth: Truth,
     violation: Option<Violation>,
     counts: Counts,
@@ -61,7 +59,7 @@ pub(crate) struct Checker {
 }
 
 impl Checker {
-    /// One that has seen nothing; `told` keeps a transcript.
+    /// A new checker. `told` keeps a transcript.
     pub(crate) fn new(told: bool) -> Self {
         Self { lines: told.then(Vec::new), ..Self::default() }
     }
@@ -83,38 +81,38 @@ impl Checker {
         transcript
     }
 
-    /// Counts something that happened.
+    /// Counts an event.
     pub(crate) fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+        *self.counts.entry(what.to_owned()).or_default() += 1;
     }
 
-    /// What was counted.
+    /// The counters.
     pub(crate) fn counts(&self) -> &Counts {
         &self.counts
     }
 
-    /// Notes the first violation; the run ends with it.
+    /// Records the first violation, which ends the run.
     pub(crate) fn violate(&mut self, invariant: &'static str, at_us: u64, text: String) {
         self.tell(at_us, || format!("VIOLATED {invariant}: {text}"));
         self.violation.get_or_insert(Violation { invariant, text, at: at_us });
     }
 
-    /// What was found.
+    /// The violation, if there is one.
     pub(crate) fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// How many marks were applied anywhere.
+    /// The number of marks that any node has applied.
     pub(crate) fn applied(&self) -> usize {
         self.applied.len()
     }
 
-    /// The process of `node` is over.
+    /// The process of `node` has ended.
     pub(crate) fn forget(&mut self, node: u64) {
         self.seen.remove(&node);
     }
 
-    /// A task ran in the process of `living`.
+    /// Checks the process of `living` after one of its tasks ran.
     pub(crate) fn look(&mut self, executor: &Executor, living: &Living, all: impl FnOnce() -> Vec<Living>) {
         let now_us = executor.now_us();
         self.agreement(now_us, living);

@@ -1,18 +1,19 @@
-//! A read that is called linearizable sees all that anyone could know of when it was asked for.
+//! `reads`: a linearizable read sees every change that was applied anywhere before the read began.
 
 use super::Checker;
 
-/// How a read was allowed.
+/// What permitted a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A quorum was asked.
+    /// The confirmation of a quorum.
     Quorum,
-    /// By the leader's lease.
+    /// The lease of the leader.
     Lease,
 }
 
 impl Checker {
-    /// A read at `node`, asked for when `floor` changes were applied somewhere, was allowed and saw `saw` of them.
+    /// Checks a read at `node` that was permitted and saw `saw` changes. When the read began, some node had
+    /// applied `floor` changes.
     pub(crate) fn read(&mut self, now_us: u64, node: u64, kind: Kind, floor: usize, saw: usize) {
         self.count(match kind {
             Kind::Quorum => "quorum_reads",

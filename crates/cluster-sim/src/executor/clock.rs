@@ -1,31 +1,31 @@
-//! The clocks of the nodes, each with its own begin and its own pace, and timers by the world's time.
+//! The clocks of the nodes, each with its own start value and speed, and timers in true time.
 
-use super::{Executor, locked};
+use super::Executor;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// A monotonic clock. All show microseconds.
+/// A monotonic clock. All values are in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Clock {
-    /// The world's time when the process began.
+    /// The true time at which the process began.
     pub(crate) began_us: u64,
-    /// What it showed then.
+    /// The value that the clock had then.
     pub(crate) first_us: u64,
-    /// How many millionths faster it runs than the world's.
+    /// How much faster than true time the clock runs, in millionths.
     pub(crate) fast_ppm: i64,
 }
 
 const MILLION: i128 = 1_000_000;
 
 impl Clock {
-    /// What it shows at the world's `now_us`.
+    /// The value of the clock at the true time `now_us`.
     pub(crate) fn shows(&self, now_us: u64) -> u64 {
         let passed = i128::from(now_us.saturating_sub(self.began_us));
         self.first_us + (passed * (MILLION + i128::from(self.fast_ppm)) / MILLION) as u64
     }
 
-    /// The first moment of the world at which it shows `at_us`.
+    /// The earliest true time at which the clock has the value `at_us`.
     pub(crate) fn reaches(&self, at_us: u64) -> u64 {
         let shown = i128::from(at_us.saturating_sub(self.first_us));
         let pace = MILLION + i128::from(self.fast_ppm);
@@ -38,7 +38,7 @@ impl Clock {
 pub(crate) struct SleepUntil {
     executor: Executor,
     at_us: u64,
-    /// Under which it is armed.
+    /// The key of the timer, once it is set.
     key: Option<(u64, u64)>,
 }
 
@@ -52,7 +52,7 @@ impl Future for SleepUntil {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let mut inner = locked(&self.executor.0.inner);
+        let mut inner = self.executor.0.inner.lock();
         if let Some(key) = self.key {
             inner.timers.remove(&key);
         }
@@ -75,7 +75,7 @@ impl Future for SleepUntil {
 impl Drop for SleepUntil {
     fn drop(&mut self) {
         if let Some(key) = self.key {
-            let waker = locked(&self.executor.0.inner).timers.remove(&key);
+            let waker = self.executor.0.inner.lock().timers.remove(&key);
             drop(waker);
         }
     }
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_reaches_what_it_shows() {
+    fn reaches_is_the_first_time_at_which_a_clock_shows_a_value() {
         for fast_ppm in [-4_000, -1, 0, 3, 4_000] {
             let clock = Clock { began_us: 5_000, first_us: 77, fast_ppm };
             for at_us in [77, 78, 1_000, 123_456_789] {

@@ -1,10 +1,10 @@
-//! One thread, virtual time, one seed: what the runtime seam runs on in a simulation.
+//! One thread, virtual time, one seed: the executor below the runtime seam in a simulation.
 //!
-//! The problem: an election is decided by which task runs first and by what one process does while another stands
-//! still, and an executor that is fast decides both by accident. The idea: every task belongs to a place, which is a
-//! process of a node or the world around them. Of the tasks that can run the seed chooses the next; the clock moves
-//! when none can, or by the time that a step takes. A place can be frozen while time goes on, and killed: its tasks
-//! are dropped where they stand.
+//! The problem: the outcome of an election depends on which task runs first, and on what one process does
+//! while another is frozen. An ordinary executor decides both by accident. The idea: every task belongs to a
+//! place, which is a process of a node or the world around the nodes. The seed chooses the next task among
+//! those that can run. The clock advances when no task can run, and by a fixed time with each step. A place
+//! can be frozen while time passes, and killed, which drops its tasks wherever they are.
 //!
 //! This module must not know what the tasks do.
 
@@ -14,6 +14,7 @@ mod queue;
 pub(crate) use clock::{Clock, SleepUntil};
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{Moment, WallTime};
 use primacy_runtime::Job;
 use primacy_sim::Dice;
@@ -21,32 +22,32 @@ use queue::{Ready, Running};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 
-/// The place of all that is no node: the network, the disks, the clients, the faults.
+/// The place of everything that is no node: the network, the disks, the clients and the faults.
 pub(crate) const WORLD: u64 = 0;
 
-/// Steps without any time passing, after which something turns in a circle.
+/// After this number of steps without any passing of time, tasks wake each other in an endless loop.
 const STEPS_AT_ONCE_MAX: u64 = 2_000_000;
 
-/// Where the wall clocks begin, in microseconds.
+/// The start value of the wall clocks in microseconds.
 const WALL_START_US: u64 = 1_790_000_000_000_000;
 
-/// One process of a node. A restarted one is another.
+/// One process of a node. A restart creates a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
     /// The node, or [`WORLD`].
     pub(crate) node: u64,
-    /// Counts its processes.
+    /// The number of this process among those of its node.
     pub(crate) life: u32,
 }
 
-/// How the next task is chosen, and what a step costs.
+/// How the executor chooses the next task, and how long a step takes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// The oldest that can run, instead of any.
+    /// Whether the task that was woken first runs first. Otherwise the seed chooses.
     pub(crate) in_order: bool,
     /// Microseconds that pass with each step.
     pub(crate) step_us: u64,
@@ -64,10 +65,10 @@ struct Shared {
 struct Inner {
     now_us: u64,
     pace: Pace,
-    /// Chooses tasks.
+    /// The random numbers that choose tasks.
     order: Dice,
-    /// What programs draw.
-    luck: Dice,
+    /// The random numbers that the programs draw.
+    rng: Dice,
     timers: BTreeMap<(u64, u64), Waker>,
     timers_set: u64,
     tasks_made: u64,
@@ -75,7 +76,7 @@ struct Inner {
     lives: BTreeMap<u64, u32>,
     clocks: BTreeMap<u64, Clock>,
     frozen: BTreeSet<u64>,
-    /// What would run on a frozen node.
+    /// Tasks that wait until their frozen node resumes.
     held: BTreeMap<u64, Vec<Arc<Running>>>,
     tasks: BTreeMap<Place, BTreeMap<u64, Arc<Running>>>,
     steps: u64,
@@ -83,20 +84,16 @@ struct Inner {
     hash: u64,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// What came of one step.
+/// The result of one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// A task of this place ran.
     Ran(Place),
-    /// The clock moved.
+    /// The clock advanced.
     Waited,
     /// No task can ever run again.
     Dead,
-    /// Tasks wake each other without end.
+    /// Tasks wake each other in an endless loop.
     Spins,
 }
 
@@ -107,7 +104,7 @@ impl Executor {
             now_us: 0,
             pace,
             order: Dice::new(seed, 101),
-            luck: Dice::new(seed, 102),
+            rng: Dice::new(seed, 102),
             timers: BTreeMap::new(),
             timers_set: 0,
             tasks_made: 0,
@@ -125,26 +122,26 @@ impl Executor {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        locked(&self.0.inner)
+        self.0.inner.lock()
     }
 
-    /// The time of the world, in microseconds.
+    /// The true time in microseconds.
     pub(crate) fn now_us(&self) -> u64 {
         self.inner().now_us
     }
 
-    /// How many steps there were, and a hash of their order.
+    /// The number of steps, and a hash of their order.
     pub(crate) fn trace(&self) -> (u64, u64) {
         let inner = self.inner();
         (inner.steps, inner.hash)
     }
 
-    /// Is done once the world's time has reached `at_us`, whatever the clock of the caller shows.
+    /// Completes once the true time has reached `at_us`, whatever the caller's clock shows.
     pub(crate) fn sleep_until_us(&self, at_us: u64) -> SleepUntil {
         SleepUntil::new(self.clone(), at_us)
     }
 
-    /// Where the caller runs.
+    /// The place of the caller.
     pub(crate) fn here(&self) -> Place {
         self.inner().here
     }
@@ -158,7 +155,7 @@ impl Executor {
         Place { node, life: *life }
     }
 
-    /// Runs `job` at `place`, unless that process is over.
+    /// Runs `job` at `place`, unless that process has ended.
     pub(crate) fn spawn_at(&self, place: Place, job: impl Future<Output = ()> + Send + 'static) {
         self.start(place, Box::pin(job));
     }
@@ -167,7 +164,7 @@ impl Executor {
         let mut inner = self.inner();
         if place.node != WORLD && inner.lives.get(&place.node) != Some(&place.life) {
             drop(inner);
-            // Outside of the lock: what it holds may use the seam.
+            // Dropped outside of the lock, because the drop of its contents may use the runtime seam.
             return drop(job);
         }
         inner.tasks_made += 1;
@@ -175,10 +172,10 @@ impl Executor {
         let task = Running::new(id, place, job, self.0.ready.clone());
         inner.tasks.entry(place).or_default().insert(id, task.clone());
         drop(inner);
-        locked(&self.0.ready).push(task);
+        self.0.ready.lock().push(task);
     }
 
-    /// Makes the clock of `node` show so much less from now on.
+    /// Sets the clock of `node` back by `by_us`.
     pub(crate) fn set_back(&self, node: u64, by_us: u64) {
         let mut inner = self.inner();
         let now_us = inner.now_us;
@@ -188,29 +185,29 @@ impl Executor {
         }
     }
 
-    /// Stops `node` where it stands; its kernel goes on.
+    /// Freezes the process of `node`. Its kernel continues.
     pub(crate) fn freeze(&self, node: u64) {
         self.inner().frozen.insert(node);
     }
 
-    /// Lets it go on.
+    /// Resumes the process of `node`.
     pub(crate) fn thaw(&self, node: u64) {
         let mut inner = self.inner();
         inner.frozen.remove(&node);
         let held = inner.held.remove(&node).unwrap_or_default();
         drop(inner);
-        let mut ready = locked(&self.0.ready);
+        let mut ready = self.0.ready.lock();
         for task in held {
             ready.push(task);
         }
     }
 
-    /// Ends the process of `node`: its tasks are dropped in the order in which they began.
+    /// Ends the process of `node`. Its tasks are dropped in the order in which they began.
     pub(crate) fn kill(&self, node: u64) {
         let mut inner = self.inner();
         let life = inner.lives.entry(node).or_insert(0);
         let place = Place { node, life: *life };
-        // From here on nothing begins in it any more.
+        // From now on no task can begin in this process.
         *life += 1;
         inner.frozen.remove(&node);
         inner.held.remove(&node);
@@ -218,12 +215,12 @@ impl Executor {
         drop(inner);
         self.at(place, || {
             for task in tasks.into_values() {
-                drop(locked(&task.job).take());
+                drop(task.job.lock().take());
             }
         });
     }
 
-    /// Runs `f` as if at `place`: with its clock, and what it spawns belongs there.
+    /// Runs `f` as if at `place`: with the clock of `place`, and tasks that `f` spawns belong there.
     pub(crate) fn at<R>(&self, place: Place, f: impl FnOnce() -> R) -> R {
         let before = std::mem::replace(&mut self.inner().here, place);
         let result = f();
@@ -231,16 +228,16 @@ impl Executor {
         result
     }
 
-    /// Ends everything, the nodes first.
+    /// Ends all processes, those of the nodes first.
     pub(crate) fn end(&self) {
         let places: Vec<Place> = self.inner().tasks.keys().rev().copied().collect();
         for place in places {
             let tasks = self.inner().tasks.remove(&place).unwrap_or_default();
-            self.at(place, || tasks.into_values().for_each(|task| drop(locked(&task.job).take())));
+            self.at(place, || tasks.into_values().for_each(|task| drop(task.job.lock().take())));
         }
     }
 
-    /// Runs one task once, or moves the clock to the next timer.
+    /// Runs one task once, or advances the clock to the next timer.
     pub(crate) fn step(&self) -> Step {
         self.fire();
         match self.choose() {
@@ -249,7 +246,7 @@ impl Executor {
         }
     }
 
-    /// Wakes what is due.
+    /// Wakes the tasks whose timers are due.
     fn fire(&self) {
         loop {
             let mut inner = self.inner();
@@ -264,7 +261,7 @@ impl Executor {
     fn choose(&self) -> Option<Arc<Running>> {
         loop {
             let mut inner = self.inner();
-            let mut ready = locked(&self.0.ready);
+            let mut ready = self.0.ready.lock();
             let task = if inner.pace.in_order {
                 ready.first()?
             } else {
@@ -295,18 +292,18 @@ impl Executor {
         drop(inner);
         task.queued.store(false, Ordering::Relaxed);
         let waker = Waker::from(task.clone());
-        let job = locked(&task.job).take();
+        let job = task.job.lock().take();
         let mut over = true;
         if let Some(mut job) = job {
             let polled = catch_unwind(AssertUnwindSafe(|| {
                 job.as_mut().poll(&mut Context::from_waker(&waker)).is_ready()
             }));
-            // What a panic was about is told by the hook of whoever runs this.
+            // The panic hook of the run records the message of a panic.
             over = polled.unwrap_or(true);
             if over {
                 drop(job);
             } else {
-                *locked(&task.job) = Some(job);
+                *task.job.lock() = Some(job);
             }
         }
         let mut inner = self.inner();
@@ -340,11 +337,11 @@ impl Executor {
         WallTime(WALL_START_US + self.now_us())
     }
 
-    /// The next bits of the seed for programs.
+    /// The next random bits for the programs.
     pub(crate) fn random_u64(&self) -> u64 {
         let mut inner = self.inner();
-        // Two halves, because a range is below its bound.
-        let (high, low) = (inner.luck.below(1 << 32), inner.luck.below(1 << 32));
+        // Two halves, because the upper bound of a range is excluded.
+        let (high, low) = (inner.rng.below(1 << 32), inner.rng.below(1 << 32));
         high << 32 | low
     }
 
@@ -353,7 +350,7 @@ impl Executor {
         self.start(self.here(), job);
     }
 
-    /// Is done once the clock of the caller's process has reached `at`.
+    /// Completes once the clock of the caller's process has reached `at`.
     pub(crate) fn sleep_until(&self, at: Moment) -> BoxFuture<'static, ()> {
         let at_us = self.inner().clock().reaches(at.0);
         Box::pin(self.sleep_until_us(at_us))

@@ -1,23 +1,24 @@
-//! Tasks, and those of them that can run.
+//! Tasks, and the queue of those that can run.
 
 use super::Place;
+use parking_lot::Mutex;
 use primacy_runtime::Job;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Wake;
 
 pub(super) struct Running {
     pub(super) id: u64,
     pub(super) place: Place,
-    /// None while it runs, and when it is over.
+    /// None while the task runs, and after it has ended.
     pub(super) job: Mutex<Option<Job>>,
     pub(super) queued: AtomicBool,
     ready: Arc<Mutex<Ready>>,
 }
 
 impl Running {
-    /// One that is about to be queued.
+    /// A task that the caller puts into the queue.
     pub(super) fn new(id: u64, place: Place, job: Job, ready: Arc<Mutex<Ready>>) -> Arc<Self> {
         Arc::new(Self { id, place, job: Mutex::new(Some(job)), queued: AtomicBool::new(true), ready })
     }
@@ -27,7 +28,7 @@ impl Wake for Running {
     fn wake(self: Arc<Self>) {
         if !self.queued.swap(true, Ordering::Relaxed) {
             let ready = self.ready.clone();
-            ready.lock().unwrap_or_else(PoisonError::into_inner).push(self);
+            ready.lock().push(self);
         }
     }
 }
@@ -49,7 +50,7 @@ impl Ready {
         self.0.pop_front()
     }
 
-    /// The one at `index`; the last takes its place.
+    /// Removes the task at `index`. The last task moves to its position.
     pub(super) fn take(&mut self, index: usize) -> Option<Arc<Running>> {
         self.0.swap_remove_back(index)
     }

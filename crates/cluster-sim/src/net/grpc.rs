@@ -1,7 +1,8 @@
-//! gRPC from one node to another: the peer's own services answer, in the peer's process.
+//! gRPC between nodes. The services of the called node answer in the process of that node.
 //!
-//! What crosses is what HTTP/2 would carry, a head and frames each way; connections, windows and timers of tonic are left
-//! out, because they run on tokio alone. A caller that gives up stops what it asked for, after a way across.
+//! The simulation transports what HTTP/2 would: headers and frames in each direction. It leaves out the
+//! connections, flow control and timers of tonic, because they run on tokio only. If a caller cancels a call,
+//! the handler stops after one network delay.
 
 use super::pipe::{Inlet, Outlet, pipe};
 use super::{BROKEN_AFTER, Net, StopsOnDrop, reset};
@@ -20,11 +21,11 @@ use tower::{ServiceExt, service_fn};
 
 type Frame = http_body::Frame<Bytes>;
 
-/// A frame, or the end of a body that came to it in order.
+/// A frame, or the regular end of a body.
 type Part = Option<Result<Frame, Status>>;
 
 impl Net {
-    /// The channel from `from` to the node that is called by `address`.
+    /// The channel from `from` to the node with the address `address`.
     pub(crate) fn channel(&self, from: u64, address: &str) -> Option<Channel> {
         let (net, to) = (self.clone(), self.host_of(address)?);
         let ask = service_fn(move |request| net.clone().ask(from, to, request));
@@ -43,12 +44,12 @@ impl Net {
         Ok(Response::from_parts(head, Body::new(StreamBody::new(frames))))
     }
 
-    /// Sends a body as it comes, in the process that has it.
+    /// Sends a body frame by frame, in the process that has the body.
     fn pump(&self, body: Body, mut into: Inlet<Part>) -> StopsOnDrop {
         self.run_here(async move { send(body, &mut into).await })
     }
 
-    /// Brings a question across, and the head of the answer back.
+    /// Delivers a request, and returns the headers of the answer.
     async fn bring(
         self,
         from: u64,
@@ -71,7 +72,7 @@ impl Net {
             biased;
             head = &mut head_of => head.map_err(|_| reset()),
             () = tell.closed() => {
-                // The news that nobody waits any more has its way to go.
+                // The cancellation needs time to arrive as well.
                 let _ = self.cross(from, to).await;
                 return abort.abort();
             }
@@ -94,7 +95,7 @@ async fn serve(
     }
 }
 
-/// Sends the frames of a body, and that it came to its end.
+/// Sends the frames of a body and then its end.
 async fn send(mut body: Body, into: &mut Inlet<Part>) {
     loop {
         let frame = tokio::select! {
@@ -109,7 +110,7 @@ async fn send(mut body: Body, into: &mut Inlet<Part>) {
     }
 }
 
-/// The frames as they arrive from `from`. A body that ends without saying so was broken off.
+/// The frames from `from` as they arrive. A body without a regular end was interrupted.
 fn read(
     net: Net,
     from: u64,
@@ -125,7 +126,8 @@ fn read(
             Some(Ok(None)) => None,
             None => {
                 if net.is_dark(from) {
-                    // Nothing says so: the connection is given up after some time.
+                    // The host is without power and sends nothing, so the caller gives up the
+                    // connection after some time.
                     primacy_runtime::sleep(BROKEN_AFTER).await;
                 }
                 Some((Err(reset()), None))

@@ -1,4 +1,4 @@
-//! Calls from one node to another.
+//! Raft calls from one node to another.
 
 use super::pipe::{Inlet, Outlet, pipe};
 use super::{Net, StopsOnDrop, reset};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use tonic::Status;
 
-/// From one node to another, and back.
+/// The path from one node to another.
 #[derive(Clone)]
 pub(super) struct Way {
     pub(super) net: Net,
@@ -21,7 +21,7 @@ pub(super) struct Way {
 }
 
 impl Way {
-    /// Runs `work` in the process `place`, until it is done or that is over.
+    /// Runs `work` in the process `place`, until the work is done or the process ends.
     fn handle<T: Send + 'static>(
         &self,
         place: Place,
@@ -31,7 +31,7 @@ impl Way {
         let (abort, registration) = AbortHandle::new_pair();
         let job = Abortable::new(work, registration).map(|done| {
             if let Ok(answer) = done {
-                // Who asked may be gone.
+                // The caller may have ended.
                 let _ = tell.send(answer);
             }
         });
@@ -58,7 +58,8 @@ impl Way {
         .boxed()
     }
 
-    /// Brings the request across and the answer back. A caller that gives up may or may not stop the handler.
+    /// Delivers the request and returns the answer. If a caller cancels the call, the
+    /// handler may stop or not.
     async fn serve<Q: Send + 'static, A: Send + 'static>(
         self,
         request: Q,
@@ -84,11 +85,11 @@ impl Way {
         };
         let answer = answer.unwrap_or_else(|_| Err(reset()));
         let answer = net.cross(*to, *from).await.and(answer);
-        // Nobody may wait any more.
+        // The caller may have given up.
         let _ = tell.send(answer);
     }
 
-    /// Puts what the caller sends into the pipe, in the caller's process.
+    /// Puts the caller's requests into the pipe, in the caller's process.
     fn pump<T: Send + 'static>(&self, mut requests: Requests<T>, mut into: Inlet<T>) -> StopsOnDrop {
         self.net.run_here(async move {
             loop {
@@ -106,7 +107,7 @@ impl Way {
     }
 }
 
-/// Serves a stream of appends: tells first whether it is open, then puts each answer into the pipe.
+/// Serves a stream of appends. First reports whether the stream is open, then puts each answer into the pipe.
 async fn answer_stream(
     service: Arc<dyn Link>,
     requests: Requests<v1::AppendRequest>,
@@ -133,7 +134,7 @@ async fn answer_stream(
     }
 }
 
-/// The answers as the caller reads them. One that comes to an end without saying so was broken off.
+/// The answers as the caller reads them. A stream without a regular end was interrupted.
 fn read_answers(
     answers: Outlet<Option<Result<v1::AppendResponse, Status>>>,
     pump: StopsOnDrop,

@@ -1,39 +1,42 @@
-//! The network between the nodes: delay, loss, cuts in one direction or both, processes that are gone, hosts that are.
+//! The network between the nodes: delay, loss, cuts in one or both directions, ended processes
+//! and hosts without power.
 //!
-//! What was sent into a cut arrives late when it is healed soon, as TCP repeats it; after [`BROKEN_AFTER`] the
-//! connection is given up, as gRPC's keepalive does. Calls overtake each other; what goes over one stream does not.
-//! The peer's handler runs in the peer's process: it stands still and ends with it.
+//! Data that was sent into a short cut arrives after the cut, because TCP sends it again. After
+//! [`BROKEN_AFTER`] the connection is given up, as with the keepalive of gRPC. Calls can overtake each other;
+//! messages on one stream cannot. The handler of a call runs in the process of the called node, so it freezes
+//! and ends with that process.
 
 mod grpc;
 mod link;
 mod pipe;
 mod socket;
 
-pub(crate) use socket::{Door, Socket};
+pub(crate) use socket::{Accepted, Socket};
 
 use crate::defect::Defect;
 use crate::executor::{Executor, Place, WORLD};
 use futures::FutureExt;
 use futures::future::{AbortHandle, Abortable, BoxFuture};
 use link::Way;
+use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::{Consensus, Line, Link, Peer, Transport};
 use primacy_runtime::watch;
 use primacy_sim::Dice;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tonic::Status;
 use tonic::service::Routes;
 
-/// How long a cut may last before a connection across it is given up.
+/// After this duration of a cut the connections across it are given up.
 const BROKEN_AFTER: Duration = Duration::from_secs(5);
 
-/// What a lost packet costs at least, in microseconds: TCP sends it again.
+/// The shortest delay of a lost packet in microseconds. TCP sends it again.
 const AGAIN_MIN_US: u64 = 200_000;
 const AGAIN_MAX_US: u64 = 900_000;
 
-/// Stops what was asked for when the caller is gone.
+/// Stops a task when its owner is dropped.
 struct StopsOnDrop(AbortHandle);
 
 impl Drop for StopsOnDrop {
@@ -46,33 +49,33 @@ fn reset() -> Status {
     Status::unavailable("connection reset")
 }
 
-/// How a direction behaves, beside cuts.
+/// The behaviour of one direction, apart from cuts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Weather {
-    /// Microseconds for one way, at least.
+    /// The shortest one-way delay in microseconds.
     pub(crate) delay_min_us: u64,
-    /// Microseconds for one way, at most.
+    /// The longest one-way delay in microseconds.
     pub(crate) delay_max_us: u64,
-    /// Of a hundred messages, so many are sent again.
+    /// The percentage of messages that are lost and sent again.
     pub(crate) loss_percent: u64,
 }
 
-/// Hosts whose numbers are the same below this are at one site: a node, and the server beside it.
+/// Hosts are at the same site if their numbers are equal modulo this one: a node and the server at its site.
 pub(crate) const SITES_MAX: u64 = 1_000;
 
-/// What a way within a site takes at most, in microseconds.
+/// The longest delay within a site in microseconds.
 const WITHIN_SITE_MAX_US: u64 = 90;
 
-/// A host: whether its kernel answers, and who listens on it.
+/// A host: whether its kernel answers, and which process listens on it.
 #[derive(Clone, Default)]
 struct Host {
-    /// Off, as after a loss of power: nothing answers, not even with a refusal.
+    /// Whether the host has no power. Such a host does not even refuse connections.
     dark: bool,
-    /// How often it went off.
+    /// How often it has lost power.
     outages: u64,
-    /// The process that listens.
+    /// The process that listens, with its consensus.
     listens: Option<(Place, Consensus)>,
-    /// What its node answers besides.
+    /// The other gRPC services of its node.
     routes: Option<(Place, Routes)>,
 }
 
@@ -83,7 +86,7 @@ pub(crate) struct Net(Arc<Shared>);
 struct Shared {
     executor: Executor,
     inner: Mutex<Inner>,
-    /// Bumped with each change of cuts and hosts.
+    /// Incremented with each change of cuts and hosts.
     changed: watch::Sender<u64>,
 }
 
@@ -91,28 +94,28 @@ struct Inner {
     dice: Dice,
     defect: Option<Defect>,
     hosts: BTreeMap<u64, Host>,
-    /// By which `HOST:PORT` each is called.
+    /// The host of each address `HOST:PORT`.
     names: BTreeMap<String, u64>,
-    /// The ports on which connections are accepted.
-    doors: BTreeMap<String, (u64, UnboundedSender<Socket>)>,
+    /// The ports that accept connections.
+    listeners: BTreeMap<String, (u64, UnboundedSender<Socket>)>,
     cuts: BTreeSet<(u64, u64)>,
     weather: BTreeMap<(u64, u64), Weather>,
     usual: Weather,
-    /// How often something in between has ended all silent lines.
+    /// How often a middlebox has closed all idle connections.
     lines_ended: u64,
     messages: u64,
     snapshots: u64,
 }
 
 impl Net {
-    /// A network in which all directions are alike at first.
+    /// A network in which all directions have the same delay and loss at first.
     pub(crate) fn new(executor: Executor, seed: u64, usual: Weather, defect: Option<Defect>) -> Self {
         let inner = Inner {
             dice: Dice::new(seed, 103),
             defect,
             hosts: BTreeMap::new(),
             names: BTreeMap::new(),
-            doors: BTreeMap::new(),
+            listeners: BTreeMap::new(),
             cuts: BTreeSet::new(),
             weather: BTreeMap::new(),
             usual,
@@ -124,7 +127,7 @@ impl Net {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.inner.lock()
     }
 
     fn change(&self, f: impl FnOnce(&mut Inner)) {
@@ -140,7 +143,7 @@ impl Net {
         Arc::new(From { net: self.clone(), node })
     }
 
-    /// `consensus`, in the process `place`, listens.
+    /// `consensus` listens in the process `place`.
     pub(crate) fn listen(&self, place: Place, consensus: &Consensus) {
         let listens = Some((place, consensus.clone()));
         self.change(|inner| {
@@ -149,17 +152,17 @@ impl Net {
         });
     }
 
-    /// Calls `host` by `authority` as well.
+    /// Adds the address `authority` for `host`.
     pub(crate) fn name(&self, authority: &str, host: u64) {
         self.inner().names.insert(authority.to_owned(), host);
     }
 
-    /// Accepts connections to `authority` on `host`, until that or its process ends.
-    pub(crate) fn open_door(&self, authority: &str, host: u64) -> Door {
-        let (sender, door) = mpsc::unbounded_channel();
+    /// Accepts connections to `authority` on `host`, until the receiver is dropped or the process ends.
+    pub(crate) fn accept_at(&self, authority: &str, host: u64) -> Accepted {
+        let (sender, accepted) = mpsc::unbounded_channel();
         self.name(authority, host);
-        self.inner().doors.insert(authority.to_owned(), (host, sender));
-        door
+        self.inner().listeners.insert(authority.to_owned(), (host, sender));
+        accepted
     }
 
     /// The process `place` answers with `routes`.
@@ -167,28 +170,28 @@ impl Net {
         self.change(|inner| inner.hosts.entry(place.node).or_default().routes = Some((place, routes)));
     }
 
-    /// The process of `node` is gone; its kernel says so, unless the host is dark.
+    /// The process of `node` has ended. Its kernel closes the connections, unless the host has lost power.
     pub(crate) fn gone(&self, node: u64, dark: bool) {
         let mut former = None;
         self.change(|inner| {
             let outages = inner.hosts.get(&node).map_or(0, |host| host.outages) + u64::from(dark);
             let host = Host { dark, outages, ..Host::default() };
-            let doors: Vec<_> = inner.doors.extract_if(.., |_, (host, _)| *host == node).collect();
-            former = Some((inner.hosts.insert(node, host), doors));
+            let listeners: Vec<_> = inner.listeners.extract_if(.., |_, (host, _)| *host == node).collect();
+            former = Some((inner.hosts.insert(node, host), listeners));
         });
-        // Outside of the lock: the handle's end may use the seam.
+        // Dropped outside of the lock, because the drop of the handle may use the runtime seam.
         drop(former);
     }
 
-    /// Nothing listens any more: what listened holds the network in turn.
+    /// Stops all listeners, because they have references to the network and it to them.
     pub(crate) fn end(&self) {
         let mut inner = self.inner();
-        let gone = (std::mem::take(&mut inner.hosts), std::mem::take(&mut inner.doors));
+        let gone = (std::mem::take(&mut inner.hosts), std::mem::take(&mut inner.listeners));
         drop(inner);
         drop(gone);
     }
 
-    /// Its kernel is back.
+    /// The host of `node` has power again.
     pub(crate) fn lit(&self, node: u64) {
         self.change(|inner| inner.hosts.entry(node).or_default().dark = false);
     }
@@ -200,14 +203,14 @@ impl Net {
         });
     }
 
-    /// Mends it.
+    /// Ends the cut of one direction.
     pub(crate) fn mend(&self, from: u64, to: u64) {
         self.change(|inner| {
             inner.cuts.remove(&(from, to));
         });
     }
 
-    /// Mends all, and the weather too.
+    /// Ends all cuts, and resets delay and loss.
     pub(crate) fn mend_all(&self) {
         self.change(|inner| {
             inner.cuts.clear();
@@ -215,7 +218,7 @@ impl Net {
         });
     }
 
-    /// Other weather for one direction; none for the usual.
+    /// Sets the delay and loss of one direction. None restores the usual values.
     pub(crate) fn set_weather(&self, from: u64, to: u64, weather: Option<Weather>) {
         let mut inner = self.inner();
         match weather {
@@ -224,12 +227,12 @@ impl Net {
         };
     }
 
-    /// Something in between ends all silent lines in order.
+    /// A middlebox closes all idle connections by EOF.
     pub(crate) fn end_lines(&self) {
         self.change(|inner| inner.lines_ended += 1);
     }
 
-    /// How many messages there were, and how many snapshots were sent.
+    /// The number of messages, and the number of snapshots sent.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let inner = self.inner();
         (inner.messages, inner.snapshots)
@@ -239,7 +242,7 @@ impl Net {
         self.inner().snapshots += 1;
     }
 
-    /// Who listens on `node`.
+    /// The consensus that listens on `node`.
     pub(crate) fn listener(&self, node: u64) -> Option<Consensus> {
         self.host(node).listens.map(|(_, consensus)| consensus)
     }
@@ -248,7 +251,7 @@ impl Net {
         &self.0.executor
     }
 
-    /// When a message sent now arrives, if nothing is cut.
+    /// When a message that is sent now arrives, if there is no cut.
     fn arrival_us(&self, from: u64, to: u64) -> u64 {
         let now_us = self.executor().now_us();
         let mut inner = self.inner();
@@ -278,20 +281,20 @@ impl Net {
         self.inner().hosts.get(&host).map_or(0, |host| host.outages)
     }
 
-    /// Who is called by `authority`.
+    /// The host with the address `authority`.
     fn host_of(&self, authority: &str) -> Option<u64> {
         self.inner().names.get(authority).copied()
     }
 
-    fn door(&self, authority: &str) -> Option<UnboundedSender<Socket>> {
-        self.inner().doors.get(authority).map(|(_, door)| door.clone())
+    fn acceptor(&self, authority: &str) -> Option<UnboundedSender<Socket>> {
+        self.inner().listeners.get(authority).map(|(_, listener)| listener.clone())
     }
 
     pub(crate) fn defect(&self) -> Option<Defect> {
         self.inner().defect
     }
 
-    /// Waits until a message that is due at `due_us` is across.
+    /// Waits until a message that is due at `due_us` has arrived.
     async fn arrive(&self, from: u64, to: u64, due_us: u64) -> Result<(), Status> {
         self.executor().sleep_until_us(due_us).await;
         if !self.is_cut(from, to) {
@@ -308,7 +311,7 @@ impl Net {
         Ok(())
     }
 
-    /// One message from `from` to `to`.
+    /// Sends one message from `from` to `to`.
     async fn cross(&self, from: u64, to: u64) -> Result<(), Status> {
         let due_us = self.arrival_us(from, to);
         self.arrive(from, to, due_us).await
@@ -318,13 +321,14 @@ impl Net {
         self.inner().hosts.get(&node).cloned().unwrap_or_default()
     }
 
-    /// Who listens on `to`, as `from` finds out; a refusal has to come back, and silence lasts.
+    /// The process that listens on `to`, once `from` knows that. A refusal takes one more network delay, and
+    /// a host without power does not answer at all.
     async fn reach(&self, from: u64, to: u64) -> Result<(Place, Arc<dyn Link>), Status> {
         let listens = self.knock(from, to).await?.listens;
         self.or_refused(from, to, listens.map(|(place, consensus)| (place, consensus.service()))).await
     }
 
-    /// The same for whatever else a node answers.
+    /// The same for the other gRPC services of a node.
     async fn reach_routes(&self, from: u64, to: u64) -> Result<(Place, Routes), Status> {
         let routes = self.knock(from, to).await?.routes;
         self.or_refused(from, to, routes).await
@@ -348,21 +352,21 @@ impl Net {
         Err(Status::unavailable("connection refused"))
     }
 
-    /// Runs in the world until it is done, whoever asked for it.
+    /// Runs outside of all nodes until it is done, even if the asking process ends.
     fn in_the_world<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> BoxFuture<'static, Option<T>> {
         let (tell, told) = tokio::sync::oneshot::channel();
         let job = async move {
-            // Who asked may be gone.
+            // The asking task may have ended.
             let _ = tell.send(work.await);
         };
         self.executor().spawn_at(Place { node: WORLD, life: 0 }, job);
         told.map(Result::ok).boxed()
     }
 
-    /// Runs beside the caller, in the same process, for as long as somebody holds what is returned.
+    /// Runs in the caller's process until the returned value is dropped.
     fn run_here(&self, work: impl Future<Output = ()> + Send + 'static) -> StopsOnDrop {
         let (abort, registration) = AbortHandle::new_pair();
         let executor = self.executor();
@@ -370,8 +374,8 @@ impl Net {
         StopsOnDrop(abort)
     }
 
-    /// Ends when the process `place` does, which the other side sees after a way across: true by EOF, false where
-    /// nothing says so.
+    /// Waits until the process `place` ends, and until the node that watches it can notice that. True if it
+    /// sees an EOF, false if the host lost power and sends nothing.
     async fn end_of(&self, place: Place, watched_from: u64) -> bool {
         let mut changed = self.0.changed.subscribe();
         let ended_before = self.inner().lines_ended;
@@ -381,10 +385,10 @@ impl Net {
             let there = host.and_then(|host| host.listens.as_ref()).is_some_and(|(at, _)| *at == place);
             !there || inner.lines_ended > ended_before
         };
-        // The network outlives what runs over it.
+        // The network outlives everything that runs on it.
         let _ = changed.wait_for(|_| over(self)).await;
         if self.host(place.node).dark {
-            // Until a process on that host is asked again, nothing comes at all.
+            // The watching node sees nothing until that host has power again.
             let _ = changed.wait_for(|_| !self.host(place.node).dark).await;
             return false;
         }

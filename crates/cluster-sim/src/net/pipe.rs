@@ -1,4 +1,4 @@
-//! One direction of a stream: what goes in comes out in the same order, each after its way across.
+//! One direction of a stream: items arrive in order, each after its network delay.
 
 use super::Net;
 use futures::Stream;
@@ -6,7 +6,7 @@ use futures::stream;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tonic::Status;
 
-/// The near end.
+/// The sending end.
 pub(super) struct Inlet<T> {
     net: Net,
     from: u64,
@@ -15,7 +15,7 @@ pub(super) struct Inlet<T> {
     last_us: u64,
 }
 
-/// The far end.
+/// The receiving end.
 pub(super) struct Outlet<T> {
     net: Net,
     from: u64,
@@ -30,20 +30,20 @@ pub(super) fn pipe<T>(net: &Net, from: u64, to: u64) -> (Inlet<T>, Outlet<T>) {
 }
 
 impl<T> Inlet<T> {
-    /// Whether the far end is still there.
+    /// Sends an item. Returns false if the receiving end is gone.
     pub(super) fn put(&mut self, item: T) -> bool {
         self.last_us = self.last_us.max(self.net.arrival_us(self.from, self.to));
         self.queue.send((self.last_us, item)).is_ok()
     }
 
-    /// Is done once nobody is at the far end.
+    /// Completes once the receiving end is gone.
     pub(super) async fn closed(&self) {
         self.queue.closed().await;
     }
 }
 
 impl<T: Send + 'static> Outlet<T> {
-    /// The next item; none when the near end is gone, which is seen after a way across as well.
+    /// The next item. None if the sending end is gone, which also takes one network delay to notice.
     pub(super) async fn next(&mut self) -> Option<Result<T, Status>> {
         match self.queue.recv().await {
             Some((due_us, item)) => Some(self.net.arrive(self.from, self.to, due_us).await.map(|()| item)),
@@ -51,7 +51,7 @@ impl<T: Send + 'static> Outlet<T> {
         }
     }
 
-    /// All of them, up to the first that does not arrive.
+    /// All items up to the first one that does not arrive.
     pub(super) fn until_broken(self) -> impl Stream<Item = T> + Send + 'static {
         stream::unfold(self, |mut outlet| async move {
             let item = outlet.next().await?.ok()?;

@@ -1,23 +1,26 @@
-//! Connections that carry bytes, as TCP does: between the nodes and the servers that they look after.
+//! Connections that carry bytes like TCP, between the nodes and the Redis servers.
 //!
-//! The kernels at both ends work while the processes stand still: what was sent arrives and waits to be read, a connection
-//! is accepted before the process knows of it. A process that ends closes its connections in order, and resets those on
-//! which something lies unread. A host without power says nothing; once it is back it resets what it does not know.
-//! What is sent into a cut arrives when that is mended, later the longer it was: TCP tries again ever more seldom.
+//! The kernels at both ends continue while the processes are frozen: data arrives and waits, and a kernel
+//! accepts a connection before its process knows of it. When a process ends, its kernel closes the
+//! connections by EOF, or by a reset if there is unread data. A host without power sends nothing. Once it
+//! has power again, it answers segments of unknown connections with a reset. Data that was sent into a
+//! cut arrives after the cut ends; the longer the cut, the later, because TCP increases its
+//! retransmission interval.
 
 use super::Net;
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
-/// Where connections to a port arrive.
-pub(crate) type Door = UnboundedReceiver<Socket>;
+/// Receives the connections to a port.
+pub(crate) type Accepted = UnboundedReceiver<Socket>;
 
 enum Segment {
     Bytes(Bytes),
@@ -25,13 +28,13 @@ enum Segment {
     Reset,
 }
 
-/// What a kernel knows of one end.
+/// The state of one end in its kernel.
 #[derive(Default)]
 struct End {
     received: BytesMut,
     ended: bool,
     reset: bool,
-    /// The process has let it go.
+    /// The process has closed it.
     closed: bool,
     reader: Option<Waker>,
 }
@@ -44,16 +47,12 @@ impl End {
     }
 }
 
-fn locked(end: &Mutex<End>) -> MutexGuard<'_, End> {
-    end.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// One end of a connection, as a process holds it.
+/// One end of a connection, as its process sees it.
 pub(crate) struct Socket {
     net: Net,
     from: u64,
     to: u64,
-    /// How often the host had lost its power when the connection was made.
+    /// How often the host had lost power when the connection was made.
     outages: u64,
     end: Arc<Mutex<End>>,
     sent: UnboundedSender<(u64, Segment)>,
@@ -61,7 +60,7 @@ pub(crate) struct Socket {
 }
 
 impl Net {
-    /// Both ends of a new connection, that of `from` first.
+    /// Both ends of a new connection, first that of `from`.
     fn connection(&self, from: u64, to: u64) -> (Socket, Socket) {
         let ends = [Arc::<Mutex<End>>::default(), Arc::<Mutex<End>>::default()];
         let socket = |from: u64, to: u64, own: &Arc<Mutex<End>>, other: &Arc<Mutex<End>>| {
@@ -74,28 +73,28 @@ impl Net {
         (socket(from, to, &ends[0], &ends[1]), socket(to, from, &ends[1], &ends[0]))
     }
 
-    /// Connects `from` to whoever listens at `authority`. The caller bounds it in time.
+    /// Connects `from` to the process that listens at `authority`. The caller sets the time limit.
     pub(crate) fn dial(&self, from: u64, authority: &str) -> BoxFuture<'static, io::Result<Socket>> {
         let (net, authority) = (self.clone(), authority.to_owned());
         let refused = || io::Error::new(io::ErrorKind::ConnectionRefused, "nobody listens there");
         let dialed = self.in_the_world(async move {
-            // An address that is nobody's is the caller's own host's, where nobody listens.
+            // An unknown address belongs to the caller's own host, where no process listens on it.
             let Some(to) = net.host_of(&authority) else { return Err(refused()) };
             net.carry_across(from, to).await;
             if net.is_dark(to) {
                 std::future::pending::<()>().await;
             }
-            let accepted = net.door(&authority).and_then(|door| {
+            let connected = net.acceptor(&authority).and_then(|acceptor| {
                 let (near, far) = net.connection(from, to);
-                door.send(far).is_ok().then_some(near)
+                acceptor.send(far).is_ok().then_some(near)
             });
             net.carry_across(to, from).await;
-            accepted.ok_or_else(refused)
+            connected.ok_or_else(refused)
         });
         dialed.map(move |dialed| dialed.unwrap_or_else(|| Err(refused()))).boxed()
     }
 
-    /// One segment from `from` to `to`, however long that takes.
+    /// Carries one segment from `from` to `to`, however long that takes.
     async fn carry_across(&self, from: u64, to: u64) {
         let due_us = self.arrival_us(from, to);
         self.carry_until(from, to, due_us).await;
@@ -108,7 +107,7 @@ impl Net {
         }
         let began_us = self.executor().now_us();
         let mut changed = self.0.changed.subscribe();
-        // The network outlives what runs over it.
+        // The network outlives everything that runs on it.
         let _ = changed.wait_for(|_| !self.is_cut(from, to)).await;
         let mended_us = self.executor().now_us();
         let again_us = self.inner().dice.below(mended_us - began_us + 1);
@@ -116,7 +115,7 @@ impl Net {
     }
 }
 
-/// One direction.
+/// One direction of a connection.
 struct Way {
     net: Net,
     from: u64,
@@ -130,9 +129,9 @@ impl Way {
         while let Some((due_us, segment)) = segments.recv().await {
             self.net.carry_until(self.from, self.to, due_us).await;
             if !self.arrives(segment) {
-                // Nobody knows of the connection there.
+                // The other host does not know the connection.
                 self.net.carry_across(self.to, self.from).await;
-                let mut near = locked(&self.near);
+                let mut near = self.near.lock();
                 near.reset = true;
                 near.wake();
                 return;
@@ -140,9 +139,9 @@ impl Way {
         }
     }
 
-    /// False when the host answers that it knows nothing of the connection.
+    /// Delivers a segment. Returns false if the host answers that it does not know the connection.
     fn arrives(&self, segment: Segment) -> bool {
-        let mut far = locked(&self.far);
+        let mut far = self.far.lock();
         if far.closed {
             let silent = matches!(segment, Segment::End | Segment::Reset) || self.net.is_dark(self.to);
             return silent;
@@ -160,18 +159,18 @@ impl Way {
 impl Socket {
     fn send(&mut self, segment: Segment) {
         self.last_us = self.last_us.max(self.net.arrival_us(self.from, self.to));
-        // Without anybody to carry it the connection is reset, which the reader sees.
+        // If the carrying task has ended, the connection is reset, and the reader notices that.
         let _ = self.sent.send((self.last_us, segment));
     }
 
-    /// Sends bytes; whether anybody gets them shows later.
+    /// Sends bytes. The sender learns only later whether they arrive.
     pub(crate) fn put(&mut self, bytes: Bytes) {
         self.send(Segment::Bytes(bytes));
     }
 
-    /// What has arrived; none at the end, in order or not.
+    /// Takes the bytes that have arrived. None after an EOF or a reset.
     pub(crate) fn poll_take(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        let mut end = locked(&self.end);
+        let mut end = self.end.lock();
         if !end.received.is_empty() {
             return Poll::Ready(Some(end.received.split().freeze()));
         }
@@ -186,7 +185,7 @@ impl Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         let (unread, over) = {
-            let mut end = locked(&self.end);
+            let mut end = self.end.lock();
             end.closed = true;
             (!end.received.is_empty(), end.reset)
         };
@@ -203,7 +202,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut end = locked(&self.end);
+        let mut end = self.end.lock();
         if !end.received.is_empty() {
             let length = end.received.len().min(buffer.remaining());
             buffer.put_slice(&end.received[..length]);
@@ -224,7 +223,7 @@ impl AsyncRead for Socket {
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let (reset, ended) = {
-            let end = locked(&self.end);
+            let end = self.end.lock();
             (end.reset, end.ended)
         };
         if reset {

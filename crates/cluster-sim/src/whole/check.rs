@@ -1,4 +1,4 @@
-//! What must hold of the servers: one writer, and nothing acknowledged that is lost without being reported.
+//! The invariants of the Redis servers: one writer, and no acknowledged write is lost without a report.
 
 use super::Servers;
 use super::redis::Accepted;
@@ -9,25 +9,25 @@ use primacy_core::{Epoch, Group, Revision, State, Transition, TransitionOutcome}
 use primacy_sim::broken_by_promotion;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What happened, by the servers, the clients and the committed state.
+/// What happened, as seen by the servers, the clients and the committed state.
 #[derive(Debug, Default)]
 pub(crate) struct Truth {
-    /// Clients write no more.
+    /// Whether the clients have stopped writing.
     pub(crate) over: bool,
     revision: Revision,
     /// The newest state of the group that any node has applied.
     pub(crate) group: Option<Group>,
-    /// The history that each promotion began.
+    /// The epoch of each replication id that a promotion began.
     epochs: BTreeMap<String, Epoch>,
     promotions: BTreeMap<Epoch, Transition>,
     accepted: BTreeMap<Bytes, Accepted>,
     acknowledged: BTreeSet<Bytes>,
-    /// By which promotion each write was lost, and how long it was.
+    /// For each lost write: the promotion that lost it, and its size in bytes.
     lost: BTreeMap<Bytes, (Epoch, u64)>,
 }
 
 impl Checker {
-    /// A node has applied something.
+    /// A node has applied a new state.
     pub(crate) fn follow_group(&mut self, now_us: u64, servers: &Servers, state: &State) {
         if state.revision <= self.truth.revision {
             return;
@@ -69,7 +69,7 @@ impl Checker {
         }
     }
 
-    /// A server has taken a turn.
+    /// A server has finished a turn.
     pub(crate) fn look_at_servers(&mut self, now_us: u64, servers: &Servers, site: u64) {
         let (accepted, of_a_freeze) = servers.take_accepted(site);
         for write in accepted {
@@ -90,31 +90,32 @@ impl Checker {
         }
     }
 
-    /// A client has the answer to a write.
+    /// A client has received the answer to a write.
     pub(crate) fn acknowledged_write(&mut self, key: Bytes) {
         self.count("writes_acknowledged");
         self.truth.acknowledged.insert(key);
     }
 
-    /// A promotion is committed: what its server lacks of what was accepted before is lost by it.
+    /// A promotion is committed. It loses the earlier accepted writes that its server does not have.
     fn count_losses(&mut self, servers: &Servers, epoch: Epoch, site: u64) {
         let truth = &mut self.truth;
         let earlier =
             |write: &Accepted| truth.epochs.get(&write.replid).is_some_and(|before| *before < epoch);
         let before: Vec<Accepted> =
             truth.accepted.extract_if(.., |_, write| earlier(write)).map(|(_, w)| w).collect();
-        // A server that is gone again cannot say what it had.
+        // If the server has ended again, its data is unknown.
         let lacks = servers.with(site, |server| {
             before.iter().filter(|write| !server.data().contains_key(&write.key)).cloned().collect::<Vec<_>>()
         });
         let lost = lacks.into_iter().flatten().map(|write| (write.key.clone(), (epoch, write.bytes)));
         truth.lost.extend(lost);
         let kept = before.into_iter().filter(|write| !truth.lost.contains_key(&write.key));
-        // It may lose them in turn.
+        // A later promotion may still lose these writes.
         truth.accepted.extend(kept.map(|write| (write.key.clone(), write)));
     }
 
-    /// At the end: what was acknowledged is there, or within what the promotion reported that lost it.
+    /// Checks at the end of a run that every acknowledged write still exists, or that the promotion that lost
+    /// it reported a loss at least as large.
     pub(crate) fn settle_writes(&mut self, now_us: u64, servers: &Servers) {
         let Some(primary) = self.truth.group.as_ref().and_then(|group| group.primary.as_ref()) else {
             return;

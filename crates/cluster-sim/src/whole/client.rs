@@ -1,4 +1,4 @@
-//! Applications: each writes keys of its own, one after the other, to whoever takes them.
+//! Applications. Each one writes its own keys one after the other, to any server that accepts them.
 
 use super::redis::resp::command;
 use super::setup::server_address;
@@ -9,13 +9,13 @@ use primacy_sim::Dice;
 use std::future::poll_fn;
 use std::time::Duration;
 
-/// What a client waits for a connection, and for an answer.
+/// How long a client waits for a connection and for an answer.
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// Of a hundred writes, so many go to anybody.
+/// The percentage of writes that go to a random server.
 const ASTRAY_PERCENT: u64 = 10;
 
-/// Runs client number `number` until writing is over.
+/// Runs client number `number` until the writing phase ends.
 pub(super) async fn run(cluster: Cluster, number: u64) {
     let Some(servers) = cluster.servers().cloned() else { return };
     let mut dice = Dice::new(cluster.setup().seed, 700 + number);

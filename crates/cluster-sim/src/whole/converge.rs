@@ -1,4 +1,5 @@
-//! Once faults are over there is one open primary within a bound, all others follow it, and all hold the same.
+//! `converges`: within a time limit after the last fault one primary accepts writes, all other members follow
+//! it, and all have the same data.
 
 use super::redis::Data;
 use super::setup::{server_address, site_of};
@@ -8,16 +9,17 @@ use primacy_core::{Group, Phase};
 use primacy_sim::Dice;
 use std::time::Duration;
 
-/// The bound, in microseconds: a silent primary is waited out for ten seconds, and somebody may have to help first.
+/// The time limit in microseconds. The passive bound for a silent primary can take ten seconds, and an
+/// operator may have to help first.
 pub(crate) const WITHIN_US: u64 = 60_000_000;
 
-/// How long the rules have before an operator looks, and how often one does.
+/// The rules have this time before an operator helps, and again between two attempts.
 const HELP_EVERY: Duration = Duration::from_secs(6);
 
-/// How often it is looked at.
+/// The interval between two checks.
 const EVERY: Duration = Duration::from_millis(100);
 
-/// Ends all faults and waits until the group is whole.
+/// Ends all faults and waits until the group is healthy.
 pub(crate) async fn watch(cluster: &Cluster) {
     let Some(servers) = cluster.servers().cloned() else { return };
     cluster.calm_down();
@@ -36,10 +38,10 @@ pub(crate) async fn watch(cluster: &Cluster) {
     }
     let now_us = cluster.executor().now_us();
     cluster.checker().settle_writes(now_us, &servers);
-    cluster.tell(|| "-- whole again".to_owned());
+    cluster.tell(|| "-- healthy again".to_owned());
 }
 
-/// Waits until nothing is missing; says so when that takes too long.
+/// Waits until `missing` finds nothing. Records a violation if that takes too long.
 async fn wait(cluster: &Cluster, servers: &Servers, missing: fn(&Group, &Servers) -> Option<String>) -> bool {
     let until_us = cluster.executor().now_us() + WITHIN_US;
     loop {
@@ -93,7 +95,7 @@ fn different(group: &Group, servers: &Servers) -> Option<String> {
     rest.iter().any(|other| other != first).then(|| "the members hold different data".to_owned())
 }
 
-/// An operator looks now and then, and helps where the group says that it needs one.
+/// An operator checks the group from time to time, and helps if the group asks for it.
 async fn help(cluster: &Cluster) {
     let Some(servers) = cluster.servers().cloned() else { return };
     let mut dice = Dice::new(cluster.setup().seed, 710);

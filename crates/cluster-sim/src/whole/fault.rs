@@ -1,28 +1,28 @@
-//! What goes wrong with servers, and what an operator asks for meanwhile.
+//! Faults of the Redis servers, and requests of an operator.
 
 use super::operator;
 use super::setup::site_of;
 use crate::cluster::Cluster;
 use primacy_sim::Dice;
 
-/// What strikes a server, or a whole site.
+/// A fault of a server or of a whole site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Its process is killed, and started again at the end.
+    /// The process is killed, and starts again when the fault ends.
     Kill,
-    /// Its host loses its power.
+    /// The host loses power.
     PowerLoss,
-    /// It stands still.
+    /// The process freezes.
     Freeze,
-    /// So do the server and the node beside it: a host that is suspended.
+    /// The server and the node at its site freeze, like a suspended host.
     Suspend,
-    /// Server and node lose their power.
+    /// The server and the node at its site lose power.
     SiteLoss,
-    /// An operator asks for a switchover.
+    /// An operator requests a switchover.
     Switchover,
 }
 
-/// How many kinds there are.
+/// The number of kinds.
 pub(crate) const KINDS: u64 = 6;
 
 impl Kind {
@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    /// The name under which it is counted.
+    /// The name of its counter.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Kill => "server_kill",
@@ -50,7 +50,7 @@ impl Kind {
     }
 }
 
-/// Lets it happen to the server at `site`, or to the primary, and puts it right when `over` is.
+/// Begins the fault at the server of `site` or at the primary, and repairs it once `over` completes.
 pub(crate) async fn strike(
     cluster: &Cluster,
     kind: Kind,

@@ -1,10 +1,11 @@
-//! The whole node: observers, the leader's loop and guards as they ship, on the consensus that ships, in front of servers
-//! that speak Redis' protocol.
+//! Whole nodes. Their observers, leader's loop and guards run as they ship, on the consensus that ships, with
+//! servers that speak the Redis protocol.
 //!
-//! The problem: the rules are simulated in `crates/sim` and consensus beside this, but a mistake in what lies between them,
-//! the hand that sends one command too late, the guard that attaches once too often, is met by luck alone. The idea: each
-//! node of [`crate::cluster::Cluster`] runs `primacy_node::Engine` besides, and each site has a server; both talk over the
-//! same network, which carries bytes to the servers and gRPC between nodes.
+//! The problem: `crates/sim` simulates the rules, and the rest of this crate simulates consensus. Only
+//! luck would find a mistake between the two, such as a command that is sent too late or a witness that
+//! attaches once too often. The idea: each node of [`crate::cluster::Cluster`] also runs
+//! `primacy_node::Engine`, and each site has a server. Both use the same network, which carries bytes to
+//! the servers and gRPC between nodes.
 
 pub(crate) mod check;
 mod client;
@@ -22,7 +23,7 @@ pub(crate) use setup::node_config;
 
 use crate::cluster::Cluster;
 
-/// Begins what a run has besides its nodes.
+/// Starts the servers, the operator and the clients of a run.
 pub(crate) fn begin(cluster: &Cluster) {
     let Some(servers) = cluster.servers() else { return };
     servers.names().for_each(|site| servers.start(cluster, site));

@@ -1,4 +1,4 @@
-//! One node's engine, in its process.
+//! The engine of one node, in the process of that node.
 
 use super::setup::tail_address;
 use crate::cluster::Cluster;
@@ -7,19 +7,19 @@ use primacy_consensus::Consensus;
 use primacy_node::config::NodeConfig;
 use primacy_node::{Engine, Peers};
 
-/// Runs a node's engine until its process ends.
+/// Runs the engine of a node until the process ends.
 pub(crate) async fn run(cluster: Cluster, place: Place, config: NodeConfig, consensus: Consensus) {
     let (net, node) = (cluster.net().clone(), place.node);
     let ways = net.clone();
     let peers = Peers::new(move |address| ways.channel(node, address));
     let announce = tail_address(node);
-    let mut door = net.open_door(&format!("{}:{}", announce.0, announce.1), node);
+    let mut accepted = net.accept_at(&format!("{}:{}", announce.0, announce.1), node);
     net.name(&config.node.advertise, node);
     let engine = Engine::start(config, consensus, peers, announce);
     net.answer_with(place, engine.routes());
-    while let Some(replica) = door.recv().await {
+    while let Some(replica) = accepted.recv().await {
         let tails = engine.tails().clone();
-        // How a connection ends is the replica's business.
+        // A replica handles the end of its own connection.
         primacy_runtime::spawn(async move { drop(tails.answer(replica, "a replica").await) }).detach();
     }
 }

@@ -1,4 +1,4 @@
-//! An operator: writes the group down, asks for switchovers, and helps a group that cannot help itself.
+//! An operator who configures the group, requests switchovers and unblocks a blocked group.
 
 use super::setup::member_name;
 use crate::cluster::Cluster;
@@ -9,13 +9,13 @@ use primacy_wire::v1;
 use primacy_wire::v1::admin_client::AdminClient;
 use std::time::Duration;
 
-/// How long one command may take.
+/// The time limit of one command.
 const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(200);
-/// So long somebody watches a transition.
+/// How long the operator follows a transition.
 const WATCHES: Duration = Duration::from_secs(10);
 
-/// Configures the group, again until it is there.
+/// Configures the group, and repeats that until the group exists.
 pub(super) async fn configure(cluster: Cluster) {
     let Some(servers) = cluster.servers().cloned() else { return };
     loop {
@@ -41,7 +41,7 @@ fn client(cluster: &Cluster, node: u64) -> Option<AdminClient<primacy_node::Chan
     cluster.net().channel(WORLD, &address).map(AdminClient::new)
 }
 
-/// Asks node `node` for a switchover, and watches it.
+/// Requests a switchover from the node `node`, and follows it.
 pub(super) async fn switchover(cluster: &Cluster, node: u64, to: Option<u64>) {
     let Some(mut client) = client(cluster, node) else { return };
     let request = v1::SwitchoverRequest {
@@ -60,7 +60,7 @@ pub(super) async fn switchover(cluster: &Cluster, node: u64, to: Option<u64>) {
 
 type Story = Result<tonic::Response<tonic::Streaming<v1::TransitionProgress>>, tonic::Status>;
 
-/// Listens to the end; why it was refused, or went wrong.
+/// Follows a transition to its end. An error is the reason of a refusal or failure.
 async fn follow(story: Story) -> Result<(), String> {
     let mut news = story.map_err(|status| status.message().to_owned())?.into_inner();
     while let Some(said) = news.next().await {

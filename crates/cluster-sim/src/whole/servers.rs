@@ -1,4 +1,4 @@
-//! The servers of a run: their disks, their processes, and what can be done to them.
+//! The Redis servers of a run: their disks, their processes, and the operations on them.
 
 use super::redis::process::Process;
 use super::redis::{Accepted, Kept, Server};
@@ -7,10 +7,11 @@ use crate::cluster::Cluster;
 use crate::executor::Clock;
 use crate::net::SITES_MAX;
 use crate::setup::Setup;
+use parking_lot::Mutex;
 use primacy_core::GroupSpec;
 use primacy_sim::Dice;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// All servers. Clones share them.
 #[derive(Clone)]
@@ -34,12 +35,8 @@ fn host(site: u64) -> u64 {
     SITES_MAX + site
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Servers {
-    /// Those of a seed, none of which runs.
+    /// The servers of a seed. No process runs yet.
     pub(crate) fn new(setup: &Setup) -> Option<Servers> {
         let spec = spec(setup)?;
         let machine = |site: u64| {
@@ -51,7 +48,7 @@ impl Servers {
         Some(Servers(Arc::new(Shared { machines: Mutex::new(machines), spec })))
     }
 
-    /// The group that they are.
+    /// The group that they form.
     pub(crate) fn spec(&self) -> &GroupSpec {
         &self.0.spec
     }
@@ -61,11 +58,11 @@ impl Servers {
         1..=self.0.spec.members.len() as u64
     }
 
-    /// Starts the server at a site, unless it runs.
+    /// Starts the server at a site, unless it runs already.
     pub(crate) fn start(&self, cluster: &Cluster, site: u64) {
         let (net, executor) = (cluster.net(), cluster.executor());
         let now_us = executor.now_us();
-        let mut machines = locked(&self.0.machines);
+        let mut machines = self.0.machines.lock();
         let Some(machine) = machines.get_mut(&site).filter(|machine| machine.process.is_none()) else {
             return;
         };
@@ -79,29 +76,29 @@ impl Servers {
         drop(machines);
         let place = executor.begin(host(site), Clock { began_us: now_us, ..Clock::default() });
         net.lit(host(site));
-        let door = net.open_door(&server_address(site), host(site));
-        executor.spawn_at(place, Process::new(net.clone(), host(site), server, door, dice).run());
+        let accepted = net.accept_at(&server_address(site), host(site));
+        executor.spawn_at(place, Process::new(net.clone(), host(site), server, accepted, dice).run());
     }
 
-    /// Ends its process; with `dark` its host goes off with it.
+    /// Kills the process of the server at a site. With `dark` its host loses power as well.
     pub(crate) fn kill(&self, cluster: &Cluster, site: u64, dark: bool) {
-        let mut machines = locked(&self.0.machines);
+        let mut machines = self.0.machines.lock();
         let Some(machine) = machines.get_mut(&site) else { return };
         let Some(server) = machine.process.take() else { return };
         machine.frozen = false;
-        machine.kept = locked(&server).kept();
+        machine.kept = server.lock().kept();
         drop(machines);
         cluster.tell(|| {
             let how = if dark { "loses its power" } else { "is killed" };
-            format!("m{site} {how}: {}", locked(&server).describe())
+            format!("m{site} {how}: {}", server.lock().describe())
         });
         cluster.net().gone(host(site), dark);
         cluster.executor().kill(host(site));
     }
 
-    /// Stops it where it stands.
+    /// Freezes the process of the server at a site.
     pub(crate) fn freeze(&self, cluster: &Cluster, site: u64) {
-        let mut machines = locked(&self.0.machines);
+        let mut machines = self.0.machines.lock();
         if let Some(machine) = machines.get_mut(&site).filter(|machine| machine.process.is_some()) {
             machine.frozen = true;
             drop(machines);
@@ -110,42 +107,43 @@ impl Servers {
         }
     }
 
-    /// Lets it go on.
+    /// Resumes the process of the server at a site.
     pub(crate) fn thaw(&self, cluster: &Cluster, site: u64) {
-        let mut machines = locked(&self.0.machines);
+        let mut machines = self.0.machines.lock();
         let Some(machine) = machines.get_mut(&site).filter(|machine| machine.frozen) else { return };
         machine.frozen = false;
         if let Some(server) = &machine.process {
-            locked(server).thawed();
+            server.lock().thawed();
         }
         drop(machines);
         cluster.tell(|| format!("m{site} goes on"));
         cluster.executor().thaw(host(site));
     }
 
-    /// Looks at each server that runs, by its site.
+    /// Calls `look` for each server that runs and is not frozen, with its site.
     pub(crate) fn each_running(&self, mut look: impl FnMut(u64, &Server)) {
-        let machines = locked(&self.0.machines);
+        let machines = self.0.machines.lock();
         for (site, machine) in machines.iter().filter(|(_, machine)| !machine.frozen) {
             if let Some(server) = &machine.process {
-                look(*site, &locked(server));
+                look(*site, &server.lock());
             }
         }
     }
 
-    /// What a server has accepted since the last look, and whether it owes that to having been frozen.
+    /// Takes the writes that a server has accepted since the last call. Also returns whether it accepted them
+    /// only because it was frozen.
     pub(crate) fn take_accepted(&self, site: u64) -> (Vec<Accepted>, bool) {
-        let machines = locked(&self.0.machines);
+        let machines = self.0.machines.lock();
         let process = machines.get(&site).and_then(|machine| machine.process.as_ref());
         process.map_or((Vec::new(), false), |server| {
-            let mut server = locked(server);
+            let mut server = server.lock();
             (server.take_accepted(), server.is_of_a_freeze())
         })
     }
 
-    /// The server at a site, frozen or not.
+    /// Calls `look` with the server at a site, frozen or not.
     pub(crate) fn with<R>(&self, site: u64, look: impl FnOnce(&Server) -> R) -> Option<R> {
-        let machines = locked(&self.0.machines);
-        machines.get(&site)?.process.as_ref().map(|server| look(&locked(server)))
+        let machines = self.0.machines.lock();
+        machines.get(&site)?.process.as_ref().map(|server| look(&server.lock()))
     }
 }

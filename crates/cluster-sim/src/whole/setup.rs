@@ -1,4 +1,4 @@
-//! What the nodes and servers of a seed are told: the files that an operator would write.
+//! The configuration files of the nodes and servers of a seed, as an operator would write them.
 
 use crate::defect::Defect;
 use crate::setup::Setup;
@@ -15,20 +15,21 @@ use std::path::Path;
 const USER: &str = "primacy";
 const PASSWORD: &str = "s3cret";
 
-/// Ways longer than this make a cluster one across regions.
+/// With longer delays than this the nodes use the profile for clusters across regions.
 const LAN_MAX_US: u64 = 5_000;
 
-/// Where a node answers other nodes.
+/// The address at which a node answers other nodes.
 fn node_address(node: u64) -> String {
     format!("192.0.2.{node}:7101")
 }
 
-/// Where replicas fetch a tail from it.
+/// The address at which replicas fetch a tail from a node.
 pub(super) fn tail_address(node: u64) -> (String, u16) {
     (format!("192.0.2.{node}"), 7102)
 }
 
-/// Where the server at a site is. Both are addresses that no machine has.
+/// The address of the server at a site. These address ranges are reserved for
+/// documentation, so no machine has them.
 pub(super) fn server_address(site: u64) -> String {
     format!("198.51.100.{site}:6379")
 }
@@ -53,12 +54,15 @@ pub(crate) fn node_config(setup: &Setup, node: u64, defect: Option<Defect>) -> O
     if defect == Some(Defect::LongLease) && node > 1 {
         config.cluster.timings.lease_ttl *= 6;
     }
-    config.redis.default =
-        Credentials { username: Some(USER.to_owned()), password: Some(Secret::new(PASSWORD)), tls: None };
+    config.redis.default = Credentials {
+        username: Some(USER.to_owned()),
+        password: Some(Secret::new(PASSWORD)),
+        ..Credentials::default()
+    };
     Some(config)
 }
 
-/// The group: a server at each of the first two or three sites.
+/// The group: one server at each of the first two or three sites.
 pub(super) fn spec(setup: &Setup) -> Option<GroupSpec> {
     let mut dice = Dice::new(setup.seed, 500);
     let member = |site: u64| {
@@ -79,6 +83,7 @@ pub(super) fn spec(setup: &Setup) -> Option<GroupSpec> {
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: Dice::new(setup.seed, 501).pick(&[
             Durability::Async,
             Durability::Local,
@@ -100,8 +105,8 @@ pub(super) fn site_of(member: &MemberName) -> u64 {
     member.as_str().strip_prefix('m').and_then(|site| site.parse().ok()).unwrap_or(0)
 }
 
-/// The `redis.conf` of a member: what `primacy redis-conf` prints.
+/// The `redis.conf` of a member, as `primacy redis-conf` prints it.
 pub(super) fn server_conf(spec: &GroupSpec, site: u64) -> Option<String> {
-    let secrets = ConfSecrets { username: USER.to_owned(), password: Some(PASSWORD.to_owned()) };
+    let secrets = ConfSecrets { username: USER.to_owned(), password: Some(PASSWORD.into()) };
     redis_conf(spec, &member_name(site)?, &secrets).ok()
 }

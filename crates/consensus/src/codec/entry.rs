@@ -1,4 +1,4 @@
-//! Entries of the log and memberships.
+//! Log entries and memberships.
 
 use super::{log_id_from, log_id_to, required};
 use primacy_core::{NodeId, SiteName};
@@ -68,7 +68,7 @@ pub(super) fn membership_from(sent: v1::RaftMembership) -> Result<Membership, Wi
         }
         SiteName::new(&node.site).map_err(|e| WireError::new(format!("{field}.site"), e.to_string()))?;
         if nodes.insert(node.id, NodeInfo { site: node.site, address: node.address }).is_some() {
-            return Err(WireError::new(field, "is there twice"));
+            return Err(WireError::new(field, "occurs twice"));
         }
     }
     let voters: Vec<BTreeSet<u64>> =

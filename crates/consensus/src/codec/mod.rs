@@ -1,5 +1,5 @@
-//! Between openraft's types and the messages of `raft.proto`. What is missing or impossible is an error, never a
-//! default.
+//! Converts between openraft's types and the messages of `raft.proto`. A missing or impossible value is an
+//! error, never a default.
 
 mod entry;
 mod request;
@@ -34,7 +34,7 @@ pub(crate) fn vote_to(vote: &Vote) -> v1::RaftVote {
 pub(crate) fn vote_from(vote: Option<v1::RaftVote>, field: &str) -> Result<Vote, WireError> {
     let vote = required(vote, field)?;
     if vote.node == 0 {
-        return Err(WireError::new(format!("{field}.node"), "is 0, which is no node"));
+        return Err(WireError::new(format!("{field}.node"), "is 0, which is not a node id"));
     }
     Ok(if vote.committed {
         Vote::new_committed(vote.term, vote.node)

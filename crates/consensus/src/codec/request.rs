@@ -1,4 +1,4 @@
-//! Requests of the protocol and their answers.
+//! Raft requests and their responses.
 
 use super::entry::{entry_from, entry_to};
 use super::{log_id_from, log_id_to, required, vote_from, vote_to};
@@ -128,7 +128,7 @@ pub(crate) fn transfer_from(
     sent: &v1::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, WireError> {
     if sent.to_node == 0 {
-        return Err(WireError::new("to_node", "is 0, which is no node"));
+        return Err(WireError::new("to_node", "is 0, which is not a node id"));
     }
     let from = vote_from(sent.from_leader, "from_leader")?;
     Ok(TransferLeaderRequest::new(from, sent.to_node, sent.last_log_id.map(log_id_from)))
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_come_back() {
+    fn append_requests_survive_a_round_trip() {
         for request in requests() {
             assert_eq!(
                 format!("{:?}", append_from(append_to(&request, None, None, None, Moment(0))).unwrap()),
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_back() {
+    fn responses_survive_a_round_trip() {
         let vote = Vote::new(4, 2);
         for answer in [
             Ok(None),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn hand_overs_come_back() {
+    fn leader_transfers_survive_a_round_trip() {
         let leader = Vote::new_committed(4, 2);
         let request = TransferLeaderRequest::new(leader, 3, Some(log_id(4, 9)));
         assert_eq!(transfer_from(&transfer_to(&request, v1::RaftHeader::default())).unwrap(), request);

@@ -1,4 +1,4 @@
-//! What a snapshot covers, and what is in it.
+//! The metadata and the content of a snapshot.
 
 use super::entry::{membership_from, membership_to, registration_from};
 use super::{log_id_from, log_id_to, required};
@@ -9,7 +9,7 @@ use primacy_wire::{WireError, v1};
 use prost::Message;
 use std::collections::BTreeMap;
 
-/// The only encoding so far of a snapshot's content.
+/// The version of the encoding of a snapshot's content.
 const FORMAT: u32 = 1;
 
 pub(crate) fn meta_to(meta: &SnapshotMeta) -> v1::RaftSnapshotMeta {
@@ -33,7 +33,7 @@ pub(crate) fn meta_from(sent: v1::RaftSnapshotMeta) -> Result<SnapshotMeta, Wire
     })
 }
 
-/// The bytes of a snapshot: the state and the registered stores.
+/// Encodes the state and the registered data directories.
 pub(crate) fn snapshot_to(state: &State, registry: &BTreeMap<NodeId, u64>) -> Bytes {
     let registrations =
         registry.iter().map(|(node, store_id)| v1::RaftRegistration { node: node.0, store_id: *store_id });
@@ -66,7 +66,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_content_comes_back() {
+    fn the_content_survives_a_round_trip() {
         let mut state = State::default();
         let command = Command::AssumeLeadership {
             node: NodeId(1),
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_covers_comes_back() {
+    fn the_metadata_survives_a_round_trip() {
         let nodes = BTreeMap::from(
             [1, 2, 3, 4]
                 .map(|id| (id, NodeInfo { site: format!("site-{id}"), address: format!("host-{id}:7400") })),

@@ -1,7 +1,8 @@
-//! Entries become state: openraft's state machine over [`primacy_core::State`].
+//! openraft's state machine: applies committed entries to [`primacy_core::State`].
 //!
-//! The state lives in memory. A snapshot and the log from there on bring it back after a restart; openraft replays
-//! what was committed. Readers and the applier share one lock, held for as long as a batch takes to apply.
+//! The state lives in memory. After a restart the node loads the last snapshot, and openraft replays the
+//! committed entries that follow it. Readers share one lock with the task that applies entries, which holds
+//! it for one batch.
 
 mod replica;
 mod snapshot;
@@ -19,7 +20,7 @@ use snapshot::Builder;
 use std::io;
 use std::sync::Arc;
 
-/// How many entries are applied under one lock.
+/// How many entries are applied under one lock at most.
 const BATCH_ENTRIES_MAX: usize = 256;
 
 pub(crate) struct Machine {
@@ -32,7 +33,7 @@ fn unusable(error: impl std::error::Error + Send + Sync + 'static) -> io::Error 
 }
 
 impl Machine {
-    /// Restores what the last snapshot held.
+    /// Loads the last snapshot.
     pub(crate) async fn open(replica: Arc<Replica>, snapshots: SnapshotStore) -> io::Result<Self> {
         let machine = Self { replica, snapshots };
         if let Some((meta, data)) = machine.load().await? {
@@ -76,7 +77,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
-        // Read before it is kept: one that does not decode must not become the one to restart from.
+        // Decoded before it is saved: the node must never restart from a snapshot that does not decode.
         let (state, registry) = codec::snapshot_from(data.clone()).map_err(unusable)?;
         self.snapshots.save(meta, data).await.map_err(unusable)?;
         self.replica.replace(meta, state, registry);

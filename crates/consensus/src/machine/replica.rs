@@ -1,18 +1,18 @@
-//! What this node has applied, and how fresh that is.
+//! The state that this node has applied, and how fresh it is.
 
 use openraft::entry::RaftPayload;
 use openraft::storage::EntryResponder;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use primacy_core::{Moment, NodeId, Revision, State, Term};
 use primacy_runtime::watch;
 use primacy_storage::{Applied, Entry, LogId, Payload, Proposal, SnapshotMeta, StoredMembership, TypeConfig};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 #[derive(Debug, Default)]
 struct Content {
     state: State,
-    /// Which data directory belongs to a node. Kept for ever: an id is never used again.
+    /// The data directory of each node. Never forgotten, because no other node may get the id.
     registry: BTreeMap<NodeId, u64>,
     applied: Option<LogId>,
     membership: StoredMembership,
@@ -21,17 +21,17 @@ struct Content {
 /// How far this node has applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// One more than the index of the last applied entry; 0 when there is none.
+    /// The index after the last applied entry; 0 when there is none.
     pub(crate) next: u64,
-    /// The term of that entry.
+    /// The term of the last applied entry.
     pub(crate) term: Term,
 }
 
-/// When this node last held all that the leader had committed.
+/// When this node last held every entry that the leader had committed.
 #[derive(Debug, Default)]
 struct Freshness {
     at: Option<Moment>,
-    /// Heard of at this moment: entries below this index are committed. Not all of them are applied yet.
+    /// At this moment all entries below this index were committed. This node has not applied all of them yet.
     awaiting: Option<(Moment, u64)>,
 }
 
@@ -53,20 +53,25 @@ impl Replica {
     }
 
     fn locked(&self) -> RwLockReadGuard<'_, Content> {
-        self.content.read().unwrap_or_else(PoisonError::into_inner)
+        self.content.read()
     }
 
     fn locked_mut(&self) -> RwLockWriteGuard<'_, Content> {
-        self.content.write().unwrap_or_else(PoisonError::into_inner)
+        self.content.write()
     }
 
     pub(crate) fn read<R>(&self, f: impl FnOnce(&State) -> R) -> R {
         f(&self.locked().state)
     }
 
-    /// The store registered for `node`.
+    /// The id of the data directory that is registered for `node`.
     pub(crate) fn store_of(&self, node: NodeId) -> Option<u64> {
         self.locked().registry.get(&node).copied()
+    }
+
+    /// Whether the data directory belongs, or once belonged, to a node.
+    pub(crate) fn knows_store(&self, store_id: u64) -> bool {
+        self.locked().registry.values().any(|known| *known == store_id)
     }
 
     pub(crate) fn applied_state(&self) -> (Option<LogId>, StoredMembership) {
@@ -89,7 +94,8 @@ impl Replica {
         self.publish(content);
     }
 
-    /// Applies a batch under one lock; answers go out after it, so that who gets one also reads it.
+    /// Applies a batch under one lock. Answers go out after it, so that a caller that gets an answer also
+    /// reads the change.
     pub(super) fn apply(&self, batch: Vec<io::Result<EntryResponder<TypeConfig>>>) -> io::Result<()> {
         let mut answers = Vec::with_capacity(batch.len());
         let mut content = self.locked_mut();
@@ -122,7 +128,7 @@ impl Replica {
         drop(content);
         self.progress.send_if_modified(|held| std::mem::replace(held, progress) != progress);
         self.revision.send_if_modified(|held| std::mem::replace(held, revision) != revision);
-        let mut fresh = self.freshness.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fresh = self.freshness.lock();
         if let Some((at, next)) = fresh.awaiting
             && progress.next >= next
         {
@@ -143,21 +149,21 @@ impl Replica {
         *self.progress.borrow()
     }
 
-    /// At `at`, all that was committed were the entries below `next`, by a leader's word.
+    /// The leader says that at `at` all committed entries had an index below `next`.
     pub(crate) fn heard(&self, at: Moment, next: u64) {
-        let mut fresh = self.freshness.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fresh = self.freshness.lock();
         if self.progress_now().next >= next {
             fresh.at = fresh.at.max(Some(at));
             fresh.awaiting = None;
         } else if fresh.awaiting.is_none() {
-            // Not the latest word: under load that would be chased for ever.
+            // Keep the first report. Under load the latest one would always be ahead of the applied entries.
             fresh.awaiting = Some((at, next));
         }
     }
 
-    /// When this node last held all that was committed.
+    /// When this node last held every committed entry.
     pub(crate) fn fresh_at(&self) -> Option<Moment> {
-        self.freshness.lock().unwrap_or_else(PoisonError::into_inner).at
+        self.freshness.lock().at
     }
 }
 
@@ -166,7 +172,7 @@ impl Content {
         let outcome = match &entry.payload {
             Payload::Normal(Proposal::Command(command)) => self.state.apply(entry.log_id.index, command),
             Payload::Normal(Proposal::RegisterNode { node, store_id }) => {
-                // The first registration stands.
+                // Only the first registration of a node counts.
                 self.registry.entry(*node).or_insert(*store_id);
                 Ok(vec![])
             }

@@ -1,4 +1,4 @@
-//! Snapshots: copied under the lock, encoded and written beside it.
+//! Takes snapshots. The lock is held only to copy the state, not to encode and write it.
 
 use super::{Replica, unusable};
 use crate::codec;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// Holds the state as it was when the snapshot was asked for.
+/// The state at the moment when the snapshot was requested.
 pub(crate) struct Builder {
     meta: SnapshotMeta,
     content: Arc<(State, BTreeMap<NodeId, u64>)>,

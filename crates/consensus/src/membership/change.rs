@@ -1,6 +1,7 @@
-//! Adding, promoting and removing nodes. The leader alone does it, one change at a time.
+//! Adds, promotes and removes nodes. Only the leader does that, one change at a time.
 //!
-//! A change goes on in a task of its own: given up half-way, it would leave the cluster between two memberships.
+//! Each change runs in its own task, so that it goes on when its caller gives up. A change that stops halfway
+//! would leave the cluster in a joint configuration.
 
 use crate::config::CAUGHT_UP_ENTRIES;
 use crate::context::Core;
@@ -15,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// How long a node that is to be added may still take to start.
+/// How long a new node that refuses connections may take to start.
 const BOOT_WITHIN: Duration = Duration::from_secs(2);
-/// How long one that is there may take to answer: on a busy machine it has much to do when it starts.
+/// How long a node that accepts connections may take to answer. On a busy machine it is slow just after its
+/// start.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<u64, NodeInfo>;
@@ -26,7 +28,7 @@ fn refused(code: &'static str, message: String) -> ChangeError {
     ChangeError::Refused { code, message }
 }
 
-/// Makes `node` follow the log, and waits until it holds it.
+/// Adds `node` as a learner and waits until it has caught up with the log.
 pub(crate) async fn add_learner(core: Arc<Core>, node: Peer, within: Duration) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     core.lease()?;
@@ -46,7 +48,7 @@ pub(crate) async fn add_learner(core: Arc<Core>, node: Peer, within: Duration) -
     core.caught_up(node.id, deadline).await
 }
 
-/// Gives a learner a vote, once it holds the log.
+/// Gives a learner a vote after it has caught up with the log.
 pub(crate) async fn promote(core: Arc<Core>, node: NodeId, within: Duration) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     core.lease()?;
@@ -60,7 +62,7 @@ pub(crate) async fn promote(core: Arc<Core>, node: NodeId, within: Duration) -> 
     change(core, Change::AddVoterIds(BTreeSet::from([node.0])), deadline).await
 }
 
-/// Takes a node out of the cluster. Its id is never used again.
+/// Removes a node from the cluster. No other node ever gets its id.
 pub(crate) async fn remove(core: Arc<Core>, node: NodeId, within: Duration) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     core.lease()?;
@@ -95,7 +97,8 @@ fn unknown(node: NodeId) -> ChangeError {
     refused("unknown_node", message)
 }
 
-/// An id whose data directory is registered was given once, and an empty directory cannot take it over.
+/// The refusal for a node that does not answer. If the cluster has registered a data directory for the id, a
+/// node with an empty directory cannot use that id.
 fn not_running(node: &Peer, given_before: bool, why: &str) -> ChangeError {
     let (id, address) = (node.id, &node.address);
     if given_before {
@@ -106,7 +109,7 @@ fn not_running(node: &Peer, given_before: bool, why: &str) -> ChangeError {
         return refused("known_elsewhere", message);
     }
     let message = format!(
-        "node {id} does not answer as such at {address}: {why}; start it first, with this id and an empty data directory"
+        "node {id} does not answer at {address}: {why}; start it first, with this id and an empty data directory"
     );
     refused("node_not_running", message)
 }
@@ -119,7 +122,7 @@ async fn change(core: Arc<Core>, change: Change, deadline: Moment) -> Result<(),
             return Err(ChangeError::Unavailable { reason });
         }
         if !core.is_member() {
-            let reason = "this node was removed from the cluster, and another leads in a moment".to_owned();
+            let reason = "this node was removed from the cluster; ask the next leader".to_owned();
             return Err(ChangeError::Unavailable { reason });
         }
         let changed = core.raft.change_membership(change, false).await;
@@ -134,7 +137,8 @@ async fn change(core: Arc<Core>, change: Change, deadline: Moment) -> Result<(),
 }
 
 impl Core {
-    /// A leader that was removed goes on until the others know of it, and must change nothing any more.
+    /// False for a removed leader. It leads until the other nodes know of its removal, and must not change
+    /// the membership.
     fn is_member(&self) -> bool {
         self.metrics(|metrics| metrics.membership_config.membership().get_node(&self.node().0).is_some())
     }
@@ -161,7 +165,8 @@ impl Core {
         }
     }
 
-    /// Meets a node that is to be added: it must be the one that is meant, with the data directory that is known.
+    /// Checks the site and the data directory of a node that is to be added, and registers a new data
+    /// directory.
     async fn acquaint(&self, node: &Peer, deadline: Moment) -> Result<(), ChangeError> {
         let store = self.replica().store_of(node.id);
         let asked_at = primacy_runtime::now();
@@ -200,7 +205,7 @@ impl Core {
         }
     }
 
-    /// Waits until `node` is in touch and lacks almost nothing.
+    /// Waits until `node` answers and lacks at most [`CAUGHT_UP_ENTRIES`] entries.
     async fn caught_up(&self, node: NodeId, deadline: Moment) -> Result<(), ChangeError> {
         let mut metrics = self.raft.metrics();
         let fresh = self.config().timings.election_max;

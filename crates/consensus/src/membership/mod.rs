@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, as this node sees it, and how that is changed.
+//! The nodes of the cluster as this node knows them, and how to change them.
 
 pub(crate) mod change;
 
@@ -10,9 +10,9 @@ use std::time::Duration;
 /// The nodes of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// By id.
+    /// Each node by its id.
     pub nodes: BTreeMap<NodeId, Member>,
-    /// The last index of this node's log.
+    /// The index of the last entry in this node's log.
     pub last_index: Option<u64>,
 }
 
@@ -21,13 +21,13 @@ pub struct Membership {
 pub struct Member {
     /// Its site.
     pub site: SiteName,
-    /// Where it is reached.
+    /// Its address, `host:port`.
     pub address: String,
-    /// Whether it votes; a learner only follows the log.
+    /// Whether the node votes. A learner only follows the log.
     pub voter: bool,
-    /// Up to which index it is known to hold the log. Only a leader knows that of others.
+    /// The last index that the node is known to hold. Known of other nodes only on the leader.
     pub matched_index: Option<u64>,
-    /// How long ago it was sent something that it has answered. Only a leader knows that of others.
+    /// The age of the newest request that the node has answered. Known of other nodes only on the leader.
     pub last_ack_age: Option<Duration>,
 }
 

@@ -1,30 +1,32 @@
-//! Entries and heartbeats from the leader.
+//! Receives log entries and heartbeats from the leader.
 
 use super::{Service, stopped};
 use crate::codec;
 use crate::transport::{Replies, Requests};
 use futures::{StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError};
+use parking_lot::Mutex;
 use primacy_core::Moment;
 use primacy_storage::TypeConfig;
 use primacy_wire::{WireError, v1};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
-/// A stream on which nothing came for so long is ended; the leader opens another when it has something to say.
+/// A stream without a request for so long is ended. The leader opens another one for its next request.
 const IDLE_MAX: Duration = Duration::from_mins(1);
 
-/// What the leader said about the commit, and as of when.
+/// What the leader says about committed entries.
 struct Word {
-    /// None when no quorum was behind it, or when it cannot be told how long it was on its way.
+    /// When that was true. None when no quorum had confirmed the leader, or when the age of the request is
+    /// unknown.
     at: Option<Moment>,
     committed_next: u64,
 }
 
 impl Service {
-    /// The word is as old as it can be: it was on its way since this node's time that it gives back.
+    /// Dates the report as early as possible: it left the leader after the follower's time that it returns.
     fn word(&self, request: &v1::AppendRequest) -> Word {
         let committed_next = request.committed.map_or(0, |id| id.index.saturating_add(1));
         let committed_next = committed_next.max(request.quorum_committed_next);
@@ -61,7 +63,7 @@ pub(super) async fn once(service: Service, request: v1::AppendRequest) -> Result
         AppendEntriesResponse::PartialSuccess(log_id) => Ok(log_id),
         AppendEntriesResponse::Conflict => match prev {
             Some(prev) => Err(StreamAppendError::Conflict(prev)),
-            None => return Err(Status::internal("a conflict with the begin of the log")),
+            None => return Err(Status::internal("a conflict before the first entry of the log")),
         },
         AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
     };
@@ -71,15 +73,11 @@ pub(super) async fn once(service: Service, request: v1::AppendRequest) -> Result
     Ok(codec::append_response_to(&result, service.time(), service.patience()))
 }
 
-/// What the two halves of a stream share: one reads requests, the other answers them in the same order.
+/// Shared by the two halves of a stream: one half reads requests, the other answers them in the same order.
 #[derive(Default)]
 struct Shared {
     words: VecDeque<Word>,
     refused: Option<Status>,
-}
-
-fn locked(shared: &Mutex<Shared>) -> std::sync::MutexGuard<'_, Shared> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(super) async fn stream(
@@ -97,10 +95,10 @@ pub(super) async fn stream(
         async move {
             let (mut answers, shared) = state?;
             let Some(answer) = answers.next().await else {
-                let refused = locked(&shared).refused.take()?;
+                let refused = shared.lock().refused.take()?;
                 return Some((Err(refused), None));
             };
-            let word = locked(&shared).words.pop_front();
+            let word = shared.lock().words.pop_front();
             let result = match answer {
                 Ok(result) => result,
                 Err(fatal) => return Some((Err(stopped(fatal)), None)),
@@ -115,7 +113,7 @@ pub(super) async fn stream(
     Ok(replies.boxed())
 }
 
-/// The requests as openraft takes them, up to the first that cannot be read or is not let in any more.
+/// Decodes requests for openraft. Ends at the first request that is malformed, and when this node has halted.
 fn readable(
     service: Service,
     requests: Requests<v1::AppendRequest>,
@@ -130,11 +128,11 @@ fn readable(
         };
         match read {
             Ok(request) => {
-                locked(&shared).words.push_back(word);
+                shared.lock().words.push_back(word);
                 Some((request, (service, requests, shared)))
             }
             Err(status) => {
-                locked(&shared).refused = Some(status);
+                shared.lock().refused = Some(status);
                 None
             }
         }

@@ -1,4 +1,4 @@
-//! The service as tonic serves it.
+//! The gRPC service for the other nodes.
 
 use super::Service;
 use crate::transport::{Link, Replies};
@@ -11,7 +11,8 @@ use tonic::{Request, Response, Status, Streaming};
 #[derive(Clone)]
 pub struct RaftService(pub(crate) Service);
 
-/// What a client sends until its stream ends or breaks; openraft takes the rest from a new one.
+/// The items of a request stream until the stream ends or fails. openraft repeats the missing requests on a
+/// new stream.
 fn until_broken<T: Send + 'static>(stream: Streaming<T>) -> impl Stream<Item = T> + Send + 'static {
     stream.take_while(|item| future::ready(item.is_ok())).filter_map(|item| future::ready(item.ok()))
 }

@@ -1,7 +1,8 @@
-//! What this node answers to its peers.
+//! Answers the requests of the other nodes.
 //!
-//! Who asks is checked first: the cluster's name, the node that is meant, and the data directories of both. A node
-//! whose directory was emptied has forgotten its votes; it must neither be asked nor listened to.
+//! Each request is checked first: the name of the cluster, the id of the receiver, and the data directories
+//! of both nodes. A node whose data directory was emptied has forgotten its votes. It must not vote, and
+//! other nodes must ignore its requests.
 
 mod append;
 mod grpc;
@@ -24,10 +25,10 @@ use std::future::Future;
 use std::sync::Arc;
 use tonic::Status;
 
-/// The largest message between nodes; a batch of entries is far below it.
+/// The largest message between nodes. A batch of entries is far smaller.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// This node, for its peers.
+/// Implements [`Link`] with this node's answers.
 #[derive(Clone)]
 pub(crate) struct Service {
     core: Arc<Core>,
@@ -42,7 +43,7 @@ impl Service {
         Self { core }
     }
 
-    /// Whether the sender and this node mean each other.
+    /// Checks that the request comes from this cluster and is meant for this node. Returns the sender.
     fn acquaint(&self, header: Option<&v1::RaftHeader>) -> Result<NodeId, Status> {
         let header = header.ok_or_else(|| WireError::missing("header"))?;
         let config = self.core.config();
@@ -64,7 +65,8 @@ impl Service {
         Ok(NodeId(header.from_node))
     }
 
-    /// Lets a peer of the cluster in, and opens this node when the cluster knows it.
+    /// Checks the data directories of the sender and of this node. Starts taking part when the sender names
+    /// this node's data directory.
     fn admit(&self, header: Option<&v1::RaftHeader>) -> Result<(), Status> {
         let from = self.acquaint(header)?;
         if let Some(why) = self.core.halt_reason() {
@@ -83,7 +85,7 @@ impl Service {
         }
         if !self.core.is_open() {
             return Err(Status::unavailable(format!(
-                "node {} waits until the cluster knows it",
+                "node {} waits until the cluster has registered its data directory",
                 self.core.node()
             )));
         }
@@ -120,7 +122,7 @@ impl Link for Service {
 
     fn vote(&self, request: v1::VoteRequest) -> Reply<v1::VoteResponse> {
         self.answer_vote(request, |core, mut request| async move {
-            // What was promised to a leader is not owed to one that is gone.
+            // A promise to a leader whose process is gone no longer binds this node.
             request.leadership_transfer |= core.promised_to_one_gone().await;
             if !request.leadership_transfer {
                 core.owes_nothing()?;
@@ -155,7 +157,8 @@ impl Link for Service {
         .boxed()
     }
 
-    /// Answered also by a node that does not take part yet: that is how nodes find out.
+    /// A node answers this before it takes part, because an empty node needs these answers to found the
+    /// cluster.
     fn identify(&self, request: v1::IdentifyRequest) -> Reply<v1::IdentifyResponse> {
         let acquainted = self.acquaint(request.header.as_ref());
         let core = self.core.clone();

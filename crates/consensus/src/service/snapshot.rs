@@ -1,4 +1,4 @@
-//! A snapshot from the leader: taken in whole, checked, then handed to the state machine.
+//! Receives a whole snapshot from the leader, checks it, and installs it.
 
 use super::{Service, stopped};
 use crate::codec;
@@ -11,7 +11,7 @@ use primacy_wire::{WireError, v1};
 use std::time::Duration;
 use tonic::Status;
 
-/// The largest snapshot that is taken in.
+/// The largest snapshot that this node accepts.
 const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// How long the next part may take.
@@ -19,7 +19,7 @@ const PART_WITHIN: Duration = Duration::from_secs(10);
 
 async fn next(parts: &mut Requests<v1::InstallSnapshotRequest>) -> Result<Option<Part>, Status> {
     match primacy_runtime::timeout(PART_WITHIN, parts.next()).await {
-        Err(_) => Err(Status::deadline_exceeded("the rest of the snapshot does not come")),
+        Err(_) => Err(Status::deadline_exceeded("the next part of the snapshot did not arrive in time")),
         Ok(None) => Ok(None),
         Ok(Some(message)) => Ok(Some(codec::required(message.part, "part")?)),
     }
@@ -47,10 +47,10 @@ async fn collect(
     parts: &mut Requests<v1::InstallSnapshotRequest>,
 ) -> Result<Bytes, Status> {
     if head.size_bytes > SNAPSHOT_BYTES_MAX {
-        let reason = format!("is {}, at most {SNAPSHOT_BYTES_MAX} are taken", head.size_bytes);
+        let reason = format!("is {}, the limit is {SNAPSHOT_BYTES_MAX}", head.size_bytes);
         return Err(WireError::new("head.size_bytes", reason).into());
     }
-    // Grows with what comes, not with what was promised.
+    // Allocates for the bytes that arrive, not for the announced size.
     let mut data = BytesMut::new();
     while let Some(part) = next(parts).await? {
         let Part::Chunk(chunk) = part else {

@@ -1,6 +1,6 @@
-//! Links over gRPC: one HTTP/2 connection a peer, opened when it is first used and again when it broke.
+//! Links over gRPC. Each peer has one HTTP/2 connection, opened at its first use and again after a failure.
 
-use super::{Line, Link, Replies, Reply, Requests, Transport};
+use super::{Line, Link, Replies, Reply, Requests, Transport, connector};
 use crate::Peer;
 use crate::service::MESSAGE_BYTES_MAX;
 use futures::future::BoxFuture;
@@ -20,11 +20,11 @@ use tonic::{Request, Status};
 /// How long a connection may take to open.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// How often a connection is probed. One that a cut has swallowed is replaced after this and
-/// [`KEEPALIVE_WITHIN`], where TCP would repeat itself for minutes.
+/// How often a connection is probed. A connection that a network cut has silenced is replaced after this time
+/// and [`KEEPALIVE_WITHIN`]. TCP alone would retransmit for minutes.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(2);
 
-/// How long a probe may take.
+/// How long the answer to a probe may take.
 const KEEPALIVE_WITHIN: Duration = Duration::from_secs(3);
 
 /// gRPC between nodes.
@@ -36,12 +36,10 @@ impl Transport for Grpc {
         match Endpoint::from_shared(format!("http://{}", peer.address)) {
             Ok(endpoint) => {
                 let channel = endpoint
-                    .tcp_nodelay(true)
-                    .connect_timeout(CONNECT_WITHIN)
                     .http2_keep_alive_interval(KEEPALIVE_EVERY)
                     .keep_alive_timeout(KEEPALIVE_WITHIN)
                     .keep_alive_while_idle(true)
-                    .connect_lazy();
+                    .connect_with_connector_lazy(connector(&peer.address, CONNECT_WITHIN));
                 Arc::new(GrpcLink { channel })
             }
             Err(e) => Arc::new(NoLink { reason: format!("{:?} is no address: {e}", peer.address) }),
@@ -66,7 +64,7 @@ impl Transport for Grpc {
     }
 }
 
-/// Reads until the end: what a server says unasked does not matter.
+/// Reads until the connection ends, and ignores what the server sends. True when it ended by EOF.
 async fn ended_in_order(mut stream: Box<dyn primacy_runtime::Stream>) -> bool {
     let mut unasked = [0; 64];
     loop {
@@ -90,7 +88,7 @@ impl GrpcLink {
     }
 }
 
-/// Calls one method and takes the message out of its envelope.
+/// Calls one method and returns the message of its response.
 macro_rules! call {
     ($self:ident, $method:ident, $request:ident) => {{
         let mut client = $self.client();
@@ -135,7 +133,8 @@ impl Link for GrpcLink {
     }
 }
 
-/// A stream by a type of its own: the compiler cannot prove a future `Send` that holds the boxed one itself.
+/// Gives the boxed stream a named type: the compiler cannot prove that a future which holds the boxed stream
+/// is `Send`.
 struct Named<T>(Requests<T>);
 
 impl<T> Stream for Named<T> {
@@ -146,7 +145,7 @@ impl<T> Stream for Named<T> {
     }
 }
 
-/// To a peer whose address cannot be one.
+/// The link to a peer whose address is invalid.
 struct NoLink {
     reason: String,
 }

@@ -1,11 +1,13 @@
-//! Messages between nodes, whatever carries them.
+//! The interface between a node and the network.
 //!
-//! [`Link`] is one direction between two nodes: what a client calls is what the peer's service answers, so a
-//! simulation puts the peer's service ([`crate::Consensus::service`]) where production puts a gRPC channel, with its
-//! own delays and cuts between.
+//! [`Link`] carries requests from one node to another. The methods that a client calls are the methods that
+//! the peer's service answers. A simulation therefore uses the peer's service ([`crate::Consensus::service`])
+//! where production uses a gRPC channel, and adds its own delays and cuts.
 
+mod connector;
 mod grpc;
 
+pub use connector::connector;
 pub use grpc::Grpc;
 
 use crate::Peer;
@@ -15,7 +17,7 @@ use primacy_wire::v1;
 use std::sync::Arc;
 use tonic::Status;
 
-/// The answer to one message.
+/// The answer to one request.
 pub type Reply<T> = BoxFuture<'static, Result<T, Status>>;
 
 /// A stream of requests.
@@ -24,14 +26,15 @@ pub type Requests<T> = BoxStream<'static, T>;
 /// A stream of answers; an error ends it.
 pub type Replies<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Ends when the connection does: true when the other side closed it in order, as the kernel of a dead process does.
+/// Completes when the connection ends. True when the other side closed it by EOF, as the kernel of a dead
+/// process does.
 pub type Line = BoxFuture<'static, bool>;
 
-/// A way to one node. Cheap to call; each call may fail or never answer, and is bounded in time by the caller.
+/// Sends requests to one node. Each call may fail or never answer; the caller sets the time limit.
 pub trait Link: Send + Sync + 'static {
-    /// Pipelined: answers come in the order of the requests.
+    /// Sends a stream of requests. The answers come in the same order.
     fn append(&self, requests: Requests<v1::AppendRequest>) -> Reply<Replies<v1::AppendResponse>>;
-    /// A single request.
+    /// Sends a single request.
     fn append_once(&self, request: v1::AppendRequest) -> Reply<v1::AppendResponse>;
     /// Asks for a vote.
     fn vote(&self, request: v1::VoteRequest) -> Reply<v1::VoteResponse>;
@@ -42,25 +45,26 @@ pub trait Link: Send + Sync + 'static {
         &self,
         parts: Requests<v1::InstallSnapshotRequest>,
     ) -> Reply<v1::InstallSnapshotResponse>;
-    /// Asks the node to take over.
+    /// Asks the node to take over leadership.
     fn transfer_leader(&self, request: v1::TransferLeaderRequest) -> Reply<v1::TransferLeaderResponse>;
-    /// Who are you?
+    /// Asks the node for its identity.
     fn identify(&self, request: v1::IdentifyRequest) -> Reply<v1::IdentifyResponse>;
 }
 
 /// Opens links.
 pub trait Transport: Send + Sync + 'static {
-    /// A link to `peer`. Opens nothing yet; the peer may be down.
+    /// A link to `peer`. Does not connect yet; the peer may be down.
     fn link(&self, peer: &Peer) -> Arc<dyn Link>;
 
-    /// A connection to `peer` on which nothing is said; none when it cannot be opened, or this transport has none.
+    /// Opens a silent connection to `peer`, which carries no data. None when that fails, or when this
+    /// transport has no such connections.
     fn line(&self, peer: &Peer) -> BoxFuture<'static, Option<Line>> {
         let _ = peer;
         Box::pin(std::future::ready(None))
     }
 
-    /// Whether a new connection to `peer` is refused, which tells a process that is gone from one that is slow. A
-    /// transport that cannot tell says no.
+    /// Whether the host of `peer` refuses a new connection. That tells a dead process from a slow one. A
+    /// transport that cannot tell answers false.
     fn nobody_listens(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let _ = peer;
         Box::pin(std::future::ready(false))

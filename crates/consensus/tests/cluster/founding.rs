@@ -1,4 +1,4 @@
-//! A cluster begins once, in whatever order its nodes start, and an emptied node is found out.
+//! The nodes found one cluster in any order of their start. A node with an emptied data directory is refused.
 
 use crate::support::{Site, all_hold, eventually, leader, propose, registered, within};
 use primacy_consensus::{Halted, StartError};
@@ -13,7 +13,7 @@ async fn nodes_found_the_cluster_in_any_order_and_a_late_one_joins() {
             eventually("nothing", async || if first.leads() { Ok(()) } else { Err(String::new()) }).await;
         });
         assert!(alone.await.is_err(), "one node of three founds nothing");
-        eventually("what is waited for", async || match first.consensus.waiting() {
+        eventually("the reason why the node waits", async || match first.consensus.waiting() {
             Some(said) if said.starts_with("1 of the 3 nodes that found the cluster answer") => Ok(()),
             other => Err(format!("{other:?}")),
         })
@@ -44,7 +44,7 @@ async fn a_single_node_is_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_emptied_node_is_refused_at_the_start() {
+async fn a_node_with_an_emptied_directory_does_not_start() {
     let site = Site::new(3);
     let mut nodes = site.start_all().await;
     leader(&nodes).await;
@@ -57,7 +57,7 @@ async fn an_emptied_node_is_refused_at_the_start() {
             assert_eq!(halted, Halted::KnownElsewhere { node: NodeId(3) });
             assert_eq!(
                 halted.to_string(),
-                "node 3 is known under another data directory; join under a new id"
+                "the cluster registered another data directory for node 3; join under a new id"
             );
         }
         Err(other) => panic!("{other}"),
@@ -66,7 +66,7 @@ async fn an_emptied_node_is_refused_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_emptied_node_that_starts_alone_halts_when_the_others_are_back() {
+async fn a_node_with_an_emptied_directory_halts_when_the_others_return() {
     let site = Site::new(3);
     let nodes = site.start_all().await;
     leader(&nodes).await;
@@ -75,7 +75,7 @@ async fn an_emptied_node_that_starts_alone_halts_when_the_others_are_back() {
     empty(&site, 3).await;
     let emptied = site.start(3).await;
     let one = site.start(1).await;
-    // Its vote is lost, so it must not give one: with node 1 it would be a majority.
+    // Node 3 has forgotten its vote. If it voted now, it and node 1 would be a majority.
     assert_eq!(within("halt", emptied.halted()).await, Halted::KnownElsewhere { node: NodeId(3) });
     assert!(!one.leads());
     let two = site.start(2).await;

@@ -1,4 +1,4 @@
-//! One leader at a time: killed, replaced, handed over.
+//! There is one leader at a time, also after a kill and a transfer.
 
 use crate::support::{SOON, Site, TIMINGS, all_hold, eventually, leader, propose, within};
 use primacy_consensus::{ChangeError, ProposeError};
@@ -47,7 +47,7 @@ async fn a_follower_says_who_leads_and_proposes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_handed_over_to_who_is_named() {
+async fn leadership_is_transferred_to_the_named_node() {
     let site = Site::new(3);
     let nodes = site.start_all().await;
     let leading = leader(&nodes).await;
@@ -55,7 +55,7 @@ async fn leadership_is_handed_over_to_who_is_named() {
     let to = (leading + 1) % 3;
     let target = NodeId(to as u64 + 1);
     let hint = eventually("a hand-over", async || {
-        // Refused for as long as the follower is not in touch yet.
+        // Refused until the follower has answered and caught up.
         nodes[leading].consensus.transfer(Some(target), SOON).await.map_err(|e| e.to_string())
     })
     .await;
@@ -67,7 +67,7 @@ async fn leadership_is_handed_over_to_who_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_not_handed_to_a_node_that_is_gone() {
+async fn leadership_is_not_transferred_to_a_dead_node() {
     let site = Site::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
@@ -75,21 +75,24 @@ async fn leadership_is_not_handed_to_a_node_that_is_gone() {
     let id = NodeId(gone as u64 + 1);
     let stranger = nodes[leading].consensus.transfer(Some(NodeId(9)), SOON).await.unwrap_err();
     assert!(matches!(stranger, ChangeError::Refused { code: "unknown_node", .. }), "{stranger}");
+    // Let all nodes catch up: a transfer to a lagging node is refused for another reason.
+    propose(&nodes[leading], 1).await;
+    all_hold(&nodes.iter().collect::<Vec<_>>(), &[1]).await;
     let dead = nodes.remove(gone);
     dead.kill();
     let leading = leader(&nodes).await;
     let refused = within("a refusal", nodes[leading].consensus.transfer(Some(id), SOON)).await.unwrap_err();
     assert!(matches!(refused, ChangeError::Refused { code: "node_unreachable", .. }), "{refused}");
-    assert!(nodes[leading].leads(), "a refused hand-over changes nothing");
+    assert!(nodes[leading].leads(), "a refused transfer changes nothing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_shuts_down_hands_over_first() {
+async fn a_leader_transfers_leadership_before_it_shuts_down() {
     let site = Site::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
-    eventually("followers in touch", async || {
+    eventually("all followers to catch up", async || {
         let members = nodes[leading].consensus.membership();
         let behind = members.nodes.values().filter(|m| m.matched_index != members.last_index).count();
         if behind == 0 { Ok(()) } else { Err(format!("{members:?}")) }
@@ -104,7 +107,7 @@ async fn a_leader_that_shuts_down_hands_over_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_see_what_was_written_before_them() {
+async fn linearizable_reads_see_earlier_writes() {
     let site = Site::new(3);
     let nodes = site.start_all().await;
     let leading = &nodes[leader(&nodes).await];

@@ -1,4 +1,4 @@
-//! Whole nodes on this machine: real gRPC over loopback, or memory with cuts between.
+//! Whole nodes on this machine, connected by gRPC over loopback or by a network in memory that can be cut.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unnecessary_wraps)]
 
 mod founding;

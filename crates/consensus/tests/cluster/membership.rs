@@ -1,10 +1,10 @@
-//! Nodes come and go; ids do not come back.
+//! Adding, promoting and removing nodes. No id is used twice.
 
 use crate::support::{Node, SOON, Site, all_hold, eventually, leader, peer, propose, registered};
 use primacy_consensus::{ChangeError, Peer};
 use primacy_core::NodeId;
 
-/// Starts a node that is in no founding list.
+/// Starts a node that is not in the founding list.
 async fn join(site: &Site, id: u64) -> (Node, Peer) {
     let config = site.config(id);
     let me = peer(id, &config.address);
@@ -70,13 +70,13 @@ async fn a_lost_node_is_replaced_under_a_new_id_and_not_under_the_old_one() {
     let ids: Vec<u64> = nodes[leading].consensus.membership().nodes.keys().map(|id| id.0).collect();
     assert!(ids.len() == 3 && ids.contains(&4) && !ids.contains(&lost_id.0), "{ids:?}");
 
-    // The lost id, before anything is started under it.
+    // The lost id again, while no node runs under it.
     let again = peer(lost_id.0, "127.0.0.1:1");
     let refused = nodes[leading].consensus.add_learner(again, SOON).await.unwrap_err();
     assert!(matches!(refused, ChangeError::Refused { code: "known_elsewhere", .. }), "{refused}");
     assert!(refused.to_string().ends_with("join under a new id"), "{refused}");
 
-    // Another machine under the lost id.
+    // The lost id again, on another machine with another data directory.
     let elsewhere = Site::new(3);
     let mut config = elsewhere.config(lost_id.0);
     config.founding.retain(|peer| peer.id == lost_id);
@@ -96,7 +96,7 @@ async fn a_lost_node_is_replaced_under_a_new_id_and_not_under_the_old_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_that_would_hurt_are_refused() {
+async fn harmful_membership_changes_are_refused() {
     let site = Site::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
@@ -119,7 +119,7 @@ async fn changes_that_would_hurt_are_refused() {
     let dead = NodeId(follower as u64 + 1);
     let alive = *other.nodes.keys().find(|id| **id != mine && **id != dead).unwrap();
     let refused = eventually("a refusal", async || {
-        // The dead one counts until its last answer is old.
+        // The dead voter counts as answering until its last answer is old enough.
         let members = nodes[leading].consensus.membership();
         let age = members.nodes[&dead].last_ack_age;
         if age.is_some_and(|age| age < crate::support::TIMINGS.election_max) {
@@ -132,7 +132,7 @@ async fn changes_that_would_hurt_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_removed_hands_over() {
+async fn a_removed_leader_steps_down() {
     let site = Site::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;

@@ -1,13 +1,14 @@
-//! A network in memory whose directions can be cut. What was sent into a cut arrives when it is healed, late, as TCP
-//! would deliver it, unless its sender has given up.
+//! A network in memory whose directions can be cut. A message that is sent during a cut arrives after the cut
+//! has healed, as TCP would deliver it, unless its sender has given up.
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use primacy_consensus::{Consensus, Line, Link, Peer, Replies, Reply, Requests, Transport};
 use primacy_runtime::watch;
 use primacy_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tonic::Status;
 
 type Cuts = BTreeSet<(u64, u64)>;
@@ -16,9 +17,9 @@ type Cuts = BTreeSet<(u64, u64)>;
 pub(crate) struct Mesh {
     services: Arc<Mutex<BTreeMap<u64, Arc<dyn Link>>>>,
     cuts: watch::Sender<Cuts>,
-    /// How often all silent lines were ended.
+    /// How often all silent connections were ended.
     lines_ended: watch::Sender<u64>,
-    /// Whether requests with entries wait; those without pass.
+    /// Whether requests with entries are delayed. Heartbeats pass.
     entries_held: watch::Sender<bool>,
 }
 
@@ -37,14 +38,14 @@ impl Mesh {
     }
 
     pub(crate) fn join(&self, id: u64, consensus: &Consensus) {
-        self.services.lock().unwrap().insert(id, consensus.service());
+        self.services.lock().insert(id, consensus.service());
     }
 
     pub(crate) fn leave(&self, id: u64) {
-        self.services.lock().unwrap().remove(&id);
+        self.services.lock().remove(&id);
     }
 
-    /// Cuts `side` off from all others of `nodes`, both ways.
+    /// Cuts the nodes of `side` off from all other nodes, in both directions.
     pub(crate) fn isolate(&self, side: &[u64], nodes: u64) {
         self.cuts.send_if_modified(|cuts| {
             for other in (1..=nodes).filter(|other| !side.contains(other)) {
@@ -54,7 +55,7 @@ impl Mesh {
         });
     }
 
-    /// Ends every silent line by EOF, as a server may.
+    /// Ends every silent connection by EOF, as a server may.
     pub(crate) fn end_lines(&self) {
         self.lines_ended.send_if_modified(|times| {
             *times += 1;
@@ -62,7 +63,7 @@ impl Mesh {
         });
     }
 
-    /// Lets heartbeats pass, and no entry, as before a disk that is slow.
+    /// Delays entries and lets heartbeats pass, as a slow disk would.
     pub(crate) fn hold_entries(&self) {
         self.entries_held.send(true);
     }
@@ -100,7 +101,7 @@ impl Transport for From {
         .boxed()
     }
 
-    /// Nobody refuses here; who cannot be reached is waited for.
+    /// No connection is refused in this network. A node that is cut off does not answer.
     fn nobody_listens(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let way = self.way(peer);
         async move {
@@ -111,7 +112,7 @@ impl Transport for From {
     }
 }
 
-/// From one node to another, and back.
+/// The two directions between one node and another.
 #[derive(Clone)]
 struct Way {
     mesh: Mesh,
@@ -122,7 +123,7 @@ struct Way {
 impl Way {
     async fn pass(&self, from: u64, to: u64) {
         let mut cuts = self.mesh.cuts.subscribe();
-        // The mesh outlives what runs over it.
+        // Cannot fail: the mesh outlives its messages.
         let _ = cuts.wait_for(|cuts| !cuts.contains(&(from, to))).await;
     }
 
@@ -134,7 +135,7 @@ impl Way {
     }
 
     fn service(&self) -> Result<Arc<dyn Link>, Status> {
-        let service = self.mesh.services.lock().unwrap().get(&self.to).cloned();
+        let service = self.mesh.services.lock().get(&self.to).cloned();
         service.ok_or_else(|| Status::unavailable("connection refused"))
     }
 

@@ -1,4 +1,4 @@
-//! Cut off, healed: no term runs away, and who has no quorum claims nothing.
+//! Network cuts: terms do not rise without need, and a node without a quorum claims no leadership.
 
 use crate::mesh::Mesh;
 use crate::support::{Node, SOON, Site, TIMINGS, all_hold, eventually, leader, mark, propose};
@@ -19,7 +19,7 @@ async fn meshed(count: u64) -> (Mesh, Site, Vec<Node>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_isolated_follower_does_not_disturb_when_it_is_back() {
+async fn an_isolated_follower_does_not_raise_the_term_when_it_returns() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -35,7 +35,7 @@ async fn an_isolated_follower_does_not_disturb_when_it_is_back() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let age = nodes[cut].consensus.staleness().unwrap();
-    assert!(age > TIMINGS.election_max * 4, "it knows that it is out of touch: {age:?}");
+    assert!(age > TIMINGS.election_max * 4, "the isolated node knows that its state is old: {age:?}");
     mesh.heal();
     propose(&nodes[leading], n + 1).await;
     all_hold(&nodes.iter().collect::<Vec<_>>(), &(1..=n + 1).collect::<Vec<_>>()).await;
@@ -46,14 +46,14 @@ async fn an_isolated_follower_does_not_disturb_when_it_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_isolated_leader_claims_nothing_once_its_lease_is_over() {
+async fn an_isolated_leader_has_no_authority_after_its_lease() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     let old = &nodes[leading];
     propose(old, 1).await;
     let cut_at = Instant::now();
     mesh.isolate(&[leading as u64 + 1], 3);
-    // Accepted by a leader that does not know yet; nobody else ever hears of it.
+    // The old leader accepts it before it knows of the cut. No other node ever receives it.
     let limbo = old.consensus.propose(mark(500), Duration::from_millis(200)).await.unwrap_err();
     assert!(matches!(limbo, ProposeError::OutcomeUnknown { .. }), "{limbo}");
     eventually("an end of the lease", async || if old.leads() { Err("leads".into()) } else { Ok(()) }).await;
@@ -71,17 +71,17 @@ async fn an_isolated_leader_claims_nothing_once_its_lease_is_over() {
     assert!(matches!(refused, ProposeError::Unavailable { .. }), "{refused}");
     propose(next, 2).await;
     mesh.heal();
-    // What was in limbo is gone: its entry was replaced.
+    // The entry with the unknown outcome was replaced.
     all_hold(&nodes.iter().collect::<Vec<_>>(), &[1, 2]).await;
     assert!(!old.leads());
     let refused = old.consensus.propose(mark(3), SOON).await.unwrap_err();
     assert!(matches!(refused, ProposeError::NotLeader { leader: Some(_) }), "{refused}");
 }
 
-/// Whether the leader that a voter lost its line to is gone cannot be told while nothing reaches it: no vote waits for
-/// that.
+/// A voter whose connection to the leader ended cannot tell whether the leader is gone while the leader is
+/// cut off. It must vote without waiting for that.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_line_that_ended_as_its_leader_was_cut_off_keeps_nobody_from_voting() {
+async fn a_closed_connection_to_an_isolated_leader_does_not_block_a_vote() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -96,7 +96,7 @@ async fn a_line_that_ended_as_its_leader_was_cut_off_keeps_nobody_from_voting() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_beside_an_isolated_leader_knows_that_it_is_stale() {
+async fn a_follower_isolated_with_its_leader_knows_that_it_is_stale() {
     let (mesh, _site, nodes) = meshed(5).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -109,7 +109,7 @@ async fn a_follower_beside_an_isolated_leader_knows_that_it_is_stale() {
     })
     .await;
     propose(next, 2).await;
-    // Its leader still talks to it.
+    // The old leader still sends heartbeats to this follower.
     eventually("age", async || {
         let age = nodes[beside].consensus.staleness().unwrap();
         if age > TIMINGS.election_max * 3 { Ok(()) } else { Err(format!("{age:?}")) }
@@ -125,10 +125,10 @@ async fn a_follower_beside_an_isolated_leader_knows_that_it_is_stale() {
     .await;
 }
 
-/// What the last leader committed is not known to the next one, however well its followers answer, until they have
-/// written an entry of its own.
+/// A new leader does not know what the last leader committed until its followers have written an entry of its
+/// own term. Its heartbeats alone must not make a follower fresh.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_whose_entries_nobody_writes_makes_nobody_fresh() {
+async fn a_new_leader_without_a_committed_entry_makes_no_follower_fresh() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -146,13 +146,13 @@ async fn a_new_leader_whose_entries_nobody_writes_makes_nobody_fresh() {
             let known = elected_at.elapsed();
             assert!(
                 age(*i) >= known,
-                "node {i} is fresh by the word of a leader that knows nothing: {:?}",
+                "node {i} counts as fresh, but its leader has committed nothing: {:?}",
                 age(*i)
             );
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(elected(next), "its heartbeats keep it");
+    assert!(elected(next), "its heartbeats keep it the leader");
     mesh.heal();
     for i in &others {
         eventually("freshness", async || {
@@ -163,7 +163,7 @@ async fn a_new_leader_whose_entries_nobody_writes_makes_nobody_fresh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_two_nodes_have_authority_at_once_through_cuts_and_hand_overs() {
+async fn two_nodes_never_have_authority_at_once() {
     let (mesh, _site, nodes) = meshed(3).await;
     leader(&nodes).await;
     let mut mark_next = 1_000;
@@ -173,17 +173,18 @@ async fn no_two_nodes_have_authority_at_once_through_cuts_and_hand_overs() {
         if round % 2 == 0 {
             mesh.isolate(&[leading as u64 + 1], 3);
         } else {
-            // Its target may be out of touch; then the cut of the next round moves the leadership.
+            // The successor may be unreachable. Then the cut in the next round moves leadership.
             drop(nodes[leading].consensus.transfer(None, Duration::from_secs(2)).await);
         }
         let until = Instant::now() + TIMINGS.election_max * 3;
         while Instant::now() < until {
             let before = nodes[0].consensus.leadership().borrow().term;
             let leading: Vec<bool> = nodes.iter().map(Node::leads).collect();
-            // Looked at one after the other: two only count when nothing moved in between.
+            // The nodes are read one after the other, so leadership may move in between. Two leaders count
+            // only when a second look finds the same.
             if leading.iter().filter(|l| **l).count() > 1 {
                 let again: Vec<bool> = nodes.iter().map(Node::leads).collect();
-                assert!(again != leading, "two with authority in term {before}: {leading:?}");
+                assert!(again != leading, "two nodes have authority in term {before}: {leading:?}");
             }
             tokio::task::yield_now().await;
         }
@@ -194,7 +195,7 @@ async fn no_two_nodes_have_authority_at_once_through_cuts_and_hand_overs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_that_is_gone_makes_the_outcome_unknown_at_the_deadline() {
+async fn a_proposal_without_a_quorum_has_an_unknown_outcome() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -205,21 +206,21 @@ async fn a_quorum_that_is_gone_makes_the_outcome_unknown_at_the_deadline() {
     assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
     assert_eq!(
         outcome.to_string(),
-        "not known to be committed: no quorum has answered in time; look before trying again"
+        "not known to be committed: no quorum has answered in time; check the state before you try again"
     );
     mesh.leave(leading as u64 + 1);
 }
 
-/// One that was restarted has forgotten whom it heard, and the leader still counts on it.
+/// A restarted voter has forgotten which leader it promised its vote to, and that leader still relies on it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restarted_voter_elects_nobody_while_it_may_have_promised() {
+async fn a_restarted_voter_does_not_vote_for_election_max() {
     let (mesh, site, mut nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
     let (restarts, waits) = ((leading + 1) % 3, (leading + 2) % 3);
     all_hold(&nodes.iter().collect::<Vec<_>>(), &[1]).await;
     mesh.isolate(&[waits as u64 + 1], 3);
-    // Long enough for this one to ask for votes whenever it can.
+    // Long enough that the isolated node asks for votes whenever it can.
     tokio::time::sleep(TIMINGS.election_max * 3).await;
     let id = restarts as u64 + 1;
     mesh.leave(id);

@@ -1,9 +1,9 @@
-//! What was agreed is there again after a restart, and reaches who was away.
+//! Committed entries survive a restart, and reach a node that was away.
 
 use crate::support::{SOON, Site, all_hold, eventually, leader, propose};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_restart_and_keep_everything() {
+async fn a_restart_of_all_nodes_loses_no_committed_entry() {
     let site = Site::new(3);
     let nodes = site.start_all().await;
     let leading = leader(&nodes).await;
@@ -20,7 +20,7 @@ async fn all_nodes_restart_and_keep_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clean_stop_lets_the_directory_be_opened_again() {
+async fn a_data_directory_opens_again_after_a_clean_stop() {
     let site = Site::new(1);
     for n in 1..=3 {
         let nodes = site.start_all().await;
@@ -34,7 +34,7 @@ async fn a_clean_stop_lets_the_directory_be_opened_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_too_long_takes_a_snapshot() {
+async fn a_node_that_lags_too_far_installs_a_snapshot() {
     let mut site = Site::new(3);
     site.snapshot_every = 50;
     let mut nodes = site.start_all().await;
@@ -54,7 +54,7 @@ async fn a_node_that_was_away_too_long_takes_a_snapshot() {
     propose(&nodes[leading], 401).await;
     all_hold(&[&back], &(1..=401).collect::<Vec<_>>()).await;
 
-    // From a snapshot and the log behind it.
+    // Restarts from the snapshot and the log after it.
     back.kill();
     let back = site.start(away as u64 + 1).await;
     assert!(back.marks().len() >= 399, "{:?}", back.marks().len());
@@ -62,7 +62,7 @@ async fn a_node_that_was_away_too_long_takes_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_node_says_so() {
+async fn a_stopped_node_refuses_proposals_and_reads() {
     let site = Site::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;

@@ -1,17 +1,17 @@
-//! A leader whose process is gone is not waited for.
+//! The voters replace a leader whose process is gone without waiting for its lease.
 
 use crate::support::{Node, Site, eventually, leader, mark, propose};
 use primacy_consensus::{Consensus, Timings};
 use std::time::Duration;
 
-/// So long that no election by timeout comes within the deadlines below.
+/// So long that no election by timeout happens within the deadlines below.
 const SLOW: Timings = Timings {
     heartbeat: Duration::from_millis(100),
     election_min: Duration::from_secs(6),
     election_max: Duration::from_secs(8),
 };
 
-/// Well below `election_max + election_min`, which an election after silence takes.
+/// Well below `election_max + election_min`, the earliest election after a leader has fallen silent.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_secs(7);
 
 async fn started() -> (Site, Vec<Node>) {
@@ -26,7 +26,7 @@ async fn started() -> (Site, Vec<Node>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_voters_elect_another_before_the_lease_is_over() {
+async fn the_voters_replace_a_dead_leader_before_its_lease_ends() {
     let (_site, mut nodes) = started().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -40,10 +40,11 @@ async fn the_voters_elect_another_before_the_lease_is_over() {
     propose(&nodes[next], 2).await;
 }
 
-/// Killed while it writes, the leader leaves one voter with a longer log than the other. When the one whose turn it is
-/// first has the shorter, it is refused, and must not be in the other's way.
+/// A leader that is killed while it writes leaves one voter with a longer log than the other. If the first
+/// candidate has the shorter log, the other voter refuses it. That must not delay the other voter's own
+/// election.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_candidate_with_the_shorter_log_does_not_stand_in_the_way() {
+async fn a_candidate_with_a_shorter_log_does_not_delay_the_election() {
     let (site, mut nodes) = started().await;
     let mut ids = vec![1, 2, 3];
     for round in 1..=5 {
@@ -62,7 +63,7 @@ async fn a_candidate_with_the_shorter_log_does_not_stand_in_the_way() {
         config.timings = SLOW;
         nodes.push(site.try_start(config).await.unwrap());
         ids.push(id);
-        // A voter that does not know the leader yet cannot say that it is gone.
+        // A voter that does not know the new leader yet cannot report it as gone.
         let back = nodes.last().unwrap();
         eventually("the restarted node to follow", async || {
             let known = back.consensus.leadership().borrow().leader.clone();
@@ -72,7 +73,7 @@ async fn a_candidate_with_the_shorter_log_does_not_stand_in_the_way() {
     }
 }
 
-/// Entries as fast as they are taken; whether they are accepted does not matter.
+/// Proposes commands as fast as the leader takes them. Some may fail.
 fn write_on(consensus: Consensus, from: u64) -> tokio::task::JoinHandle<()> {
     tokio::spawn(async move {
         for n in 0..10_000 {
@@ -82,7 +83,7 @@ fn write_on(consensus: Consensus, from: u64) -> tokio::task::JoinHandle<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_a_follower_deposes_nobody() {
+async fn the_death_of_a_follower_does_not_depose_the_leader() {
     let (_site, mut nodes) = started().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;

@@ -1,4 +1,4 @@
-//! Nodes to test with: each in a runtime of its own, so that ending the runtime ends the node as a kill would.
+//! Nodes for tests. Each runs in its own runtime: ending the runtime ends the node as a kill would.
 
 use primacy_consensus::{Config, Consensus, Grpc, Halted, Peer, StartError, Timings, Transport};
 use primacy_core::{Command, NodeId, SiteName, State, Term, WallTime};
@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use tokio_stream::wrappers::TcpListenerStream;
 use tracing_subscriber::EnvFilter;
 
-/// How long anything may take that must happen.
+/// The time limit for everything that must happen.
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
 pub(crate) const TIMINGS: Timings = Timings {
@@ -21,7 +21,7 @@ pub(crate) const TIMINGS: Timings = Timings {
     election_max: Duration::from_millis(800),
 };
 
-/// Waits until `probe` gives something; panics with what it last complained about.
+/// Waits until `probe` succeeds. Panics with its last error after [`SOON`].
 pub(crate) async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
@@ -33,7 +33,7 @@ pub(crate) async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Re
     }
 }
 
-/// A command that can be found again: one of a rising sequence.
+/// A command that a test can find again in the state. `n` must rise.
 pub(crate) fn mark(n: u64) -> Command {
     Command::AssumeLeadership {
         node: NodeId(n),
@@ -44,7 +44,7 @@ pub(crate) fn mark(n: u64) -> Command {
     }
 }
 
-/// The marks that a state has seen, in order.
+/// The marks in a state, in order.
 pub(crate) fn marks(state: &State) -> Vec<u64> {
     let events = state.events.iter().flat_map(|batch| &batch.events);
     events
@@ -70,7 +70,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// As SIGKILL: everything it does ends, and its connections with it.
+    /// Ends the node and its connections at once, as SIGKILL would.
     pub(crate) fn kill(mut self) {
         self.end();
     }
@@ -111,7 +111,7 @@ impl Drop for Node {
     }
 }
 
-/// What a cluster is made of; nodes are started from it one by one.
+/// The configuration of a cluster, from which nodes are started one by one.
 pub(crate) struct Site {
     dirs: tempfile::TempDir,
     pub(crate) founding: Vec<Peer>,
@@ -126,7 +126,7 @@ impl Site {
 
     pub(crate) fn over(nodes: u64, transport: impl Fn(u64) -> Arc<dyn Transport> + 'static) -> Self {
         if std::env::var_os("RUST_LOG").is_some() {
-            // Another test may have begun it.
+            // Another test may have installed the subscriber already.
             let _ = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env()).try_init();
         }
         let founding = (1..=nodes).map(|id| peer(id, &free_address())).collect();
@@ -157,7 +157,8 @@ impl Site {
         self.try_start(self.config(id)).await.unwrap()
     }
 
-    /// Starts a node and serves it. A data directory that its former owner still lets go of is waited for.
+    /// Starts a node and serves its requests. Waits while a killed node still holds the lock of the data
+    /// directory.
     pub(crate) async fn try_start(&self, config: Config) -> Result<Node, StartError> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -205,7 +206,7 @@ impl Site {
     }
 }
 
-/// The index of the node that certainly leads.
+/// The index of the node that is certainly the leader.
 pub(crate) async fn leader(nodes: &[Node]) -> usize {
     eventually("a leader", async || nodes.iter().position(Node::leads).ok_or("none leads".to_owned())).await
 }
@@ -214,7 +215,7 @@ pub(crate) async fn propose(node: &Node, n: u64) {
     node.consensus.propose(mark(n), SOON).await.unwrap();
 }
 
-/// Waits until all nodes hold the marks.
+/// Waits until each of the nodes holds exactly the wanted marks.
 pub(crate) async fn all_hold(nodes: &[&Node], wanted: &[u64]) {
     for node in nodes {
         eventually("the same marks everywhere", async || {
@@ -229,7 +230,8 @@ pub(crate) async fn all_hold(nodes: &[&Node], wanted: &[u64]) {
     }
 }
 
-/// Waits until `node`, whose id is `asked`, knows the data directory of node `id`; asks as that node would.
+/// Waits until `node`, whose id is `asked`, has registered the data directory of node `id`. Asks as node `id`
+/// would.
 pub(crate) async fn registered(node: &Node, asked: u64, id: u64) {
     let header = v1::RaftHeader {
         cluster: "test".to_owned(),
@@ -246,7 +248,7 @@ pub(crate) async fn registered(node: &Node, asked: u64, id: u64) {
     .await;
 }
 
-/// Fails when `what` does not come about within the time that everything is given.
+/// Fails when `future` takes longer than [`SOON`].
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(SOON, future).await.unwrap_or_else(|_| panic!("{what}: not within {SOON:?}"))
 }

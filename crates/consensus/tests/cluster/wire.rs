@@ -1,4 +1,4 @@
-//! What does not make sense is refused by name, and harms nobody.
+//! A malformed request is refused, the answer names the field, and the node goes on.
 
 use crate::support::{SOON, Site, leader, propose};
 use primacy_wire::v1;
@@ -61,7 +61,7 @@ fn appends() -> Vec<(&'static str, v1::AppendRequest)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_is_an_invalid_argument() {
+async fn malformed_requests_are_invalid_arguments() {
     let site = Site::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;
@@ -107,7 +107,7 @@ async fn garbage_is_an_invalid_argument() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_snapshot_is_an_invalid_argument() {
+async fn a_malformed_snapshot_is_an_invalid_argument() {
     use v1::install_snapshot_request::Part;
     let site = Site::new(1);
     let nodes = site.start_all().await;
@@ -154,7 +154,7 @@ async fn a_bad_snapshot_is_an_invalid_argument() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_not_meant_does_not_answer() {
+async fn a_request_for_another_node_is_refused() {
     let site = Site::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;

@@ -1,8 +1,9 @@
-//! Groups as the operator wants them.
+//! The groups that the operator configures.
 //!
-//! Two sorts of rules. Those that keep the state sound hold for every command of the log. What is unwise or has no
-//! meaning is refused to whoever asks for it, and never to the log: a later version may know more of such rules, and
-//! what was committed before it must give the same state on every node.
+//! There are two sorts of rules. Rules that keep the state sound hold for every command in the log. Rules
+//! that refuse what is unwise or has no meaning are checked before a command is proposed, never when it is
+//! applied: a later version may have more of them, and an old log must still give the same state on every
+//! node.
 
 mod kafka;
 
@@ -54,8 +55,8 @@ pub(super) fn apply(
     Ok(events)
 }
 
-/// A member counts as one that may keep the primary open from the moment it is a member: the primary may know its user
-/// already, and the member may have to be pointed at it at once, because it accepts writes.
+/// Adds new members to the fence quorum at once. The primary may already admit the user of a new member, and
+/// a new member that accepts writes may have to become a replica immediately.
 fn count_new_members(group: &mut Group, before: &GroupSpec) -> Option<Event> {
     let spec = &group.spec;
     let fenced = spec.kind == GroupKind::Redis && spec.fence == FencePolicy::Witness;
@@ -67,7 +68,7 @@ fn count_new_members(group: &mut Group, before: &GroupSpec) -> Option<Event> {
     (fence.replicas.len() > counted).then_some(Event::FenceChanged { group, epoch, fence })
 }
 
-/// Refuses what cannot work or has no meaning, before it is proposed.
+/// Refuses a configuration that cannot work or has no meaning, before it is proposed.
 ///
 /// # Errors
 /// [`Rejected::InvalidGroup`] with key, reason and remedy, or [`Rejected::TransitionInProgress`].
@@ -83,7 +84,7 @@ pub fn check(state: &State, groups: &[GroupSpec], prune: bool) -> Result<(), Rej
     })
 }
 
-/// Refuses what would leave the state unsound.
+/// Refuses a configuration that would leave the state unsound.
 fn check_sound(state: &State, groups: &[GroupSpec], prune: bool) -> Result<(), Rejected> {
     let mut names = BTreeSet::new();
     for spec in groups {
@@ -126,10 +127,13 @@ fn check_members(spec: &GroupSpec) -> Result<(), Rejected> {
     if spec.down_after_ms == 0 {
         return Err(invalid(of(spec, ".down_after"), "it is zero", "use a duration such as \"1s\""));
     }
+    if spec.busy_max_ms == 0 {
+        return Err(invalid(of(spec, ".busy_max"), "it is zero", "use a duration such as \"10s\""));
+    }
     Ok(())
 }
 
-/// The least that a witness can keep, in bytes, and the most, because it is kept in memory.
+/// The smallest and the largest tail that a witness may keep, in bytes. It is kept in memory.
 const TAIL_MAX_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(16 << 30);
 
 fn check_redis(spec: &GroupSpec) -> Result<(), Rejected> {
@@ -155,8 +159,8 @@ fn check_redis(spec: &GroupSpec) -> Result<(), Rejected> {
     }
 }
 
-/// A name stands for one server: what it answered, whether it was seen shut and whether a primary admits it are remembered
-/// under its name, and would count for another.
+/// A member's name stands for one server. Its answers, its proofs of the fence and its place in the fence
+/// quorum are stored under that name, and would count for the new server.
 fn check_moved(known: &GroupSpec, spec: &GroupSpec) -> Result<(), Rejected> {
     let moved = |m: &&MemberSpec| known.member(&m.name).is_some_and(|k| k.address != m.address);
     let Some(m) = spec.members.iter().find(moved) else { return Ok(()) };
@@ -169,8 +173,8 @@ fn check_moved(known: &GroupSpec, spec: &GroupSpec) -> Result<(), Rejected> {
     ))
 }
 
-/// With all members at one site nothing tells a primary that is cut off from one that is dead: whoever keeps it open is
-/// cut off with it.
+/// With all members at one site, a primary that is cut off cannot be told from a dead one: the replicas that
+/// keep it open are cut off with it.
 fn check_far_replica(spec: &GroupSpec) -> Result<(), Rejected> {
     let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect();
     let Some(site) = sites.first().filter(|_| sites.len() == 1) else { return Ok(()) };
@@ -187,7 +191,7 @@ fn check_endpoint(spec: &GroupSpec) -> Result<(), Rejected> {
         match &m.probe {
             Probe::Tcp => {}
             Probe::Native | Probe::Cluster { .. } => {
-                let reason = "an endpoint has no protocol of its own to probe it by";
+                let reason = "an endpoint is probed by TCP or HTTP";
                 return Err(invalid(key(), reason, "use \"tcp\", or \"http:/healthz\""));
             }
             Probe::Http { path } => check_path(path).map_err(|reason| {
@@ -199,9 +203,9 @@ fn check_endpoint(spec: &GroupSpec) -> Result<(), Rejected> {
             return Err(invalid(of_member(spec, m, ".address"), reason, "write HOST:PORT"));
         }
     }
-    // A gate leads to an endpoint under a lease alone, so there is nothing to choose.
+    // Gates lead to an endpoint only under a lease, so there is no other fence to choose.
     if spec.fence != FencePolicy::Witness {
-        let reason = "gates lead to an endpoint under a lease, and never without";
+        let reason = "gates always lead to an endpoint under a lease";
         return Err(invalid(of(spec, ".fence"), reason, "remove the key"));
     }
     let redis_only = [("durability", spec.durability != Durability::Async), ("may_kill", spec.may_kill)];
@@ -213,7 +217,7 @@ fn check_endpoint(spec: &GroupSpec) -> Result<(), Rejected> {
     }
 }
 
-/// A path that can stand in a request line.
+/// Accepts a path that can stand in an HTTP request line.
 fn check_path(path: &str) -> Result<(), String> {
     if !path.starts_with('/') {
         return Err(format!("the path {path:?} does not begin with a slash"));
@@ -224,7 +228,7 @@ fn check_path(path: &str) -> Result<(), String> {
     }
 }
 
-/// A key of the group, as the file has it.
+/// The path of a key in the group's file.
 fn of(spec: &GroupSpec, key: &str) -> String {
     format!("{}.{}{key}", spec.kind, spec.name)
 }
@@ -233,21 +237,21 @@ fn of_member(spec: &GroupSpec, member: &MemberSpec, key: &str) -> String {
     of(spec, &format!(".member.{}{key}", member.name))
 }
 
-/// Whether a primary was promoted and may have to wait for a member that is gone for good, as a first one does: then only another
-/// configuration ends that.
+/// Whether the promoted primary may be waiting for a member that is gone for good. Then only another
+/// configuration ends the wait.
 fn waits_for_members(group: &Group) -> bool {
     let unproven = |b: &Blocked| matches!(b.reason, BlockReason::FenceUnproven { .. });
     let waits = group.was_never_open() || group.blocked.as_ref().is_some_and(unproven);
     waits && group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect)
 }
 
-/// The primary and whoever takes part in a transition stay, at the address they have. A Kafka cluster is known by its id
-/// instead: its mirrors copy from no other, whatever the address.
+/// The primary and the members of a running transition must stay, at the same address. A Kafka cluster is
+/// known by its cluster id instead, so its address may change.
 fn check_change(known: &Group, spec: &GroupSpec) -> Result<(), Rejected> {
     if known.spec == *spec {
         return Ok(());
     }
-    let under_way = known.transition.as_ref().filter(|t| t.phase.closes_the_door());
+    let under_way = known.transition.as_ref().filter(|t| t.phase.refuses_writes());
     if let Some(t) = under_way.filter(|_| !waits_for_members(known)) {
         return Err(Rejected::TransitionInProgress { group: spec.name.clone(), epoch: t.epoch });
     }
@@ -258,7 +262,7 @@ fn check_change(known: &Group, spec: &GroupSpec) -> Result<(), Rejected> {
     let Some(primary) = &known.primary else { return Ok(()) };
     let address = |spec: &GroupSpec, name: &MemberName| spec.member(name).map(|m| m.address.clone());
     let key = of(spec, ".member");
-    // What is proven shut is a server, not a name.
+    // The fence is proven for a server, not for a name.
     let replaced = under_way.and_then(|t| t.from.as_ref()).filter(|from| {
         let after = address(spec, from);
         after.is_some() && after != address(&known.spec, from)

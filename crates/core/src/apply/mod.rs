@@ -1,11 +1,11 @@
 //! The replicated state and the one way to change it.
 //!
-//! Every node applies the same commands in the same order and must come to the same state, so this module reads
-//! nothing but its arguments. A command that no longer fits is rejected, never bent into shape: its sender has
-//! planned against a state that is gone.
+//! Every node applies the same commands in the same order and must reach the same state, so this module reads
+//! only its arguments. A command that no longer fits the state is rejected, never adapted: its sender planned
+//! against an older state.
 
 mod configure;
-mod guards;
+mod fence;
 mod rejected;
 mod transition;
 
@@ -18,7 +18,7 @@ use crate::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// Who plans, since when.
+/// The leader that plans, and since when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// The leader.
@@ -27,46 +27,46 @@ pub struct Leadership {
     pub term: Term,
     /// The revision of its `AssumeLeadership`.
     pub revision: Revision,
-    /// The longest lease, in microseconds, that somebody may hold by its word or by that of a leader before it; 0 where
-    /// an earlier version did not say.
+    /// The longest lease, in microseconds, that this leader or an earlier one may have granted. 0 if it was
+    /// written by a version that did not record it.
     pub lease_ttl_us: u64,
 }
 
-/// The events that a watcher asked for are no longer kept; it must list the groups anew.
+/// The requested events are no longer kept. The watcher must list the groups again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "revision {asked} is compacted: events are kept from revision {oldest}; list the groups, then watch from there"
 )]
 pub struct Compacted {
-    /// What was asked for.
+    /// The requested revision.
     pub asked: Revision,
     /// The oldest revision from which a watch can begin.
     pub oldest: Revision,
 }
 
-/// All that the cluster agrees on.
+/// All that the nodes agree on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
     /// The groups by name.
     pub groups: BTreeMap<GroupName, Group>,
-    /// Who plans.
+    /// The present leader.
     pub leadership: Option<Leadership>,
     /// The log index of the last applied command that changed something.
     pub revision: Revision,
     /// Recent events, oldest first, at most [`State::EVENTS_MAX`] batches.
     pub events: VecDeque<EventBatch>,
-    /// Events up to and including this revision are gone.
+    /// Events up to and including this revision are deleted.
     pub compacted: Revision,
 }
 
 impl State {
-    /// How many batches of events are kept for watchers that come back.
+    /// How many batches of events are kept for watchers that reconnect.
     pub const EVENTS_MAX: usize = 4_096;
 
-    /// Applies the command of log entry `index`. Returns what happened; nothing, when it was true already.
+    /// Applies the command of log entry `index`. Returns the events; none if the command changed nothing.
     ///
     /// # Errors
-    /// [`Rejected`] names the rule. The state is unchanged then.
+    /// [`Rejected`] names the rule. The state is then unchanged.
     pub fn apply(&mut self, index: u64, command: &Command) -> Result<Vec<Event>, Rejected> {
         let revision = Revision(index);
         let (events, at) = match command {
@@ -104,16 +104,16 @@ impl State {
                 (transition::confirm_promotion(self, revision, group, *epoch, &promotion, *at)?, *at)
             }
             Command::ChangeFence { group, epoch, fence, at } => {
-                (guards::change_fence(self, revision, group, *epoch, fence)?, *at)
+                (fence::change_fence(self, revision, group, *epoch, fence)?, *at)
             }
             Command::AppointWitness { group, epoch, node, at } => {
-                (guards::appoint_witness(self, revision, group, *epoch, *node)?, *at)
+                (fence::appoint_witness(self, revision, group, *epoch, *node)?, *at)
             }
             Command::RecordOrphaned { group, epoch, member, bytes, at } => {
                 (transition::record_orphaned(self, revision, group, *epoch, member, *bytes)?, *at)
             }
             Command::AppointHolder { group, epoch, node, degraded, at } => {
-                (guards::appoint_holder(self, revision, group, *epoch, *node, *degraded)?, *at)
+                (fence::appoint_holder(self, revision, group, *epoch, *node, *degraded)?, *at)
             }
             Command::ConfirmOpen { group, epoch, at } => {
                 (transition::confirm_open(self, revision, group, *epoch, *at)?, *at)
@@ -143,7 +143,7 @@ impl State {
     /// The batches after `after`, oldest first.
     ///
     /// # Errors
-    /// [`Compacted`] when some of them are gone.
+    /// [`Compacted`] if some of them are deleted.
     pub fn events_after(&self, after: Revision) -> Result<impl Iterator<Item = &EventBatch>, Compacted> {
         if after < self.compacted {
             return Err(Compacted { asked: after, oldest: self.compacted });
@@ -183,7 +183,8 @@ impl State {
             return Err(Rejected::StaleTerm { term, current: known.term });
         }
         let again = (known.node, known.term) == (node, term);
-        // It may have planned this, also twice, before it knew of what its predecessor had committed last.
+        // The leader may have planned this, even twice, before it applied the last entries of its
+        // predecessor.
         if !(again && longer_are_over) {
             next.lease_ttl_us = next.lease_ttl_us.max(known.lease_ttl_us);
         }
@@ -203,7 +204,7 @@ impl State {
         at: WallTime,
     ) -> Result<Vec<Event>, Rejected> {
         let group = self.group_mut(name)?;
-        if let Some(t) = group.transition.as_ref().filter(|t| t.phase.closes_the_door()) {
+        if let Some(t) = group.transition.as_ref().filter(|t| t.phase.refuses_writes()) {
             return Err(Rejected::TransitionInProgress { group: name.clone(), epoch: t.epoch });
         }
         if group.paused.is_some() {

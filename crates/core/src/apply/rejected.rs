@@ -1,4 +1,4 @@
-//! Why a command was refused: the rule, by name.
+//! Why a command is refused: one variant for each rule.
 
 use crate::{Epoch, GroupName, MemberName, Phase, Term};
 
@@ -19,51 +19,51 @@ pub enum Rejected {
         /// The name given.
         member: MemberName,
     },
-    /// Planned against a primary or a transition that is gone.
-    #[error("group {group} is at epoch {found}, not {given}: what was planned is out of date")]
+    /// The command names an epoch that is no longer current.
+    #[error("group {group} is at epoch {found}, not {given}: the command is out of date")]
     StaleEpoch {
         /// The group.
         group: GroupName,
-        /// What the command named.
+        /// The epoch in the command.
         given: Epoch,
-        /// What is true.
+        /// The current epoch.
         found: Epoch,
     },
-    /// A leader of the past.
+    /// The command comes from an earlier leader.
     #[error("term {term} is over, the present one is {current}")]
     StaleTerm {
-        /// What the command named.
+        /// The term in the command.
         term: Term,
-        /// What is true.
+        /// The current term.
         current: Term,
     },
-    /// One at a time.
+    /// Another transition is running. A group has one at a time.
     #[error("group {group} is in a transition (epoch {epoch}); `primacy status {group} --watch` follows it")]
     TransitionInProgress {
         /// The group.
         group: GroupName,
-        /// The one under way.
+        /// The running transition.
         epoch: Epoch,
     },
-    /// The transition is not where this belongs.
-    #[error("transition {epoch} of group {group} is in phase {found}, this belongs to {needed}")]
+    /// The transition is in another phase than the command needs.
+    #[error("transition {epoch} of group {group} is in phase {found}, the command needs phase {needed}")]
     WrongPhase {
         /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The transition.
         epoch: Epoch,
-        /// Where it is.
+        /// Its phase.
         found: Phase,
-        /// Where it would have to be.
+        /// The phase that the command needs.
         needed: Phase,
     },
-    /// Nothing automatic happens to a paused group.
+    /// The group is paused: automatic transitions are refused.
     #[error("group {group} is paused; `primacy resume {group}` lets automatic action go on")]
     Paused {
         /// The group.
         group: GroupName,
     },
-    /// The candidate is the primary already.
+    /// The requested member is already the primary.
     #[error("{member} is the primary of group {group} already")]
     AlreadyPrimary {
         /// The group.
@@ -71,7 +71,7 @@ pub enum Rejected {
         /// The member.
         member: MemberName,
     },
-    /// A member of priority 0.
+    /// The requested member has priority 0.
     #[error(
         "{member} of group {group} has priority 0 and is never promoted; choose another, or change its priority"
     )]
@@ -81,7 +81,7 @@ pub enum Rejected {
         /// The member.
         member: MemberName,
     },
-    /// The configuration is not usable.
+    /// The configuration cannot be used.
     #[error("{key}: {reason}; {remedy}")]
     InvalidGroup {
         /// The key that is wrong, such as `redis.features.member`.

@@ -1,7 +1,7 @@
-//! The road of a transition, phase by phase.
+//! The phases of a transition, and what each of them requires.
 //!
-//! Nobody is promoted without a committed proof of the fence, and nobody is opened without a committed promotion.
-//! Each function is idempotent in effect: a repeat finds another phase and is rejected.
+//! No member is promoted without a committed proof of the fence, and no member accepts writes without a
+//! committed promotion. Each function is idempotent: a repeated command finds another phase and is rejected.
 
 use super::{Rejected, State};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     WallTime,
 };
 
-/// What ended the fence phase.
+/// What ends the fence phase.
 pub(super) struct Fence {
     pub(super) proof: Proof,
     pub(super) end: Option<Position>,
@@ -20,7 +20,7 @@ pub(super) struct Fence {
     pub(super) lost: Option<Loss>,
 }
 
-/// What ended the rescue phase.
+/// What ends the rescue phase.
 pub(super) struct Rescue {
     pub(super) end: Option<Position>,
     pub(super) fetched_bytes: u64,
@@ -28,7 +28,7 @@ pub(super) struct Rescue {
     pub(super) note: String,
 }
 
-/// What ended the promote phase.
+/// What ends the promote phase.
 pub(super) struct Promotion<'a> {
     pub(super) lineage: &'a Lineage,
     pub(super) fence: &'a FenceQuorum,
@@ -127,8 +127,8 @@ fn check_start(group: &Group, start: &StartTransition) -> Result<(), Rejected> {
     Ok(())
 }
 
-/// Whether the next transition may begin before this one is over. A new primary can die before it is open: its
-/// promotion is committed, so there is no way back, only on.
+/// Whether another transition may replace one in this phase. A new primary can fail before it accepts writes.
+/// Its promotion is committed and cannot be rolled back, so an unplanned transition replaces it.
 fn may_be_superseded(phase: Phase, by_planned: bool) -> bool {
     match phase {
         Phase::Settle => true,
@@ -168,12 +168,12 @@ pub(super) fn confirm_fence(
     Ok(events)
 }
 
-/// What kept it from going on is over.
+/// Clears the reason for which the transition waited.
 fn goes_on(group: &mut Group) -> Option<Event> {
     group.blocked.take().map(|_| Event::GroupUnblocked { group: group.spec.name.clone() })
 }
 
-/// Passes Fence; and Rescue as well, when the candidate has all or there is nobody to fetch anything from.
+/// Ends the phase Fence. Ends Rescue as well if no tail is to be fetched.
 fn pass_fence(transition: &mut Transition, fence: &Fence, kind: GroupKind, at: WallTime) -> Vec<Event> {
     transition.proof = Some(fence.proof.clone());
     transition.closed_at = Some(fence.closed_at);
@@ -231,7 +231,7 @@ pub(super) fn confirm_promotion(
 ) -> Result<Vec<Event>, Rejected> {
     let (group, mut transition) = take(state, revision, name, epoch, Phase::Promote)?;
     let mut events = vec![pass(&mut transition, Phase::Redirect, "verified".to_owned(), at)];
-    // What was taken over had been written.
+    // The new primary's lineage starts at least where the old primary's data ended.
     let Lineage { start, previous, .. } = promotion.lineage;
     if let Some(end) = transition.end.as_mut().filter(|end| previous.as_ref() == Some(&end.replid)) {
         end.offset_bytes = end.offset_bytes.max(start.offset_bytes);
@@ -255,7 +255,7 @@ pub(super) fn confirm_promotion(
         since: at,
         fence: promotion.fence.clone(),
         witness: promotion.witness,
-        holder: None,
+        copy_node: None,
         degraded: false,
     });
     group.transition = Some(transition);
@@ -281,7 +281,8 @@ pub(super) fn confirm_open(
     Ok(events)
 }
 
-/// The transition that made the first primary was given up before that was open, and so was what came after it.
+/// Confirms that the first primary accepts writes although its transition was given up before, as were the
+/// later ones.
 fn confirm_late_open(
     state: &mut State,
     revision: Revision,
@@ -331,7 +332,7 @@ pub(super) fn roll_back(
     let found = group.transition.as_ref().map_or(Phase::Settle, |t| t.phase);
     let needed = match found {
         Phase::Fence | Phase::Rescue | Phase::Promote => found,
-        // Once a promotion is committed the way back is another transition.
+        // A committed promotion is undone only by another transition.
         Phase::Redirect | Phase::Settle | Phase::RollBack => Phase::Promote,
     };
     let (group, mut transition) = take(state, revision, name, epoch, needed)?;
@@ -357,7 +358,8 @@ pub(super) fn confirm_roll_back(
     Ok(vec![passed, finish(group, transition, TransitionOutcome::RolledBack, failure)])
 }
 
-/// What the old primary of a transition brought back, whether or not it has ended meanwhile.
+/// Records the bytes that the old primary of a transition wrote and the new one lacks. The transition may
+/// have ended.
 pub(super) fn record_orphaned(
     state: &mut State,
     revision: Revision,
@@ -377,7 +379,7 @@ pub(super) fn record_orphaned(
         return Ok(vec![]);
     }
     t.orphaned_bytes = Some(bytes);
-    // An estimate is never less than what was measured.
+    // An estimate is never below the measured loss.
     if let Loss::AtMost(estimate) = &mut t.lost {
         *estimate = bytes.max(*estimate);
     }
@@ -385,7 +387,7 @@ pub(super) fn record_orphaned(
     Ok(vec![Event::OrphanedFound { group: name.clone(), epoch, member: member.clone(), bytes }])
 }
 
-/// The transition of that epoch in that phase, taken out of its group.
+/// Takes the transition of that epoch out of its group, if it is in that phase.
 fn take<'a>(
     state: &'a mut State,
     revision: Revision,
@@ -442,7 +444,8 @@ fn finish(
     };
     group.history.push_back(transition);
     while group.history.len() > Group::HISTORY_MAX {
-        // Until a primary was open the first one says so, and that of the present one will say when it is.
+        // Until a primary has accepted writes, keep the group's first transition and the one of the present
+        // primary.
         let present = group.primary.as_ref().map(|p| p.epoch);
         let needed = |i: usize| i == 0 || Some(group.history[i].epoch) == present;
         let oldest =

@@ -1,5 +1,7 @@
-//! Switchover and failover of an endpoint by hand: it has nothing to lose, so what counts is that the gates hear of it
-//! and that the candidate answers.
+//! Switchover and failover of an endpoint by an operator.
+//!
+//! An endpoint has no data to lose. The checks ask whether the nodes with gates report, and whether the
+//! candidate answers.
 
 use super::switchover::{moves, nodes_report, reachable, target};
 use super::{Checked, Checklist, Request, no_transition};
@@ -31,8 +33,7 @@ pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Req
         list.check("fence_unproven", true, detail);
     } else {
         let shut = detect::nothing_leads(c.group, c.view, c.now);
-        let detail =
-            if shut { "no gate leads anywhere" } else { "not every gate is known to be shut; try again" };
+        let detail = if shut { "no gate is open" } else { "some gates may be open; try again" };
         list.check("fence_unproven", shut, detail);
     }
     let candidates = detect::candidates(c.group, c.view, c.now);
@@ -55,13 +56,14 @@ fn asked(request: &Request, planned: bool) -> Asked {
     }
 }
 
-/// A node that holds a lease and is not heard cannot say that its gates are shut: its lease would have to be waited out.
+/// A node that may hold a lease and does not report cannot confirm that its gates are closed: the switchover
+/// would have to wait until its lease expires.
 fn gates_hear(list: &mut Checklist, c: &Context<'_>) {
     let heard = |id| c.view.heard.get(id).is_some_and(|at| c.now.since(*at) <= CURRENT_WITHIN);
-    let holders = lease::holders(c.group, c.view, c.now);
-    let away: Vec<String> = holders.iter().filter(|id| !heard(*id)).map(|id| format!("n{id}")).collect();
+    let leased_nodes = lease::leased_nodes(c.group, c.view, c.now);
+    let away: Vec<String> = leased_nodes.iter().filter(|id| !heard(*id)).map(|id| format!("n{id}")).collect();
     let detail = if away.is_empty() {
-        format!("{} nodes may hold a lease, and all are heard", holders.len())
+        format!("{} nodes may hold a lease, and all are heard", leased_nodes.len())
     } else {
         let left = lease::over_at(c.group, c.view).since(c.now).as_millis();
         format!(

@@ -1,15 +1,15 @@
-//! A failover by hand: unplanned, so it may lose data, but never without a fence.
+//! Failover by an operator. It is unplanned and may lose data, but it always needs a fence.
 
 use super::{Checked, Checklist, Refusal, Request, context, group_and_primary, no_transition};
 use crate::detect::{self, CURRENT_WITHIN, Candidate, Health, Until, Verdict};
-use crate::plan::{Asked, start, unseen_shut};
+use crate::plan::{Asked, never_fenced, start};
 use crate::view::View;
 use crate::{
     FencePolicy, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, Primary, Proof, StartTransition,
     State, WallTime,
 };
 
-/// The checks of a failover by hand.
+/// The checks of a failover by an operator.
 ///
 /// # Errors
 /// [`Refusal`] when the group or member does not exist.
@@ -31,8 +31,8 @@ pub fn failover(
     let Some(primary) = primary else { return Ok(first_by_hand(group, view, request, now, wall)) };
     let mut list = Checklist::default();
     no_transition(&mut list, group, false);
-    // One that came to a halt goes on to where its door waits for such a member as well.
-    let unseen = unseen_shut(&context(group, view, now, wall)).filter(|_| !group.waits_for_consent());
+    // A blocked failover may continue: the new primary refuses writes until the unseen member is fenced.
+    let unseen = never_fenced(&context(group, view, now, wall)).filter(|_| !group.waits_for_consent());
     if let Some(member) = unseen {
         list.check("fence_unproven", false, may_be_open(member.name.as_str()));
     }
@@ -44,7 +44,7 @@ pub fn failover(
         Some(Chosen { candidate: c, certain: true }) => {
             let silent = verdict.health == Health::Silent;
             let until = if silent { Until::Notices } else { Until::Gone(ended) };
-            detect::loss(group, view, c, until, now)
+            detect::expected_loss(group, view, c, until, now)
         }
         Some(_) | None => Loss::Unknown,
     };
@@ -67,7 +67,7 @@ pub fn failover(
     }))
 }
 
-/// The fence, where it is proven already; a member that answers is asked in the transition itself.
+/// The fence, if it is already proven. A primary that answers is fenced in the transition itself.
 fn fence(
     list: &mut Checklist,
     group: &Group,
@@ -80,17 +80,27 @@ fn fence(
     let waived = group.spec.fence == FencePolicy::None;
     let (passed, detail, proof) = match verdict.health {
         Health::Dead => {
-            let proof = Proof::Detached { evidence: verdict.evidence.clone() };
+            let proof = Proof::ProcessDead { evidence: verdict.evidence.clone() };
             (true, format!("{name} is dead"), Some(proof))
         }
         Health::Up | Health::Restarted | Health::Demoted => {
             (true, format!("{name} answers and can be fenced"), None)
         }
-        Health::Suspected | Health::Silent | Health::Unseen if waived => {
+        Health::Suspected | Health::Silent | Health::Busy | Health::Unseen if waived => {
             (true, format!("{name} does not answer; the group says fence = \"none\""), Some(Proof::Waived))
         }
+        Health::Busy if group.spec.may_kill => {
+            (true, format!("{name} works on one command and will be killed"), None)
+        }
+        Health::Busy => {
+            let why = format!(
+                "{name} works on one command, and acknowledges what that writes when it ends: wait for that, or end it \
+                 (SCRIPT KILL, or kill -9 the process) and try again"
+            );
+            (false, why, None)
+        }
         Health::Silent if detect::can_be_waited_out(group, view, now) => {
-            (true, format!("{name} does not answer and will be waited out"), None)
+            (true, format!("{name} does not answer; the failover waits until it must refuse writes"), None)
         }
         Health::Suspected | Health::Silent | Health::Unseen => {
             let why = format!(
@@ -106,7 +116,7 @@ fn fence(
 
 struct Chosen<'a> {
     candidate: Candidate<'a>,
-    /// Whether its data is of the primary's lineage.
+    /// Whether its data belongs to the primary's lineage.
     certain: bool,
 }
 
@@ -124,17 +134,17 @@ fn choose<'a>(
         list.check("candidate", true, format!("{} can be promoted", candidate.member.name));
         return Some(Chosen { candidate, certain: true });
     }
-    // A primary that came back as another process may be taken as it is, too.
+    // A primary that restarted or was demoted may be chosen as well.
     let changed = matches!(
         detect::verdict(group, &primary.member, view, now).health,
         Health::Restarted | Health::Demoted
     );
     let usable = |to: &&MemberName| **to != primary.member || changed;
-    let foreign = request.to.as_ref().filter(usable).filter(|_| request.allow_data_loss);
-    let any = foreign.and_then(|to| of_any_history(group, to, view, now));
+    let chosen = request.to.as_ref().filter(usable).filter(|_| request.allow_data_loss);
+    let any = chosen.and_then(|to| of_any_history(group, to, view, now));
     let (passed, detail) = match (&any, &request.to) {
         (Some(c), _) => {
-            (true, format!("{} is promoted with what it holds: --allow-data-loss", c.member.name))
+            (true, format!("{} is promoted with the data that it has: --allow-data-loss", c.member.name))
         }
         (None, Some(to)) => {
             let why =
@@ -153,7 +163,7 @@ fn choose<'a>(
     any.map(|candidate| Chosen { candidate, certain: false })
 }
 
-/// A member that answers, whatever its history.
+/// A member that answers, whatever its lineage.
 fn of_any_history<'a>(group: &'a Group, to: &MemberName, view: &View, now: Moment) -> Option<Candidate<'a>> {
     let member: &MemberSpec = group.spec.member(to).filter(|m| m.priority > 0)?;
     let (at, status) = view.freshest(&group.spec.name, to)?;
@@ -194,7 +204,7 @@ fn may_be_open(members: &str) -> String {
     )
 }
 
-/// The first primary, named by an operator because the members do not say which it should be.
+/// The first primary, chosen by an operator because the members do not show which one it should be.
 fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wall: WallTime) -> Checked {
     let mut list = Checklist::default();
     no_transition(&mut list, group, false);

@@ -1,4 +1,4 @@
-//! Switchover and failover of a Kafka group: not in this version, and said so.
+//! Switchover and failover of a Kafka group: this version refuses both, and says so.
 
 use super::Refusal;
 use crate::Group;

@@ -1,4 +1,4 @@
-//! What must hold before an operator's wish becomes the intent of a transition. `--dry-run` prints these.
+//! The conditions for a transition that an operator requests. `--dry-run` prints them.
 
 mod endpoint;
 mod failover;
@@ -6,11 +6,13 @@ mod kafka;
 mod switchover;
 
 pub use failover::failover;
+pub(crate) use switchover::redis as redis_switchover;
 pub use switchover::switchover;
 
 use crate::plan::Context;
 use crate::view::View;
 use crate::{Cause, Group, GroupName, MemberName, Moment, Phase, Primary, StartTransition, State, WallTime};
+use std::cell::RefCell;
 
 /// One condition and whether it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,33 +35,33 @@ pub struct Refusal {
     pub message: String,
 }
 
-/// What an operator asks for.
+/// The transition that an operator requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// In which group.
     pub group: GroupName,
-    /// The wanted primary; none lets us choose.
+    /// The requested primary. If none is named, the rules choose one.
     pub to: Option<MemberName>,
-    /// Who asks.
+    /// Who requests it.
     pub requested_by: String,
-    /// Why, in their words.
+    /// The reason that the operator gave.
     pub reason: Option<String>,
     /// Whether losing more than the budget is accepted: failover only.
     pub allow_data_loss: bool,
-    /// `Operator`, or `Failback`: to the most preferred healthy member.
+    /// `Operator`, or `Failback` for a switchover to the healthy member with the highest priority.
     pub cause: Cause,
 }
 
-/// The checks and what follows from them.
+/// The checks and their result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checked {
     /// All of them, passed or not.
     pub checks: Vec<Check>,
-    /// The intent, or the first rule that refuses it.
+    /// The intent of the transition, or the first rule that refuses it.
     pub start: Result<StartTransition, Refusal>,
 }
 
-/// Collects checks; the first that fails is the refusal.
+/// Collects checks. The first one that fails is the refusal.
 #[derive(Default)]
 struct Checklist {
     checks: Vec<Check>,
@@ -67,7 +69,7 @@ struct Checklist {
 }
 
 impl Checklist {
-    /// Adds one. `detail` says what was found either way.
+    /// Adds one. `detail` says what was found, whether or not it passed.
     fn check(&mut self, name: &'static str, passed: bool, detail: impl Into<String>) {
         let detail = detail.into();
         if !passed && self.refusal.is_none() {
@@ -77,16 +79,16 @@ impl Checklist {
     }
 
     fn finish(self, start: impl FnOnce() -> Option<StartTransition>) -> Checked {
-        let nobody = Refusal { code: "candidate", message: "no member can be promoted".to_owned() };
+        let refusal = Refusal { code: "candidate", message: "no member can be promoted".to_owned() };
         let start = match self.refusal {
             Some(refusal) => Err(refusal),
-            None => start().ok_or(nobody),
+            None => start().ok_or(refusal),
         };
         Checked { checks: self.checks, start }
     }
 }
 
-/// The group and its primary, or the rule that says there is none.
+/// The group and its primary, if it has one; or the refusal if the group or the member does not exist.
 fn group_and_primary<'a>(
     state: &'a State,
     request: &Request,
@@ -102,12 +104,12 @@ fn group_and_primary<'a>(
     Ok((group, group.primary.as_ref()))
 }
 
-/// No transition is in the way. One whose promotion is committed may be superseded by one that is not planned: its new
-/// primary can fail before it is open.
+/// Fails if another transition is running. An unplanned transition may replace one whose promotion is
+/// committed: the new primary can fail before it accepts writes.
 fn no_transition(list: &mut Checklist, group: &Group, planned: bool) {
     let consent = group.waits_for_consent();
     let in_the_way =
-        |phase: Phase| phase.closes_the_door() && (planned || !(consent || phase == Phase::Redirect));
+        |phase: Phase| phase.refuses_writes() && (planned || !(consent || phase == Phase::Redirect));
     let under_way = group.transition.as_ref().filter(|t| in_the_way(t.phase));
     let detail = match under_way {
         None => "no other transition is under way".to_owned(),
@@ -119,5 +121,5 @@ fn no_transition(list: &mut Checklist, group: &Group, planned: bool) {
 }
 
 fn context<'a>(group: &'a Group, view: &'a View, now: Moment, wall: WallTime) -> Context<'a> {
-    Context { group, view, now, wall }
+    Context { group, view, now, wall, waits: RefCell::default() }
 }

@@ -1,16 +1,17 @@
-//! A switchover is planned and loses nothing, so it starts only when all of this holds.
+//! A switchover is planned and loses nothing, so it starts only if all these conditions hold.
 
 use super::{Checked, Checklist, Refusal, Request, context, group_and_primary, no_transition};
 use crate::detect::{self, CURRENT_WITHIN, Candidate, Health};
-use crate::plan::{Asked, start};
+use crate::plan::{Asked, Context, start};
 use crate::view::{MemberRole, View};
 use crate::{
     Cause, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, Primary, SiteName, State, WallTime,
+    hindered,
 };
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// How far a candidate may lag at the start: what it can catch up with while writes are refused.
+/// The largest lag of a candidate at the start, in bytes. It must catch up while the primary refuses writes.
 const LAG_MAX_BYTES: u64 = 8 << 20;
 
 /// The checks of a switchover.
@@ -29,25 +30,33 @@ pub fn switchover(
         let message = format!("group {0} has no primary yet; `primacy status {0}` says why", request.group);
         return Err(Refusal { code: "no_primary", message });
     };
+    let c = context(group, view, now, wall);
     match group.spec.kind {
-        GroupKind::Redis => {}
-        GroupKind::Endpoint => {
-            return Ok(super::endpoint::switchover(&context(group, view, now, wall), primary, request));
-        }
-        GroupKind::Kafka => return Err(super::kafka::refused(group)),
+        GroupKind::Redis => Ok(redis(&c, primary, request)),
+        GroupKind::Endpoint => Ok(super::endpoint::switchover(&c, primary, request)),
+        GroupKind::Kafka => Err(super::kafka::refused(group)),
     }
+}
+
+/// The checks of a switchover of a Redis group.
+pub(crate) fn redis(c: &Context<'_>, primary: &Primary, request: &Request) -> Checked {
+    let (group, view, now) = (c.group, c.view, c.now);
     let mut list = Checklist::default();
     no_transition(&mut list, group, true);
     nodes_report(&mut list, view, now);
     primary_serves(&mut list, group, primary, view, now);
     let candidates = detect::candidates(group, view, now);
-    let to = target(group, primary, request, &candidates);
+    // If the operator names no member, prefer candidates that would accept writes.
+    let accepts = |c: &&Candidate<'_>| hindered::would_refuse(group, &c.member.name, view).is_none();
+    let accepting: Vec<_> = candidates.iter().filter(accepts).cloned().collect();
+    let able = if accepting.is_empty() { &candidates } else { &accepting };
+    let to = target(group, primary, request, able);
     let chosen = candidate(&mut list, group, request, to, &candidates, view, now);
     if let Some(chosen) = chosen {
         link_and_lag(&mut list, group, primary, chosen, view, now);
+        accepts_writes(&mut list, group, primary, &chosen.member.name, view);
     }
-    Ok(list.finish(|| {
-        let c = context(group, view, now, wall);
+    list.finish(|| {
         let asked = Asked {
             cause: request.cause,
             planned: true,
@@ -56,12 +65,21 @@ pub fn switchover(
             loss_accepted: false,
         };
         let verdict = detect::verdict(group, &primary.member, view, now);
-        chosen.map(|best| start(&c, primary, best, &verdict, None, Loss::Exact(0), asked))
-    }))
+        chosen.map(|best| start(c, primary, best, &verdict, None, Loss::Exact(0), asked))
+    })
 }
 
-/// Who is meant: the named member, or the most preferred one. A failback means the most preferred of all, which may
-/// be the primary already.
+/// A member that would refuse writes may replace only a primary that refuses them too.
+fn accepts_writes(list: &mut Checklist, group: &Group, primary: &Primary, to: &MemberName, view: &View) {
+    if let Some(obstacle) = hindered::would_refuse(group, to, view) {
+        let no_worse = hindered::would_refuse(group, &primary.member, view).is_some();
+        let remedy = obstacle.remedy(&group.spec.name, to);
+        list.check("accepts_writes", no_worse, format!("{to} would refuse writes: {obstacle}; {remedy}"));
+    }
+}
+
+/// The requested member, or else the candidate with the highest priority. For a failback the present primary
+/// counts as well.
 pub(super) fn target<'a>(
     group: &'a Group,
     primary: &Primary,
@@ -78,7 +96,8 @@ pub(super) fn target<'a>(
     wanted.min_by_key(|m| Reverse(m.priority)).map(|m| &m.name)
 }
 
-/// Whether `to` is another one than the primary. A failback also says whom it would rather go to, and why it does not.
+/// Whether `to` is not already the primary. For a failback it also reports each preferred member that cannot
+/// be promoted.
 pub(super) fn moves(
     list: &mut Checklist,
     group: &Group,
@@ -104,7 +123,7 @@ pub(super) fn moves(
     !already
 }
 
-/// Every voting node is heard: a node that is away could see something else.
+/// Fails unless nodes at a quorum of sites report: a node that does not report may see something else.
 pub(super) fn nodes_report(list: &mut Checklist, view: &View, now: Moment) {
     let heard = |id| view.heard.get(id).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN);
     let away: Vec<String> =
@@ -139,7 +158,7 @@ fn primary_serves(list: &mut Checklist, group: &Group, primary: &Primary, view: 
     reachable(list, "primary_reachable", group, name, view, now);
 }
 
-/// A quorum of sites reaches a member.
+/// Fails unless a quorum of sites reaches the member.
 pub(super) fn reachable(
     list: &mut Checklist,
     check: &'static str,

@@ -1,30 +1,33 @@
-//! Who may become primary. Lineage first: an offset of another history is only a number.
+//! Which members can be promoted. Lineage comes first: offsets of different lineages cannot be compared.
 
 use super::{CURRENT_WITHIN, Health, verdict};
-use crate::view::{MemberRole, MemberStatus, SHUT_MIN_REPLICAS, View};
-use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary};
+use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View};
+use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, hindered};
 use std::cmp::Reverse;
 
 /// A member that may be promoted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate<'a> {
-    /// Which.
+    /// The member.
     pub member: &'a MemberSpec,
     /// How far its data reaches, in bytes of the stream.
     pub reach_bytes: u64,
-    /// The replication id that it must still hold when it is promoted.
+    /// The replication id that it must still have when it is promoted.
     pub history: String,
-    /// Whether its link was completed in the present lineage; otherwise it holds the previous one, not diverged.
+    /// Whether it completed its link in the present lineage. If not, it holds the previous lineage up to that
+    /// promotion.
     pub in_lineage: bool,
 }
 
-/// Those that may be promoted in place of the present primary, best first: who completed its link in the present
-/// lineage, then the highest offset read live, then priority, then the order of the file.
+/// The members that can replace the present primary, best first. The order: those that completed their link
+/// in the present lineage, those that would accept writes, the highest offset read live, priority, the order
+/// of the file.
 pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candidate<'a>> {
     let Some(primary) = &group.primary else { return vec![] };
     let mut found: Vec<Candidate<'a>> =
         group.spec.members.iter().filter_map(|m| candidate(group, primary, m, view, now).ok()).collect();
     found.sort_by_key(|c| (Reverse(c.in_lineage), Reverse(c.reach_bytes), Reverse(c.member.priority)));
+    hindered::writable_first(group, view, &mut found, now);
     found
 }
 
@@ -61,6 +64,7 @@ fn candidate<'a>(
         return Err(match verdict(group, &member.name, view, now).health {
             Health::Unseen => "has not been seen yet".to_owned(),
             Health::Dead => "is dead".to_owned(),
+            Health::Busy => "works on one command".to_owned(),
             Health::Up | Health::Suspected | Health::Silent | Health::Restarted | Health::Demoted => {
                 "does not answer".to_owned()
             }
@@ -90,10 +94,10 @@ fn candidate<'a>(
     }
 }
 
-/// How far it held the primary's lineage when it was promoted, where nobody knows of that: the answer was lost and the
-/// transition was given up. It was never opened.
+/// How far the member held the primary's lineage when it was promoted in a transition that was given up
+/// because its answer was lost. Such a member refuses writes since then. None for every other member.
 pub(crate) fn promoted_out_of(status: &MemberStatus, primary: &Primary) -> Option<u64> {
-    let shut = status.is_primary() && status.min_replicas == SHUT_MIN_REPLICAS;
+    let shut = status.is_primary() && status.min_replicas == FENCED_MIN_REPLICAS;
     let of_lineage = status.replid2.as_ref() == Some(&primary.lineage.start.replid);
     (shut && of_lineage).then(|| status.second_offset_bytes.saturating_sub(1))
 }

@@ -1,16 +1,33 @@
-//! Certain death: beyond what a firewall or a slow network could imitate.
+//! Certain death: findings that neither a firewall nor a slow network can imitate. And certain life: a
+//! primary that refuses the nodes, and may serve its clients, is neither dead nor silent.
 
 use super::{CURRENT_WITHIN, Health, Verdict, current, findings};
 use crate::view::{ConnectFailure, LinkEnd, MemberRole, Observation, Reach, View};
-use crate::{Evidence, Finding, Group, MemberName, Moment, NodeId, SiteName};
+use crate::{Evidence, Finding, Group, MemberName, Moment, NodeId, SiteName, hindered};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The verdict `Dead`, if it is certain.
+/// The verdict `Dead` if it is certain; `Suspected` for a primary that certainly runs although no node gets
+/// an answer.
 pub(super) fn certain(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<Verdict> {
+    dead(group, member, view, now).or_else(|| alive(group, member, view, now))
+}
+
+fn alive(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<Verdict> {
+    let is_primary = group.primary.as_ref().is_some_and(|p| p.member == *member);
+    let is_open = group.transition.as_ref().is_none_or(|t| !t.phase.refuses_writes());
+    if !is_primary || !is_open || !hindered::may_serve(group, view, now) {
+        return None;
+    }
+    let seen = view.of(&group.spec.name, member).filter(|(_, _, o)| current(o.at, now));
+    let since = seen.filter_map(|(_, _, o)| down_since(o)).min();
+    Some(Verdict { health: Health::Suspected, evidence: vec![], since })
+}
+
+fn dead(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<Verdict> {
     let name = &group.spec.name;
-    // News of death counts only when nobody has had an answer since. It is told again and again: what counts is when it began,
-    // as far as the clocks of two nodes compare.
+    // A report of death counts only if no node has had an answer since. Nodes repeat such reports, so compare
+    // the time at which the member went down, as far as the clocks of two nodes can be compared.
     let answered = view.of(name, member).filter(|(_, _, o)| o.status().is_some()).map(|(_, _, o)| o.at).max();
     let newer = |o: &Observation| {
         let began = down_since(o).unwrap_or(o.at);
@@ -23,7 +40,7 @@ pub(super) fn certain(group: &Group, member: &MemberName, view: &View, now: Mome
     if votes.is_empty() {
         return None;
     }
-    // Who saw a process end and never met the next one says nothing of that.
+    // Ignore death reports from nodes that never reached the current process.
     let last = last_met(group, member, view)?;
     votes.retain(|(_, _, o)| o.last_answer().is_none_or(|(_, met)| met.run_id == last));
     let sites: BTreeSet<&SiteName> = votes.iter().map(|(_, site, _)| *site).collect();
@@ -44,8 +61,9 @@ pub(super) fn certain(group: &Group, member: &MemberName, view: &View, now: Mome
     Some(Verdict { health: Health::Dead, evidence, since })
 }
 
-/// The process that answered anybody last; empty where none did. None where a primary's own process never answered and another one
-/// did: that may have been an earlier one, and whoever met the primary may be gone.
+/// The run id of the process that gave the last answer to any node; empty if no process did. None if another
+/// process than the primary's own gave it and the primary's own never answered: that may have been an earlier
+/// process, and the nodes that reached the primary may be gone.
 fn last_met<'a>(group: &'a Group, member: &MemberName, view: &'a View) -> Option<&'a str> {
     let primary = group.primary.as_ref().filter(|p| p.member == *member);
     let own = primary.and_then(|_| view.last_of_primary(group)).map(|(at, s)| (at, s.run_id.as_str()));
@@ -56,12 +74,13 @@ fn last_met<'a>(group: &'a Group, member: &MemberName, view: &'a View) -> Option
     (!another).then_some(last)
 }
 
-/// The connection ended by EOF and a new one was refused since.
+/// The connection ended by EOF, and a new one was refused after that.
 fn ended(o: &Observation) -> bool {
     matches!(&o.reach, Reach::Down { ended: Some(LinkEnd::Eof), connect: Some(ConnectFailure::Refused), .. })
 }
 
-/// A node on the same host saw the very process exit that last answered, and nobody listens in its place.
+/// A node on the same host saw the process exit that had answered it last, and nothing listens at its
+/// address.
 fn exited(o: &Observation) -> bool {
     match (&o.reach, &o.last_up) {
         (
@@ -79,8 +98,8 @@ fn down_since(o: &Observation) -> Option<Moment> {
     }
 }
 
-/// Every standby that answers must have lost its link, if the dead one was its primary; a link that is up disagrees.
-/// None when one disagrees.
+/// The standbys that lost their link to the dead member, if it was the primary. None if one of them still has
+/// its link: then the member is not dead.
 fn links(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<Vec<Evidence>> {
     let Some(primary) = group.primary.as_ref().filter(|p| p.member == *member) else { return Some(vec![]) };
     let address = group.spec.member(&primary.member).map(|m| &m.address);

@@ -1,23 +1,23 @@
-//! What can be known of endpoints: whether they answer, and whether anything still leads to them.
+//! What the nodes know about endpoints: whether they answer, and whether a gate still leads to them.
 //!
-//! The problem: an endpoint cannot be asked to refuse anybody, and its silence says nothing of what it still does. The
-//! idea: only gates lead to it, each under a lease, so they are its fence. It is shut when every node that may hold a
-//! lease says that its gates are, or when every lease is over.
+//! The problem: an endpoint cannot be told to refuse clients, and its silence does not show that it serves
+//! none. The idea: clients reach it only through gates, each under a lease, so the gates are its fence. It is
+//! fenced when every node that may hold a lease reports its gates closed, or when every lease has expired.
 
 use super::{Candidate, Health, verdict};
 use crate::view::View;
 use crate::{Evidence, Finding, Group, MemberName, MemberSpec, Moment, NodeId, Proof, Transition, lease};
 use std::time::Duration;
 
-/// The code that stands for a refused write where gates are the fence.
+/// Stands in a proof for the error code of a refused write where gates are the fence.
 const GATES_CLOSED: &str = "GATES_CLOSED";
-/// A health check may take its time: an answer is good for so long while nobody's last word is another one.
+/// A health check may be slow, so an answer counts for this long while the verdict is `Up`.
 const ANSWER_GOOD_FOR: Duration = Duration::from_secs(1);
 
 /// A member that may be promoted: one that answers.
 ///
 /// # Errors
-/// Why it may not, in words.
+/// Why it cannot be promoted, in words.
 pub fn candidate<'a>(
     group: &Group,
     member: &'a MemberSpec,
@@ -35,35 +35,37 @@ pub fn candidate<'a>(
         | Health::Dead
         | Health::Suspected
         | Health::Silent
+        | Health::Busy
         | Health::Restarted
         | Health::Demoted => Err("does not answer".to_owned()),
     }
 }
 
-/// Whether no gate leads anywhere in a group without a primary. Another group may have had the same name until now.
+/// Whether no gate is open in a group without a primary. Until now another group may have had the same name.
 pub fn nothing_leads(group: &Group, view: &View, now: Moment) -> bool {
     let report = |node| view.gates.get(&(group.spec.name.clone(), node));
     let shut = |node| report(node).is_some_and(|r| r.epoch == group.epoch_last() && !r.open);
-    lease::holders(group, view, now).into_iter().all(shut)
+    lease::leased_nodes(group, view, now).into_iter().all(shut)
 }
 
-/// The proof that nothing leads to the old primary any more, once it is one.
+/// The proof that no gate leads to the old primary, once there is one.
 ///
 /// # Errors
-/// The nodes whose leases may not be over and that have not said yet that their gates are shut.
+/// The nodes that may still hold a lease and have not reported their gates closed.
 pub fn gates_shut(group: &Group, t: &Transition, view: &View, now: Moment) -> Result<Proof, Vec<NodeId>> {
     let shut = |node: &NodeId| lease::gates_shut(group, t, view, *node);
-    let open: Vec<NodeId> = lease::holders(group, view, now).into_iter().filter(|node| !shut(node)).collect();
+    let open: Vec<NodeId> =
+        lease::leased_nodes(group, view, now).into_iter().filter(|node| !shut(node)).collect();
     if !open.is_empty() {
         return Err(open);
     }
     let begun = view.phase_since.get(&group.spec.name).copied().unwrap_or(view.leading_since);
-    let acknowledged = lease::holders(group, view, begun).iter().all(shut);
+    let acknowledged = lease::leased_nodes(group, view, begun).iter().all(shut);
     let proof = || Proof::Acknowledged { code: GATES_CLOSED.to_owned() };
     Ok(if acknowledged { proof() } else { waited_out(group, t, view, now) })
 }
 
-/// A node that held a lease when the fence began has said nothing, and its lease is over.
+/// The proof if a node that held a lease when the fence phase began did not report: its lease has expired.
 fn waited_out(group: &Group, t: &Transition, view: &View, now: Moment) -> Proof {
     let ms = now.since(lease::gates_over_at(group, t, view)).as_millis() as u64;
     let over = |member: &MemberName| Evidence {

@@ -1,12 +1,13 @@
-//! A silent primary that can be waited out.
+//! Proves by waiting that a silent primary refuses writes.
 //!
-//! It accepts writes only while `min_replicas` of its fence quorum are attached, by its own count. Who was taken away
-//! from it cannot come back: a standby because it was pointed elsewhere and this leader's word is the only one it
-//! hears, the witness because its lease is over. The primary notices by itself within the passive bound. So it is
-//! shut once fewer than `min_replicas` are left of the witness, the members that could not be taken away, and the
-//! replicas that are none of ours, which nobody can take away.
+//! The problem: a silent primary cannot be told to refuse writes. The idea: it accepts writes only while
+//! `min_replicas` of its fence quorum are attached, by its own count. The leader detaches each standby that
+//! answers: it points the standby elsewhere, and no other leader points it back. The witness detaches when
+//! its lease expires. The primary notices a lost replica within the passive bound. So it refuses writes once
+//! fewer than `min_replicas` replicas can still be attached: the witness, the members that could not be
+//! detached, and the replicas that are not members.
 
-use super::CURRENT_WITHIN;
+use super::{CURRENT_WITHIN, busy};
 use crate::view::{AttachedReplica, MemberStatus, View};
 use crate::{
     ActionKey, Evidence, FencePolicy, Finding, Group, MemberName, MemberSpec, Moment, Primary, Proof,
@@ -14,10 +15,11 @@ use crate::{
 };
 use std::time::Duration;
 
-/// From the decision to the standbys being pointed elsewhere, for estimates.
+/// From the decision until the standbys are detached, for estimates.
 const TAKING_AWAY: Duration = Duration::from_millis(500);
 
-/// Whether waiting can prove that the primary is shut: enough of its fence quorum answer, so they can be taken away.
+/// Whether waiting can prove that the primary refuses writes: enough of its fence quorum answer and can be
+/// detached.
 pub fn can_be_waited_out(group: &Group, view: &View, now: Moment) -> bool {
     let Some(primary) = guarded(group) else { return false };
     let answering =
@@ -27,19 +29,19 @@ pub fn can_be_waited_out(group: &Group, view: &View, now: Moment) -> bool {
         && in_force(group, view)
 }
 
-/// By when a silent primary accepts no more writes, if its standbys are taken away from it now: when it has noticed that
-/// they are gone, and its witness too where that alone would keep it open.
+/// When a silent primary refuses writes at the latest if its standbys are detached now: when it has noticed
+/// that they are gone, and its witness too if the witness alone would keep it open.
 pub(super) fn shut_by(group: &Group, view: &View, now: Moment) -> Moment {
     let soon = now.after(TAKING_AWAY);
-    let Some(primary) = guarded(group) else { return soon.after(view.times.passive_bound) };
+    let Some(primary) = guarded(group) else { return soon.after(view.passive_bound(group)) };
     let answering =
         in_quorum(group, primary, view).filter(|m| answers(group, &m.name, view, now)).count() as u64;
     let standbys_suffice = all(group, primary, view).saturating_sub(answering) < primary.fence.min_replicas;
     let last = if standbys_suffice { soon } else { soon.max(lease::witness_over_at(group, view)) };
-    last.after(view.times.passive_bound)
+    last.after(view.passive_bound(group))
 }
 
-/// The members of the fence quorum that answer and were not taken away yet.
+/// The members of the fence quorum that answer and are not detached yet.
 pub fn to_take_away<'a>(
     group: &'a Group,
     t: &'a Transition,
@@ -50,14 +52,14 @@ pub fn to_take_away<'a>(
     members.filter(move |m| answers(group, &m.name, view, now) && taken_away(t, &m.name, view).is_none())
 }
 
-/// The proof that the primary has been waited out, once it is one.
+/// The proof that the passive bound of the primary has expired, once it has.
 pub fn expired(group: &Group, t: &Transition, view: &View, now: Moment) -> Option<Proof> {
     let primary = guarded(group)?;
     let gates_over_at = lease::gates_over_at(group, t, view);
     if now < gates_over_at || !in_force(group, view) {
         return None;
     }
-    let noticed = |since: Moment| now >= since.after(view.times.passive_bound);
+    let noticed = |since: Moment| now >= noticed_by(group, view, since);
     let mut evidence = vec![Evidence {
         observer: None,
         member: primary.member.clone(),
@@ -71,7 +73,7 @@ pub fn expired(group: &Group, t: &Transition, view: &View, now: Moment) -> Optio
             evidence.push(Evidence { observer: None, member: member.name.clone(), finding });
         }
     }
-    // What a node says of its gates says nothing of its witness.
+    // A node that reports its gates closed may still keep its witness attached.
     if witnessed(group, view) && noticed(lease::witness_over_at(group, view)) {
         gone += 1;
     }
@@ -80,11 +82,16 @@ pub fn expired(group: &Group, t: &Transition, view: &View, now: Moment) -> Optio
     (undetached < min_replicas).then_some(Proof::Expired { evidence, min_replicas, undetached })
 }
 
-/// When, at the earliest, the next look can find it waited out.
+/// The earliest time at which that proof can exist.
 pub fn expires_at(group: &Group, t: &Transition, view: &View) -> Moment {
     let over = lease::gates_over_at(group, t, view);
     let taken = group.spec.members.iter().filter_map(|m| taken_away(t, &m.name, view)).max();
-    taken.map_or(over, |at| over.max(at.after(view.times.passive_bound)))
+    taken.map_or(over, |at| over.max(noticed_by(group, view, at)))
+}
+
+/// When the primary has noticed the loss of a replica that was detached at `gone`.
+fn noticed_by(group: &Group, view: &View, gone: Moment) -> Moment {
+    busy::notices_from(group, view, gone).after(view.passive_bound(group))
 }
 
 fn guarded(group: &Group) -> Option<&Primary> {
@@ -92,8 +99,8 @@ fn guarded(group: &Group) -> Option<&Primary> {
     (group.spec.fence == FencePolicy::Witness && primary.fence.min_replicas > 0).then_some(primary)
 }
 
-/// The members that the primary may count: its quorum, and whoever was attached by its last answer, as one is that has only
-/// just become a member.
+/// The members that the primary may count as replicas: its fence quorum, and each member that was attached at
+/// its last answer, such as one that was added to the group only just now.
 fn in_quorum<'a>(
     group: &'a Group,
     primary: &'a Primary,
@@ -105,7 +112,8 @@ fn in_quorum<'a>(
     others.filter(move |m| primary.fence.replicas.contains(&m.name) || counted(m))
 }
 
-/// Whether a witness may be attached: one is appointed now, or a node said that it was one under this epoch.
+/// Whether a witness may be attached: one is appointed, or a node reported itself attached as the witness in
+/// this epoch.
 fn witnessed(group: &Group, view: &View) -> bool {
     let Some(primary) = &group.primary else { return false };
     let name = &group.spec.name;
@@ -113,34 +121,35 @@ fn witnessed(group: &Group, view: &View) -> bool {
         || view.witnesses.iter().any(|((g, _), r)| g == name && r.epoch == primary.epoch && r.attached)
 }
 
-/// All that the primary may count: its quorum, its witness, strangers, and who was of its quorum until it was taken out of
-/// the group: that is not refused yet, and may attach again.
+/// All replicas that the primary may count: its fence quorum, its witness, replicas that are not members, and
+/// members that were removed from the group. The primary does not refuse a removed member yet, so it may
+/// attach again.
 fn all(group: &Group, primary: &Primary, view: &View) -> u64 {
     let members = in_quorum(group, primary, view).count() as u64;
     let removed =
         primary.fence.replicas.iter().filter(|name| group.spec.member(name).is_none()).count() as u64;
-    members + u64::from(witnessed(group, view)) + strangers(group, view) + removed
+    members + u64::from(witnessed(group, view)) + unmanaged_replicas(group, view) + removed
 }
 
 /// Replicas that the primary counts and that are neither members nor its witness, by its last answer.
-pub fn strangers(group: &Group, view: &View) -> u64 {
+pub fn unmanaged_replicas(group: &Group, view: &View) -> u64 {
     let Some((_, status)) = view.last_of_primary(group) else { return 0 };
     let witness = witnessed(group, view) && counts_witness(group, status);
     beside_members(group, status).count() as u64 - u64::from(witness)
 }
 
-/// Replicas that a member counts by its own account and that are none of ours. A witness of ours acknowledges nothing.
-pub(crate) fn foreign(group: &Group, status: &MemberStatus) -> u64 {
+/// Replicas that a server counts and that are neither members nor witnesses. A witness acknowledges no data.
+pub(crate) fn unmanaged_in(group: &Group, status: &MemberStatus) -> u64 {
     beside_members(group, status).filter(|replica| replica.offset_bytes > 0).count() as u64
 }
 
-/// Whether one of those whom a primary counts may be our witness, which acknowledges nothing but that it lives: any
-/// other replica acknowledges what it has.
+/// Whether one of the replicas that a primary counts may be the witness. The witness always acknowledges
+/// offset 0; any other replica acknowledges the data that it has.
 pub(super) fn counts_witness(group: &Group, status: &MemberStatus) -> bool {
     beside_members(group, status).any(|replica| replica.offset_bytes == 0)
 }
 
-/// Replicas that a primary counts and that are no members.
+/// Replicas that a primary counts and that are not members.
 fn beside_members<'a>(
     group: &'a Group,
     status: &'a MemberStatus,
@@ -148,12 +157,13 @@ fn beside_members<'a>(
     status.counted().filter(|r| !group.spec.members.iter().any(|m| r.is_at(&m.address)))
 }
 
-/// Whether the committed number was in force by the last answer; with no answer it is, by the order of commit and set.
+/// Whether the committed `min_replicas` was in force at the primary's last answer. Without an answer it is:
+/// the primary gets a higher number before it is committed, and a lower one after.
 fn in_force(group: &Group, view: &View) -> bool {
     let Some(primary) = &group.primary else { return true };
     let (group_name, member) = (group.spec.name.clone(), primary.member.clone());
     let set = ActionKey { group: group_name, epoch: primary.epoch, member, word: "set_fence" };
-    // An answer from before it was set, and read back, says nothing.
+    // An answer from before the number was set and read back does not count.
     let last = view.last_of_primary(group).filter(|(at, _)| view.done.get(&set).is_none_or(|set| at > set));
     last.is_none_or(|(_, status)| status.min_replicas >= primary.fence.min_replicas && status.notices_silence)
 }
@@ -162,7 +172,7 @@ fn answers(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool
     view.freshest(&group.spec.name, member).is_some_and(|(at, _)| now.since(at) <= CURRENT_WITHIN)
 }
 
-/// Since when this leader knows that the member was taken away in this transition.
+/// Since when this leader knows that the member is detached in this transition.
 fn taken_away(t: &Transition, member: &MemberName, view: &View) -> Option<Moment> {
     let of = |word| ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), word };
     view.done.get(&of("detach")).copied()

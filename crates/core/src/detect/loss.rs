@@ -1,44 +1,51 @@
-//! What would be lost, by estimate, if a candidate took over now.
+//! Estimates how much data a failover to a candidate would lose.
 //!
-//! The last sample of the primary's offset is grown by twice the highest rate of the last ten seconds up to its end:
-//! a burst may have begun within the interval that the rate was taken over. On
-//! top comes one turn of the primary's event loop: replies are written before the replication stream, so a killed
-//! Redis may have answered that much which nobody received. Of a primary that nobody watched for long enough to know its
-//! rate, all that it has written since its promotion is taken for what it writes in a second; and it is written to no
-//! less than the primary before it was, because its clients are the same. Where nobody has watched that one either, a
-//! silence of a second or more leaves the amount unknown; and so does that of a group's first primary that has served for less
-//! than a second. Clients may find a primary seconds after it was opened: for ten it is taken to be written to no less than the one
-//! before it was, and what it had written by its last answer since it was opened is a rate too.
+//! The primary's last reported offset grows by twice the highest rate of the last ten seconds until the
+//! primary ended: a burst may have begun within the interval over which the rate was measured. One turn of
+//! the primary's event loop is added. Redis writes replies before the replication stream, so a killed server
+//! may have acknowledged that much without sending it to any replica.
+//!
+//! The rate is unknown if no node watched the primary for long enough:
+//! - All that the primary has written since its promotion then counts as what it writes in one second.
+//! - Its rate is at least that of the previous primary, because the clients are the same.
+//! - If that rate is unknown too, the loss is unknown after a silence of one second or more.
+//!
+//! After such a silence the loss is also unknown for a group's first primary that had accepted writes for
+//! less than a second. Clients may find a new primary only after some seconds. So for its first ten seconds
+//! its rate is at least that of the previous primary, and at least its own average since it began to accept
+//! writes.
 
+use super::busy;
 use crate::view::{MemberStatus, StreamRate, View};
 use crate::{Group, GroupKind, Loss, Moment};
 use std::time::Duration;
 
-/// Bytes of the stream that one client can be ahead by within a turn of the event loop.
+/// Bytes of the stream that one client can write within one turn of the event loop.
 const TURN_BYTES_PER_CLIENT: u64 = 256;
-/// How long a turn of the event loop may be.
+/// The longest turn of the event loop that the estimate allows for.
 const TURN: Duration = Duration::from_millis(10);
-/// What a primary wrote in its first moments says nothing of what it writes in a silence this long.
+/// After a silence this long, what a primary wrote in its first moments no longer predicts its writes.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(1);
-/// After so long the rate of a group's first primary is that of its clients.
+/// After this time the measured rate of a group's first primary is that of its clients.
 const BEGINS_FOR: Duration = Duration::from_secs(1);
 
-/// What one turn of the event loop may have answered that was sent to nobody.
+/// What the primary may have acknowledged in its last turn of the event loop and sent to no replica.
 pub fn residue(group: &Group, view: &View) -> Loss {
     if group.primary.is_none() {
         return Loss::Exact(0);
     }
     let Some((_, last)) = view.last_of_primary(group) else { return Loss::Unknown };
-    Loss::AtMost(turn(group, view, last))
+    Loss::AtMost(last_turn(group, view, last))
 }
 
-/// The estimate for a candidate that reaches to `reach_bytes`; the primary ended at `end`, or is taken as of now.
+/// The loss if a candidate takes over whose data reaches `reach_bytes`. The primary accepts writes until
+/// `end`.
 pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Loss {
     if group.primary.is_none() {
         return Loss::Exact(0);
     }
     let Some((at, last)) = view.last_of_primary(group) else { return Loss::Unknown };
-    let since = end.since(at);
+    let since = end.since(at).saturating_sub(busy::served_nobody_for(group, view, at));
     if since >= UNKNOWN_AFTER && was_lost_at_once(group, view) {
         return Loss::Unknown;
     }
@@ -50,14 +57,14 @@ pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment
             written.max(per(before.unwrap_or(0), since))
         }
     };
-    // It may have answered last before it had read a tail to its end and was promoted.
+    // The last answer may be older than the promotion: the member may still have been reading the tail.
     let start_bytes = group.primary.as_ref().map_or(0, |p| p.lineage.start.offset_bytes);
     let written = last.offset_bytes.max(start_bytes).saturating_add(grown).max(copied(group, view));
     let behind = written.saturating_sub(reach_bytes);
     Loss::AtMost(behind.saturating_add(turn(group, view, last)))
 }
 
-/// Up to where anybody has a copy of what it wrote.
+/// The highest offset up to which the witness or another node has a copy of the primary's stream.
 fn copied(group: &Group, view: &View) -> u64 {
     let replid = group.primary.as_ref().map(|p| &p.lineage.start.replid);
     let by_witness = view.witness(group).filter(|(_, report)| report.replid.as_ref() == replid);
@@ -68,46 +75,64 @@ fn copied(group: &Group, view: &View) -> u64 {
 fn turn(group: &Group, view: &View, last: &MemberStatus) -> u64 {
     let unwatched = || written(group, last).max(per(rate_before(group, view).unwrap_or(0), TURN));
     let of_rate = rate(group, view).map_or_else(unwatched, |rate| per(rate, TURN));
-    of_rate.max(last.clients.saturating_mul(TURN_BYTES_PER_CLIENT))
+    of_rate.max(of_clients(last))
 }
 
-/// Bytes a second that it may have grown by since; none where nobody has watched it for long enough.
+fn of_clients(last: &MemberStatus) -> u64 {
+    last.clients.saturating_mul(TURN_BYTES_PER_CLIENT)
+}
+
+/// The last turn of a primary that ended right after its last answer. The highest rate of ten seconds may
+/// come from one large value, so a turn writes no more than the primary wrote in the whole second before it.
+fn last_turn(group: &Group, view: &View, last: &MemberStatus) -> u64 {
+    let turn = turn(group, view, last);
+    let Some(before) = view.offset_a_second_before(group).filter(|_| rate(group, view).is_some()) else {
+        return turn;
+    };
+    let written_to = last.offset_bytes.max(copied(group, view));
+    // A client may have connected since the last answer.
+    let at_least = of_clients(last).max(TURN_BYTES_PER_CLIENT);
+    turn.min(written_to.saturating_sub(before).max(at_least))
+}
+
+/// The rate to extrapolate with, in bytes a second. None if no node watched the primary for long enough.
 fn rate(group: &Group, view: &View) -> Option<u64> {
     if group.spec.kind != GroupKind::Redis {
-        // What has no stream does not grow.
+        // Only a Redis primary has a stream that grows.
         return Some(0);
     }
     let watched = view.rate_of_primary(group)?;
     Some(watched.max(rate_of_young(group, view)).saturating_mul(2))
 }
 
-/// Bytes a second that one is taken to be written to that was opened lately: whoever watched it for long enough may have done
-/// so before its clients came. 0 of an older one.
+/// The lowest rate to assume for a primary that began to accept writes less than ten seconds ago, in bytes a
+/// second: the nodes may have watched it before its clients came. 0 for an older primary.
 fn rate_of_young(group: &Group, view: &View) -> u64 {
     let Some((at, last)) = view.last_of_primary(group) else { return 0 };
     let Some(time) = served(group, view, at).filter(|time| *time <= StreamRate::PEAK_OF) else { return 0 };
-    // The history of a first primary that had been promoted before, by others, began then.
+    // A group's first primary may have been promoted before the group was configured. Its lineage began at
+    // that time.
     let previous = group.primary.as_ref().and_then(|p| p.lineage.previous.as_ref());
     let adopted = previous.is_some() && group.promotion().is_some_and(|t| t.from.is_none());
     let since_open = if adopted || time < BEGINS_FOR { 0 } else { over(written(group, last), time) };
     since_open.max(view.rate_of_any_primary(group).unwrap_or(0))
 }
 
-/// Bytes a second that the primary before it grew by at most, taken twice as well; none where that is not known either.
+/// Twice the highest rate of the previous primary, in bytes a second. None if that is unknown too.
 fn rate_before(group: &Group, view: &View) -> Option<u64> {
     view.rate_of_any_primary(group).map(|rate| rate.saturating_mul(2))
 }
 
-/// Whether it was idle until a moment before it answered last, because it was made the group's first primary then: its rate
-/// has the time in it in which nobody wrote.
+/// Whether the group's first primary gave its last answer within a second after it began to accept writes.
+/// Its measured rate is too low then: it includes time in which no client wrote.
 pub(crate) fn was_lost_at_once(group: &Group, view: &View) -> bool {
     let first = group.promotion().is_some_and(|t| t.from.is_none());
     let served = || view.last_of_primary(group).and_then(|(at, _)| served(group, view, at));
     group.spec.kind == GroupKind::Redis && first && served().is_some_and(|time| time < BEGINS_FOR)
 }
 
-/// How long it had been open when it answered at `at`. What an earlier leader put on record is dated by wall clocks: none where
-/// they cannot agree.
+/// How long the primary had accepted writes when it answered at `at`. Where an earlier leader recorded the
+/// start, that is a wall-clock time: none if the clocks of the two leaders disagree.
 fn served(group: &Group, view: &View, at: Moment) -> Option<Duration> {
     let seen = view.primary_since.get(&group.spec.name).filter(|since| **since > view.leading_since);
     if let Some(since) = seen {
@@ -122,8 +147,9 @@ fn served(group: &Group, view: &View, at: Moment) -> Option<Duration> {
     Some((until_led + at.since(view.leading_since)).saturating_sub(view.leading_since.since(at)))
 }
 
-/// All that it has written since it was promoted: taken for what it writes in a second, or in a turn, where its rate is not
-/// known. Of one that was promoted a moment ago that is little; of an old one more than a budget allows.
+/// All bytes that the primary has written since its promotion. Where its rate is unknown they count as
+/// written in one second, or in one turn. That is little for a new primary, and more than any loss budget for
+/// an old one.
 fn written(group: &Group, last: &MemberStatus) -> u64 {
     group.primary.as_ref().map_or(0, |p| last.offset_bytes.saturating_sub(p.lineage.start.offset_bytes))
 }

@@ -1,10 +1,12 @@
-//! From what the nodes saw of a member to one verdict, with the evidence for it.
+//! Turns what the nodes saw of a member into one verdict, with its evidence.
 //!
-//! Two ways lead to "down". Certain death needs no timeout: the member's process is known to be gone, or the kernels of
-//! a quorum of sites saw its connection end by EOF and a new one refused, and its standbys lost their links. Silence
-//! needs `down_after` and a quorum of sites. Where findings disagree the slow road is taken: a fresh answer from
-//! anywhere outweighs older news of death. A reset is no sign of death, because a firewall resets.
+//! A member can be down in two ways. Certain death needs no timeout: a node saw the process exit, or the
+//! kernels of a quorum of sites saw the connection end by EOF and a new one refused, and the standbys lost
+//! their links. Silence needs `down_after` and a quorum of sites. If findings disagree, only silence counts:
+//! a recent answer to any node outweighs an older report of death. A reset does not prove death, because
+//! firewalls reset connections too.
 
+mod busy;
 mod candidate;
 mod death;
 mod endpoint;
@@ -13,15 +15,16 @@ mod loss;
 mod rescue;
 mod silence;
 
+pub(crate) use busy::busy_since;
 pub(crate) use candidate::promoted_out_of;
 pub use candidate::{Candidate, candidates, why_not};
 pub use endpoint::{candidate as endpoint, gates_shut, nothing_leads};
-pub(crate) use fence::foreign;
-pub use fence::{can_be_waited_out, expired, expires_at, strangers, to_take_away};
+pub(crate) use fence::unmanaged_in;
+pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas};
 pub use loss::residue;
 pub(crate) use loss::{estimate, was_lost_at_once};
 pub use rescue::{
-    Tail, Until, copied_to, copy, expected as loss, holder_is_missing, tail, witness_is_unheard,
+    Tail, Until, copied_to, copy, copy_node_is_missing, expected_loss, tail, witness_is_silent,
     witness_saw_the_end, witness_stalls,
 };
 pub(crate) use silence::answered;
@@ -33,26 +36,28 @@ use std::time::Duration;
 /// An observation older than this says nothing about now.
 pub const CURRENT_WITHIN: Duration = Duration::from_millis(500);
 
-/// An observation from another site may have been made before a promotion and arrive after it: that a new primary
-/// answers as a replica counts only after so long.
+/// An observation from another site may be made before a promotion and arrive after it. So a new primary
+/// counts as demoted only if it still answers as a replica after this time.
 const PROMOTION_SHOWS_WITHIN: Duration = Duration::from_millis(500);
 
-/// How a member is.
+/// The health of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
     /// It answers.
     Up,
-    /// Some do not see it, but not a quorum of sites, or not for long enough.
+    /// Some nodes get no answer, but not at a quorum of sites, or not for long enough.
     Suspected,
     /// A quorum of sites has had no answer for longer than `down_after`.
     Silent,
+    /// It works on one command and answers no client until that ends. A node on its host reports this.
+    Busy,
     /// Its process is certainly gone.
     Dead,
-    /// It answers, but as another process than the one that was made primary: said of the primary only.
+    /// Only of a primary: it answers, but as another process than the one that was promoted.
     Restarted,
-    /// It answers as a replica: said of the primary only.
+    /// Only of a primary: it answers as a replica.
     Demoted,
-    /// Nobody has reported on it yet.
+    /// No node has reported on it yet.
     Unseen,
 }
 
@@ -63,6 +68,7 @@ impl Health {
             Health::Up => "up",
             Health::Suspected => "suspected",
             Health::Silent => "silent",
+            Health::Busy => "busy",
             Health::Dead => "dead",
             Health::Restarted => "restarted",
             Health::Demoted => "demoted",
@@ -71,43 +77,47 @@ impl Health {
     }
 }
 
-/// How a member is, and why we say so.
+/// The health of a member, and the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// In one word.
+    /// The health, in one word.
     pub health: Health,
-    /// What was seen that speaks against it.
+    /// The findings that speak against the member.
     pub evidence: Vec<Evidence>,
-    /// When it was first seen to be wrong; none while it is up.
+    /// When the trouble was first seen; none while the member is up.
     pub since: Option<Moment>,
 }
 
-/// How a member of a group is, at `now`.
+/// The verdict on a member of a group at `now`.
 pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> Verdict {
     let name = &group.spec.name;
     let primary = group.primary.as_ref().filter(|p| p.member == *member);
     if view.of(name, member).next().is_none() {
         return Verdict { health: Health::Unseen, evidence: vec![], since: None };
     }
-    // Of an endpoint nothing is certain: a refused connection is a restart as well, and its gates are its only fence.
+    // Death is never certain for an endpoint: a refused connection may also mean a restart, and gates are its
+    // only fence.
     let certain = (group.spec.kind == GroupKind::Redis).then(|| death::certain(group, member, view, now));
     if let Some(dead) = certain.flatten() {
         return dead;
     }
     let down_after = Duration::from_millis(group.spec.down_after_ms);
     let redis_primary = primary.filter(|_| group.spec.kind == GroupKind::Redis);
-    // One look at another process is certain, whatever the other sites have not heard for so long.
+    // One recent answer of another process proves a restart, even if other sites have had no answer for long.
     let met = view.freshest(name, member).filter(|(at, _)| current(*at, now));
     if let Some(restarted) = redis_primary.zip(met).and_then(|(p, (at, status))| restarted(p, status, at)) {
         return restarted;
     }
     let silence = silence::of(name, member, view, now, down_after);
+    let answer =
+        view.freshest(name, member).filter(|(at, _)| now.since(*at) <= CURRENT_WITHIN.max(down_after));
+    if let Some(since) = busy_since(name, member, view, now).filter(|_| answer.is_none()) {
+        return Verdict { health: Health::Busy, evidence: silence.evidence, since: Some(since) };
+    }
     if silence.quorum {
         let health = if silence.excused { Health::Suspected } else { Health::Silent };
         return Verdict { health, evidence: silence.evidence, since: silence.since };
     }
-    let answer =
-        view.freshest(name, member).filter(|(at, _)| now.since(*at) <= CURRENT_WITHIN.max(down_after));
     match (answer, redis_primary) {
         (Some((at, status)), Some(primary)) => {
             as_primary(primary, known_since(group, view), status, at, silence)
@@ -117,7 +127,7 @@ pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
     }
 }
 
-/// The primary answers: is it still the one that was promoted?
+/// The verdict on a primary that answers. It may not be the process that was promoted.
 fn as_primary(
     primary: &Primary,
     known_since: Moment,
@@ -134,7 +144,7 @@ fn as_primary(
     Verdict { health: Health::Up, evidence: silence.evidence, since: None }
 }
 
-/// It answers as another process than the one that was promoted.
+/// The verdict `Restarted` if another process answers than the one that was promoted.
 fn restarted(primary: &Primary, status: &MemberStatus, at: Moment) -> Option<Verdict> {
     let finding = || Finding::Restarted { run_id: status.run_id.clone() };
     let other = status.run_id != primary.lineage.run_id;
@@ -151,12 +161,12 @@ pub(crate) fn known_since(group: &Group, view: &View) -> Moment {
     view.primary_since.get(&group.spec.name).copied().unwrap_or(view.leading_since)
 }
 
-/// Whether an observation still says something about now.
+/// Whether an observation is recent enough to count.
 fn current(at: Moment, now: Moment) -> bool {
     now.since(at) <= CURRENT_WITHIN
 }
 
-/// What one observation of a member that is down says, in words of evidence.
+/// The findings in one observation of a member that is down.
 fn findings(reach: &Reach, silent: Duration) -> Vec<Finding> {
     use crate::view::{ConnectFailure, LinkEnd};
     let Reach::Down { ended, connect, exited_pid, .. } = reach else { return vec![] };

@@ -1,5 +1,5 @@
-//! What the witness's tail, or a copy of it at another site, is worth to a candidate, and what a failover would lose
-//! with it.
+//! How much of the tail a candidate can read from the witness, or from a copy at another site; and what a
+//! failover loses with it.
 
 use super::{CURRENT_WITHIN, Candidate, fence, loss};
 use crate::view::{LinkEnd, View};
@@ -7,23 +7,23 @@ use crate::{Group, Loss, MemberName, Moment, NodeId};
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// A node that is unheard for longer is taken to be gone.
+/// A node that has not reported for longer than this counts as gone.
 const STALLS_FOR: Duration = Duration::from_secs(2);
 
-/// What a candidate can have of the tail.
+/// How much of the tail a candidate can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// Nothing: there is none, its node is not heard, or it does not join what the candidate holds.
+    /// Nothing: there is no tail, its node does not report, or it does not join the data of the candidate.
     None,
-    /// The candidate holds all of it already, and the stream has ended.
+    /// The candidate already has all of it, and the stream has ended.
     Held,
-    /// It can be read from that node.
+    /// The candidate can read it from that node.
     At(NodeId),
 }
 
 impl Tail {
     /// The node to read it from.
-    pub fn holder(self) -> Option<NodeId> {
+    pub fn node(self) -> Option<NodeId> {
         match self {
             Tail::At(node) => Some(node),
             Tail::None | Tail::Held => None,
@@ -31,8 +31,8 @@ impl Tail {
     }
 }
 
-/// What `to` can have of the present primary's stream: from its witness, or from whoever copied it to another site,
-/// where the witness is gone or knows of less.
+/// How much of the present primary's stream `to` can read: from the witness; or from the node that keeps a
+/// copy at another site, if the witness is gone or has less.
 pub fn tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {
     let witness = view.witness(group);
     let by_witness = of_witness(group, view, to, now);
@@ -62,8 +62,8 @@ fn of_witness(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail 
     }
 }
 
-/// The copy of the stream beside the witness's that has most of it, beyond what `to` holds, and where that ends. It is not
-/// known to be all that the primary sent.
+/// The longest copy of the stream, besides that of the witness, that joins the data of `to`: its node and its
+/// end. The primary may have sent more.
 pub fn copy(group: &Group, view: &View, to: &MemberName, now: Moment) -> Option<(NodeId, u64)> {
     let primary = group.primary.as_ref()?;
     let (_, status) = view.freshest(&group.spec.name, to)?;
@@ -76,36 +76,36 @@ pub fn copy(group: &Group, view: &View, to: &MemberName, now: Moment) -> Option<
     joining.map(|(node, copy)| (node, copy.end)).max_by_key(|(node, end)| (*end, Reverse(*node)))
 }
 
-/// Up to where a node copied the stream; 0 where it has no copy.
+/// The offset up to which a node copied the stream; 0 if it has no copy.
 pub fn copied_to(group: &Group, view: &View, node: NodeId) -> u64 {
     let of_node = view.copies(group).filter(|(id, _)| *id == node);
     of_node.map(|(_, copy)| copy.end).max().unwrap_or(0)
 }
 
-/// Whether replies may have been let go on the word of a node that cannot be asked for the stream now.
-pub fn holder_is_missing(group: &Group, view: &View, now: Moment) -> bool {
-    let Some(node) = group.primary.as_ref().and_then(|p| p.holder.filter(|_| !p.degraded)) else {
+/// Whether gates may have passed on replies that rely on the remote copy while its node does not report now.
+pub fn copy_node_is_missing(group: &Group, view: &View, now: Moment) -> bool {
+    let Some(node) = group.primary.as_ref().and_then(|p| p.copy_node.filter(|_| !p.degraded)) else {
         return false;
     };
-    view.holder(group).is_none() || !heard(view, node, now)
+    view.copy_node(group).is_none() || !heard(view, node, now)
 }
 
-/// Whether the witness cannot be asked for the stream now, for all that is known.
-pub fn witness_is_unheard(group: &Group, view: &View, now: Moment) -> bool {
+/// Whether the group has a witness and its node does not report now.
+pub fn witness_is_silent(group: &Group, view: &View, now: Moment) -> bool {
     let witness = group.primary.as_ref().and_then(|primary| primary.witness);
     witness.is_some_and(|node| !heard(view, node, now))
 }
 
-/// The same of one that was heard a moment ago.
+/// Whether the witness stopped reporting at most two seconds ago.
 pub fn witness_stalls(group: &Group, view: &View, now: Moment) -> bool {
     let witness = group.primary.as_ref().and_then(|primary| primary.witness);
     let heard_at = witness.and_then(|node| view.heard.get(&node));
-    heard_at.is_some_and(|at| now.since(*at) <= STALLS_FOR) && witness_is_unheard(group, view, now)
+    heard_at.is_some_and(|at| now.since(*at) <= STALLS_FOR) && witness_is_silent(group, view, now)
 }
 
-/// Whether the end of the witness's connection is that of the process, so that it has all that the process ever sent. A
-/// connection that was closed while the process lived on, as a fence does, ends in the same way: then the last answer
-/// counts nobody beside the members, or is further than the witness.
+/// Whether the witness has all that the primary's process ever sent, because its connection ended with the
+/// process. A fence also ends the connection by EOF, while the process lives on. Then the primary's last
+/// answer counts no replica besides the members, or its offset is higher than that of the witness.
 pub fn witness_saw_the_end(group: &Group, view: &View) -> bool {
     let report = view.witness(group).map(|(_, report)| report);
     let Some(report) = report.filter(|r| r.ended == Some(LinkEnd::Eof)) else { return false };
@@ -117,19 +117,25 @@ fn heard(view: &View, node: NodeId, now: Moment) -> bool {
     view.heard.get(&node).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN)
 }
 
-/// How long the primary went on, for all that is known.
+/// Until when the primary may have accepted writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// Its process is gone, or another answers: it was last known to be open then.
+    /// Its process is gone, or another one answers. It was last known to accept writes at this time.
     Gone(Moment),
-    /// It is only silent, and goes on until it notices that it is alone.
+    /// It is only silent, and accepts writes until it notices that its replicas are gone.
     Notices,
-    /// It was shut by then at the latest, and may have been served by clients to the end.
+    /// It refuses writes since this time at the latest, and may have served clients until then.
     Shut(Moment),
 }
 
-/// What would be lost if `candidate` took over, the tail read.
-pub fn expected(group: &Group, view: &View, candidate: &Candidate<'_>, until: Until, now: Moment) -> Loss {
+/// What a failover to `candidate` loses after the candidate has read the tail.
+pub fn expected_loss(
+    group: &Group,
+    view: &View,
+    candidate: &Candidate<'_>,
+    until: Until,
+    now: Moment,
+) -> Loss {
     let (ended, gone) = match until {
         Until::Gone(at) => (at, true),
         Until::Notices => (fence::shut_by(group, view, now), false),
@@ -140,7 +146,7 @@ pub fn expected(group: &Group, view: &View, candidate: &Candidate<'_>, until: Un
     if let Tail::At(node) = tail
         && witness.is_none_or(|(witness, _)| witness != node)
     {
-        // Its end is not that of the stream, and nothing says when its last byte was sent.
+        // The end of the copy is not the end of the stream, and the time of its last byte is unknown.
         let reach_bytes = candidate.reach_bytes.max(copied_to(group, view, node));
         return loss::estimate(group, view, reach_bytes, ended);
     }
@@ -150,7 +156,7 @@ pub fn expected(group: &Group, view: &View, candidate: &Candidate<'_>, until: Un
         _ => candidate.reach_bytes,
     };
     let whole = witness_saw_the_end(group, view);
-    // That its witness hears nothing of a silent one may be a firewall: clients may be served all the while.
+    // A firewall may cut a silent primary off from its witness while clients still reach it.
     match tail {
         Tail::Held | Tail::At(_) if gone && whole => loss::residue(group, view),
         Tail::Held | Tail::At(_) | Tail::None => loss::estimate(group, view, reach, ended),

@@ -1,20 +1,20 @@
 //! Silence: no answer for longer than `down_after`, at a quorum of sites.
 
-use super::{current, findings};
+use super::{busy, current, findings};
 use crate::view::{Observation, Reach, View};
 use crate::{Evidence, GroupName, MemberName, Moment, SiteName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Who has had no answer.
+/// What the nodes say about the silence of a member.
 pub(super) struct Silence {
-    /// Whether a quorum of sites has had none for longer than `down_after`.
+    /// Whether a quorum of sites has had no answer for longer than `down_after`.
     pub(super) quorum: bool,
-    /// Whether that may be our own doing.
+    /// Whether an action of the leader may be the cause.
     pub(super) excused: bool,
-    /// What those who see it down have seen.
+    /// What the nodes saw that get no answer.
     pub(super) evidence: Vec<Evidence>,
-    /// The last answer that anybody had, or since when we look.
+    /// The last answer to any node, or since when the nodes have tried; none without evidence.
     pub(super) since: Option<Moment>,
 }
 
@@ -29,14 +29,16 @@ pub(super) fn of(
     let mut silent: BTreeSet<&SiteName> = BTreeSet::new();
     let mut evidence = Vec::new();
     let mut last_answer: Option<Moment> = None;
+    // A busy server is alive: its silence begins when it is no longer busy.
+    let busy = busy::last(group, member, view).unwrap_or_default();
     for (id, site, o) in view.of(group, member) {
         let answered = answered(o, view);
         last_answer = last_answer.max(Some(answered));
-        // A node that has fallen silent itself has no voice.
+        // Ignore a node that does not report now.
         if !current(o.at, now) {
             continue;
         }
-        let for_so_long = now.since(answered);
+        let for_so_long = now.since(answered.max(busy));
         if for_so_long <= down_after {
             up.insert(site);
         } else {
@@ -55,8 +57,9 @@ pub(super) fn of(
     Silence { quorum, excused, evidence, since }
 }
 
-/// Whether it did something for the leader so lately. That closes the connections of all other nodes, some of which need several
-/// ways between sites until they have an answer again.
+/// Whether the member performed an action of the leader within `down_after`. Such an action closes the
+/// connections of all other nodes, and some of them need several round trips between sites until they get an
+/// answer again.
 fn did_as_told(
     group: &GroupName,
     member: &MemberName,
@@ -68,7 +71,8 @@ fn did_as_told(
     done.map(|(_, at)| *at).any(|at| now.since(at) <= down_after)
 }
 
-/// When it answered a node last, or since when it is looked for in vain: the group may have been configured just now.
+/// When the member last answered this node. If it never did, since when the node has tried: the group may be
+/// new.
 pub(crate) fn answered(o: &Observation, view: &View) -> Moment {
     match &o.reach {
         Reach::Up(_) => o.at,
@@ -84,7 +88,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn a_member_that_nobody_has_met_is_silent_only_since_it_is_looked_for() {
+    fn a_member_that_never_answered_is_silent_down_after_the_first_probe() {
         let (group, member) = (GroupName::new("events").unwrap(), MemberName::new("east").unwrap());
         let site = |name: &str| SiteName::new(name).unwrap();
         let (looked_for, down_after) = (Moment(60_000_000), Duration::from_secs(1));
@@ -93,6 +97,8 @@ mod tests {
             ended: None,
             connect: None,
             exited_pid: None,
+            access: None,
+            busy_since: None,
             detail: String::new(),
         };
         // The leader has led for a minute when the group is configured.

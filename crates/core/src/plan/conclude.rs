@@ -1,4 +1,5 @@
-//! What came of an action, as the commands that say so. The epoch in them makes a late one harmless.
+//! Turns the outcome of an action into the commands that record it. Each carries its epoch, so a late one is
+//! harmless.
 
 use crate::{
     Action, ActionKind, Cause, Command, FencePolicy, FenceQuorum, Group, Loss, MemberName, Outcome, Phase,
@@ -6,7 +7,7 @@ use crate::{
 };
 use std::time::Duration;
 
-/// The commands that an outcome turns into, in order; none where the next observation says it anyway.
+/// The commands that record an outcome, in order; none if the next observation shows it anyway.
 ///
 /// `started` is when the action began, `at` is now, both by the leader's wall clock.
 pub fn conclude(
@@ -22,7 +23,7 @@ pub fn conclude(
     }
     let transition = group.transition.as_ref().filter(|t| t.epoch == action.epoch);
     let Some(transition) = transition else { return vec![] };
-    if let (Outcome::Rescued { end, fetched_bytes, complete, promoted }, Phase::Rescue) =
+    if let (Outcome::TailRecovered { end, fetched_bytes, complete, promoted }, Phase::Rescue) =
         (outcome, transition.phase)
     {
         let promoting = promoted.as_ref().map_or(Duration::ZERO, |(_, took)| *took);
@@ -54,7 +55,7 @@ fn single(
             let ours = *run_id == lineage.run_id
                 && (end.replid == lineage.start.replid || lineage.previous.as_ref() == Some(&end.replid));
             let (end, drained_us) = (ours.then(|| end.clone()), *drained_us);
-            // What a drained candidate has is all there is.
+            // A drained candidate already has the whole stream.
             let rescue = transition.rescue.filter(|_| drained_us.is_none());
             let grown = end.as_ref().filter(|_| drained_us.is_none() && rescue.is_none());
             Some(Command::ConfirmFence {
@@ -79,17 +80,19 @@ fn single(
             | Outcome::Lifted
             | Outcome::Detached
             | Outcome::Killed
-            | Outcome::Rescued { .. }
+            | Outcome::TailRecovered { .. }
             | Outcome::FenceSet { .. }
+            | Outcome::Marked
             | Outcome::Following,
             _,
         ) => None,
     }
 }
 
-/// The promotion, with the fence quorum that came of it.
+/// The promotion, with the fence quorum that resulted from it.
 fn confirm(group: &Group, action: &Action, promoted: &Promoted, at: WallTime) -> Option<Command> {
-    let (ActionKind::Promote(asked) | ActionKind::Rescue { then: Some(asked), .. }) = &action.kind else {
+    let (ActionKind::Promote(asked) | ActionKind::RecoverTail { then: Some(asked), .. }) = &action.kind
+    else {
         return None;
     };
     let refused = |m: &&MemberName| !promoted.refused.contains(*m);
@@ -108,28 +111,31 @@ fn confirm(group: &Group, action: &Action, promoted: &Promoted, at: WallTime) ->
     })
 }
 
-/// The estimate again where the old primary told its end: it wrote on since the intent.
+/// The loss estimate, raised by what the old primary wrote after the intent, if it reported its end.
 fn lost_by(t: &Transition, end: &Position) -> Option<Loss> {
     let known = t.end.as_ref().filter(|known| known.replid == end.replid)?;
     let since = end.offset_bytes.saturating_sub(known.offset_bytes);
     t.lost.bytes().filter(|_| since > 0).map(|lost| Loss::AtMost(lost.saturating_add(since)))
 }
 
-/// Why a fence that was acknowledged leads nowhere: the transition rests on something else than what was found.
+/// Why the transition must be given up although the old primary is fenced: the fence found something else
+/// than expected.
 fn no_way_on(t: &Transition, drained: bool, same_process: bool, drained_us: Option<u64>) -> Option<String> {
     let from = t.from.as_ref().map_or("the primary", |m| m.as_str());
     if !same_process && (drained || t.cause == Cause::Silence) {
-        // What it holds is not what the one before it had accepted: another transition is planned from that.
+        // The new process may lack writes that the previous one accepted. Another transition starts from the
+        // data that it has.
         return Some(format!("{from} is another process now"));
     }
     if t.planned && drained && drained_us.is_none() {
         return Some(format!("{} did not catch up with the old primary in time", t.to));
     }
-    // It is alive, and what it accepted meanwhile is in nobody's hands but its own.
+    // The old primary is alive, and may hold writes that no other member has.
     (t.cause == Cause::Silence && !drained).then(|| format!("{from} answers again"))
 }
 
-/// The fence of a primary was changed and read back: what it refuses leaves the quorum, a higher number is committed.
+/// The fence of a primary was changed and read back. Refused members leave the quorum, and a higher number is
+/// committed.
 fn fence_set(
     group: &Group,
     action: &Action,
@@ -157,15 +163,15 @@ fn rescued(
     complete: bool,
     at: WallTime,
 ) -> Command {
-    let (residue, counted, holder) = match &action.kind {
-        ActionKind::Rescue { residue, lost, holder, .. } => (*residue, *lost, Some(*holder)),
+    let (residue, counted, tail_node) = match &action.kind {
+        ActionKind::RecoverTail { residue, lost, tail_node, .. } => (*residue, *lost, Some(*tail_node)),
         _ => (Loss::Unknown, Loss::Unknown, None),
     };
     let primary = group.primary.as_ref();
-    let relied_on = primary.is_some_and(|p| holder.is_some() && p.holder == holder && !p.degraded);
-    // A primary that lives can end a stream by EOF as well, and went on after that of a former witness.
-    let by_witness = primary.is_some_and(|p| p.witness == holder);
-    let complete = complete && by_witness && matches!(t.proof, Some(Proof::Detached { .. }));
+    let relied_on = primary.is_some_and(|p| tail_node.is_some() && p.copy_node == tail_node && !p.degraded);
+    // A live primary can also end a stream by EOF. It went on after it had ended that of a former witness.
+    let by_witness = primary.is_some_and(|p| p.witness == tail_node);
+    let complete = complete && by_witness && matches!(t.proof, Some(Proof::ProcessDead { .. }));
     let lost = t.short_of(counted, end.offset_bytes);
     let (lost, note) = if complete {
         (

@@ -1,9 +1,10 @@
-//! Groups of endpoints: stateless services that gates lead to.
+//! Plans for groups of endpoints: stateless services to which gates lead.
 //!
-//! The phases are those of every transition, and nothing is done to a member in any of them: the gates follow what is
-//! committed, and they are the fence. There is nothing to rescue and nobody to point elsewhere.
+//! Their transitions have the usual phases, but no phase performs an action on a member. The gates follow the
+//! committed state, and they are the fence. There is no tail to rescue and no standby to point at the new
+//! primary.
 
-use super::fail_over::{Asked, block, nobody, unblock};
+use super::fail_over::{Asked, block, unblock, why_no_candidate};
 use super::{Context, Step, StepKind};
 use crate::detect::{self, Health};
 use crate::{
@@ -13,20 +14,20 @@ use crate::{
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// How long a candidate may leave open whether it answers, once the old primary is shut.
+/// How long the promotion waits for an answer of the candidate once the old primary is fenced.
 const PROMOTE_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     steps_of(c, fail_over)
 }
 
-/// The steps of a group in whose transitions nothing is done to a member; `look_after` is what its primary needs.
+/// The steps of a group whose transitions perform no actions. `look_after` plans what its primary needs.
 pub(super) fn steps_of(
     c: &Context<'_>,
     look_after: fn(&Context<'_>, &Primary) -> Option<(&'static str, Command)>,
 ) -> Vec<Step> {
     let under_way = c.group.transition.as_ref();
-    if let Some(t) = under_way.filter(|t| t.phase.closes_the_door()) {
+    if let Some(t) = under_way.filter(|t| t.phase.refuses_writes()) {
         return one(proceed(c, t));
     }
     if c.group.paused.is_some() {
@@ -43,7 +44,7 @@ fn one(step: Option<(&'static str, Command)>) -> Vec<Step> {
     step.map(|(rule, command)| Step { rule, kind: StepKind::Propose(command) }).into_iter().collect()
 }
 
-/// The most preferred member that answers, once it is known of all that are preferred to it that they do not.
+/// The member with the highest priority that answers. Members of higher priority must be known not to answer.
 fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
     const RULE: &str = "first_primary";
     if !detect::nothing_leads(c.group, c.view, c.now) {
@@ -59,7 +60,7 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
         }
         match detect::verdict(c.group, &m.name, c.view, c.now).health {
             Health::Unseen | Health::Suspected | Health::Up => return None,
-            Health::Silent | Health::Dead | Health::Restarted | Health::Demoted => {}
+            Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {}
         }
     }
     let names: Vec<&str> = preferred.iter().map(|m| m.name.as_str()).collect();
@@ -72,8 +73,15 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Comman
     let verdict = detect::verdict(c.group, &primary.member, c.view, c.now);
     let command = match verdict.health {
         Health::Up => unblock(c),
-        Health::Suspected | Health::Unseen => None,
-        Health::Silent | Health::Dead | Health::Restarted | Health::Demoted => {
+        Health::Suspected | Health::Unseen => {
+            let reason = format!(
+                "{} does not answer, and a quorum of sites has not confirmed that yet",
+                primary.member
+            );
+            c.wait(reason, verdict.since.unwrap_or(c.now), None);
+            None
+        }
+        Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
             if c.group.spec.failover == FailoverMode::Manual {
                 block(c, BlockReason::ManualFailover { member: primary.member.clone() })
             } else if let Some(best) = detect::candidates(c.group, c.view, c.now).first() {
@@ -81,14 +89,14 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Comman
                 let intent = start(c, Some(primary), best.member, asked);
                 Some(Command::StartTransition(Box::new(intent)))
             } else {
-                block(c, BlockReason::NoCandidate { detail: nobody(c) })
+                block(c, BlockReason::NoCandidate { detail: why_no_candidate(c) })
             }
         }
     };
     Some((RULE, command?))
 }
 
-/// The intent that gates lead to `to`.
+/// The intent to make `to` the primary.
 pub(crate) fn start(
     c: &Context<'_>,
     primary: Option<&Primary>,
@@ -122,7 +130,7 @@ fn proceed(c: &Context<'_>, t: &Transition) -> Option<(&'static str, Command)> {
     let (group, epoch, at) = (t.group.clone(), t.epoch, c.wall);
     match t.phase {
         Phase::Fence => fence(c, t).map(|command| ("fence", command)),
-        // A fence that names no tail passes this phase with its own.
+        // The command that ends the fence phase ends this one as well, because there is no tail.
         Phase::Rescue => None,
         Phase::Promote => promote(c, t).map(|command| ("promote", command)),
         Phase::Redirect => Some(("redirect", Command::ConfirmOpen { group, epoch, at })),
@@ -137,19 +145,27 @@ fn proceed(c: &Context<'_>, t: &Transition) -> Option<(&'static str, Command)> {
     }
 }
 
-/// Waits for the gates, or for the end of their leases, which is never far.
+/// Waits until the gates are closed or their leases are over, which never takes long.
 fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
     if let Some(why) = gone(c, t) {
         return Some(give_up(c, t, why));
     }
-    let proof = detect::gates_shut(c.group, t, c.view, c.now).ok()?;
+    let proof = match detect::gates_shut(c.group, t, c.view, c.now) {
+        Ok(proof) => proof,
+        Err(nodes) => {
+            let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
+            c.wait(format!("the gates of {} must close", nodes.join(", ")), phase_since(c), None);
+            return None;
+        }
+    };
     Some(Command::ConfirmFence {
         group: t.group.clone(),
         epoch: t.epoch,
         proof,
         end: None,
         drained_us: None,
-        // One that does not answer served nobody since; one that does, until its gates heard of the intent.
+        // A primary that does not answer has served no client since. One that answers served them until the
+        // intent.
         closed_at: if t.planned { t.started_at } else { t.detected_at },
         rescue: None,
         lost: None,
@@ -167,7 +183,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Option<Command> {
         return Some(give_up(c, t, why));
     }
     let nothing = Position { replid: String::new(), offset_bytes: 0 };
-    // The id of a cluster; an endpoint has none.
+    // The id of a Kafka cluster; an endpoint has none.
     let answer = c.view.freshest(&t.group, &t.to);
     let run_id = answer.map(|(_, status)| status.run_id.clone()).unwrap_or_default();
     Some(Command::ConfirmPromotion {
@@ -180,7 +196,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Option<Command> {
     })
 }
 
-/// Why the candidate will not do, when it has fallen silent.
+/// Why the candidate cannot be promoted, if it has fallen silent.
 fn gone(c: &Context<'_>, t: &Transition) -> Option<String> {
     let silent = detect::verdict(c.group, &t.to, c.view, c.now).health == Health::Silent;
     silent.then(|| format!("{} does not answer any more", t.to))

@@ -1,17 +1,22 @@
 //! The primary is down: start a failover, or say why not.
 
-use super::{Context, Step, StepKind, door};
+pub(super) mod busy;
+
+use self::busy::Course;
+use super::{Context, Step, StepKind, write_access};
 use crate::detect::{self, Candidate, Health, Tail, Until, Verdict};
 use crate::{
-    BlockReason, Cause, Command, Durability, FailoverMode, FencePolicy, Loss, Moment, Position, Primary,
-    Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
+    BlockReason, Cause, Command, Durability, FailoverMode, FencePolicy, Hindrance, Loss, Moment, Position,
+    Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
 };
 use std::time::Duration;
 
 const RULE: &str = "fail_over";
-/// After a failover for silence was rolled back, because the primary answered after all, the next waits so long.
+/// After a failover for silence was rolled back because the primary answered again, the next one waits this
+/// long.
 const HOLD_OFF: Duration = Duration::from_secs(5);
-/// How long the node on whose word replies were let go may stay unheard before a dead primary is replaced without.
+/// Replies may have relied on a node's copy of the stream. If that node is silent, the failover of a dead primary
+/// waits this long for it.
 const HOLDER_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
@@ -26,13 +31,14 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     step.map(|command| Step { rule: RULE, kind: StepKind::Propose(command) }).into_iter().collect()
 }
 
-/// The primary stays shut while nothing has ended what another member accepts, or may accept before the first one was open.
+/// Reports the member that keeps the primary from accepting writes: one that accepts writes itself; or one
+/// that does not answer and may accept them, while the group's first primary has not accepted writes yet.
 pub(super) fn say_who_keeps_it_shut(c: &Context<'_>) -> Option<Command> {
-    if let Some(member) = door::unseen_shut(c) {
+    if let Some(member) = write_access::never_fenced(c) {
         let detail = format!("{} does not answer and may accept writes", member.name);
         return block(c, BlockReason::NoFirstPrimary { detail });
     }
-    match door::held_by(c) {
+    match write_access::other_writer(c) {
         Some(member) => block(c, BlockReason::FenceUnproven { member: member.name.clone() }),
         None => unblock(c),
     }
@@ -58,10 +64,35 @@ enum Decision {
 fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     let (cause, proof) = match (verdict.health, c.group.spec.fence) {
         (Health::Up, _) => return Decision::Healthy,
-        (Health::Suspected | Health::Unseen, _) => return Decision::Wait,
-        (Health::Dead, _) => (Cause::Death, Some(Proof::Detached { evidence: verdict.evidence.clone() })),
+        (Health::Suspected | Health::Unseen, _) => {
+            let reason = format!(
+                "{} does not answer, and a quorum of sites has not confirmed that yet",
+                primary.member
+            );
+            c.wait(reason, verdict.since.unwrap_or(c.now), None);
+            return Decision::Wait;
+        }
+        (Health::Busy, _) => match busy::course(c, primary, verdict.since.unwrap_or(c.now)) {
+            Course::Wait => {
+                busy::wait(c, &primary.member, verdict.since.unwrap_or(c.now));
+                return Decision::Wait;
+            }
+            Course::Tell(reason) => return Decision::Block(reason),
+            Course::End => (Cause::Silence, None),
+        },
+        (Health::Dead, _) => (Cause::Death, Some(Proof::ProcessDead { evidence: verdict.evidence.clone() })),
+        (Health::Silent, _) if busy::may_be_unreported(c, primary) => {
+            let reason = format!("the nodes beside {} have not reported to this leader yet", primary.member);
+            c.wait(reason, c.view.leading_since, None);
+            return Decision::Wait;
+        }
         (Health::Silent, FencePolicy::None) => (Cause::Silence, Some(Proof::Waived)),
-        (Health::Silent, _) if just_rolled_back(c) => return Decision::Wait,
+        (Health::Silent, _) if just_rolled_back(c) => {
+            let since = c.view.phase_since.get(&c.group.spec.name).copied().unwrap_or(c.now);
+            let reason = format!("{} answered again during the last failover", primary.member);
+            c.wait(reason, since, Some(since.after(HOLD_OFF)));
+            return Decision::Wait;
+        }
         (Health::Silent, FencePolicy::Witness) if detect::can_be_waited_out(c.group, c.view, c.now) => {
             (Cause::Silence, None)
         }
@@ -71,7 +102,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
         (Health::Restarted | Health::Demoted, _) if out_of_reach(c, primary) => {
             return Decision::Block(BlockReason::FenceUnproven { member: primary.member.clone() });
         }
-        // They answer: the fence is asked of them.
+        // These primaries answer, so the transition fences them by an action.
         (Health::Restarted, _) => (Cause::Death, None),
         (Health::Demoted, _) => (Cause::Demotion, None),
     };
@@ -81,13 +112,15 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     let ended = verdict.since.unwrap_or(c.now);
     let candidates = detect::candidates(c.group, c.view, c.now);
     let Some(best) = candidates.first() else {
-        return Decision::Block(BlockReason::NoCandidate { detail: nobody(c) });
+        return Decision::Block(BlockReason::NoCandidate { detail: why_no_candidate(c) });
     };
     if cause == Cause::Death && waits_for_holder(c, best, verdict) {
+        let reason = format!("the node that has the last writes of {} does not answer", primary.member);
+        c.wait(reason, ended, Some(ended.after(HOLDER_WITHIN)));
         return Decision::Wait;
     }
-    let until = if cause == Cause::Silence { Until::Notices } else { Until::Gone(ended) };
-    let lost = detect::loss(c.group, c.view, best, until, c.now);
+    let until = if verdict.health == Health::Silent { Until::Notices } else { Until::Gone(ended) };
+    let lost = detect::expected_loss(c.group, c.view, best, until, c.now);
     let budget = c.group.spec.max_loss;
     if !budget.allows(lost) {
         return Decision::Block(BlockReason::LossOverBudget { loss: lost, budget });
@@ -96,7 +129,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     Decision::Start(Box::new(start(c, primary, best, verdict, proof, lost, asked)))
 }
 
-/// Whether it answers others and not this node, which would have to fence it.
+/// Whether the primary answers other nodes but not this leader, which would have to fence it.
 fn out_of_reach(c: &Context<'_>, primary: &Primary) -> bool {
     let key = (c.group.spec.name.clone(), primary.member.clone());
     let mine = c.view.seen.get(&key).and_then(|seen| seen.get(&c.view.me));
@@ -104,9 +137,11 @@ fn out_of_reach(c: &Context<'_>, primary: &Primary) -> bool {
     answered.is_some_and(|at| c.now.since(at) > Duration::from_millis(c.group.spec.down_after_ms))
 }
 
-/// Whether what replies relied on may be had in a moment: its node is not heard yet, and there is no other tail.
+/// Whether to wait a moment for the copy that replies relied on: its node does not report yet, and there is
+/// no other tail.
 fn waits_for_holder(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict) -> bool {
-    // Of a process that was replaced it is known only when it last answered; a look at the next one says nothing of that.
+    // Of a replaced process only the last answer is known. An answer of the next process does not show when
+    // it ended.
     let gone_at = match verdict.health {
         Health::Restarted => c.view.last_of_primary(c.group).map(|(at, _)| at).unwrap_or_default(),
         _ => verdict.since.unwrap_or(c.now),
@@ -114,7 +149,7 @@ fn waits_for_holder(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict) ->
     let waited = c.now.since(gone_at.max(c.view.leading_since));
     let missing = match c.group.replies_on() {
         RepliesOn::Witness => detect::witness_stalls(c.group, c.view, c.now),
-        RepliesOn::Holder(_) | RepliesOn::Nobody => detect::holder_is_missing(c.group, c.view, c.now),
+        RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => detect::copy_node_is_missing(c.group, c.view, c.now),
     };
     let late = c.group.spec.durability != Durability::Async
         && missing
@@ -123,7 +158,7 @@ fn waits_for_holder(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict) ->
     late || c.awaits_a_tail(&best.member.name)
 }
 
-/// What a start says besides the facts.
+/// Who asked for a transition, and what was asked for.
 pub(crate) struct Asked {
     pub(crate) cause: Cause,
     pub(crate) planned: bool,
@@ -133,13 +168,13 @@ pub(crate) struct Asked {
 }
 
 impl Asked {
-    /// Nobody asked.
+    /// A rule asks, not an operator.
     pub(crate) fn by_rule(cause: Cause) -> Asked {
         Asked { cause, planned: false, requested_by: None, reason: None, loss_accepted: false }
     }
 }
 
-/// The intent to put `best` in the primary's place.
+/// The intent to replace the primary with `best`.
 pub(crate) fn start(
     c: &Context<'_>,
     primary: &Primary,
@@ -153,10 +188,11 @@ pub(crate) fn start(
         .view
         .last_of_primary(c.group)
         .map(|(_, s)| Position { replid: s.replid.clone(), offset_bytes: s.offset_bytes });
-    // A switchover is drained. One that is waited out is looked at again then; one that can be fenced after all may have
-    // sent the candidate nothing for long.
+    // A switchover drains the old primary, so it needs no tail. A failover may need one even if the old
+    // primary can still be fenced: that may have sent the candidate nothing for long. After a silence the
+    // tail is chosen again.
     let tail = (!asked.planned).then(|| detect::tail(c.group, c.view, &best.member.name, c.now));
-    let rescue = tail.and_then(Tail::holder);
+    let rescue = tail.and_then(Tail::node);
     StartTransition {
         group: c.group.spec.name.clone(),
         from: Some((primary.member.clone(), primary.epoch)),
@@ -183,8 +219,8 @@ fn wall_of(c: &Context<'_>, moment: Moment) -> WallTime {
     c.wall.before(c.now.since(moment))
 }
 
-/// Why each member is not eligible, without numbers that change from look to look.
-pub(super) fn nobody(c: &Context<'_>) -> String {
+/// Why each member cannot be promoted, without numbers that change from plan to plan.
+pub(super) fn why_no_candidate(c: &Context<'_>) -> String {
     let others = c.group.spec.members.iter().filter_map(|m| {
         let why = detect::why_not(c.group, &m.name, c.view, c.now)?;
         let is_primary = c.group.primary.as_ref().is_some_and(|p| p.member == m.name);
@@ -195,15 +231,22 @@ pub(super) fn nobody(c: &Context<'_>) -> String {
 
 pub(super) fn block(c: &Context<'_>, reason: BlockReason) -> Option<Command> {
     let known = c.group.blocked.as_ref().map(|b| &b.reason);
-    // The estimate moves while the group waits; what was said first stands until the kind of reason changes.
+    // The estimate changes while the group waits. The first one stays until the kind of reason changes.
     let same_kind = known.is_some_and(|k| k.code() == reason.code());
-    let refined =
-        same_kind && !matches!(reason, BlockReason::LossOverBudget { .. }) && known != Some(&reason);
-    if same_kind && !refined {
+    if same_kind && (has_changing_number(&reason) || known == Some(&reason)) {
         return None;
     }
     let (group, epoch) = (c.group.spec.name.clone(), c.group.epoch_last());
     Some(Command::Block { group, epoch, reason, at: c.wall })
+}
+
+/// Whether the reason contains a number that changes while the group waits.
+fn has_changing_number(reason: &BlockReason) -> bool {
+    matches!(
+        reason,
+        BlockReason::LossOverBudget { .. }
+            | BlockReason::PrimaryHindered { hindrance: Hindrance::Busy { .. }, .. }
+    )
 }
 
 pub(super) fn unblock(c: &Context<'_>) -> Option<Command> {

@@ -1,11 +1,12 @@
-//! A group gets its first primary: the one that serves already, or the one that holds the data, or the preferred.
+//! Chooses the first primary of a group: the member that serves already, or holds the data, or has the
+//! highest priority.
 //!
-//! Every member must have been seen, so that nobody's data is overwritten unasked. Where two members hold data of
-//! different histories an operator decides.
+//! Every member must have been seen, so that no data is overwritten unasked. If two members hold data of
+//! different lineages, an operator decides.
 
 use super::{Context, Step};
 use crate::detect::CURRENT_WITHIN;
-use crate::view::{MemberRole, MemberStatus};
+use crate::view::{MemberStatus, Reach};
 use crate::{BlockReason, Command, MemberSpec, StartTransition};
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -18,12 +19,15 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     match choose(c) {
         Ok(member) => {
             let (group, to) = (c.group.spec.name.clone(), member.name.clone());
-            // One that is restarted meanwhile may have lost what it was chosen for.
+            // If the member restarts before its promotion, it may have lost the data for which it was chosen.
             let run_id = c.view.freshest(&group, &to).map(|(_, status)| status.run_id.clone());
             let start = StartTransition::first(group, to, run_id, c.wall);
             Context::propose(RULE, Command::StartTransition(Box::new(start)))
         }
-        Err(Undecided::NotSeenYet(_)) if c.now.since(c.view.leading_since) < PATIENCE => vec![],
+        Err(Undecided::NotSeenYet(detail)) if may_answer_soon(c) => {
+            c.wait(detail, c.view.leading_since, None);
+            vec![]
+        }
         Err(Undecided::NotSeenYet(detail) | Undecided::Ambiguous(detail)) => {
             let reason = BlockReason::NoFirstPrimary { detail };
             if c.group.blocked.as_ref().is_some_and(|b| b.reason == reason) {
@@ -33,6 +37,22 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
             Context::propose(RULE, Command::Block { group, epoch, reason, at: c.wall })
         }
     }
+}
+
+/// Whether each member that does not answer may still do so: this leader, or the group, has only just begun.
+fn may_answer_soon(c: &Context<'_>) -> bool {
+    let is_lost = |m: &MemberSpec| {
+        let mut seen = c.view.of(&c.group.spec.name, &m.name);
+        seen.any(|(_, _, seen)| match &seen.reach {
+            Reach::Down { since, .. } => c.now.since(*since) >= PATIENCE,
+            Reach::Up(_) => true,
+        })
+    };
+    let silent = |m: &&MemberSpec| {
+        let fresh = c.view.freshest(&c.group.spec.name, &m.name);
+        fresh.is_none_or(|(at, _)| c.now.since(at) > CURRENT_WITHIN)
+    };
+    c.now.since(c.view.leading_since) < PATIENCE || !c.group.spec.members.iter().filter(silent).any(is_lost)
 }
 
 enum Undecided {
@@ -59,40 +79,36 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, Undecided> {
     let eligible = || seen.iter().filter(|(m, _)| m.priority > 0);
     let with_data: Vec<_> = seen.iter().filter(|(_, s)| s.keys > 0).collect();
     let chosen = match with_data.as_slice() {
-        [] => eligible().min_by_key(|(m, _)| Reverse(m.priority)),
+        [] => eligible().min_by_key(|(m, s)| (s.condition.obstacle.is_some(), Reverse(m.priority))),
         [(_, first), rest @ ..] => {
             if let Some((other, _)) = rest.iter().find(|(_, s)| s.replid != first.replid) {
                 let detail =
                     format!("{} and {} hold data of different histories", with_data[0].0.name, other.name);
                 return Err(Undecided::Ambiguous(detail));
             }
-            // It may be served by clients: what it writes until it is fenced would be lost.
+            // This member may serve clients. Another choice would lose what they write until it is fenced.
             if let Some((primary, _)) = with_data.iter().find(|(_, s)| s.is_primary()) {
                 let detail = || format!("{} holds the data as a primary, and has priority 0", primary.name);
                 return if primary.priority > 0 { Ok(primary) } else { Err(Undecided::Ambiguous(detail())) };
             }
-            eligible()
-                .filter(|(_, s)| s.keys > 0)
-                .min_by_key(|(m, s)| (Reverse(s.reach_bytes()), Reverse(m.priority)))
+            eligible().filter(|(_, s)| s.keys > 0).min_by_key(|(m, s)| {
+                (Reverse(s.reach_bytes()), s.condition.obstacle.is_some(), Reverse(m.priority))
+            })
         }
     };
-    let nobody = || Undecided::Ambiguous("the members that hold data have priority 0".to_owned());
-    chosen.map(|(m, _)| *m).ok_or_else(nobody)
+    let undecided = || Undecided::Ambiguous("the members that hold data have priority 0".to_owned());
+    chosen.map(|(m, _)| *m).ok_or_else(undecided)
 }
 
-/// The one primary that all others follow: a deployment that ran before us is adopted as it is.
+/// The only primary, if all other members follow it. A deployment that ran before Primacy is adopted as it
+/// is.
 fn serving<'a>(seen: &[(&'a MemberSpec, &MemberStatus)]) -> Option<&'a MemberSpec> {
     let mut primaries = seen.iter().filter(|(_, s)| s.is_primary());
     let (member, _) = primaries.next()?;
     if primaries.next().is_some() || member.priority == 0 {
         return None;
     }
-    let follows = |s: &MemberStatus| match &s.role {
-        MemberRole::Replica { host, port, .. } => {
-            *host == member.address.host && *port == member.address.port
-        }
-        MemberRole::Primary { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => false,
-    };
-    let all = seen.iter().filter(|(m, _)| m.name != member.name).all(|(_, s)| follows(s));
+    let mut others = seen.iter().filter(|(m, _)| m.name != member.name);
+    let all = others.all(|(_, s)| s.role.follows(&member.address));
     all.then_some(*member)
 }

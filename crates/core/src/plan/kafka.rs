@@ -1,8 +1,8 @@
-//! Groups of Kafka clusters: one is active, and mirrors make the others like it.
+//! Plans for groups of Kafka clusters: one cluster is active, and mirrors copy it to the others.
 //!
-//! The first active cluster is the most preferred one that answers. What was copied to another is of use only once
-//! clients can be led there, which this version does not do, so nothing replaces it: when it is silent the group waits
-//! for it, and says so.
+//! The first active cluster is the one with the highest priority that answers. This version cannot lead
+//! clients to another cluster, so it never replaces the active one. If that is silent, the group waits for it
+//! and says so.
 
 use super::fail_over::{block, unblock};
 use super::{Context, Step};
@@ -13,17 +13,19 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     super::endpoint::steps_of(c, watch)
 }
 
-/// Says that the active cluster is silent, and that it is not any more.
+/// Reports when the active cluster has fallen silent, and when it answers again.
 fn watch(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Command)> {
     let command = match detect::verdict(c.group, &primary.member, c.view, c.now).health {
         Health::Up => unblock(c),
         Health::Suspected | Health::Unseen => None,
-        Health::Silent | Health::Dead | Health::Restarted | Health::Demoted => down(c, primary),
+        Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
+            down(c, primary)
+        }
     };
     Some(("watch_cluster", command?))
 }
 
-/// Says so once, with what was known of the standbys then: status has what is known since.
+/// Reports it once, with the lag of the standbys at that time. `primacy status` shows the present lag.
 fn down(c: &Context<'_>, primary: &Primary) -> Option<Command> {
     let said = c.group.blocked.as_ref().map(|blocked| &blocked.reason);
     if matches!(said, Some(BlockReason::ClusterDown { member, .. }) if *member == primary.member) {
@@ -34,7 +36,8 @@ fn down(c: &Context<'_>, primary: &Primary) -> Option<Command> {
     block(c, BlockReason::ClusterDown { member: primary.member.clone(), standbys })
 }
 
-/// By the report of the node that runs the mirror into a standby, else by the latest one.
+/// The lag that the node reports which runs the mirror into the standby; without such a node, the latest one
+/// reported.
 fn lag(c: &Context<'_>, primary: &Primary, member: &MemberName) -> Option<StandbyLag> {
     let reports = c.view.mirrors.get(&(c.group.spec.name.clone(), member.clone()))?;
     let of_epoch = reports.values().filter(|report| report.epoch == primary.epoch);

@@ -1,26 +1,30 @@
-//! What to do next, worked out from scratch each time from the committed state and what the nodes see.
+//! Plans what the leader does next, from scratch each time, from the committed state and what the nodes see.
 //!
-//! Level-triggered: a new leader needs nothing but the state to go on with a half-done transition. Intent precedes
-//! effect: an action is planned only for a phase that is committed. One file a rule; the first rule that has
-//! something to do for a group wins.
+//! So a new leader needs nothing else to continue a transition. Intent precedes effect: an action is planned
+//! only for a phase that is committed. Each rule has a file of its own. For each group, the first rule that
+//! has a step wins.
 
-mod assume;
 mod conclude;
-mod door;
 mod endpoint;
 mod fail_over;
+mod fence_quorum;
 mod first_primary;
-mod guard;
-mod holder;
 mod kafka;
-mod keep_order;
+mod maintain;
+mod mark;
 mod proceed;
+mod remote_copy;
+mod restart;
+mod take_leadership;
+mod wait;
+mod write_access;
 
-pub use assume::assume_again;
 pub use conclude::conclude;
-pub(crate) use door::unseen_shut;
 pub(crate) use endpoint::start as start_endpoint;
 pub(crate) use fail_over::{Asked, start};
+pub use take_leadership::propose_barrier;
+pub use wait::Wait;
+pub(crate) use write_access::never_fenced;
 
 use crate::detect::{self, Tail};
 use crate::view::View;
@@ -28,18 +32,19 @@ use crate::{
     Action, ActionKey, ActionKind, Command, Durability, Group, GroupKind, GroupName, MemberName, MemberSpec,
     Moment, Phase, State, WallTime,
 };
+use std::cell::RefCell;
 use std::time::Duration;
 
-/// What a step is.
+/// What a step does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepKind {
-    /// Propose this to the log.
+    /// Propose this command to the log.
     Propose(Command),
-    /// Do this to a member.
+    /// Perform this action on a member.
     Perform(Action),
 }
 
-/// One thing to do, and the rule that asks for it.
+/// One step, and the rule that asks for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The rule's name.
@@ -48,30 +53,44 @@ pub struct Step {
     pub kind: StepKind,
 }
 
-/// What to do now, and when to look again at the latest.
+impl Step {
+    /// The action, if the step performs one.
+    fn action(&self) -> Option<&Action> {
+        match &self.kind {
+            StepKind::Perform(action) => Some(action),
+            StepKind::Propose(_) => None,
+        }
+    }
+}
+
+/// The next steps, and when to plan again at the latest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The rule of the first step; `steady` when there is none.
     pub rule: &'static str,
-    /// In order.
+    /// The steps, in order.
     pub steps: Vec<Step>,
-    /// None: only when something changes.
+    /// None: plan again only when something changes.
     pub wake_at: Option<Moment>,
+    /// What a single group waits for.
+    pub wait: Option<Wait>,
 }
 
-/// What a rule works with.
+/// The input of a rule.
 pub(crate) struct Context<'a> {
     pub(crate) group: &'a Group,
     pub(crate) view: &'a View,
     pub(crate) now: Moment,
     pub(crate) wall: WallTime,
+    /// What the rules wait for.
+    pub(crate) waits: RefCell<Option<Wait>>,
 }
 
 /// The plan for all groups.
 pub fn plan(state: &State, view: &View, now: Moment, wall: WallTime) -> Plan {
-    let mut all = Plan { rule: "steady", steps: vec![], wake_at: None };
-    if let Some(step) = assume::step(state, view, now, wall) {
-        return Plan { rule: step.rule, steps: vec![step], wake_at: None };
+    let mut all = Plan { rule: "steady", steps: vec![], wake_at: None, wait: None };
+    if let Some(step) = take_leadership::step(state, view, now, wall) {
+        return Plan { rule: step.rule, steps: vec![step], wake_at: None, wait: None };
     }
     for name in state.groups.keys() {
         let one = plan_group(state, name, view, now, wall);
@@ -84,16 +103,24 @@ pub fn plan(state: &State, view: &View, now: Moment, wall: WallTime) -> Plan {
 
 /// The plan for one group.
 pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wall: WallTime) -> Plan {
-    if let Some(step) = assume::step(state, view, now, wall) {
-        return Plan { rule: step.rule, steps: vec![step], wake_at: None };
+    if let Some(step) = take_leadership::step(state, view, now, wall) {
+        return Plan { rule: step.rule, steps: vec![step], wake_at: None, wait: None };
     }
     let Some(group) = state.groups.get(name) else {
-        return Plan { rule: "steady", steps: vec![], wake_at: None };
+        return Plan { rule: "steady", steps: vec![], wake_at: None, wait: None };
     };
-    let context = Context { group, view, now, wall };
+    let context = Context { group, view, now, wall, waits: RefCell::default() };
     let steps = context.steps();
     let rule = steps.first().map_or("steady", |s| s.rule);
-    Plan { rule, steps, wake_at: Some(context.wake_at()) }
+    let wake_at = Some(context.wake_at());
+    Plan { rule, steps, wake_at, wait: context.waits.into_inner() }
+}
+
+/// What a group waits for, as the leader sees it.
+pub fn wait(group: &Group, view: &View, now: Moment, wall: WallTime) -> Option<Wait> {
+    let context = Context { group, view, now, wall, waits: RefCell::default() };
+    context.steps();
+    context.waits.into_inner()
 }
 
 impl Context<'_> {
@@ -103,7 +130,7 @@ impl Context<'_> {
             GroupKind::Endpoint => return endpoint::steps(self),
             GroupKind::Kafka => return kafka::steps(self),
         }
-        let under_way = self.group.transition.as_ref().filter(|t| t.phase.closes_the_door());
+        let under_way = self.group.transition.as_ref().filter(|t| t.phase.refuses_writes());
         if under_way.is_some() {
             return proceed::steps(self);
         }
@@ -112,23 +139,24 @@ impl Context<'_> {
         }
         let steps = match self.group.primary {
             None => first_primary::steps(self),
-            Some(_) => fail_over::steps(self),
+            Some(_) => restart::steps(self, fail_over::steps(self)),
         };
         if !steps.is_empty() {
             return steps;
         }
         let settling = proceed::steps(self);
-        if settling.is_empty() { keep_order::steps(self) } else { settling }
+        if settling.is_empty() { maintain::steps(self) } else { settling }
     }
 
-    /// What an operator asked for is brought to its end, and a healthy primary is kept open, with whatever gates wait for.
+    /// While the group is paused, a transition that an operator requested is finished. A healthy primary
+    /// stays open, and keeps the witness and the remote copy for which gates wait.
     fn steps_while_paused(&self) -> Vec<Step> {
         let asked_for = self.group.transition.as_ref().is_some_and(|t| !t.cause.automatic());
         let settling = if asked_for { proceed::steps(self) } else { vec![] };
-        if settling.is_empty() { guard::steps_while_paused(self) } else { settling }
+        if settling.is_empty() { fence_quorum::steps_while_paused(self) } else { settling }
     }
 
-    /// Retries and timeouts need another look even when nothing is reported.
+    /// Retries and timeouts need a new plan even if no node reports anything.
     fn wake_at(&self) -> Moment {
         let name = &self.group.spec.name;
         let retry = self.view.failures.iter().filter(|(key, _)| key.group == *name);
@@ -142,22 +170,24 @@ impl Context<'_> {
         known.fold(look_again, Moment::min)
     }
 
-    /// Whether this leader began, or slept, until a moment ago: what others say is still on its way.
+    /// Whether this leader began, or woke up, only a moment ago. Reports of other nodes may still be on their
+    /// way.
     fn has_just_woken(&self) -> bool {
         let since = self.view.awake_since.max(self.view.leading_since);
         self.now.since(since) < detect::CURRENT_WITHIN
     }
 
-    /// Whether a node that such a leader has not heard yet may have the stream for `to`, on which replies relied.
+    /// Whether a node that has not reported to such a leader yet may have the tail for `to`, and replies
+    /// relied on it.
     fn awaits_a_tail(&self, to: &MemberName) -> bool {
         let (group, view, now) = (self.group, self.view, self.now);
         let unheard =
-            || detect::witness_is_unheard(group, view, now) || detect::holder_is_missing(group, view, now);
+            || detect::witness_is_silent(group, view, now) || detect::copy_node_is_missing(group, view, now);
         let relied = group.spec.durability != Durability::Async;
         relied && self.has_just_woken() && unheard() && detect::tail(group, view, to, now) == Tail::None
     }
 
-    /// Whether anybody has something to say against the primary: silence becomes a verdict with nothing but time.
+    /// Whether there is evidence against the primary. Then silence becomes a verdict by time alone.
     fn doubts_the_primary(&self) -> bool {
         let primary = self.group.primary.as_ref();
         primary
@@ -180,13 +210,13 @@ impl Context<'_> {
             kind,
         };
         let key = action.key();
-        if self.view.running.contains(&key) || self.waits(&key) {
+        if self.view.running.contains(&key) || self.is_backing_off(&key) {
             return None;
         }
         Some(Step { rule, kind: StepKind::Perform(action) })
     }
 
-    fn waits(&self, key: &ActionKey) -> bool {
+    fn is_backing_off(&self, key: &ActionKey) -> bool {
         let failed = self.view.failures.get(key).is_some_and(|f| self.now < f.at.after(backoff(f.count)));
         let seen = self.view.freshest(&key.group, &key.member).map(|(at, _)| at);
         let shows = |done: &Moment| {
@@ -200,8 +230,8 @@ impl Context<'_> {
     }
 }
 
-/// An action that worked is not repeated before the observations can show that it did: one from another site may have
-/// been made before it and arrive after it.
+/// A successful action is not repeated before the observations can show its effect. An observation from
+/// another site may be made before the action and arrive after it.
 const SHOWS_AFTER: Duration = Duration::from_millis(100);
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 const BUSY_EVERY: Duration = Duration::from_millis(50);

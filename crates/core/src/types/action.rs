@@ -1,92 +1,101 @@
-//! Effects as values: what the leader does to members. Each is derived from committed state and carries its epoch.
+//! What the leader does to members, as values. Each action follows from committed state and carries its
+//! epoch.
 
 use super::{Address, Epoch, GroupName, Lineage, Loss, MemberName, NodeId, Position};
 use std::time::Duration;
 
-/// What to do to which member, under which authority.
+/// One action on one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Action {
-    /// In which group.
+    /// The group.
     pub group: GroupName,
-    /// The transition, or the primary, that authorises it.
+    /// The epoch of the transition, or of the primary, that authorises it.
     pub epoch: Epoch,
-    /// The member it is done to.
+    /// The member.
     pub member: MemberName,
-    /// Where that member is.
+    /// The address of the member.
     pub address: Address,
-    /// What is done.
+    /// What to do.
     pub kind: ActionKind,
 }
 
-/// What is done to a member.
+/// What to do to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ActionKind {
-    /// Makes it refuse writes, reads that back from a refused write of ours, and, with `drain`, waits until that
-    /// standby has read up to where it stopped.
+    /// Makes it refuse writes, and proves that by a refused write. With `drain` it then waits until that
+    /// standby has read the whole stream.
     Fence {
-        /// The candidate and where it is, in a switchover.
+        /// The candidate that must catch up, and its address.
         drain: Option<(MemberName, Address)>,
-        /// How long the whole may take.
+        /// How long the whole action may take.
         within: Duration,
     },
     /// Lifts the fence of a primary that stays primary.
     Lift {
-        /// The `min-replicas-to-write` that it gets back.
+        /// The `min-replicas-to-write` to restore.
         min_replicas: u64,
     },
-    /// Takes a standby away from its primary, for as long as nobody points it anywhere again.
+    /// Detaches a standby from its primary. It stays detached until another action points it at a source.
     Detach {
-        /// It was promoted already, and nobody knows of that: it stays so, shut, because that is how it can be a candidate.
+        /// The member was promoted, but that was not committed. It stays a fenced primary, so that it remains
+        /// a candidate.
         promoted: bool,
     },
-    /// Ends its process, where a node on its host may.
+    /// Kills its process, if a node on its host may do that.
     Kill {
-        /// The process that is meant.
+        /// The run id of the process.
         run_id: String,
         /// Its process id.
         pid: u32,
     },
-    /// Has it read the tail that a witness kept.
-    Rescue {
-        /// The witness: the node that holds the tail.
-        holder: NodeId,
-        /// The node beside the candidate that serves the tail to it; the leader does where there is none, or that fails.
+    /// Makes it read the tail that a node keeps.
+    RecoverTail {
+        /// The node that keeps the tail: the witness, or a node with a copy.
+        tail_node: NodeId,
+        /// The node at the candidate's site that serves the tail to it. The leader does if there is none, or
+        /// if that one fails.
         by: Option<NodeId>,
-        /// The epoch whose stream it is.
+        /// The epoch of the primary that wrote the stream.
         of: Epoch,
-        /// How long each node may take that is asked: the one beside the candidate, then the leader.
+        /// How long each node that serves the tail may take: the one at the candidate's site, then the
+        /// leader.
         within: Duration,
-        /// What is lost even when everything is read.
+        /// The loss even if the whole stream is read.
         residue: Loss,
-        /// What is lost when what is read is not known to be everything, as far as that is known before.
+        /// The estimated loss if the tail is not known to be the whole stream.
         lost: Loss,
-        /// Once it has read all that the old primary sent: the promotion, at once and in the same place, because a
-        /// question and a commit between the two would each cost the way between sites and back.
+        /// The promotion, if it may follow as soon as the whole stream is read. Otherwise a report to the
+        /// leader and a commit come between the two, and each costs a round trip between sites.
         then: Option<Promotion>,
     },
-    /// Changes who keeps the primary open, and reads it back.
+    /// Changes the fence quorum of the primary, and reads it back.
     SetFence {
         /// The `min-replicas-to-write` to set.
         min_replicas: u64,
-        /// Whose replication it admits.
+        /// The members that it admits as replicas.
         admit: Vec<MemberName>,
-        /// Whose replication it refuses.
+        /// The members that it refuses as replicas.
         refuse: Vec<MemberName>,
-        /// Whether a commit is to rest on it: then nothing that was sent before may run after it.
+        /// Whether a commit will rest on it. Then no request that was sent before may run after it.
         to_commit: bool,
     },
-    /// Makes it primary, still shut, and verifies it.
+    /// Makes it the primary, still fenced, and verifies that.
     Promote(Promotion),
-    /// Opens the door of the new primary, and reads it back.
+    /// Makes the new primary accept writes, and reads that back.
     Open {
-        /// The `min-replicas-to-write` that it gets.
+        /// The `min-replicas-to-write` to set.
         min_replicas: u64,
     },
-    /// Shuts it, points it at the primary, and undoes what a fence left behind.
+    /// Writes the mark of this epoch into the data of a primary that accepts writes.
+    Mark {
+        /// The replication id that began with the promotion of this epoch.
+        replid: String,
+    },
+    /// Fences it, points it at the primary, and undoes what an earlier fence left behind.
     Follow {
-        /// Where the primary is.
+        /// The address of the primary.
         primary: Address,
-        /// Whether its clients are disconnected, so that they look for the new primary.
+        /// Whether to disconnect its clients, so that they look for the new primary.
         evict: bool,
     },
 }
@@ -94,24 +103,24 @@ pub enum ActionKind {
 /// How a member becomes primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Promotion {
-    /// The history that it must hold: its own replication id before the promotion.
+    /// The replication id that it must have before the promotion.
     pub expected: Option<String>,
-    /// The process that it must be.
+    /// The run id that it must have.
     pub run_id: Option<String>,
-    /// Whose replication it admits.
+    /// The members that it admits as replicas.
     pub admit: Vec<MemberName>,
-    /// Whose replication it refuses, where it can.
+    /// The members that it refuses as replicas, if it can.
     pub refuse: Vec<MemberName>,
     /// The node that will be its witness.
     pub witness: Option<NodeId>,
 }
 
-/// A member that has become primary, and is shut.
+/// A member that has become the primary and is still fenced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Promoted {
-    /// The history that began.
+    /// The lineage that began.
     pub lineage: Lineage,
-    /// Those whose replication it refuses, read back.
+    /// The members that it refuses as replicas, read back.
     pub refused: Vec<MemberName>,
 }
 
@@ -123,30 +132,31 @@ impl ActionKind {
             ActionKind::Lift { .. } => "lift",
             ActionKind::Detach { .. } => "detach",
             ActionKind::Kill { .. } => "kill",
-            ActionKind::Rescue { .. } => "rescue",
+            ActionKind::RecoverTail { .. } => "rescue",
             ActionKind::SetFence { .. } => "set_fence",
             ActionKind::Promote(_) => "promote",
             ActionKind::Open { .. } => "open",
+            ActionKind::Mark { .. } => "mark",
             ActionKind::Follow { .. } => "follow",
         }
     }
 }
 
-/// What makes two actions the same attempt: used to run each once at a time and to remember how it failed.
+/// Identifies an attempt. The same attempt runs once at a time, and its failures are remembered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ActionKey {
-    /// In which group.
+    /// The group.
     pub group: GroupName,
-    /// Under which authority.
+    /// The epoch that authorises it.
     pub epoch: Epoch,
-    /// Done to whom.
+    /// The member.
     pub member: MemberName,
     /// [`ActionKind::word`].
     pub word: &'static str,
 }
 
 impl Action {
-    /// What makes it the same attempt as another.
+    /// Identifies the attempt.
     pub fn key(&self) -> ActionKey {
         ActionKey {
             group: self.group.clone(),
@@ -157,7 +167,7 @@ impl Action {
     }
 }
 
-/// What came of an action that worked.
+/// The result of an action that worked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It refuses writes.
@@ -166,41 +176,44 @@ pub enum Outcome {
         code: String,
         /// The process that refused it.
         run_id: String,
-        /// Where its stream ended.
+        /// The end of its stream.
         end: Position,
-        /// With `drain`: how long it took the candidate to read up to the end, in microseconds; none when the time
-        /// was over before.
+        /// With `drain`: how long the candidate took to read up to the end, in microseconds; none if it did
+        /// not finish in time.
         drained_us: Option<u64>,
     },
     /// It accepts writes again.
     Lifted,
-    /// It is primary, and shut.
+    /// It is the primary, and fenced.
     Promoted(Promoted),
-    /// It does not replicate from its former primary any more.
+    /// It is detached from its former primary.
     Detached,
-    /// Its process was sent the signal that ends it.
+    /// The signal that kills its process was sent.
     Killed,
-    /// It has read what could be had of the tail.
-    Rescued {
+    /// It has read as much of the tail as was available.
+    TailRecovered {
         /// Where the tail ended.
         end: Position,
-        /// What it got from the tail.
+        /// The bytes that it read from the tail.
         fetched_bytes: u64,
-        /// Whether the tail is all that the old primary sent: its stream ended by EOF, and nothing of it was dropped.
+        /// Whether the tail is all that the old primary sent: its stream ended by EOF, and no part of it was
+        /// dropped.
         complete: bool,
-        /// With `then`, where the tail was complete and the promotion worked: what became of it, and how long that
-        /// took.
+        /// The result of the promotion in `then`, and how long it took; none if the tail was incomplete or
+        /// the promotion failed.
         promoted: Option<(Promoted, Duration)>,
     },
-    /// The fence is as asked, read back.
+    /// The fence quorum is set as requested, read back.
     FenceSet {
-        /// The number in force.
+        /// The `min-replicas-to-write` in force.
         min_replicas: u64,
-        /// Those whose replication it refuses.
+        /// The members that it refuses as replicas.
         refused: Vec<MemberName>,
     },
     /// It accepts writes.
     Opened,
-    /// It is shut and follows.
+    /// Its data has the mark.
+    Marked,
+    /// It is fenced and follows the primary.
     Following,
 }

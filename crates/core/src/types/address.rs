@@ -1,4 +1,4 @@
-//! Where a member listens: `HOST:PORT`, `redis://HOST:PORT` or `rediss://HOST:PORT` (TLS).
+//! The address of a member: `HOST:PORT`, `redis://HOST:PORT` or `rediss://HOST:PORT` (TLS).
 
 use std::fmt;
 use std::str::FromStr;

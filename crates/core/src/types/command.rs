@@ -1,4 +1,5 @@
-//! What the leader proposes. A command is imperative and idempotent; `apply` accepts or rejects it by the log alone.
+//! What the leader proposes. A command is imperative and idempotent. `apply` accepts or rejects it by the log
+//! alone.
 
 use super::{
     BlockReason, Cause, Epoch, Evidence, FenceQuorum, GroupName, GroupSpec, Lineage, Loss, MemberName,
@@ -8,44 +9,45 @@ use super::{
 /// The intent of a transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartTransition {
-    /// In which group.
+    /// The group.
     pub group: GroupName,
-    /// The primary and its epoch that this was planned against; anything else in the state rejects it.
+    /// The primary and its epoch when this was planned. The command is rejected if they have changed.
     pub from: Option<(MemberName, Epoch)>,
     /// The candidate.
     pub to: MemberName,
-    /// What it answers to.
+    /// Why it starts.
     pub cause: Cause,
     /// Whether it must lose nothing.
     pub planned: bool,
-    /// Who asked.
+    /// The operator who requested it; none if a rule did.
     pub requested_by: Option<String>,
-    /// Why, in their words.
+    /// The reason that the operator gave.
     pub reason: Option<String>,
-    /// What was seen.
+    /// What the nodes saw.
     pub evidence: Vec<Evidence>,
-    /// The proof of the fence, where it is in hand already.
+    /// The proof of the fence, if there is one already.
     pub proof: Option<Proof>,
-    /// The replication id that the candidate must hold; none accepts any history.
+    /// The replication id that the candidate must have; none accepts any lineage.
     pub expected: Option<String>,
-    /// The process that the candidate is: what it holds was looked at, and another may hold less. None when any will do.
+    /// The run id of the candidate: its data was checked, and another process may hold less. None accepts any
+    /// process.
     pub to_run_id: Option<String>,
-    /// The last position of the old primary that is known.
+    /// The last known position of the old primary.
     pub end: Option<Position>,
     /// The node whose tail the candidate must read first, when `proof` is given.
     pub rescue: Option<NodeId>,
-    /// What it will lose, by estimate.
+    /// The estimated loss.
     pub lost: Loss,
     /// Whether an operator accepts any loss.
     pub loss_accepted: bool,
-    /// When the trouble began, or the request came.
+    /// When the trouble began, or when the operator requested the transition.
     pub detected_at: WallTime,
     /// When it was proposed.
     pub at: WallTime,
 }
 
 impl StartTransition {
-    /// That of a group's first primary: there is nobody to fence, and nothing to lose.
+    /// The start of a group's first primary. There is no old primary to fence, and nothing to lose.
     pub fn first(
         group: GroupName,
         to: MemberName,
@@ -77,209 +79,209 @@ impl StartTransition {
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Makes the named groups equal to these; with `prune`, removes all others.
+    /// Sets the given groups to this configuration. With `prune`, removes all others.
     ConfigureGroups {
-        /// The wanted groups.
+        /// The new configuration.
         groups: Vec<GroupSpec>,
         /// Whether groups that are not named are removed.
         prune: bool,
-        /// Who asked.
+        /// Who requested it.
         by: String,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// A new leader says that it plans from here on.
+    /// A new leader begins to plan.
     AssumeLeadership {
         /// The leader.
         node: NodeId,
         /// Its term.
         term: Term,
-        /// The longest lease, in microseconds, that somebody may hold by its word or by that of a leader before it.
+        /// The longest lease, in microseconds, that this leader or an earlier one may have granted.
         lease_ttl_us: u64,
-        /// It says this again in its term, because all leases that were longer are over.
+        /// Set when the leader repeats this command in its term, because all longer leases are over.
         longer_are_over: bool,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
     /// The intent of a transition.
     StartTransition(Box<StartTransition>),
-    /// The old primary is proven shut; with `drained`, the candidate holds all it wrote.
+    /// The old primary is proven to refuse writes. With `drained_us`, the candidate holds all that it wrote.
     ConfirmFence {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// Why it is shut.
+        /// The proof.
         proof: Proof,
-        /// Where its stream ended, where it could say so.
+        /// The end of its stream, if it reported that.
         end: Option<Position>,
-        /// Set when the candidate has read up to `end`: after that many microseconds.
+        /// How many microseconds the candidate took to read up to `end`; none if it did not.
         drained_us: Option<u64>,
         /// When the fence was set.
         closed_at: WallTime,
         /// The node whose tail the candidate must read first.
         rescue: Option<NodeId>,
-        /// What will be lost, where more is known of that than at the intent.
+        /// The loss, if more is known of it than at the intent.
         lost: Option<Loss>,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// The candidate has read what the old primary's witness kept, or as much of it as could be had in time.
+    /// The candidate has read the tail, or as much of it as was available in time.
     ConfirmRescue {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// Where the tail ended, where that is known.
+        /// The end of the tail, if it is known.
         end: Option<Position>,
-        /// What the candidate got from it.
+        /// The bytes that the candidate read from the tail.
         fetched_bytes: u64,
-        /// What is lost all the same.
+        /// The loss that remains.
         lost: Loss,
-        /// What came of it, in a few words.
+        /// The result, in a few words.
         note: String,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// The candidate is primary, verified, and still shut. After this commit it may be opened.
+    /// The candidate is the primary, verified, and still fenced. After this commit it may accept writes.
     ConfirmPromotion {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// The history that began.
+        /// The lineage that began.
         lineage: Lineage,
-        /// Who will keep it open.
+        /// Its fence quorum.
         fence: FenceQuorum,
         /// Its witness.
         witness: Option<NodeId>,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// Changes who keeps the present primary open.
+    /// Changes the fence quorum of the present primary.
     ChangeFence {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The primary's epoch.
         epoch: Epoch,
-        /// From now on.
+        /// The new fence quorum.
         fence: FenceQuorum,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
     /// Appoints the witness of the present primary.
     AppointWitness {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The primary's epoch.
         epoch: Epoch,
-        /// The node, or nobody.
+        /// The node; none if there is no witness.
         node: Option<NodeId>,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// The old primary is back and holds what the present one does not have; it is about to be dropped.
+    /// The old primary is back, with data that the present one lacks. That data is about to be dropped.
     RecordOrphaned {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The epoch of the transition that replaced it.
         epoch: Epoch,
         /// The old primary.
         member: MemberName,
-        /// Bytes of its stream beyond the common offset.
+        /// The bytes of its stream beyond the offset that both have.
         bytes: u64,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// Appoints the node at another site that holds the stream, or says that gates go on without one.
+    /// Appoints the node at another site that keeps the remote copy, or records that gates go on without one.
     AppointHolder {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The primary's epoch.
         epoch: Epoch,
-        /// The node, or nobody.
+        /// The node; none if there is no remote copy.
         node: Option<NodeId>,
-        /// Whether gates go on without a holder.
+        /// Whether gates go on without a remote copy.
         degraded: bool,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
     /// The new primary accepts writes, read back.
     ConfirmOpen {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
     /// Every member that can be reached follows the new primary.
     Settle {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// What came out of it, in a few words.
+        /// The result, in a few words.
         note: String,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// Gives a transition up, before its promotion was committed.
+    /// Gives up a transition before its promotion is committed.
     RollBack {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// Why.
+        /// Why it is given up.
         failure: String,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// The old primary is open again, or was gone anyway.
+    /// The old primary accepts writes again, or is gone.
     ConfirmRollBack {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// Stops automatic action.
+    /// Pauses the group: the rules start no transition.
     Pause {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Who asked.
+        /// Who requested it.
         by: String,
-        /// Why.
+        /// The reason that the operator gave.
         reason: Option<String>,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// Lets automatic action go on.
+    /// Resumes the group.
     Resume {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Who asked.
+        /// Who requested it.
         by: String,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
-    /// Says why a group needs an operator.
+    /// Records why a group needs an operator.
     Block {
-        /// Which group.
+        /// The group.
         group: GroupName,
-        /// The epoch that this was found under.
+        /// The epoch in which this was found.
         epoch: Epoch,
-        /// Why.
+        /// The reason.
         reason: BlockReason,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
     /// The reason is gone.
     Unblock {
-        /// Which group.
+        /// The group.
         group: GroupName,
-        /// When.
+        /// When it was proposed.
         at: WallTime,
     },
 }

@@ -1,4 +1,4 @@
-//! What came of a command, in the past tense. Watchers read these; they are the same on every node.
+//! What a command changed, in the past tense. Watchers read the events, which are the same on every node.
 
 use super::{
     Address, BlockReason, Cause, Epoch, FenceQuorum, GroupName, Loss, MemberName, NodeId, Phase, Revision,
@@ -17,17 +17,17 @@ pub enum Event {
     },
     /// A group was created or its settings changed.
     GroupConfigured {
-        /// Which.
+        /// The group.
         group: GroupName,
     },
     /// A group was removed.
     GroupRemoved {
-        /// Which.
+        /// The group.
         group: GroupName,
     },
     /// A transition began.
     TransitionStarted {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// Its epoch.
         epoch: Epoch,
@@ -35,27 +35,27 @@ pub enum Event {
         from: Option<MemberName>,
         /// The candidate.
         to: MemberName,
-        /// Why.
+        /// Why it started.
         cause: Cause,
     },
     /// A phase of a transition is over.
     PhasePassed {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// Which phase.
+        /// The phase.
         phase: Phase,
         /// How long it took, in microseconds.
         us: u64,
-        /// What came out of it, in a few words.
+        /// The result, in a few words.
         note: String,
     },
-    /// A group has a new primary. It may take a moment until it is open.
+    /// A group has a new primary. It may take a moment until that accepts writes.
     PrimaryChanged {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Under which authority.
+        /// The epoch of the new primary.
         epoch: Epoch,
         /// The new primary.
         member: MemberName,
@@ -63,92 +63,92 @@ pub enum Event {
         site: SiteName,
         /// Where clients reach it.
         address: Address,
-        /// The one before.
+        /// The previous primary.
         previous: Option<(MemberName, Address)>,
     },
-    /// Who keeps the primary open has changed.
+    /// The fence quorum of the primary has changed.
     FenceChanged {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The primary's epoch.
         epoch: Epoch,
-        /// From now on.
+        /// The new fence quorum.
         fence: FenceQuorum,
     },
     /// The primary has another witness.
     WitnessAppointed {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The primary's epoch.
         epoch: Epoch,
-        /// The node, or nobody.
+        /// The node; none if there is no witness.
         node: Option<NodeId>,
     },
-    /// Another node holds the stream for gates, or they go on without one.
+    /// Another node keeps the remote copy, or gates go on without one.
     HolderAppointed {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The primary's epoch.
         epoch: Epoch,
-        /// The node, or nobody.
+        /// The node; none if there is no remote copy.
         node: Option<NodeId>,
-        /// Whether gates go on without a holder.
+        /// Whether gates go on without a remote copy.
         degraded: bool,
     },
     /// An old primary came back with data that the present one does not have.
     OrphanedFound {
-        /// In which group.
+        /// The group.
         group: GroupName,
         /// The epoch of the transition that replaced it.
         epoch: Epoch,
         /// The old primary.
         member: MemberName,
-        /// Bytes of its stream beyond the common offset.
+        /// The bytes of its stream beyond the offset that both have.
         bytes: u64,
     },
     /// A transition ended.
     TransitionEnded {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Of which transition.
+        /// The epoch of the transition.
         epoch: Epoch,
-        /// How.
+        /// How it ended.
         outcome: TransitionOutcome,
         /// What it lost.
         lost: Loss,
         /// Why it was rolled back.
         failure: Option<String>,
     },
-    /// Automatic action was stopped.
+    /// The group was paused: the rules start no transition.
     GroupPaused {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Who asked.
+        /// Who requested it.
         by: String,
     },
-    /// Automatic action goes on.
+    /// The group was resumed.
     GroupResumed {
-        /// In which group.
+        /// The group.
         group: GroupName,
-        /// Who asked.
+        /// Who requested it.
         by: String,
     },
     /// A group needs an operator.
     GroupBlocked {
-        /// Which group.
+        /// The group.
         group: GroupName,
-        /// Why.
+        /// The reason.
         reason: BlockReason,
     },
-    /// It no longer does.
+    /// The group no longer needs an operator.
     GroupUnblocked {
-        /// Which group.
+        /// The group.
         group: GroupName,
     },
 }
 
 impl Event {
-    /// The group that it is about; none for the cluster as a whole.
+    /// The group of the event; none if it concerns the whole cluster.
     pub fn group(&self) -> Option<&GroupName> {
         match self {
             Event::LeadershipAssumed { .. } => None,
@@ -191,12 +191,13 @@ impl Event {
     }
 }
 
-/// The events of one committed entry. A watcher gets a batch whole, so a revision is seen once or not at all.
+/// The events of one committed entry. A watcher gets all of them or none, so it sees each revision once or
+/// not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventBatch {
     /// The entry's log index.
     pub revision: Revision,
-    /// The leader's stamp of the command.
+    /// When the leader proposed the command.
     pub at: WallTime,
     /// At least one.
     pub events: Vec<Event>,

@@ -1,25 +1,26 @@
-//! The fence quorum: who keeps a primary open.
+//! The fence quorum: the replicas that keep a primary open.
 
 use super::MemberName;
 use std::collections::BTreeSet;
 
-/// A primary accepts writes only while `min_replicas` of those that it counts are attached. It counts its witness and
-/// the members of this set; it refuses every other member. So it is shut once fewer than `min_replicas` of them can
-/// still be attached.
+/// A primary accepts writes only while `min_replicas` of the replicas that it counts are attached. It counts
+/// its witness and the members of this set, and refuses every other member. So it refuses writes once fewer
+/// than `min_replicas` of them can still be attached.
 ///
-/// The committed number is never above the one in force: it is lowered before it is set, and raised after it was read
-/// back. A member joins the set before the primary admits it, and leaves it after the primary refused it.
+/// The committed number is never above the one in force: a lower number is committed before it is set, and a
+/// higher one after it was read back. A member joins the set before the primary admits it, and leaves it
+/// after the primary refused it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FenceQuorum {
-    /// `min-replicas-to-write` of the primary. With 0 its silence proves nothing.
+    /// `min-replicas-to-write` of the primary. If it is 0, the silence of the primary proves nothing.
     pub min_replicas: u64,
     /// The members that the primary admits as replicas.
     pub replicas: BTreeSet<MemberName>,
 }
 
 impl FenceQuorum {
-    /// The number that `replicas` members and, with `witness`, one more support: one where a single member keeps the
-    /// primary open, else a majority.
+    /// The number for a quorum of `replicas` members and, with `witness`, one witness: 1 if a single member
+    /// keeps the primary open, else a majority.
     pub fn wanted(replicas: usize, witness: bool) -> u64 {
         match replicas {
             0 => 0,
@@ -31,7 +32,8 @@ impl FenceQuorum {
         }
     }
 
-    /// What a fresh primary begins with, before anybody is attached: the first one to attach opens it.
+    /// The quorum of a new primary, before any replica is attached. The first one that attaches lets it
+    /// accept writes.
     pub fn at_first(replicas: BTreeSet<MemberName>, witness: bool) -> FenceQuorum {
         let min_replicas = u64::from(witness || !replicas.is_empty());
         FenceQuorum { min_replicas, replicas }

@@ -1,21 +1,21 @@
-//! A group: what the operator asked for, who is primary, and what is under way.
+//! A group: its configuration, its primary and its running transition.
 
 use super::{
-    Address, Epoch, FenceQuorum, GroupName, Lineage, Loss, LossBudget, MemberName, MirrorSpec, NodeId, Phase,
-    Revision, SiteName, Transition, WallTime,
+    Address, Epoch, FenceQuorum, GroupName, Hindrance, Lineage, Loss, LossBudget, MemberName, MirrorSpec,
+    NodeId, Phase, Revision, SiteName, Transition, WallTime,
 };
 use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
-/// What sort of members a group has.
+/// The kind of a group's members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
-    /// Redis servers, or what speaks its protocol and replication.
+    /// Redis servers, or servers with the protocol and the replication of Redis.
     Redis,
-    /// Plain network services without state of their own to carry over: gates lead to the primary one.
+    /// Network services without state to carry over. Gates lead to the primary.
     Endpoint,
-    /// Kafka clusters, of which a mirror makes one like the other.
+    /// Kafka clusters. A mirror copies one to the others.
     Kafka,
 }
 
@@ -41,9 +41,9 @@ pub enum FailoverMode {
 /// What must be proven before another member is promoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FencePolicy {
-    /// The old primary accepts no more writes, by one of the proofs.
+    /// A proof that the old primary accepts no more writes.
     Witness,
-    /// Nothing: a silent primary is replaced, as Sentinel would. Two writers are possible.
+    /// Nothing: a silent primary is replaced, as Sentinel does. Then two members may accept writes.
     None,
 }
 
@@ -52,14 +52,14 @@ pub enum FencePolicy {
 pub enum Durability {
     /// At once.
     Async,
-    /// When the witness at the primary's site holds the stream that covers it.
+    /// When the witness has the stream that covers it.
     Local,
-    /// When a node at another site holds it too.
+    /// When a node at another site has it too.
     Site,
 }
 
 impl Durability {
-    /// As the contract spells it.
+    /// The word in configuration files and JSON.
     pub fn word(self) -> &'static str {
         match self {
             Durability::Async => "async",
@@ -69,19 +69,19 @@ impl Durability {
     }
 }
 
-/// What a gate with `durability = "site"` does while no other site can hold the stream.
+/// What a gate with `durability = "site"` does while no other site can keep the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnNoSite {
     /// Replies wait, then the gate closes.
     Refuse,
-    /// It goes on as with `durability = "local"`, and says so.
+    /// The gate goes on as with `durability = "local"`, and the status reports that.
     Degrade,
 }
 
 /// How a member is probed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// By its own protocol: Redis.
+    /// By the Redis protocol.
     Native,
     /// It accepts a connection.
     Tcp,
@@ -90,19 +90,19 @@ pub enum Probe {
         /// Such as `/healthz`.
         path: String,
     },
-    /// It is a Kafka cluster that one of its brokers leads to.
+    /// It is a Kafka cluster, and is reached through its brokers.
     Cluster {
-        /// Where it is entered: the member's address and others.
+        /// The brokers to connect to first: the member's address and others.
         bootstrap: Vec<Address>,
     },
 }
 
-/// One member as the operator described it.
+/// One member, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberSpec {
     /// Unique in its group.
     pub name: MemberName,
-    /// The failure domain it is in.
+    /// The place that can fail as a whole.
     pub site: SiteName,
     /// Where clients and nodes reach it.
     pub address: Address,
@@ -113,7 +113,7 @@ pub struct MemberSpec {
 }
 
 impl MemberSpec {
-    /// Every address that it is entered by.
+    /// All configured addresses of the member.
     pub fn addresses(&self) -> &[Address] {
         match &self.probe {
             Probe::Cluster { bootstrap } => bootstrap,
@@ -122,18 +122,18 @@ impl MemberSpec {
     }
 }
 
-/// A group as the operator described it.
+/// A group, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSpec {
     /// Unique in the cluster.
     pub name: GroupName,
-    /// What its members are.
+    /// The kind of its members.
     pub kind: GroupKind,
     /// Who starts a failover.
     pub failover: FailoverMode,
     /// Milliseconds of silence, seen by a quorum of sites, after which a member counts as down.
     pub down_after_ms: u64,
-    /// What an automatic failover may lose.
+    /// The largest loss that an automatic failover may cause.
     pub max_loss: LossBudget,
     /// What must be proven before a promotion.
     pub fence: FencePolicy,
@@ -141,56 +141,61 @@ pub struct GroupSpec {
     pub tail_max_bytes: u64,
     /// Whether a node may kill a primary on its own host that does not answer.
     pub may_kill: bool,
+    /// Milliseconds that one command of a primary may take before the leader acts.
+    pub busy_max_ms: u64,
     /// When gates pass on the replies to writes.
     pub durability: Durability,
-    /// What gates do while no other site can hold the stream.
+    /// What gates do while no other site can keep the stream.
     pub on_no_site: OnNoSite,
-    /// What is copied between its clusters: of a Kafka group alone.
+    /// What is copied between its clusters. Only a Kafka group has this.
     pub mirror: Option<MirrorSpec>,
     /// At least two, in the order of the file.
     pub members: Vec<MemberSpec>,
 }
 
 impl GroupSpec {
+    /// The default of [`GroupSpec::busy_max_ms`].
+    pub const BUSY_MAX_MS: u64 = 10_000;
+
     /// The member of that name.
     pub fn member(&self, name: &MemberName) -> Option<&MemberSpec> {
         self.members.iter().find(|m| m.name == *name)
     }
 }
 
-/// Who is primary, and since when.
+/// The primary of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Primary {
     /// The member.
     pub member: MemberName,
-    /// Under which authority: the log index of the transition's intent.
+    /// Its epoch: the log index of the transition's intent.
     pub epoch: Epoch,
-    /// The history that its promotion began.
+    /// The lineage that its promotion began.
     pub lineage: Lineage,
     /// When the promotion was committed.
     pub since: WallTime,
-    /// Who keeps it open.
+    /// Its fence quorum.
     pub fence: FenceQuorum,
-    /// The node that is its witness, where one is appointed.
+    /// The node that is its witness, if one is appointed.
     pub witness: Option<NodeId>,
-    /// The node at another site that holds the stream for `durability = "site"`, where one is appointed.
-    pub holder: Option<NodeId>,
-    /// Whether gates go on without a holder: `on_no_site = "degrade"`.
+    /// The node at another site that keeps the remote copy for `durability = "site"`, if one is appointed.
+    pub copy_node: Option<NodeId>,
+    /// Whether gates go on without a remote copy: `on_no_site = "degrade"`.
     pub degraded: bool,
 }
 
-/// Automatic action is stopped.
+/// The group is paused: the rules start no transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pause {
-    /// Who asked.
+    /// Who paused it.
     pub by: String,
-    /// Why, in their words.
+    /// The reason that the operator gave.
     pub reason: Option<String>,
-    /// When.
+    /// When it was paused.
     pub at: WallTime,
 }
 
-/// Why a group cannot be helped automatically.
+/// Why a group needs an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlockReason {
     /// The primary does not answer, and nothing proves that it accepts no writes.
@@ -200,14 +205,14 @@ pub enum BlockReason {
     },
     /// The failover would lose more than `max_loss`, or an unknown amount.
     LossOverBudget {
-        /// What it would lose.
+        /// The estimated loss.
         loss: Loss,
-        /// What it may lose.
+        /// The loss budget of the group.
         budget: LossBudget,
     },
     /// No member can be promoted.
     NoCandidate {
-        /// Why each is not eligible, in one line.
+        /// Why each member cannot be promoted, in one line.
         detail: String,
     },
     /// The group says `failover = "manual"` and its primary is down.
@@ -215,28 +220,35 @@ pub enum BlockReason {
         /// The primary.
         member: MemberName,
     },
-    /// There is no primary yet, and the members do not say which it should be.
+    /// There is no primary yet, and the members do not show which one it should be.
     NoFirstPrimary {
-        /// What speaks against each, in one line.
+        /// What prevents the choice, in one line.
         detail: String,
+    },
+    /// The primary runs and does not serve, or the nodes cannot tell whether it serves.
+    PrimaryHindered {
+        /// The primary.
+        member: MemberName,
+        /// What prevents it.
+        hindrance: Hindrance,
     },
     /// The active Kafka cluster does not answer, and this version makes no other one active.
     ClusterDown {
         /// The active cluster.
         member: MemberName,
-        /// What its standbys lacked when it was last heard.
+        /// The lag of its standbys when it last answered.
         standbys: Vec<StandbyLag>,
     },
 }
 
-/// What a mirrored standby lacked, by the last sample.
+/// The lag of a mirrored standby, by the last sample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandbyLag {
     /// The standby.
     pub member: MemberName,
-    /// What it lacked.
+    /// How many records it lacked.
     pub records: u64,
-    /// How old the sample was when this was written down.
+    /// How old the sample was when this was recorded.
     pub sample_age_ms: u64,
 }
 
@@ -256,6 +268,11 @@ impl BlockReason {
             BlockReason::NoCandidate { .. } => "no_candidate",
             BlockReason::ManualFailover { .. } => "manual_failover",
             BlockReason::NoFirstPrimary { .. } => "no_first_primary",
+            BlockReason::PrimaryHindered { hindrance, .. } => match hindrance {
+                Hindrance::Busy { .. } => "primary_busy",
+                Hindrance::RefusesWrites(_) => "writes_refused",
+                Hindrance::RefusesNodes(_) => "access_refused",
+            },
             BlockReason::ClusterDown { .. } => "cluster_down",
         }
     }
@@ -283,6 +300,7 @@ impl BlockReason {
                      there, name one and discard what the rest hold: primacy failover {group} --to MEMBER --allow-data-loss"
                 )
             }
+            BlockReason::PrimaryHindered { member, hindrance } => hindrance.remedy(group, member),
             BlockReason::ClusterDown { member, .. } => {
                 format!("bring {member} back; `primacy status {group}` says what its standbys lack")
             }
@@ -308,6 +326,7 @@ impl fmt::Display for BlockReason {
                 write!(f, "{member} is down and the group says failover = \"manual\"")
             }
             BlockReason::NoFirstPrimary { detail } => write!(f, "no member is primary yet: {detail}"),
+            BlockReason::PrimaryHindered { member, hindrance } => write!(f, "{member} {hindrance}"),
             BlockReason::ClusterDown { member, standbys } => {
                 write!(
                     f,
@@ -319,32 +338,32 @@ impl fmt::Display for BlockReason {
     }
 }
 
-/// A reason, since when.
+/// A reason, and since when it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocked {
-    /// Why.
+    /// The reason.
     pub reason: BlockReason,
     /// When the leader first found it so.
     pub since: WallTime,
 }
 
-/// The one word that says how a group is.
+/// The state of a group, in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupState {
-    /// No primary yet.
+    /// There is no primary yet.
     Unassigned,
-    /// The primary is open.
+    /// The primary accepts writes.
     Serving,
-    /// A transition is under way and the primary is not open yet.
+    /// A transition is running, and the primary does not accept writes yet.
     Switching,
-    /// Needs an operator.
+    /// The group needs an operator.
     Blocked,
-    /// Automatic action is stopped; a healthy primary goes on serving.
+    /// The group is paused. A healthy primary goes on serving.
     Paused,
 }
 
 impl GroupState {
-    /// As the contract spells it.
+    /// The word in JSON and tables.
     pub fn word(self) -> &'static str {
         match self {
             GroupState::Unassigned => "unassigned",
@@ -362,38 +381,38 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// On whose word a group's gates let replies go.
+/// Which node must have the stream before the group's gates pass on replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepliesOn {
-    /// That of the witness at the primary's site.
+    /// The witness.
     Witness,
-    /// That of the node which holds the stream at another site.
-    Holder(NodeId),
-    /// Nobody's: they wait.
-    Nobody,
+    /// The node that keeps the remote copy at another site.
+    RemoteCopy(NodeId),
+    /// No node can have it, so replies wait.
+    NoNode,
 }
 
 impl RepliesOn {
-    /// So long replies wait for nobody; then the gates close.
+    /// Replies that no node can cover wait this long. Then the gates close.
     pub const NOBODY_MAX: Duration = Duration::from_secs(5);
 }
 
-/// A group as replicated.
+/// A group in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// What the operator asked for.
+    /// Its configuration.
     pub spec: GroupSpec,
-    /// Who is primary, once somebody is.
+    /// Its primary, once there is one.
     pub primary: Option<Primary>,
-    /// What is under way.
+    /// Its running transition.
     pub transition: Option<Transition>,
-    /// Set while automatic action is stopped.
+    /// Set while the group is paused.
     pub paused: Option<Pause>,
     /// Set while the group needs an operator.
     pub blocked: Option<Blocked>,
     /// Finished transitions, oldest first, at most [`Group::HISTORY_MAX`].
     pub history: VecDeque<Transition>,
-    /// When the group last changed.
+    /// The revision of its last change.
     pub revision: Revision,
 }
 
@@ -401,10 +420,10 @@ impl Group {
     /// How many finished transitions a group keeps.
     pub const HISTORY_MAX: usize = 100;
 
-    /// The one word that says how it is.
+    /// The state, in one word.
     pub fn state(&self) -> GroupState {
         match (&self.transition, &self.primary) {
-            (Some(t), _) if t.phase.closes_the_door() && self.blocked.is_none() => GroupState::Switching,
+            (Some(t), _) if t.phase.refuses_writes() && self.blocked.is_none() => GroupState::Switching,
             _ if self.paused.is_some() => GroupState::Paused,
             _ if self.blocked.is_some() => GroupState::Blocked,
             (_, Some(_)) => GroupState::Serving,
@@ -412,29 +431,31 @@ impl Group {
         }
     }
 
-    /// Whether an action under `epoch` may be done to a member now. While a transition closes the door nothing may be
-    /// done for the primary that it closes: what opens a door after the fence was proven would make a second writer.
+    /// Whether an action under `epoch` may be performed on a member now. While a transition fences the old
+    /// primary, actions under its epoch are refused: one that lets it accept writes after the proof of the
+    /// fence would make a second writer.
     pub fn authorises(&self, epoch: Epoch) -> bool {
         let of_primary = self.primary.as_ref().is_some_and(|p| p.epoch == epoch);
         match &self.transition {
-            Some(t) => t.epoch == epoch || (of_primary && !t.phase.closes_the_door()),
+            Some(t) => t.epoch == epoch || (of_primary && !t.phase.refuses_writes()),
             None => of_primary,
         }
     }
 
-    /// Whether none of its primaries has been open yet. Until then nobody has shut the members that do not answer.
+    /// Whether no primary of the group has accepted writes yet. Until then, members that do not answer were
+    /// never fenced.
     pub fn was_never_open(&self) -> bool {
         let known = || self.history.iter().chain(&self.transition);
         known().any(|t| t.from.is_none()) && known().all(|t| t.phase != Phase::Settle)
     }
 
-    /// What made the present primary one, as long as it is remembered.
+    /// The transition that promoted the present primary, while the history contains it.
     pub fn promotion(&self) -> Option<&Transition> {
         let epoch = self.primary.as_ref()?.epoch;
         self.newest_first().find(|t| t.epoch == epoch)
     }
 
-    /// How a member was replaced last, as long as that is remembered.
+    /// The last transition that replaced a member as the primary, while the history contains it.
     pub fn replacement_of(&self, member: &MemberName) -> Option<&Transition> {
         let took_over = |t: &&Transition| matches!(t.phase, Phase::Redirect | Phase::Settle);
         self.newest_first().find(|t| t.from.as_ref() == Some(member) && took_over(t))
@@ -444,21 +465,21 @@ impl Group {
         self.transition.iter().chain(self.history.iter().rev())
     }
 
-    /// Whether what is under way has come to a halt because it would lose more than the budget: an operator may begin
-    /// another transition in its place that accepts that.
+    /// Whether the running transition has stopped because it would lose more than the budget. An operator may
+    /// then start another one that accepts the loss.
     pub fn waits_for_consent(&self) -> bool {
         let over = |b: &Blocked| matches!(b.reason, BlockReason::LossOverBudget { .. });
         let halts = |t: &Transition| matches!(t.phase, Phase::Fence | Phase::Rescue | Phase::Promote);
         self.transition.as_ref().is_some_and(halts) && self.blocked.as_ref().is_some_and(over)
     }
 
-    /// On whose word its gates let replies go.
+    /// Which node must have the stream before the group's gates pass on replies.
     pub fn replies_on(&self) -> RepliesOn {
         let site = self.spec.durability == Durability::Site;
-        match self.primary.as_ref().filter(|p| site && !p.degraded).map(|p| p.holder) {
+        match self.primary.as_ref().filter(|p| site && !p.degraded).map(|p| p.copy_node) {
             None => RepliesOn::Witness,
-            Some(Some(node)) => RepliesOn::Holder(node),
-            Some(None) => RepliesOn::Nobody,
+            Some(Some(node)) => RepliesOn::RemoteCopy(node),
+            Some(None) => RepliesOn::NoNode,
         }
     }
 

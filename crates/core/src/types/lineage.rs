@@ -1,14 +1,14 @@
-//! Which history a member's data belongs to. Offsets compare only within one lineage: a restarted old primary may
-//! report a larger number of another history.
+//! The lineage of a member's data. Offsets can be compared only within one lineage: a restarted old primary
+//! may report a higher offset of another one.
 
 use std::fmt;
 
-/// A point in a replication stream: the id of the history and the offset in bytes within it.
+/// A point in a replication stream: its replication id and the offset in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Position {
     /// The replication id, 40 hex digits.
     pub replid: String,
-    /// Bytes of the stream up to and including the last one held.
+    /// The offset of the last byte that the member has.
     pub offset_bytes: u64,
 }
 
@@ -18,13 +18,14 @@ impl fmt::Display for Position {
     }
 }
 
-/// The history that a promotion began, committed with its epoch.
+/// The lineage that a promotion began. It is committed with the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lineage {
     /// The process that was promoted; it changes with each restart of the server.
     pub run_id: String,
-    /// Where the new history starts: its replication id, and the offset it took over from the old one.
+    /// The start of the lineage: its replication id, and the offset at which it continues the previous one.
     pub start: Position,
-    /// The history it continues, when it has one. A member that holds `previous` up to `start` is not diverged.
+    /// The replication id of the previous lineage, if there is one. A member that holds it up to `start` has
+    /// not diverged.
     pub previous: Option<String>,
 }

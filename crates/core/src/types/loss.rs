@@ -1,4 +1,4 @@
-//! How much a failover lost, or may lose. Never hidden, never made smaller than it is.
+//! How much data a failover lost or may lose. The figure is never too low.
 
 use std::fmt;
 use std::str::FromStr;
@@ -48,9 +48,9 @@ pub struct LossBudgetError(pub String);
 /// What an automatic failover of a group may lose: `max_loss`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossBudget {
-    /// At most so many bytes, by estimate; above it an operator decides.
+    /// At most this many bytes, by estimate. Above that an operator decides.
     Bytes(u64),
-    /// Whatever it is, known or not.
+    /// Any amount, known or not.
     Any,
 }
 

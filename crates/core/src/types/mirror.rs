@@ -1,19 +1,19 @@
-//! How the clusters of a Kafka group are kept alike.
+//! How the standby clusters of a Kafka group are kept in step with the active one.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Who copies records from the active cluster to the others.
+/// Which program copies records from the active cluster to the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorEngine {
-    /// A node of ours at each standby's site: offsets are equal.
+    /// A Primacy node at each standby's site. The copies have the same offsets.
     Builtin,
-    /// `MirrorMaker` 2 or the like, run by somebody else and only watched here.
+    /// `MirrorMaker` 2 or a similar program that the operator runs. The nodes only watch it.
     External,
 }
 
 impl MirrorEngine {
-    /// As the contract spells it.
+    /// The word in configuration files and JSON.
     pub fn word(self) -> &'static str {
         match self {
             MirrorEngine::Builtin => "builtin",
@@ -22,19 +22,19 @@ impl MirrorEngine {
     }
 }
 
-/// What is done about offsets that no record has: those of transaction markers and of compacted records.
+/// What to do about offsets without a record: those of transaction markers and of compacted records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapPolicy {
-    /// Records are copied without them, and offsets of groups are translated.
+    /// Copy the records without the gaps, and translate the offsets of consumer groups.
     Translate,
-    /// The topic is reported as unaligned and left alone.
+    /// Report the topic as unaligned and do not copy it.
     Refuse,
-    /// Each is filled with an empty record, which consumers will see.
+    /// Fill each gap with an empty record. Consumers will see it.
     Fill,
 }
 
 impl GapPolicy {
-    /// As the contract spells it.
+    /// The word in configuration files and JSON.
     pub fn word(self) -> &'static str {
         match self {
             GapPolicy::Translate => "translate",
@@ -47,15 +47,15 @@ impl GapPolicy {
 /// What a failover of a Kafka group may lose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LagBudget {
-    /// So many records.
+    /// This many records.
     Records(u64),
-    /// What was written in so many milliseconds.
+    /// What was written in this many milliseconds.
     Ms(u64),
-    /// Whatever it is.
+    /// Any amount.
     Any,
 }
 
-/// It is neither a number of records nor a duration.
+/// The text is neither a number of records nor a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is neither a number of records nor a duration")]
 pub struct LagBudgetError(String);
@@ -93,17 +93,17 @@ impl FromStr for LagBudget {
 /// What is copied between the clusters of a group, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorSpec {
-    /// By whom.
+    /// Which program copies.
     pub engine: MirrorEngine,
-    /// Patterns of topics; each stands for a whole name.
+    /// Patterns of topic names. Each must match a whole name.
     pub topics: Vec<String>,
     /// Patterns of consumer groups whose offsets are copied.
     pub groups: Vec<String>,
-    /// Bytes a second at most, of all mirrors of the group on a node; none is without a limit.
+    /// The limit in bytes a second, for all mirrors of the group on one node together; none for no limit.
     pub rate_max_bytes: Option<u64>,
-    /// What is done about offsets that no record has.
+    /// What to do about offsets without a record.
     pub gaps: GapPolicy,
-    /// What a failover may lose.
+    /// The largest loss that a failover may cause.
     pub max_lag: LagBudget,
 }
 

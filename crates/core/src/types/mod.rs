@@ -6,6 +6,7 @@ mod command;
 mod event;
 mod fence;
 mod group;
+mod hindrance;
 mod lineage;
 mod loss;
 mod mirror;
@@ -23,6 +24,7 @@ pub use group::{
     BlockReason, Blocked, Durability, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec, GroupState,
     MemberSpec, OnNoSite, Pause, Primary, Probe, RepliesOn, StandbyLag,
 };
+pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
 pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
 pub use mirror::{GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec};

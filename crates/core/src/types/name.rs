@@ -1,4 +1,4 @@
-//! Names and numbers that must not be mixed up, each a type of its own.
+//! Names and numbers, each as a type of its own so that they cannot be confused.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -39,7 +39,7 @@ macro_rules! name {
         #[derive(Clone, Eq)]
         pub struct $name(Arc<str>);
 
-        // Names are looked up far more often than made: most that are equal are one and the same text.
+        // Names are compared far more often than they are created, and most equal names share the same text.
         impl PartialEq for $name {
             fn eq(&self, other: &Self) -> bool {
                 Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
@@ -129,7 +129,7 @@ macro_rules! number {
 }
 
 number!(
-    /// A coordinator process. Unique for ever: a lost node comes back under a new id.
+    /// A coordinator process. Its id is never reused: a lost node comes back under a new one.
     NodeId
 );
 number!(
@@ -137,7 +137,7 @@ number!(
     Epoch
 );
 number!(
-    /// The log index of a committed entry. What a watcher has seen is one revision.
+    /// The log index of a committed entry. A watcher resumes after the last revision that it has seen.
     Revision
 );
 number!(

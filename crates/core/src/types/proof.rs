@@ -1,14 +1,14 @@
-//! Why the old primary can no longer accept a write, and what was seen that says so.
+//! Proofs that the old primary accepts no more writes, and the evidence for them.
 
 use super::{MemberName, NodeId, SiteName};
 use std::fmt;
 
-/// One finding about one member, and who made it.
+/// One finding about one member, and the node that made it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// The node that saw it and its site; none where the finding is of the group as a whole.
+    /// The node and its site; none if the finding is not that of a single node.
     pub observer: Option<(NodeId, SiteName)>,
-    /// The member that it is about.
+    /// The member.
     pub member: MemberName,
     /// What was seen.
     pub finding: Finding,
@@ -21,38 +21,39 @@ pub enum Finding {
     EndedByEof,
     /// The established connection was reset. A firewall can do that, so it is no proof of death.
     EndedByReset,
-    /// A new connection was refused: nobody listens.
+    /// A new connection was refused: no process listens.
     ConnectRefused,
     /// The process with this id has exited; the node on the same host saw it.
     ProcessExited {
         /// Operating system process id.
         pid: u32,
     },
-    /// No answer for so long.
+    /// No answer for this long.
     Silent {
         /// Milliseconds since the last answer.
         ms: u64,
     },
     /// This standby's replication link to the primary is down.
     ReplicaLinkDown,
-    /// It answers, but as another process than the one that was made primary.
+    /// It answers, but as another process than the one that was promoted.
     Restarted {
         /// The run id it has now.
         run_id: String,
     },
-    /// It answers, but is a replica now.
+    /// It answers, but as a replica.
     NotPrimary,
-    /// This standby was taken away from the primary so long ago.
+    /// This standby was detached from the primary this long ago.
     TakenAway {
         /// Milliseconds since.
         ms: u64,
     },
-    /// The last lease that any leader could have granted, and that its holder did not give up, has been over for so long.
+    /// Every lease that a leader may have granted and that its node did not give up has been over for this
+    /// long.
     LeaseOver {
         /// Milliseconds since.
         ms: u64,
     },
-    /// It refused a write of ours, with this error code.
+    /// It refused a write of a node, with this error code.
     WriteRefused {
         /// The error code, such as `NOREPLICAS`.
         code: String,
@@ -78,40 +79,39 @@ impl fmt::Display for Evidence {
             Finding::NotPrimary => write!(f, "{m} answers as a replica"),
             Finding::TakenAway { ms } => write!(f, "{m} was taken away from it {ms} ms ago"),
             Finding::LeaseOver { ms } => {
-                write!(f, "every lease of {m} that was not given up has been over for {ms} ms")
+                write!(f, "the last lease on {m} that no node gave up expired {ms} ms ago")
             }
             Finding::WriteRefused { code } => write!(f, "{m} refused a write ({code})"),
         }
     }
 }
 
-/// Proof that the old primary of a transition accepts no more writes. `apply` promotes nobody without one.
+/// Proof that the old primary of a transition accepts no more writes. `apply` promotes no member without one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// The member refused a write after the fence was set; this is the error code it gave.
+    /// The member refused a write after the fence was set.
     Acknowledged {
-        /// Such as `NOREPLICAS` or `READONLY`.
+        /// The error code, such as `NOREPLICAS` or `READONLY`.
         code: String,
     },
-    /// Its process is gone, beyond what a firewall or a slow network could imitate: every connection that kept it
-    /// open has ended, and it knows.
-    Detached {
+    /// Its process is gone, by findings that neither a firewall nor a slow network can imitate.
+    ProcessDead {
         /// The findings that together are certain.
         evidence: Vec<Evidence>,
     },
-    /// It was waited out: every lease is over, and fewer than `min_replicas` of those that keep it open can still be
-    /// attached, for longer than it takes a primary to notice.
+    /// The passive bound has expired. Every lease is over, and fewer than `min_replicas` of the replicas that
+    /// keep the primary open can still be attached, for longer than a primary needs to notice.
     Expired {
-        /// What was seen of it, and of those that were taken away from it.
+        /// What the nodes saw of the primary and of its detached replicas.
         evidence: Vec<Evidence>,
-        /// The `min-replicas-to-write` in force, at least.
+        /// The `min-replicas-to-write` in force is at least this.
         min_replicas: u64,
-        /// How many may still be attached.
+        /// How many replicas may still be attached.
         undetached: u64,
     },
     /// There was no primary before.
     Vacant,
-    /// The group says `fence = "none"`: the operator asked for Sentinel's kind of safety.
+    /// The group says `fence = "none"`: the operator accepts the same risk as with Sentinel.
     Waived,
 }
 
@@ -120,7 +120,7 @@ impl Proof {
     pub fn word(&self) -> &'static str {
         match self {
             Proof::Acknowledged { .. } => "acknowledged",
-            Proof::Detached { .. } => "detached",
+            Proof::ProcessDead { .. } => "detached",
             Proof::Expired { .. } => "expired",
             Proof::Vacant => "vacant",
             Proof::Waived => "waived",

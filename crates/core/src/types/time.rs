@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Wall clock time in microseconds since 1970-01-01 UTC, stamped by the leader into commands. For records only.
+/// Wall clock time in microseconds since 1970-01-01 UTC, stamped by the leader into commands. For records
+/// only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WallTime(pub u64);
 

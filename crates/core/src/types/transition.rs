@@ -1,42 +1,45 @@
-//! One replicated change of primary: what asked for it, how far it is, what it cost.
+//! One replicated change of primary: its cause, its phase and its loss.
 
 use super::{Epoch, Evidence, GroupName, Loss, LossBudget, MemberName, NodeId, Position, Proof, WallTime};
 use std::fmt;
 
-/// What a transition answers to.
+/// Why a transition starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The group gets its first primary.
     Initial,
     /// The primary's process is certainly gone.
     Death,
-    /// The primary answers nobody for longer than `down_after`.
+    /// A quorum of sites has had no answer from the primary for longer than `down_after`.
     Silence,
-    /// The primary was made a replica by somebody else.
+    /// The primary answers as a replica, which no transition made it.
     Demotion,
-    /// Somebody asked.
+    /// The primary answers and refuses writes of clients, and another member would accept them.
+    Refusal,
+    /// An operator requested it.
     Operator,
-    /// Somebody asked for the preferred member.
+    /// An operator requested the member with the highest priority.
     Failback,
 }
 
 impl Cause {
-    /// As the contract spells it.
+    /// The word in JSON and tables.
     pub fn word(self) -> &'static str {
         match self {
             Cause::Initial => "initial",
             Cause::Death => "death",
             Cause::Silence => "silence",
             Cause::Demotion => "demotion",
+            Cause::Refusal => "refusal",
             Cause::Operator => "operator",
             Cause::Failback => "failback",
         }
     }
 
-    /// Whether no person asked for it.
+    /// Whether a rule started it and not an operator.
     pub fn automatic(self) -> bool {
         match self {
-            Cause::Initial | Cause::Death | Cause::Silence | Cause::Demotion => true,
+            Cause::Initial | Cause::Death | Cause::Silence | Cause::Demotion | Cause::Refusal => true,
             Cause::Operator | Cause::Failback => false,
         }
     }
@@ -48,25 +51,25 @@ impl fmt::Display for Cause {
     }
 }
 
-/// How far a transition is. Each phase is committed before its action runs.
+/// The phase of a transition. Each phase is committed before its action runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// The old primary is being closed, and the proof of it awaited.
+    /// The old primary is being fenced, and the leader waits for the proof.
     Fence,
     /// The candidate reads the last bytes that the old primary wrote.
     Rescue,
-    /// The candidate becomes primary, still shut.
+    /// The candidate becomes the primary, still fenced.
     Promote,
-    /// The door of the new primary opens, the others are pointed at it.
+    /// The new primary begins to accept writes, and the others are pointed at it.
     Redirect,
-    /// The new primary serves; the old one is put under it when it is back.
+    /// The new primary serves. The old one follows it as soon as it is back.
     Settle,
-    /// Given up before the promotion: the old primary is being opened again.
+    /// The transition was given up before its promotion. The old primary is made to accept writes again.
     RollBack,
 }
 
 impl Phase {
-    /// As records and tables spell it.
+    /// The word in JSON and tables.
     pub fn word(self) -> &'static str {
         match self {
             Phase::Fence => "fence",
@@ -78,8 +81,8 @@ impl Phase {
         }
     }
 
-    /// Whether the group has no open primary in this phase.
-    pub fn closes_the_door(self) -> bool {
+    /// Whether no primary accepts writes in this phase.
+    pub fn refuses_writes(self) -> bool {
         match self {
             Phase::Fence | Phase::Rescue | Phase::Promote | Phase::Redirect | Phase::RollBack => true,
             Phase::Settle => false,
@@ -93,16 +96,16 @@ impl fmt::Display for Phase {
     }
 }
 
-/// A phase that is over.
+/// A phase that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PhaseRecord {
-    /// Which.
+    /// The phase.
     pub phase: Phase,
     /// When it began.
     pub started_at: WallTime,
     /// How long it took, in microseconds.
     pub us: u64,
-    /// What came out of it, in a few words.
+    /// The result, in a few words.
     pub note: String,
 }
 
@@ -116,7 +119,7 @@ pub enum TransitionOutcome {
 }
 
 impl TransitionOutcome {
-    /// As the contract spells it.
+    /// The word in JSON and tables.
     pub fn word(self) -> &'static str {
         match self {
             TransitionOutcome::Settled => "settled",
@@ -128,57 +131,59 @@ impl TransitionOutcome {
 /// One replicated change of primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transition {
-    /// In which group.
+    /// The group.
     pub group: GroupName,
-    /// The log index of its intent: the authority of the new primary.
+    /// The log index of its intent. The new primary has this epoch.
     pub epoch: Epoch,
-    /// The primary before, if there was one.
+    /// The previous primary, if there was one.
     pub from: Option<MemberName>,
     /// The candidate.
     pub to: MemberName,
-    /// What it answers to.
+    /// Why it started.
     pub cause: Cause,
-    /// Whether it must lose nothing: a switchover, which rolls back when it cannot.
+    /// Whether it must lose nothing. Then it is a switchover, and is rolled back if it would lose data.
     pub planned: bool,
-    /// Who asked, where somebody did.
+    /// The operator who requested it; none if a rule did.
     pub requested_by: Option<String>,
-    /// Why, in their words.
+    /// The reason that the operator gave.
     pub reason: Option<String>,
-    /// What was seen that started it.
+    /// What the nodes saw when it started.
     pub evidence: Vec<Evidence>,
-    /// Why the old primary is shut, once that is proven.
+    /// The proof that the old primary refuses writes, once there is one.
     pub proof: Option<Proof>,
-    /// The replication id that the candidate must hold; none when any history is accepted.
+    /// The replication id that the candidate must have; none accepts any lineage.
     pub expected: Option<String>,
-    /// The process that the candidate is: what it holds was looked at, and another may hold less. None when any will do.
+    /// The run id of the candidate: its data was checked, and another process may hold less. None accepts any
+    /// process.
     pub to_run_id: Option<String>,
-    /// Where the old primary's stream ended, as far as it is known.
+    /// The end of the old primary's stream, as far as it is known.
     pub end: Option<Position>,
     /// The node whose tail the candidate must read before it is promoted.
     pub rescue: Option<NodeId>,
-    /// What the candidate got from that tail.
+    /// The bytes that the candidate read from that tail.
     pub rescued_bytes: u64,
-    /// What the old primary held beyond what the new one has, when it was back; none while that is not known.
+    /// The bytes that the old primary held and the new one lacked, when the old one came back; none while
+    /// that is unknown.
     pub orphaned_bytes: Option<u64>,
-    /// How far it is.
+    /// Its phase.
     pub phase: Phase,
     /// When the present phase began.
     pub phase_since: WallTime,
-    /// The phases that are over, in order.
+    /// The phases that have ended, in order.
     pub phases: Vec<PhaseRecord>,
-    /// When the trouble began, or the request came.
+    /// When the trouble began, or when the operator requested the transition.
     pub detected_at: WallTime,
-    /// When the intent was stamped.
+    /// When the leader proposed the intent.
     pub started_at: WallTime,
-    /// From when the old primary accepted no writes, by the leader's clock.
+    /// Since when the old primary accepted no writes, by the leader's clock.
     pub closed_at: Option<WallTime>,
-    /// When the new primary was open.
+    /// When the new primary began to accept writes.
     pub opened_at: Option<WallTime>,
-    /// What it lost.
+    /// The loss.
     pub lost: Loss,
     /// Whether an operator accepts any loss.
     pub loss_accepted: bool,
-    /// How it ended; none while it is under way.
+    /// How it ended; none while it runs.
     pub outcome: Option<TransitionOutcome>,
     /// Why it was rolled back.
     pub failure: Option<String>,
@@ -190,18 +195,18 @@ impl Transition {
         self.started_at.since(self.detected_at).as_secs_f64() * 1_000.0
     }
 
-    /// Whether it may lose that much: within the budget of its group, or as an operator accepted.
+    /// Whether it may lose that much: within the budget of its group, or because an operator accepted it.
     pub fn may_lose(&self, lost: Loss, budget: LossBudget) -> bool {
         self.loss_accepted || self.planned || self.cause == Cause::Initial || budget.allows(lost)
     }
 
-    /// What is lost when the candidate gets no further than to `reach_bytes` of the old primary's stream, where the
-    /// estimate had counted on what was known to have been written.
+    /// The loss if the candidate reads the old primary's stream only up to `reach_bytes`. The estimate in
+    /// `lost` assumes that it reads up to the known end.
     pub fn lost_short_of(&self, reach_bytes: u64) -> Loss {
         self.short_of(self.lost, reach_bytes)
     }
 
-    /// The same of another estimate.
+    /// The same for another estimate.
     pub fn short_of(&self, estimate: Loss, reach_bytes: u64) -> Loss {
         let known = self.end.as_ref().map_or(0, |end| end.offset_bytes);
         match (estimate, known.saturating_sub(reach_bytes)) {
@@ -211,7 +216,7 @@ impl Transition {
         }
     }
 
-    /// Milliseconds without an open primary, once it is over.
+    /// Milliseconds without a primary that accepts writes; none while that lasts.
     pub fn outage_ms(&self) -> Option<f64> {
         let (from, to) = (self.closed_at?, self.opened_at?);
         Some(to.since(from).as_secs_f64() * 1_000.0)

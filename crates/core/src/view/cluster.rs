@@ -1,16 +1,16 @@
-//! A Kafka cluster as it answers: who is in it, and which partitions are not as they should be.
+//! The answer of a Kafka cluster: its brokers, and the partitions that lack a leader or replicas.
 
-/// Partitions, of which only the first few are named.
+/// A list of partitions that names only the first few.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionList {
-    /// How many.
+    /// How many partitions there are.
     pub count: u64,
     /// At most [`PartitionList::NAMED_MAX`] of them, as `topic/partition`.
     pub first: Vec<String>,
 }
 
 impl PartitionList {
-    /// How many are named.
+    /// How many partitions are named at most.
     pub const NAMED_MAX: usize = 5;
 
     /// Counts one more, and names it where there is room.
@@ -21,7 +21,7 @@ impl PartitionList {
         }
     }
 
-    /// `orders/3, clicks/0 and 7 more`.
+    /// In words, such as `orders/3, clicks/0 and 7 more`.
     pub fn words(&self) -> String {
         let named = self.first.join(", ");
         match self.count.saturating_sub(self.first.len() as u64) {
@@ -31,29 +31,29 @@ impl PartitionList {
     }
 }
 
-/// What a cluster said of itself in one answer. Its id is the `run_id` of the status that holds this.
+/// What a cluster reported in one answer. Its id is the `run_id` of the status that contains this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// Brokers that live.
+    /// The live brokers.
     pub brokers: u64,
-    /// The broker that carries out changes.
+    /// The broker that is the controller.
     pub controller: Option<i32>,
-    /// Topics, without Kafka's own.
+    /// The topics, without Kafka's internal ones.
     pub topics: u64,
     /// Their partitions.
     pub partitions: u64,
-    /// The sum of the offsets at which they end.
+    /// The sum of the end offsets of all partitions.
     pub end_records: u64,
     /// Partitions without a leader: they can be neither read nor written.
     pub leaderless: PartitionList,
-    /// Partitions that have fewer replicas in step than they should.
+    /// Partitions with fewer in-sync replicas than they should have.
     pub under_replicated: PartitionList,
-    /// What we may not do or what is too old, each with its remedy.
+    /// Missing rights and versions that are too old, each with its remedy.
     pub problems: Vec<String>,
 }
 
 impl ClusterStatus {
-    /// Whether some partitions are not as they should be.
+    /// Whether some partitions lack a leader or replicas.
     pub fn is_degraded(&self) -> bool {
         self.leaderless.count > 0 || self.under_replicated.count > 0
     }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_degraded_once_a_partition_lacks_something() {
+    fn a_cluster_is_degraded_if_a_partition_lacks_a_leader_or_replicas() {
         let sound = ClusterStatus::default();
         assert!(!sound.is_degraded());
         assert!(ClusterStatus { leaderless: list(1), ..sound.clone() }.is_degraded());

@@ -1,10 +1,10 @@
-//! What a node says of a mirror that it runs, or would run.
+//! What a node reports of a mirror that it runs, or would run.
 
 use super::MirrorPeriod;
 use super::period::follow;
 use crate::{Epoch, Moment};
 
-/// Which of the three kinds of synchronisation is at work.
+/// The kind of synchronisation that a mirror does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorMode {
     /// It does not reach both clusters.
@@ -34,7 +34,7 @@ impl MirrorMode {
 pub struct MirrorLag {
     /// Records, exact as of the sample.
     pub records: u64,
-    /// Bytes, by the size of what was copied lately.
+    /// Bytes, estimated by the size of recently copied records.
     pub bytes: u64,
     /// For how many milliseconds the oldest of them has been missing.
     pub ms: u64,
@@ -58,7 +58,7 @@ pub struct MirrorItem {
     pub name: String,
     /// How many partitions it has.
     pub partitions: u64,
-    /// What it lacks: of a group, the records that its consumers would read again.
+    /// Its lag. For a consumer group, that is the records that its consumers would read again.
     pub lag: MirrorLag,
     /// Why it is not copied, with the remedy.
     pub problem: Option<String>,
@@ -69,49 +69,50 @@ pub struct MirrorItem {
 /// A mirror into one member at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorReport {
-    /// When it was made, by the leader's clock.
+    /// When the report was made, by the leader's clock.
     pub at: Moment,
-    /// The epoch whose primary it copies from.
+    /// The epoch of the primary from which it copies.
     pub epoch: Epoch,
-    /// Whether it may write: its lease holds.
+    /// Whether it may write: its lease is valid.
     pub running: bool,
     /// Which kind of work it does.
     pub mode: MirrorMode,
     /// Records copied since the copy began.
     pub done_records: u64,
-    /// Records to copy, those done included.
+    /// Records to copy, including the copied ones.
     pub total_records: u64,
-    /// Milliseconds until it is done, at the pace of the last seconds.
+    /// Milliseconds until the copy is complete, at the rate of the last seconds.
     pub eta_ms: Option<u64>,
-    /// Lately.
+    /// The rate of the last seconds.
     pub records_per_second: u64,
-    /// Lately.
+    /// The rate of the last seconds.
     pub bytes_per_second: u64,
-    /// Over all topics.
+    /// The lag over all topics.
     pub lag: MirrorLag,
-    /// When the active cluster was last heard: what is said of lag is of that time.
+    /// When the active cluster last answered. The lag is of that time.
     pub sampled_at: Option<Moment>,
-    /// The user as whom it writes, where brokers refuse what earlier owners send; none where that is detected.
+    /// The Kafka user as which it writes, if brokers refuse the writes of earlier owners by their users; else
+    /// none.
     pub writes_as: Option<String>,
-    /// Why it does not write although it could, or which side does not answer.
+    /// Why it does not write although it could, or which cluster does not answer.
     pub trouble: Option<String>,
-    /// The topics that need to be named, at most [`MirrorReport::ITEMS_MAX`]: with trouble or lag first.
+    /// The most important topics, at most [`MirrorReport::ITEMS_MAX`]: those with trouble or lag come first.
     pub topics: Vec<MirrorItem>,
     /// How many topics there are.
     pub topic_count: u64,
-    /// Consumer groups, like topics.
+    /// The most important consumer groups, in the same way.
     pub groups: Vec<MirrorItem>,
     /// How many consumer groups there are.
     pub group_count: u64,
-    /// What it did lately, the oldest first: in a new report, what it does now.
+    /// What it did recently, oldest first. A new report contains only what it does now.
     pub periods: Vec<MirrorPeriod>,
 }
 
 impl MirrorReport {
-    /// How many topics and groups are named.
+    /// How many topics and how many groups a report names at most.
     pub const ITEMS_MAX: usize = 20;
 
-    /// Of a mirror that has heard and done nothing.
+    /// The report of a mirror that has done nothing yet.
     pub fn nothing(at: Moment, epoch: Epoch) -> MirrorReport {
         MirrorReport {
             at,
@@ -135,7 +136,7 @@ impl MirrorReport {
         }
     }
 
-    /// The same with what the node remembers of the reports before it.
+    /// This report, with the periods of the reports before it.
     pub fn following(mut self, before: Option<&MirrorReport>) -> MirrorReport {
         let known = before.map_or(&[][..], |before| &before.periods);
         self.periods = follow(known, self.periods.pop().filter(|_| self.running), self.at);

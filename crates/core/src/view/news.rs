@@ -1,42 +1,47 @@
-//! What is news: a difference between two reports that a plan could turn on.
+//! Decides which reports are news: those that differ from the previous one in a way that can change a plan.
 //!
-//! Most reports say what the one before said, a little later. Offsets, round trips and counts move with every probe, and
-//! no plan waits for them; what does not differ otherwise wakes nobody.
+//! Most reports repeat the previous one. Offsets, round trips and counts change with every probe, and no plan
+//! waits for them. If nothing else has changed, the leader does not plan again.
 
-use super::{ClusterStatus, GateReport, HolderReport, MemberRole, MemberStatus, Reach, WitnessReport};
+use super::{ClusterStatus, GateReport, MemberRole, MemberStatus, Reach, RemoteCopyReport, WitnessReport};
 
 impl Reach {
-    /// Whether a plan could turn on what this says and `before` did not.
+    /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &Reach) -> bool {
         match (before, self) {
-            (Reach::Up(a), Reach::Up(b)) => character(a) != character(b) || role_differs(&a.role, &b.role),
+            (Reach::Up(a), Reach::Up(b)) => {
+                character(a) != character(b) || a.condition != b.condition || role_differs(&a.role, &b.role)
+            }
             (
-                Reach::Down { ended, connect, exited_pid, .. },
-                Reach::Down { ended: ended2, connect: connect2, exited_pid: exited_pid2, .. },
-            ) => (ended, connect, exited_pid) != (ended2, connect2, exited_pid2),
+                Reach::Down { ended, connect, exited_pid, access, busy_since, .. },
+                Reach::Down { ended: e2, connect: c2, exited_pid: p2, access: a2, busy_since: b2, .. },
+            ) => {
+                (ended, connect, exited_pid, access) != (e2, c2, p2, a2)
+                    || busy_since.is_some() != b2.is_some()
+            }
             (Reach::Up(_), Reach::Down { .. }) | (Reach::Down { .. }, Reach::Up(_)) => true,
         }
     }
 }
 
 impl WitnessReport {
-    /// Whether a plan could turn on what this says and `before` did not.
+    /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &WitnessReport) -> bool {
         let character = |r: &WitnessReport| (r.epoch, r.attached, r.ended, r.closed_at, r.copies);
         character(before) != character(self) || before.replid != self.replid
     }
 }
 
-impl HolderReport {
-    /// Whether a plan could turn on what this says and `before` did not.
-    pub fn is_news_after(&self, before: &HolderReport) -> bool {
-        let character = |r: &HolderReport| (r.epoch, r.sealed, r.covers);
+impl RemoteCopyReport {
+    /// Whether the difference from `before` can change a plan.
+    pub fn is_news_after(&self, before: &RemoteCopyReport) -> bool {
+        let character = |r: &RemoteCopyReport| (r.epoch, r.sealed, r.covers);
         character(before) != character(self) || before.replid != self.replid
     }
 }
 
 impl GateReport {
-    /// Whether a plan could turn on what this says and `before` did not.
+    /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &GateReport) -> bool {
         (before.epoch, before.open) != (self.epoch, self.open)
     }
@@ -110,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_goes_on_is_no_news() {
+    fn growing_counters_are_no_news() {
         let moves: &[fn(&mut MemberStatus)] = &[
             |s| s.offset_bytes += 1,
             |s| s.rtt_us += 1,
@@ -124,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_another_or_open_to_others_is_news() {
+    fn a_new_process_role_or_fence_is_news() {
         let changes: &[fn(&mut MemberStatus)] = &[
             |s| s.run_id.push('2'),
             |s| s.replid.push('2'),
@@ -145,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_a_replica_follows_is_news_and_how_far_is_none() {
+    fn the_source_of_a_replica_is_news_and_its_offset_is_not() {
         let before = replica(("a", 1), true, true, 5);
         assert!(!reach_is_news(&replica(("a", 1), true, true, 6), &before));
         for after in [
@@ -161,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_lacks_something_is_news() {
+    fn missing_brokers_and_partitions_of_a_cluster_are_news() {
         fn cluster(s: &mut MemberStatus) -> &mut ClusterStatus {
             match &mut s.role {
                 MemberRole::Cluster(cluster) => cluster,
@@ -182,12 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn how_a_member_is_down_is_news_and_for_how_long_is_none() {
+    fn the_kind_of_a_failure_is_news_and_its_duration_is_not() {
         let down = |ended, connect, exited_pid, since| Reach::Down {
             since: Moment(since),
             ended,
             connect,
             exited_pid,
+            access: None,
+            busy_since: None,
             detail: String::new(),
         };
         let before = down(Some(LinkEnd::Eof), None, None, 1);
@@ -203,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_guards_say_is_news_when_it_could_open_or_close_something() {
+    fn a_changed_state_of_witnesses_copies_and_gates_is_news() {
         let witness = WitnessReport {
             at: Moment(1),
             epoch: Epoch(1),
@@ -229,7 +236,7 @@ mod tests {
         let news = news_of(&witness, WitnessReport::is_news_after, changes);
         assert_eq!(news, [true, true, true, true, true, true, false, false]);
 
-        let holder = HolderReport {
+        let copy_node = RemoteCopyReport {
             at: Moment(1),
             epoch: Epoch(1),
             replid: Some("h".to_owned()),
@@ -239,14 +246,17 @@ mod tests {
             covers: true,
             since: Moment(1),
         };
-        let changes: &[fn(&mut HolderReport)] = &[
+        let changes: &[fn(&mut RemoteCopyReport)] = &[
             |r| r.epoch = Epoch(2),
             |r| r.sealed = true,
             |r| r.covers = false,
             |r| r.replid = None,
             |r| r.end_bytes = 6,
         ];
-        assert_eq!(news_of(&holder, HolderReport::is_news_after, changes), [true, true, true, true, false]);
+        assert_eq!(
+            news_of(&copy_node, RemoteCopyReport::is_news_after, changes),
+            [true, true, true, true, false]
+        );
 
         let gates = GateReport { at: Moment(1), epoch: Epoch(1), open: true };
         let changes: &[fn(&mut GateReport)] =

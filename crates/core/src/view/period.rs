@@ -1,11 +1,12 @@
-//! What a mirror did lately, period by period, so that an operator sees after an outage how far behind it was.
+//! What a mirror did recently, period by period. After an outage, an operator sees how far the standby was
+//! behind.
 //!
-//! Soft state of the node that runs the mirror: bounded, and gone with its process.
+//! This is soft state of the node that runs the mirror. It is bounded, and lost with the process.
 
 use super::MirrorLag;
 use crate::Moment;
 
-/// What a mirror does for a while.
+/// What a mirror does during a period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MirrorWork {
     /// A first copy.
@@ -20,7 +21,7 @@ pub enum MirrorWork {
     TargetUnreachable,
 }
 
-/// A time during which a mirror did one thing.
+/// A period in which a mirror did one thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MirrorPeriod {
     /// What it did.
@@ -29,21 +30,21 @@ pub struct MirrorPeriod {
     pub started_at: Moment,
     /// Until when; none while it lasts.
     pub ended_at: Option<Moment>,
-    /// The most that the standby lacked meanwhile, each figure by itself.
+    /// The largest lag in that time, each figure by itself.
     pub lag_max: MirrorLag,
 }
 
 impl MirrorPeriod {
-    /// How many are remembered of a mirror; the oldest are forgotten first.
+    /// How many periods are kept for a mirror. The oldest are dropped first.
     pub const KEPT_MAX: usize = 32;
 
-    /// One that begins.
+    /// A period that begins.
     pub fn new(work: MirrorWork, at: Moment, lag: MirrorLag) -> MirrorPeriod {
         MirrorPeriod { work, started_at: at, ended_at: None, lag_max: lag }
     }
 }
 
-/// What is remembered once `now` is known: it goes on with the last of the periods `before`, or ends it at `at`.
+/// The periods after a report. `now` continues the last period of `before`, or ends it at `at`.
 pub(super) fn follow(before: &[MirrorPeriod], now: Option<MirrorPeriod>, at: Moment) -> Vec<MirrorPeriod> {
     let mut periods = before.to_vec();
     let last = periods.last_mut().filter(|last| last.ended_at.is_none());
@@ -70,12 +71,12 @@ mod tests {
     }
 
     #[test]
-    fn a_period_lasts_until_something_else_is_done_and_keeps_its_worst_lag() {
+    fn a_period_ends_when_the_work_changes_and_keeps_its_largest_lag() {
         let said = [
             (1, Some((MirrorWork::Full, lag(900, 10)))),
             (2, Some((MirrorWork::Full, lag(400, 20)))),
             (3, Some((MirrorWork::Live, lag(3, 1)))),
-            // It ran elsewhere.
+            // The mirror ran at another node.
             (4, None),
             (5, None),
             (6, Some((MirrorWork::Live, lag(2, 1)))),
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_are_forgotten() {
+    fn the_oldest_periods_are_dropped() {
         let mut periods = Vec::new();
         for at in 0..100 {
             let work = if at % 2 == 0 { MirrorWork::Live } else { MirrorWork::SourceUnreachable };

@@ -1,4 +1,4 @@
-//! What several tests begin with.
+//! Helpers that several tests share.
 
 use primacy_core::{
     Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MemberSpec, OnNoSite,
@@ -15,6 +15,7 @@ pub(crate) fn group(name: GroupName, kind: GroupKind, members: Vec<MemberSpec>) 
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: Durability::Local,
         on_no_site: OnNoSite::Refuse,
         mirror: None,

@@ -1,9 +1,11 @@
-//! What is checked before an operator's failover or switchover begins.
+//! The checks before a failover or a switchover by an operator.
 
 use crate::scene::{NOW, Scene, WALL, ago, member, of, redis, replica_of};
 use primacy_core::check::{Checked, Request, failover, switchover};
-use primacy_core::view::{MemberRole, MemberStatus, SHUT_MIN_REPLICAS};
-use primacy_core::{BlockReason, Blocked, Cause, FencePolicy, GroupKind, Loss, LossBudget, Phase};
+use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
+use primacy_core::{
+    BlockReason, Blocked, Cause, FencePolicy, GroupKind, Loss, LossBudget, Phase, WriteObstacle,
+};
 
 impl Scene {
     fn request(&self, to: Option<&str>, allow_data_loss: bool) -> Request {
@@ -21,7 +23,7 @@ impl Scene {
     }
 }
 
-/// Whom it is for, or what is in the way.
+/// The candidate, or the reason for the refusal.
 fn outcome(checked: Checked) -> String {
     checked.start.map_or_else(|refusal| refusal.message, |start| format!("to {}", start.to))
 }
@@ -36,7 +38,10 @@ fn a_failover_needs_a_fence_unless_the_group_asks_for_none() {
         let proof = checked.start.ok().and_then(|start| start.proof).map(|p| p.word());
         (fence.passed, fence.detail, proof)
     };
-    assert_eq!(fence(&scene), (true, "east does not answer and will be waited out".to_owned(), None));
+    assert_eq!(
+        fence(&scene),
+        (true, "east does not answer; the failover waits until it must refuse writes".to_owned(), None)
+    );
     scene.primary().fence.min_replicas = 0;
     let (passed, detail, _) = fence(&scene);
     assert!(!passed && detail.contains("nothing proves that it accepts no writes"), "{detail}");
@@ -46,7 +51,7 @@ fn a_failover_needs_a_fence_unless_the_group_asks_for_none() {
 }
 
 #[test]
-fn a_failover_is_to_whom_the_operator_names() {
+fn a_failover_promotes_the_member_that_the_operator_names() {
     let mut scene = redis();
     scene.dead("east", ago(1_000));
     assert_eq!(outcome(scene.failover(None, false)), "to north");
@@ -54,18 +59,32 @@ fn a_failover_is_to_whom_the_operator_names() {
 }
 
 #[test]
-fn any_history_is_taken_from_a_member_that_answers_if_loss_is_accepted() {
+fn a_switchover_goes_to_a_member_that_accepts_writes() {
     let mut scene = redis();
-    let foreign = "north never completed its link in the present lineage";
+    let full = |s: &mut MemberStatus| s.condition.obstacle = Some(WriteObstacle::SnapshotFailed);
+    scene.group.spec.members[2].priority = 50;
+    scene.answers("north", NOW, full);
+    let unnamed = switchover(&scene.state(), &scene.view, &scene.request(None, false), NOW, WALL).unwrap();
+    assert_eq!(outcome(unnamed), "to west");
+    let refusal = outcome(scene.switchover("north"));
+    assert!(refusal.starts_with("north would refuse writes: its last snapshot"), "{refusal}");
+    scene.answers("east", NOW, full);
+    assert_eq!(outcome(scene.switchover("north")), "to north", "east would refuse them too");
+}
+
+#[test]
+fn a_member_of_any_lineage_is_promoted_if_the_loss_is_accepted() {
+    let mut scene = redis();
+    let why = "north never completed its link in the present lineage";
     scene.answers("north", NOW, |s| s.replid = "h9".to_owned());
-    assert_eq!(outcome(scene.failover(Some("north"), false)), foreign);
+    assert_eq!(outcome(scene.failover(Some("north"), false)), why);
     assert_eq!(outcome(scene.failover(Some("north"), true)), "to north");
     assert_eq!(outcome(scene.failover(Some("east"), true)), "east is the primary");
     scene.answers("east", NOW, |s| s.run_id = "another".to_owned());
     assert_eq!(
         outcome(scene.failover(Some("east"), true)),
         "to east",
-        "it is another process, with what it holds"
+        "it is another process, with the data that it has"
     );
 
     scene.answers("north", NOW, |s| (s.replid, s.loading) = ("h9".to_owned(), true));
@@ -77,9 +96,9 @@ fn any_history_is_taken_from_a_member_that_answers_if_loss_is_accepted() {
     assert_eq!(outcome(scene.failover(Some("north"), true)), "north has priority 0");
 }
 
-/// Nobody fenced it, so it may have been open all the while.
+/// No transition has fenced `west`, so it may have accepted writes all the time.
 #[test]
-fn a_first_primary_is_named_when_all_others_can_be_shut() {
+fn a_first_primary_is_refused_while_another_member_cannot_be_fenced() {
     let mut scene = redis();
     scene.group.primary = None;
     assert_eq!(outcome(scene.failover(Some("north"), true)), "to north");
@@ -90,9 +109,9 @@ fn a_first_primary_is_named_when_all_others_can_be_shut() {
     assert_eq!(outcome(scene.failover(Some("north"), true)), "to north");
 }
 
-/// The first primary died before it was open, and `west` was never shut.
+/// The first primary died before it accepted writes, and `west` was never fenced.
 #[test]
-fn a_failover_waits_for_a_member_that_nobody_has_shut() {
+fn a_failover_is_refused_while_a_member_was_never_fenced() {
     let mut scene = redis();
     scene.in_phase(Phase::Redirect, Cause::Initial).from = None;
     scene.dead("east", ago(1_000));
@@ -101,7 +120,8 @@ fn a_failover_waits_for_a_member_that_nobody_has_shut() {
     let refused = outcome(scene.failover(Some("north"), true));
     assert!(refused.starts_with("west does not answer and may accept writes"), "{refused}");
 
-    // What came after it halted over its budget: it goes on to where it waits for `west`.
+    // The next transition stopped because its loss was over budget. It goes on to the phase that waits for
+    // `west`.
     let first = scene.group.transition.clone();
     scene.group.history.extend(first);
     scene.in_phase(Phase::Rescue, Cause::Death);
@@ -112,7 +132,7 @@ fn a_failover_waits_for_a_member_that_nobody_has_shut() {
 
 /// The answer to its promotion was lost, and the transition was given up.
 #[test]
-fn a_member_that_was_promoted_and_never_opened_holds_what_it_held() {
+fn a_member_whose_promotion_was_given_up_stays_a_candidate() {
     let mut scene = redis();
     scene.dead("east", ago(1_000));
     let promoted = |min_replicas| {
@@ -125,19 +145,19 @@ fn a_member_that_was_promoted_and_never_opened_holds_what_it_held() {
     scene.silent("west", ago(1_000));
     scene.answers("north", NOW, promoted(0));
     assert!(outcome(scene.failover(None, false)).contains("north is a primary of its own"));
-    scene.answers("north", NOW, promoted(SHUT_MIN_REPLICAS));
+    scene.answers("north", NOW, promoted(FENCED_MIN_REPLICAS));
     assert_eq!(outcome(scene.failover(None, false)), "to north");
 }
 
 #[test]
-fn a_switchover_is_to_a_member_that_follows_the_primary() {
+fn a_switchover_needs_a_member_that_follows_the_primary() {
     let mut scene = redis();
     assert_eq!(outcome(scene.switchover("north")), "to north");
     let link = |up| replica_of("10.0.0.1", 6379, up, 1_000);
     scene.answers("north", NOW, |s| s.role = link(false));
     let down = "replication link of north is down; wait until it has synchronised";
     assert_eq!(outcome(scene.switchover("north")), down);
-    // It has all that the primary took over, and nothing of what that has written since.
+    // It has all that the primary took over, and nothing that the primary has written since.
     scene.answers("north", NOW, |s| {
         (s.replid, s.offset_bytes, s.role) = ("h0".to_owned(), 1_000, link(true));
     });
@@ -145,7 +165,7 @@ fn a_switchover_is_to_a_member_that_follows_the_primary() {
 }
 
 #[test]
-fn a_failback_says_why_it_passes_over_whom_it_would_rather_go_to() {
+fn a_failback_says_why_it_passes_over_a_preferred_member() {
     for kind in [GroupKind::Redis, GroupKind::Endpoint] {
         let mut scene = of(kind);
         scene.silent("north", ago(2_000));
@@ -165,10 +185,10 @@ fn a_failback_says_why_it_passes_over_whom_it_would_rather_go_to() {
 }
 
 #[test]
-fn an_operator_is_told_why_no_endpoint_will_do() {
+fn an_operator_is_told_why_no_endpoint_can_be_promoted() {
     let mut scene = of(GroupKind::Endpoint);
     scene.silent("north", ago(2_000));
     scene.group.spec.members[2].priority = 0;
-    let nobody = "name a member that answers with --to; north does not answer; west has priority 0";
-    assert_eq!(outcome(scene.failover(None, false)), nobody);
+    let refused = "name a member that answers with --to; north does not answer; west has priority 0";
+    assert_eq!(outcome(scene.failover(None, false)), refused);
 }

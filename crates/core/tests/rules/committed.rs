@@ -1,4 +1,4 @@
-//! What commands change, and when they come too late.
+//! What commands change, and when they are too late.
 
 use crate::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, redis};
 use primacy_core::plan::{StepKind, plan};
@@ -24,21 +24,21 @@ impl Scene {
 }
 
 #[test]
-fn a_leader_is_followed_by_one_of_a_later_term() {
+fn a_leader_is_replaced_only_by_one_of_a_later_term() {
     let mut state = redis().state();
     let mut leads = |node, term| {
         let (node, term, lease_ttl_us, longer_are_over) = (NodeId(node), Term(term), 3_000_000, false);
         apply(&mut state, &Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at: WALL })
     };
-    assert_eq!(leads(2, 1), Ok(vec![]), "it does already");
+    assert_eq!(leads(2, 1), Ok(vec![]), "n2 leads already");
     assert_eq!(leads(3, 2), Ok(vec!["leadership_assumed"]));
     assert_eq!(leads(2, 1), Err("stale_term"));
     assert_eq!(leads(3, 3), Ok(vec!["leadership_assumed"]));
 }
 
-/// It was planned before the new leader had applied the last entry of the one before.
+/// The leader proposed this before it had applied the last entry of its predecessor.
 #[test]
-fn a_new_leader_forgets_no_longer_lease() {
+fn a_new_leader_keeps_the_longest_lease() {
     let mut state = redis().state();
     let mut leads = |node, term, s: u64, longer_are_over| {
         let (node, term, lease_ttl_us) = (NodeId(node), Term(term), s * 1_000_000);
@@ -49,12 +49,12 @@ fn a_new_leader_forgets_no_longer_lease() {
     assert_eq!(leads(3, 2, 10, false), 10);
     assert_eq!(leads(1, 3, 3, false), 10);
     assert_eq!(leads(1, 3, 3, false), 10, "the reply to the first was lost, and nothing is applied yet");
-    assert_eq!(leads(1, 3, 3, true), 3, "it says so again when they are over");
+    assert_eq!(leads(1, 3, 3, true), 3, "the leader repeats it when they are over");
 }
 
 /// An operator changes `lease_ttl` from 10 s to 3 s, node by node.
 #[test]
-fn a_leader_waits_for_the_longer_leases_of_those_before_it() {
+fn a_leader_waits_for_longer_leases_of_earlier_leaders() {
     let mut scene = redis();
     let mut state = scene.state();
     let (s, ms) = (Duration::from_secs, Duration::from_millis);
@@ -73,17 +73,17 @@ fn a_leader_waits_for_the_longer_leases_of_those_before_it() {
         scene.view.follow_leadership(state);
         Some(*lease_ttl_us)
     };
-    assert_eq!(follow(&mut scene, &mut state, NOW), Some(10_000_000), "somebody may hold one of those");
+    assert_eq!(follow(&mut scene, &mut state, NOW), Some(10_000_000), "a node may hold such a lease");
     let over = scene.view.times.lease_over(scene.view.leading_since);
     assert_eq!(over.since(scene.view.leading_since), s(10) + ms(200));
-    assert_eq!(lease::ttl(&state, &scene.view), s(3), "its own are as it is configured");
-    // A primary that one of those kept open needs a while to notice that it is over.
+    assert_eq!(lease::ttl(&state, &scene.view), s(3), "its own follow its configuration");
+    // A primary that such a lease kept open needs some time to notice that it is over.
     let noticed = over.after(scene.view.times.passive_bound);
     assert_eq!(follow(&mut scene, &mut state, Moment(noticed.0 - 1)), None);
     assert_eq!(follow(&mut scene, &mut state, noticed), Some(3_000_000));
     assert_eq!(scene.view.times.lease_over(NOW).since(NOW), s(3) + ms(130));
 
-    // The other way round: until the longer one is committed nobody would wait for it.
+    // The other way round: until the longer lease is committed, the next leader would not wait for it.
     scene.view.times = SafetyTimes::of(s(10));
     scene.view.term = Term(3);
     assert_eq!(lease::ttl(&state, &scene.view), s(3));
@@ -92,7 +92,7 @@ fn a_leader_waits_for_the_longer_leases_of_those_before_it() {
 }
 
 #[test]
-fn a_witness_is_appointed_once_and_not_while_the_primary_is_being_replaced() {
+fn a_witness_is_not_appointed_while_the_primary_is_being_replaced() {
     let mut scene = redis();
     let appoint = |scene: &Scene, epoch, node| {
         let node = Some(NodeId(node));
@@ -107,13 +107,13 @@ fn a_witness_is_appointed_once_and_not_while_the_primary_is_being_replaced() {
         "the proof of the fence rests on it"
     );
     scene.taken_over(Phase::Redirect);
-    assert_eq!(appoint(&scene, NEXT, 3), Ok(vec!["witness_appointed"]), "that is the new primary's");
+    assert_eq!(appoint(&scene, NEXT, 3), Ok(vec!["witness_appointed"]), "of the new primary");
     scene.taken_over(Phase::Settle);
     assert_eq!(appoint(&scene, EPOCH, 3), Err("stale_epoch"));
 }
 
 #[test]
-fn why_a_group_is_blocked_is_news_when_the_reason_changes() {
+fn a_blocked_group_has_an_event_only_when_the_reason_changes() {
     let mut state = redis().state();
     let mut block = |detail: &str| {
         let reason = BlockReason::NoCandidate { detail: detail.to_owned() };
@@ -124,7 +124,7 @@ fn why_a_group_is_blocked_is_news_when_the_reason_changes() {
 }
 
 #[test]
-fn a_transition_that_waits_for_consent_gives_way_to_an_operators_failover() {
+fn a_failover_by_an_operator_replaces_a_transition_that_waits_for_consent() {
     let start = |waits: bool, cause: Cause, planned: bool| {
         let mut scene = redis();
         scene.in_phase(Phase::Rescue, Cause::Death);
@@ -137,13 +137,13 @@ fn a_transition_that_waits_for_consent_gives_way_to_an_operators_failover() {
     };
     assert_eq!(start(true, Cause::Operator, false), Ok(()));
     let refused = Err("transition_in_progress");
-    assert_eq!(start(false, Cause::Operator, false), refused, "it goes on by itself");
+    assert_eq!(start(false, Cause::Operator, false), refused, "it does not wait");
     assert_eq!(start(true, Cause::Death, false), refused, "no rule may accept a loss");
     assert_eq!(start(true, Cause::Operator, true), refused, "a switchover loses nothing");
 }
 
 #[test]
-fn a_late_answer_is_told_from_one_that_comes_too_early() {
+fn a_late_command_is_stale_and_an_early_one_is_in_the_wrong_phase() {
     let mut scene = redis();
     scene.in_phase(Phase::Promote, Cause::Death);
     let open = |epoch: Epoch| scene.apply(&Command::ConfirmOpen { group: scene.name(), epoch, at: WALL });
@@ -152,7 +152,7 @@ fn a_late_answer_is_told_from_one_that_comes_too_early() {
 }
 
 #[test]
-fn nothing_is_done_for_a_primary_whose_door_a_transition_closes() {
+fn no_action_is_allowed_for_a_primary_that_a_transition_fences() {
     let mut scene = redis();
     let authorised = |scene: &Scene| [EPOCH, NEXT].map(|epoch| scene.group.authorises(epoch));
     assert_eq!(authorised(&scene), [true, false]);
@@ -163,22 +163,22 @@ fn nothing_is_done_for_a_primary_whose_door_a_transition_closes() {
 }
 
 #[test]
-fn replies_wait_for_another_site_only_where_that_is_asked_for() {
+fn replies_wait_for_another_site_only_with_durability_site() {
     let mut scene = redis();
     assert_eq!(scene.group.replies_on(), RepliesOn::Witness);
     scene.group.spec.durability = Durability::Site;
-    assert_eq!(scene.group.replies_on(), RepliesOn::Nobody);
-    scene.primary().holder = Some(NodeId(3));
-    assert_eq!(scene.group.replies_on(), RepliesOn::Holder(NodeId(3)));
+    assert_eq!(scene.group.replies_on(), RepliesOn::NoNode);
+    scene.primary().copy_node = Some(NodeId(3));
+    assert_eq!(scene.group.replies_on(), RepliesOn::RemoteCopy(NodeId(3)));
     scene.primary().degraded = true;
     assert_eq!(scene.group.replies_on(), RepliesOn::Witness);
     scene.group.spec.durability = Durability::Local;
     scene.primary().degraded = false;
-    assert_eq!(scene.group.replies_on(), RepliesOn::Witness, "whoever held the stream before");
+    assert_eq!(scene.group.replies_on(), RepliesOn::Witness, "the remote copy is not needed");
 }
 
 #[test]
-fn a_fresh_primary_opens_with_the_first_that_attaches_if_there_can_be_one() {
+fn a_new_primary_needs_one_replica_if_it_can_have_any() {
     let number = |replicas: &[&str], witness| {
         FenceQuorum::at_first(replicas.iter().map(|name| member(name)).collect(), witness).min_replicas
     };
@@ -187,7 +187,7 @@ fn a_fresh_primary_opens_with_the_first_that_attaches_if_there_can_be_one() {
 }
 
 #[test]
-fn an_outage_lasts_from_the_fence_to_the_open_door() {
+fn an_outage_lasts_from_the_fence_until_writes_are_accepted() {
     let mut scene = redis();
     let t = scene.in_phase(Phase::Settle, Cause::Death);
     t.detected_at = t.started_at.before(Duration::from_millis(25));
@@ -223,11 +223,11 @@ fn clients_are_told_which_primary_is_replaced() {
 }
 
 #[test]
-fn the_most_that_an_old_primary_brought_back_is_kept() {
+fn the_largest_number_of_orphaned_bytes_is_kept() {
     let mut scene = redis();
     for (lost, after) in [
         (Loss::AtMost(150), [150, 150, 150, 200].map(Loss::AtMost)),
-        // What is exact counts writes; what was brought back, the pings of the stream as well.
+        // An exact loss counts only writes. Orphaned bytes also include the pings in the stream.
         (Loss::Exact(0), [Loss::Exact(0); 4]),
         (Loss::Unknown, [Loss::Unknown; 4]),
     ] {

@@ -1,4 +1,4 @@
-//! Endpoints and Kafka clusters: nothing is done to them, gates lead to one.
+//! Endpoints and Kafka clusters: no action is performed on them, and gates lead to the primary.
 
 use crate::scene::{EPOCH, NOW, Scene, ago, member, of};
 use primacy_core::detect::nothing_leads;
@@ -6,19 +6,19 @@ use primacy_core::view::{GateReport, MirrorReport};
 use primacy_core::{Cause, Epoch, GroupKind, NodeId, Phase};
 
 #[test]
-fn the_first_is_the_preferred_one_that_answers() {
+fn the_first_primary_is_the_preferred_endpoint_that_answers() {
     let mut scene = of(GroupKind::Endpoint);
     scene.group.primary = None;
-    assert_eq!(scene.steps(), ["start nobody -> east (initial)"]);
+    assert_eq!(scene.steps(), ["start none -> east (initial)"]);
     scene.silent("east", ago(2_000));
-    assert_eq!(scene.steps(), ["start nobody -> north (initial)"]);
+    assert_eq!(scene.steps(), ["start none -> north (initial)"]);
     scene.group.spec.members[1].priority = 0;
     scene.silent("west", ago(2_000));
     assert_eq!(scene.steps(), ["block: no member is primary yet: east, west cannot be reached"]);
 }
 
 #[test]
-fn a_group_begins_when_no_gate_leads_anywhere() {
+fn a_group_gets_its_first_primary_when_no_gate_is_open() {
     let mut scene = of(GroupKind::Endpoint);
     scene.view.granted.insert((scene.name(), NodeId(1)), ago(1_000));
     let mut said = |epoch: Epoch, open: bool| {
@@ -27,16 +27,16 @@ fn a_group_begins_when_no_gate_leads_anywhere() {
     };
     assert!(said(EPOCH, false));
     assert!(!said(EPOCH, true));
-    assert!(!said(Epoch(EPOCH.0 - 1), false), "it may not have heard of the last one");
+    assert!(!said(Epoch(EPOCH.0 - 1), false), "it may not know the last epoch");
 }
 
 #[test]
-fn a_candidate_that_leaves_open_whether_it_answers_is_given_up() {
+fn a_candidate_without_a_recent_answer_is_given_up() {
     let mut scene = of(GroupKind::Endpoint);
     scene.group.spec.down_after_ms = 5_000;
     scene.in_phase(Phase::Promote, Cause::Silence);
     scene.view.seen.clear();
-    // Nobody calls it down yet, but its answer is too old to lead clients to it.
+    // No node finds it down yet, but its answer is too old to lead clients to it.
     scene.answers("north", ago(1_001), |_| {});
     let mut after = |ms: u64| {
         scene.view.phase_since.insert(scene.name(), ago(ms));
@@ -47,7 +47,7 @@ fn a_candidate_that_leaves_open_whether_it_answers_is_given_up() {
 }
 
 #[test]
-fn an_active_cluster_that_is_down_is_waited_for_and_what_the_standbys_lack_is_said() {
+fn a_silent_active_cluster_blocks_its_group_and_the_lag_is_reported() {
     let mut scene: Scene = of(GroupKind::Kafka);
     assert!(scene.steps().is_empty());
     let report = |epoch, records| {

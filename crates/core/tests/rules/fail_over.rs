@@ -1,4 +1,6 @@
-//! When a failover starts, and what its intent says.
+//! When a failover starts, and what its intent contains.
+
+mod hindered;
 
 use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis};
 use primacy_core::check::{Request, switchover};
@@ -20,7 +22,7 @@ impl Scene {
 }
 
 #[test]
-fn the_intent_says_since_when_and_where_the_tail_is() {
+fn the_intent_names_the_time_of_detection_and_the_node_with_the_tail() {
     let mut scene = redis();
     scene.answers("north", NOW, reads_to(4_999));
     scene.group.spec.members[2].priority = 0;
@@ -30,12 +32,12 @@ fn the_intent_says_since_when_and_where_the_tail_is() {
     assert_eq!(death.detected_at, WALL.before(Duration::from_millis(300)));
     assert_eq!((death.cause, death.rescue), (Cause::Death, Some(NodeId(1))));
 
-    // If it can be fenced after all, it may not be able to send the candidate anything.
+    // Even if the primary can be fenced after all, it may not be able to send anything to the candidate.
     scene.silent("east", ago(1_500));
     let silence = scene.intent();
     assert_eq!((silence.cause, silence.rescue), (Cause::Silence, Some(NodeId(1))));
 
-    // The candidate of a switchover has all, or the primary stays.
+    // The candidate of a switchover has all data, or the primary stays.
     scene.answers("east", NOW, |_| {});
     scene.answers("north", NOW, reads_to(4_999));
     let state = scene.state();
@@ -51,9 +53,10 @@ fn the_intent_says_since_when_and_where_the_tail_is() {
     assert_eq!((planned.planned, planned.rescue), (true, None));
 }
 
-/// It answered last before it had read the tail of the one before it, and died before it was open.
+/// The primary gave its last answer before it had read the tail of its predecessor. It died before it
+/// accepted writes.
 #[test]
-fn what_a_primary_had_read_before_its_promotion_is_lost_with_it() {
+fn the_loss_includes_the_tail_that_a_dead_primary_had_read() {
     let mut scene = redis();
     scene.dead("east", ago(300));
     let before = scene.intent().lost.bytes().unwrap();
@@ -96,10 +99,10 @@ fn a_failover_for_silence_that_was_rolled_back_is_not_repeated_at_once() {
 }
 
 #[test]
-fn the_node_that_replies_relied_on_is_waited_for_where_there_is_no_other_tail() {
+fn a_failover_waits_for_the_remote_copy_if_there_is_no_other_tail() {
     let mut scene = redis();
     scene.group.spec.durability = Durability::Site;
-    scene.primary().holder = Some(NodeId(3));
+    scene.primary().copy_node = Some(NodeId(3));
     scene.view.heard.remove(&NodeId(1));
     scene.dead("east", ago(1_999));
     assert!(scene.steps().is_empty());
@@ -107,9 +110,9 @@ fn the_node_that_replies_relied_on_is_waited_for_where_there_is_no_other_tail() 
     assert_eq!(scene.steps(), ["start east -> north (death)"]);
 }
 
-/// It stalls, as on a busy machine, and has the end of the stream.
+/// The node stalls, as on a busy machine, and has the end of the stream.
 #[test]
-fn a_witness_that_stalls_is_waited_for_where_replies_relied_on_it() {
+fn a_failover_waits_for_a_stalled_witness_if_replies_relied_on_it() {
     let unheard_for = |ms: u64, durability| {
         let mut scene = redis();
         scene.dead("east", ago(400));
@@ -122,7 +125,7 @@ fn a_witness_that_stalls_is_waited_for_where_replies_relied_on_it() {
 }
 
 #[test]
-fn a_new_leader_waits_a_moment_for_the_first_word_of_the_witness() {
+fn a_new_leader_waits_a_moment_for_the_first_report_of_the_witness() {
     let mut scene = redis();
     scene.dead("east", ago(1_500));
     scene.view.heard.remove(&NodeId(1));
@@ -137,7 +140,7 @@ fn a_new_leader_waits_a_moment_for_the_first_word_of_the_witness() {
 }
 
 #[test]
-fn a_primary_that_answers_everybody_but_its_leader_cannot_be_fenced() {
+fn a_primary_that_answers_every_node_but_the_leader_cannot_be_fenced() {
     let mut scene = redis();
     let mut unheard_for = |ms: u64| {
         scene.answers("east", NOW, |s| s.run_id = "another".to_owned());
@@ -149,6 +152,8 @@ fn a_primary_that_answers_everybody_but_its_leader_cannot_be_fenced() {
             ended: None,
             connect: None,
             exited_pid: None,
+            access: None,
+            busy_since: None,
             detail: String::new(),
         };
         seen.insert(NodeId(2), Observation { at, reach, last_up, rate_peak_bytes: None });
@@ -159,9 +164,9 @@ fn a_primary_that_answers_everybody_but_its_leader_cannot_be_fenced() {
     assert_eq!(unheard_for(1_001), [unproven]);
 }
 
-/// To do as told closes the connections of all other nodes, and they need a while to have an answer again.
+/// An action closes the connections of all other nodes, and they need some time to get an answer again.
 #[test]
-fn a_primary_that_has_just_done_as_told_is_not_silent() {
+fn a_primary_that_has_just_performed_an_action_is_not_silent() {
     let mut scene = redis();
     scene.silent("east", ago(1_500));
     let set = scene.key("east", "set_fence");
@@ -171,10 +176,10 @@ fn a_primary_that_has_just_done_as_told_is_not_silent() {
     assert_eq!(scene.intent().cause, Cause::Silence);
 }
 
-/// A process ended, the next one answered n1 alone, and now a firewall resets whatever comes: what the others saw end was
-/// another process.
+/// A process ended, and the next one answered only n1. Now a firewall resets every connection. The other
+/// nodes saw the end of the previous process.
 #[test]
-fn who_never_met_the_present_process_says_nothing_of_its_end() {
+fn death_reports_from_nodes_that_never_reached_the_process_are_ignored() {
     let mut scene = redis();
     scene.dead("east", ago(300));
     assert_eq!(scene.intent().cause, Cause::Death);
@@ -185,16 +190,16 @@ fn who_never_met_the_present_process_says_nothing_of_its_end() {
     Arc::make_mut(status).run_id = "the next".to_owned();
     assert!(scene.steps().is_empty(), "{:?}", scene.steps());
 
-    // The one who met it is gone, and the present leader never did.
+    // The node that reached the process is gone, and the present leader never did.
     scene.view.seen.get_mut(&(scene.name(), member("east"))).unwrap().remove(&NodeId(1));
     scene.view.last_of_primary.clear();
     scene.primary().lineage.run_id = "the next".to_owned();
     assert!(scene.steps().is_empty(), "{:?}", scene.steps());
 }
 
-/// Two sites found it gone, and tell so again and again; the third has had answers ever since.
+/// Two sites found the primary dead, and repeat that. The third has had answers ever since.
 #[test]
-fn an_answer_outweighs_news_of_death_that_began_before() {
+fn an_answer_outweighs_an_older_report_of_death() {
     let mut scene = redis();
     let mut died = |ms: u64, answered: u64| {
         scene.dead("east", ago(ms));

@@ -2,9 +2,9 @@
 
 use crate::scene::{NOW, Scene, ago, redis, replica_of};
 use primacy_core::view::{MemberRole, MemberStatus};
-use primacy_core::{BlockReason, Blocked, WallTime};
+use primacy_core::{BlockReason, Blocked, WallTime, WriteObstacle};
 
-/// Servers that have just booted: nobody's replicas, without data. `west` is preferred.
+/// Servers that have just booted: they follow no primary and have no data. `west` is preferred.
 fn new_group() -> Scene {
     let mut scene = redis();
     scene.group.primary = None;
@@ -22,7 +22,7 @@ fn booted(name: &str) -> impl FnOnce(&mut MemberStatus) {
     }
 }
 
-/// Data of that history, so much of it.
+/// The member has data of that lineage, up to that offset.
 fn holds(history: &str, offset_bytes: u64) -> impl FnOnce(&mut MemberStatus) {
     move |s| {
         s.role = replica_of("127.0.0.1", 1, false, 0);
@@ -31,42 +31,47 @@ fn holds(history: &str, offset_bytes: u64) -> impl FnOnce(&mut MemberStatus) {
 }
 
 #[test]
-fn it_is_the_preferred_one_or_the_one_that_holds_the_data() {
+fn the_first_primary_holds_the_data_or_has_the_highest_priority() {
     let mut scene = new_group();
-    assert_eq!(scene.steps(), ["start nobody -> west (initial)"]);
+    assert_eq!(scene.steps(), ["start none -> west (initial)"]);
+    scene.answers("west", NOW, |s| {
+        booted("west")(s);
+        s.condition.obstacle = Some(WriteObstacle::LogFailed);
+    });
+    assert_eq!(scene.steps(), ["start none -> east (initial)"], "the preferred one would refuse writes");
     scene.answers("north", NOW, holds("a", 100));
     scene.answers("west", NOW, |s| {
         holds("a", 500)(s);
         s.keys = 0;
     });
-    assert_eq!(scene.steps(), ["start nobody -> north (initial)"], "west has seen more and holds nothing");
+    assert_eq!(scene.steps(), ["start none -> north (initial)"], "west has the largest offset and no keys");
     scene.answers("east", NOW, holds("a", 200));
-    assert_eq!(scene.steps(), ["start nobody -> east (initial)"], "it holds more of the same");
+    assert_eq!(scene.steps(), ["start none -> east (initial)"], "east has a larger offset than north");
     scene.group.spec.members[0].priority = 0;
-    assert_eq!(scene.steps(), ["start nobody -> north (initial)"]);
+    assert_eq!(scene.steps(), ["start none -> north (initial)"]);
     scene.group.spec.members[1].priority = 0;
-    let nobody = "block: no member is primary yet: the members that hold data have priority 0";
-    assert_eq!(scene.steps(), [nobody]);
+    let blocked = "block: no member is primary yet: the members that hold data have priority 0";
+    assert_eq!(scene.steps(), [blocked]);
     scene.answers("east", NOW, holds("b", 200));
     let two = "block: no member is primary yet: east and north hold data of different histories";
     assert_eq!(scene.steps(), [two]);
 }
 
-/// Its replicas may name it in other words than `groups.toml` does.
+/// Its replicas may know it under another address than the one in `groups.toml`.
 #[test]
-fn one_that_holds_the_data_as_a_primary_is_not_passed_over() {
+fn a_primary_that_holds_the_data_becomes_the_first_primary() {
     let mut scene = new_group();
     scene.answers("east", NOW, |s| (s.keys, s.replid, s.offset_bytes) = (10, "a".to_owned(), 400));
     scene.answers("north", NOW, holds("a", 500));
     scene.answers("west", NOW, holds("a", 500));
-    assert_eq!(scene.steps(), ["start nobody -> east (initial)"], "its clients may write all the while");
+    assert_eq!(scene.steps(), ["start none -> east (initial)"], "clients of east may still write");
     scene.group.spec.members[0].priority = 0;
     let never = "block: no member is primary yet: east holds the data as a primary, and has priority 0";
     assert_eq!(scene.steps(), [never]);
 }
 
 #[test]
-fn every_member_is_waited_for_and_then_the_operator_is_told() {
+fn an_operator_is_told_if_a_member_does_not_answer() {
     let mut scene = new_group();
     let missing = "block: no member is primary yet: north, west cannot be reached";
     scene.answers("west", NOW, |s| s.loading = true);
@@ -80,11 +85,11 @@ fn every_member_is_waited_for_and_then_the_operator_is_told() {
     assert_eq!(scene.steps(), [missing]);
     let reason = BlockReason::NoFirstPrimary { detail: "north, west cannot be reached".to_owned() };
     scene.group.blocked = Some(Blocked { reason, since: WallTime(0) });
-    assert!(scene.steps().is_empty(), "that is said once");
+    assert!(scene.steps().is_empty(), "an operator is told once");
 }
 
 #[test]
-fn one_that_serves_already_is_taken_as_it_is() {
+fn a_primary_that_all_others_follow_becomes_the_first_primary() {
     let serving = |port: u16| {
         let mut scene = new_group();
         scene.answers("east", NOW, |s| (s.keys, s.replid) = (0, "a".to_owned()));
@@ -96,16 +101,16 @@ fn one_that_serves_already_is_taken_as_it_is() {
         }
         scene
     };
-    let (east, west) = (["start nobody -> east (initial)"], ["start nobody -> west (initial)"]);
+    let (east, west) = (["start none -> east (initial)"], ["start none -> west (initial)"]);
     let mut scene = serving(6379);
-    assert_eq!(scene.steps(), east, "whichever is preferred");
+    assert_eq!(scene.steps(), east, "whatever its priority");
     assert_eq!(serving(6380).steps(), west, "they follow another server on its host");
     scene.answers("north", NOW, |s| {
         booted("north")(s);
         s.role = MemberRole::Primary { replicas: vec![] };
     });
-    assert_eq!(scene.steps(), west, "there are two");
+    assert_eq!(scene.steps(), west, "there are two primaries");
     let mut scene = serving(6379);
     scene.group.spec.members[0].priority = 0;
-    assert_eq!(scene.steps(), west, "it is never to be primary");
+    assert_eq!(scene.steps(), west, "east has priority 0");
 }

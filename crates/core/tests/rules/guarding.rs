@@ -1,6 +1,6 @@
-//! Who keeps the primary open follows what is seen of them.
+//! The witness and the fence quorum follow what the nodes see.
 
-use crate::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, without, witness};
+use crate::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, replica_of, without, witness};
 use primacy_core::view::{Failure, MemberRole, MemberStatus, Reach};
 use primacy_core::{ActionKey, Durability, FencePolicy, NodeId, OnNoSite, Pause, SiteName};
 
@@ -13,10 +13,10 @@ impl Scene {
 const NORTH: &str = "10.0.0.2";
 
 #[test]
-fn a_witness_that_is_not_heard_is_replaced_by_another_node_at_its_site() {
+fn a_silent_witness_is_replaced_by_another_node_at_its_site() {
     let mut scene = redis();
     scene.view.heard.insert(NodeId(1), ago(2_001));
-    assert_eq!(scene.steps(), ["n2 is the witness"], "nobody else is at its site");
+    assert_eq!(scene.steps(), ["n2 is the witness"], "no other node is at its site");
     scene.view.nodes.insert(NodeId(4), SiteName::new("east").unwrap());
     scene.view.heard.insert(NodeId(4), NOW);
     assert_eq!(scene.steps(), ["n4 is the witness"]);
@@ -25,26 +25,33 @@ fn a_witness_that_is_not_heard_is_replaced_by_another_node_at_its_site() {
 }
 
 #[test]
-fn a_witness_from_another_site_stands_in_until_one_is_back() {
+fn a_node_at_another_site_is_the_witness_while_none_is_at_the_primarys_site() {
     let mut scene = redis();
     scene.view.heard.insert(NodeId(1), ago(2_001));
-    scene.primary().holder = Some(NodeId(2));
+    scene.primary().copy_node = Some(NodeId(2));
     assert_eq!(scene.steps()[0], "n3 is the witness", "n2 has a copy already");
-    scene.primary().holder = None;
+    scene.primary().copy_node = None;
     scene.primary().witness = Some(NodeId(3));
     assert!(scene.steps().is_empty(), "it stays");
     let unseen = scene.view.seen.clone();
     let seen = scene.view.seen.get_mut(&(scene.name(), member("east"))).unwrap();
-    seen.get_mut(&NodeId(3)).unwrap().reach =
-        Reach::Down { since: NOW, ended: None, connect: None, exited_pid: None, detail: String::new() };
+    seen.get_mut(&NodeId(3)).unwrap().reach = Reach::Down {
+        since: NOW,
+        ended: None,
+        connect: None,
+        exited_pid: None,
+        access: None,
+        busy_since: None,
+        detail: String::new(),
+    };
     assert_eq!(scene.steps(), ["n2 is the witness"], "n3 does not reach the primary");
     scene.view.seen = unseen;
     scene.view.heard.insert(NodeId(1), NOW);
-    assert_eq!(scene.steps(), ["n1 is the witness"], "it is beside it");
+    assert_eq!(scene.steps(), ["n1 is the witness"], "it is at the primary's site");
 }
 
 #[test]
-fn nobody_keeps_a_primary_open_that_lost_its_fence_by_configuration() {
+fn a_primary_without_a_fence_needs_no_replicas() {
     let mut scene = redis();
     scene.group.spec.fence = FencePolicy::None;
     (scene.group.spec.durability, scene.primary().witness) = (Durability::Async, None);
@@ -59,12 +66,13 @@ fn nobody_keeps_a_primary_open_that_lost_its_fence_by_configuration() {
         without(WEST)(s);
         s.min_replicas = 0;
     });
-    assert_eq!(scene.steps(), ["set_fence east to 0"], "west may be refused since there was one");
+    assert_eq!(scene.steps(), ["set_fence east to 0"], "west may still be refused");
 }
 
-/// The standbys are gone, so it would refuse writes; unless somebody works by hand and means that.
+/// The standbys are gone, so the primary would refuse writes. The leader prevents that, unless an operator
+/// fenced it.
 #[test]
-fn a_paused_primary_is_kept_open_unless_somebody_has_shut_it() {
+fn a_paused_primary_is_kept_open_unless_an_operator_fenced_it() {
     let alone = || {
         let mut scene = redis();
         scene.group.paused = Some(Pause { by: "ann".to_owned(), reason: None, at: WALL });
@@ -82,17 +90,17 @@ fn a_paused_primary_is_kept_open_unless_somebody_has_shut_it() {
     scene.answers("east", NOW, |s| {
         (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, 100);
     });
-    assert!(scene.steps().is_empty(), "it was shut");
+    assert!(scene.steps().is_empty(), "it was fenced");
 }
 
 /// `west` was replaced by `west2` in groups.toml while the group was paused.
 #[test]
-fn who_is_no_member_any_more_leaves_the_quorum() {
+fn a_removed_member_leaves_the_fence_quorum() {
     let mut scene = redis();
     scene.answers("west", NOW, |_| {});
     scene.group.spec.members[2].name = member("west2");
     scene.answers("west2", NOW, |_| {});
-    // It counts until it is refused, which a server without users for its replicas never does.
+    // `west` counts until the primary refuses it. A server without users for its replicas never does.
     assert_eq!(scene.steps(), ["fence: 2 of witness and north, west, west2"]);
     let command = scene.proposed();
     let mut state = scene.state();
@@ -100,7 +108,7 @@ fn who_is_no_member_any_more_leaves_the_quorum() {
     scene.group = state.groups[&scene.name()].clone();
     assert_eq!(scene.steps(), ["set_fence east to 2, without west"]);
 
-    // It has no user of its own. What else is wrong is put right all the same.
+    // `west` has no user of its own. All other settings are still corrected.
     let failure = Failure { count: 3, at: ago(2_000), message: "no user".to_owned(), permanent: true };
     scene.view.failures.insert(scene.of_primary("set_fence"), failure);
     scene.answers("east", NOW, |s| s.min_replicas = 1);
@@ -113,13 +121,13 @@ fn who_is_no_member_any_more_leaves_the_quorum() {
 }
 
 #[test]
-fn a_number_that_somebody_changed_is_set_again() {
+fn a_changed_min_replicas_is_set_again() {
     let mut scene = redis();
     let lower = |s: &mut MemberStatus| s.min_replicas = 1;
     scene.answers("east", ago(500), lower);
     assert_eq!(scene.steps(), ["set_fence east to 2"]);
     scene.view.running.insert(scene.of_primary("open"));
-    assert!(scene.steps().is_empty(), "its door is being opened with the right one");
+    assert!(scene.steps().is_empty(), "it is being opened with the right number");
 
     let mut scene = redis();
     scene.view.seen.clear();
@@ -128,7 +136,7 @@ fn a_number_that_somebody_changed_is_set_again() {
 }
 
 #[test]
-fn a_door_is_not_reopened_while_its_fence_is_being_set() {
+fn a_primary_is_not_opened_while_its_fence_is_being_set() {
     let mut scene = redis();
     scene.answers("east", NOW, |s| s.min_replicas = 1_000_000);
     assert_eq!(scene.steps(), ["open east to 2"]);
@@ -137,7 +145,7 @@ fn a_door_is_not_reopened_while_its_fence_is_being_set() {
 }
 
 #[test]
-fn the_number_rises_when_so_many_are_attached() {
+fn min_replicas_rises_when_enough_replicas_are_attached() {
     let mut scene = redis();
     scene.primary().fence.min_replicas = 1;
     let mut steps = |witness_ms: u64| {
@@ -155,7 +163,7 @@ fn the_number_rises_when_so_many_are_attached() {
 }
 
 #[test]
-fn a_member_that_the_primary_should_admit_and_does_not_count_is_admitted_again() {
+fn a_detached_member_of_the_quorum_is_admitted_again() {
     let mut scene = redis();
     scene.answers("east", ago(400), without(NORTH));
     scene.answers("east", NOW, without(NORTH));
@@ -174,27 +182,27 @@ fn a_witness_that_misses_the_primary_while_others_reach_it_is_replaced() {
     assert_eq!(scene.steps(), ["n2 is the witness"]);
     scene.misses(2, "east", 2_001);
     scene.misses(3, "east", 2_001);
-    assert!(!scene.steps().contains(&"n2 is the witness".to_owned()), "it answers nobody");
+    assert!(!scene.steps().contains(&"n2 is the witness".to_owned()), "it answers no node");
 }
 
 #[test]
-fn the_holder_is_at_another_site_than_the_primary() {
+fn the_remote_copy_is_at_another_site_than_the_primary() {
     let mut scene = redis();
     scene.group.spec.durability = Durability::Site;
     assert_eq!(scene.steps(), ["n2 is the holder"]);
-    scene.primary().holder = Some(NodeId(1));
-    assert_eq!(scene.steps(), ["n2 is the holder"], "n1 goes with the site");
-    scene.primary().holder = Some(NodeId(3));
+    scene.primary().copy_node = Some(NodeId(1));
+    assert_eq!(scene.steps(), ["n2 is the holder"], "n1 is lost with the site");
+    scene.primary().copy_node = Some(NodeId(3));
     scene.copies(3, 2_000, 5_000);
     assert!(scene.steps().is_empty());
 }
 
 #[test]
-fn a_new_leader_takes_nobody_for_silent() {
-    let steps = |site: &str, holder: u64, leads_for_ms: u64| {
+fn a_new_leader_takes_no_node_for_silent() {
+    let steps = |site: &str, copy_node: u64, leads_for_ms: u64| {
         let mut scene = redis();
         scene.group.spec.durability = Durability::Site;
-        scene.primary().holder = Some(NodeId(holder));
+        scene.primary().copy_node = Some(NodeId(copy_node));
         scene.view.nodes.insert(NodeId(4), SiteName::new(site).unwrap());
         scene.view.heard = [(NodeId(2), NOW), (NodeId(4), NOW)].into();
         scene.view.witnesses.clear();
@@ -202,21 +210,79 @@ fn a_new_leader_takes_nobody_for_silent() {
         scene.view.holder_since.insert(scene.name(), ago(leads_for_ms));
         scene.steps()
     };
-    assert!(steps("west", 3, 1_499).is_empty(), "replies wait for the holder that they had");
+    assert!(steps("west", 3, 1_499).is_empty(), "replies wait for the present remote copy");
     assert_eq!(steps("west", 3, 1_500), ["no holder"]);
     assert!(steps("east", 3, 1_000).is_empty(), "n1 is the witness still");
 }
 
 #[test]
-fn gates_go_on_without_a_holder_once_none_has_been_able_for_long_enough() {
+fn gates_go_on_without_a_remote_copy_after_down_after() {
     let mut scene = redis();
     (scene.group.spec.durability, scene.group.spec.on_no_site) = (Durability::Site, OnNoSite::Degrade);
-    scene.primary().holder = Some(NodeId(3));
+    scene.primary().copy_node = Some(NodeId(3));
     let mut unable_for = |ms: u64| {
         scene.view.holder_since.insert(scene.name(), ago(ms));
         scene.steps()
     };
     assert!(unable_for(999).is_empty());
     assert_eq!(unable_for(1_000), ["n3 is the holder, and gates go on without one"]);
-    assert_eq!(unable_for(1_500), ["n2 is the holder"], "another is given the stream");
+    assert_eq!(unable_for(1_500), ["n2 is the holder"], "another node gets the stream");
+}
+
+/// `west` receives a full copy from the primary. The primary does not count it until the copy is complete.
+fn copying(status: &mut MemberStatus) {
+    status.condition.syncing = true;
+    if let MemberRole::Replica { link_up, .. } = &mut status.role {
+        *link_up = false;
+    }
+}
+
+#[test]
+fn a_member_that_receives_a_full_copy_stays_in_the_quorum() {
+    let after = |silent_ms: u64, change: fn(&mut MemberStatus)| {
+        let mut scene = redis();
+        scene.answers("east", ago(50_000), without(WEST));
+        scene.answers("east", NOW, without(WEST));
+        scene.answers("west", ago(silent_ms), change);
+        if silent_ms > 0 {
+            scene.silent("west", ago(silent_ms));
+        }
+        scene.steps()
+    };
+    assert!(after(0, copying).is_empty(), "it receives the copy");
+    assert!(after(0, |s| (copying(s), s.loading = true).0).is_empty(), "it loads the copy");
+    assert!(after(12_000, copying).is_empty(), "it drops its old data and answers no node meanwhile");
+    assert_eq!(after(30_001, copying), ["set_fence east to 2, without west"]);
+    let loads_its_own = |s: &mut MemberStatus| {
+        (s.loading, s.role) = (true, replica_of("127.0.0.1", 1, false, 0));
+    };
+    assert!(after(0, loads_its_own).contains(&"set_fence east to 2, without west".to_owned()));
+}
+
+#[test]
+fn a_full_copy_goes_on_while_the_primary_lacks_replicas() {
+    let mut scene = redis();
+    let witness_only = |s: &mut MemberStatus| (without(WEST)(s), without(NORTH)(s)).0;
+    scene.answers("east", ago(1_000), witness_only);
+    scene.answers("east", NOW, witness_only);
+    scene.silent("north", ago(1_000));
+    scene.answers("west", NOW, copying);
+    assert_eq!(scene.steps(), ["set_fence east to 2, without north"]);
+    scene.primary().fence.replicas = [member("west")].into();
+    assert_eq!(scene.steps(), ["fence: 1 of witness and west"]);
+
+    // Another standby is attached, and the witness is not.
+    let mut scene = redis();
+    let north_only = |s: &mut MemberStatus| {
+        let MemberRole::Primary { replicas } = &mut s.role else { return };
+        replicas.retain(|r| r.host == NORTH);
+    };
+    scene.answers("east", ago(1_000), north_only);
+    scene.answers("east", NOW, north_only);
+    scene.answers("west", NOW, copying);
+    scene.view.witnesses.clear();
+    assert_eq!(scene.steps(), ["fence: 1 of witness and north, west"]);
+    scene.primary().fence.min_replicas = 1;
+    scene.answers("east", NOW, |s| (north_only(s), s.min_replicas = 1).0);
+    assert!(scene.steps().is_empty(), "the number rises again once two are attached");
 }

@@ -1,13 +1,13 @@
-//! Who may rely on the primary staying what it is, and until when.
+//! Which nodes may rely on a lease on the primary, and until when.
 
 use crate::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
-use primacy_core::lease::{NoLease, gates_over_at, gates_shut, holders, may_come, may_witness, over_at};
+use primacy_core::lease::{NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at};
 use primacy_core::view::GateReport;
 use primacy_core::{
     BlockReason, Blocked, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName, WallTime,
 };
 
-/// With its margin.
+/// The length of a lease, with its margin.
 const LEASE_MS: u64 = 3_130;
 
 fn over(granted: Moment) -> Moment {
@@ -21,14 +21,14 @@ impl Scene {
 }
 
 #[test]
-fn a_lease_on_the_next_primary_may_be_waited_for_until_it_is_promoted() {
+fn a_lease_on_the_next_primary_may_come_until_its_promotion() {
     let mut scene = redis();
     assert!(!may_come(&scene.group, NEXT), "nothing is under way");
     let phases =
         [Phase::Fence, Phase::Rescue, Phase::Promote, Phase::Redirect, Phase::Settle, Phase::RollBack];
     let comes = phases.map(|phase| {
         scene.in_phase(phase, Cause::Death);
-        assert!(!may_come(&scene.group, EPOCH), "that one goes");
+        assert!(!may_come(&scene.group, EPOCH), "east is replaced");
         may_come(&scene.group, NEXT)
     });
     assert_eq!(comes, [true, true, true, false, false, false]);
@@ -40,17 +40,17 @@ fn a_lease_on_the_next_primary_may_be_waited_for_until_it_is_promoted() {
 }
 
 #[test]
-fn the_witness_is_the_node_that_is_appointed() {
+fn only_the_appointed_node_gets_the_lease_of_the_witness() {
     let mut scene = redis();
     let may = |scene: &Scene, node| may_witness(&scene.group, NodeId(node), &scene.view, NOW);
     assert_eq!(may(&scene, 1), Ok(()));
     assert_eq!(may(&scene, 2), Err(NoLease::NotWitness));
     scene.group.spec.fence = FencePolicy::None;
-    assert_eq!(may(&scene, 1), Err(NoLease::NotWitness), "nothing rests on witnesses there");
+    assert_eq!(may(&scene, 1), Err(NoLease::NotWitness), "without a fence there is no witness");
 }
 
 #[test]
-fn a_new_leader_waits_before_it_grants_to_a_witness_that_is_not_attached() {
+fn a_new_leader_waits_before_it_grants_a_lease_to_a_detached_witness() {
     let mut scene = redis();
     scene.view.leading_since = ago(1_000);
     let may = |scene: &Scene| may_witness(&scene.group, NodeId(1), &scene.view, NOW);
@@ -58,7 +58,7 @@ fn a_new_leader_waits_before_it_grants_to_a_witness_that_is_not_attached() {
     scene.view.witnesses.clear();
     assert_eq!(may(&scene), Err(NoLease::NotWitness), "another node may have it");
     scene.in_phase(Phase::Redirect, Cause::Death);
-    assert_eq!(may(&scene), Ok(()), "of a primary that is not open yet nobody was the witness");
+    assert_eq!(may(&scene), Ok(()), "a primary that is not open yet had no witness");
     scene.in_phase(Phase::Settle, Cause::Death);
     assert_eq!(may(&scene), Err(NoLease::NotWitness));
     scene.view.leading_since = ago(LEASE_MS);
@@ -66,7 +66,7 @@ fn a_new_leader_waits_before_it_grants_to_a_witness_that_is_not_attached() {
 }
 
 #[test]
-fn gates_that_were_shut_for_a_transition_rely_on_no_lease() {
+fn gates_that_closed_for_a_transition_rely_on_no_lease() {
     let mut scene = redis();
     scene.granted(1, ago(1_000));
     scene.granted(3, ago(2_000));
@@ -88,13 +88,13 @@ fn gates_that_were_shut_for_a_transition_rely_on_no_lease() {
 }
 
 #[test]
-fn whoever_was_granted_a_lease_holds_it_until_it_is_over() {
+fn a_node_may_rely_on_its_lease_until_it_is_over() {
     let mut scene = redis();
     scene.granted(1, ago(LEASE_MS));
     scene.granted(3, ago(LEASE_MS - 1));
     scene.view.granted.insert((GroupName::new("another").unwrap(), NodeId(2)), NOW);
     scene.view.learners.insert(NodeId(4), SiteName::new("west").unwrap());
-    let hold = |scene: &Scene| holders(&scene.group, &scene.view, NOW);
+    let hold = |scene: &Scene| leased_nodes(&scene.group, &scene.view, NOW);
     assert_eq!(hold(&scene), [NodeId(3)].into());
     scene.view.leading_since = ago(LEASE_MS - 1);
     assert_eq!(hold(&scene), (1..=4).map(NodeId).collect(), "the leader before may have granted any");

@@ -1,7 +1,8 @@
-//! Each rule by itself, at one moment: a group, what its leader sees of it, and what follows. The scenarios in
-//! `tests/scenarios` show how they play together.
+//! Tests of single rules at one moment: a group, what its leader sees of it, and the resulting steps. The
+//! scenarios in `tests/scenarios` show how the rules work together.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod busy;
 mod by_hand;
 mod committed;
 #[path = "../common/mod.rs"]

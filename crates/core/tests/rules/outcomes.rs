@@ -1,4 +1,4 @@
-//! What is committed of a fence that the old primary acknowledged.
+//! What is committed after the old primary has acknowledged the fence.
 
 use crate::scene::{NEXT, Scene, WALL, member, redis};
 use crate::words;
@@ -6,9 +6,9 @@ use primacy_core::plan::conclude;
 use primacy_core::{Action, ActionKind, Cause, Command, Loss, NodeId, Outcome, Phase, Position};
 use std::time::Duration;
 
-/// `north` did not catch up with a primary that most sites call silent.
+/// `north` did not catch up with a primary that most sites find silent.
 #[test]
-fn what_a_fenced_primary_could_not_send_is_read_from_the_witness() {
+fn a_candidate_that_did_not_catch_up_reads_the_tail_from_the_witness() {
     let mut scene: Scene = redis();
     scene.in_phase(Phase::Fence, Cause::Silence).rescue = Some(NodeId(1));
     let [east, north, _] = scene.group.spec.members.as_slice() else { panic!("three") };
@@ -26,10 +26,11 @@ fn what_a_fenced_primary_could_not_send_is_read_from_the_witness() {
         }
     };
     assert_eq!(fenced(None), Some(NodeId(1)));
-    assert_eq!(fenced(Some(300)), None, "north has all");
+    assert_eq!(fenced(Some(300)), None, "north has all data");
 }
 
-/// The transition has that cause; the fence waits for `north` to catch up or not.
+/// The commands after a fence in a transition with this cause. With `drains`, the fence waited for `north` to
+/// catch up.
 fn fenced(cause: Cause, drains: bool, run_id: &str, history: &str) -> Vec<Command> {
     let mut scene: Scene = redis();
     scene.in_phase(Phase::Fence, cause);
@@ -47,21 +48,21 @@ fn fenced(cause: Cause, drains: bool, run_id: &str, history: &str) -> Vec<Comman
 }
 
 #[test]
-fn where_its_stream_ended_counts_if_it_is_the_stream_of_the_primary() {
+fn the_end_of_the_stream_counts_only_in_the_primarys_lineage() {
     let end = |run_id, history| match fenced(Cause::Death, false, run_id, history).remove(0) {
         Command::ConfirmFence { end, .. } => end.map(|end| end.offset_bytes),
         other => panic!("{other:?}"),
     };
     assert_eq!(end("run-east", "h1"), Some(5_000));
-    assert_eq!(end("run-east", "h0"), Some(5_000), "it goes by the name of the history before");
+    assert_eq!(end("run-east", "h0"), Some(5_000), "it has the previous replication id");
     assert_eq!(end("run-east", "h9"), None);
-    assert_eq!(end("another", "h1"), None, "it was started from a dump");
+    assert_eq!(end("another", "h1"), None, "it loaded a snapshot");
     assert_eq!(end("another", "h0"), None);
 }
 
-/// It was not heard since the intent, and nobody can read what it wrote meanwhile.
+/// The primary has not reported its offset since the intent, and no node can read what it wrote in that time.
 #[test]
-fn what_it_wrote_since_the_intent_is_lost_as_well() {
+fn the_loss_includes_writes_after_the_intent() {
     let mut scene: Scene = redis();
     let t = scene.in_phase(Phase::Fence, Cause::Operator);
     t.lost = Loss::AtMost(30);
@@ -84,13 +85,13 @@ fn what_it_wrote_since_the_intent_is_lost_as_well() {
 }
 
 #[test]
-fn another_process_may_hold_less_than_was_counted_on() {
+fn a_transition_is_rolled_back_if_another_process_is_fenced() {
     let said = |cause, drains, run_id| words::propose(&fenced(cause, drains, run_id, "h1")[0]);
     let passed = "fence passed: acknowledged, as expected";
     let other = "roll back: east is another process now";
     assert_eq!(said(Cause::Operator, true, "run-east"), passed);
     assert_eq!(said(Cause::Operator, true, "another"), other);
-    assert_eq!(said(Cause::Death, false, "another"), passed, "nobody waits for what it holds");
+    assert_eq!(said(Cause::Death, false, "another"), passed, "its data is not needed");
     assert_eq!(said(Cause::Silence, false, "another"), other);
     assert_eq!(said(Cause::Silence, false, "run-east"), "roll back: east answers again");
 }

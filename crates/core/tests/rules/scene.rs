@@ -1,11 +1,11 @@
-//! What every test here begins with, to be changed where the test is about something else.
+//! The state in which each test begins. A test changes the part that it is about.
 
 use crate::{common, words};
 use primacy_core::apply::Leadership;
 use primacy_core::plan::{Plan, StepKind, plan_group};
 use primacy_core::view::{
-    AttachedReplica, BootFence, ClusterStatus, ConnectFailure, HolderReport, LinkEnd, MemberRole,
-    MemberStatus, Observation, Reach, SHUT_MIN_REPLICAS, View, WitnessReport,
+    AttachedReplica, BootFence, ClusterStatus, ConnectFailure, FENCED_MIN_REPLICAS, LinkEnd, MemberRole,
+    MemberStatus, Observation, Reach, RemoteCopyReport, View, WitnessReport,
 };
 use primacy_core::{
     ActionKey, Address, Cause, Command, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, Loss,
@@ -16,12 +16,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A minute after its leader began to lead.
+/// A minute after the leader began to lead.
 pub(crate) const NOW: Moment = Moment(60_000_000);
 pub(crate) const WALL: WallTime = WallTime(NOW.0);
-/// The primary's.
+/// The epoch of the primary.
 pub(crate) const EPOCH: Epoch = Epoch(7);
-/// That of a transition under way.
+/// The epoch of a running transition.
 pub(crate) const NEXT: Epoch = Epoch(9);
 
 pub(crate) fn ago(ms: u64) -> Moment {
@@ -32,7 +32,7 @@ pub(crate) fn member(name: &str) -> MemberName {
     MemberName::new(name).unwrap()
 }
 
-/// A replica that has read so much.
+/// A replica that has read up to this offset.
 pub(crate) fn reads_to(offset_bytes: u64) -> impl FnOnce(&mut MemberStatus) {
     move |status| {
         status.offset_bytes = offset_bytes;
@@ -42,15 +42,15 @@ pub(crate) fn reads_to(offset_bytes: u64) -> impl FnOnce(&mut MemberStatus) {
     }
 }
 
-/// The role of a replica that has read so much from whoever is there.
+/// The role of a replica that has read up to this offset from that source.
 pub(crate) fn replica_of(host: &str, port: u16, link_up: bool, read_offset_bytes: u64) -> MemberRole {
     MemberRole::Replica { host: host.to_owned(), port, link_up, read_offset_bytes, read_only: true }
 }
 
-/// Where the member `west` is.
+/// The host of the member `west`.
 pub(crate) const WEST: &str = "10.0.0.3";
 
-/// The primary does not count the replica with that address.
+/// The primary does not count the replica at that host.
 pub(crate) fn without(host: &str) -> impl FnOnce(&mut MemberStatus) {
     move |s| {
         let MemberRole::Primary { replicas } = &mut s.role else { return };
@@ -63,8 +63,8 @@ pub(crate) struct Scene {
     pub(crate) view: View,
 }
 
-/// `east` is the primary and has written up to 5000; `north` and `west` follow it and have as much. Beside each runs a
-/// node: n1, n2, which leads, and n3. n1 is the witness.
+/// `east` is the primary and has written up to offset 5000. `north` and `west` follow it and have the same
+/// data. Each site has a node: n1, n2, which leads, and n3. n1 is the witness.
 pub(crate) fn redis() -> Scene {
     of(GroupKind::Redis)
 }
@@ -87,7 +87,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         since: WallTime(0),
         fence: FenceQuorum { min_replicas: 2, replicas: [member("north"), member("west")].into() },
         witness: (kind == GroupKind::Redis).then_some(NodeId(1)),
-        holder: None,
+        copy_node: None,
         degraded: false,
     };
     let group = Group {
@@ -116,7 +116,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
     scene
 }
 
-/// What the witness says while all is well.
+/// The report of the witness while all is well.
 pub(crate) fn witness() -> WitnessReport {
     WitnessReport {
         at: NOW,
@@ -137,7 +137,7 @@ impl Scene {
         self.group.spec.name.clone()
     }
 
-    /// As it is replicated.
+    /// The replicated state.
     pub(crate) fn state(&self) -> State {
         let lease_ttl_us = self.view.times.lease_ttl.as_micros() as u64;
         let (node, term, revision) = (self.view.me, self.view.term, Revision(1));
@@ -146,12 +146,12 @@ impl Scene {
         State { groups, leadership: Some(leadership), ..State::default() }
     }
 
-    /// What its leader does next.
+    /// The plan of the leader.
     pub(crate) fn plan(&self) -> Plan {
         plan_group(&self.state(), &self.name(), &self.view, NOW, WALL)
     }
 
-    /// The same in words.
+    /// The steps of that plan, in words.
     pub(crate) fn steps(&self) -> Vec<String> {
         self.plan().steps.iter().map(|step| words::step(&step.kind)).collect()
     }
@@ -164,19 +164,26 @@ impl Scene {
         self.group.spec.member(&member(name)).unwrap().address.clone()
     }
 
-    /// A node has found a member down for so long.
+    /// A node has found a member down for this long.
     pub(crate) fn misses(&mut self, node: u64, name: &str, for_ms: u64) {
         let since = ago(for_ms);
-        let reach =
-            Reach::Down { since, ended: None, connect: None, exited_pid: None, detail: String::new() };
+        let reach = Reach::Down {
+            since,
+            ended: None,
+            connect: None,
+            exited_pid: None,
+            access: None,
+            busy_since: None,
+            detail: String::new(),
+        };
         let observation = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
         let seen = self.view.seen.get_mut(&(self.name(), member(name))).unwrap();
         seen.insert(NodeId(node), observation);
     }
 
-    /// What a node says of its copy of the stream.
+    /// A node reports its copy of the stream.
     pub(crate) fn copies(&mut self, node: u64, start_bytes: u64, end_bytes: u64) {
-        let report = HolderReport {
+        let report = RemoteCopyReport {
             at: NOW,
             epoch: EPOCH,
             replid: Some("h1".to_owned()),
@@ -186,10 +193,10 @@ impl Scene {
             covers: true,
             since: Moment(0),
         };
-        self.view.holders.insert((self.name(), NodeId(node)), report);
+        self.view.remote_copies.insert((self.name(), NodeId(node)), report);
     }
 
-    /// What a Redis server says while all is well.
+    /// What a Redis server reports while all is well.
     pub(crate) fn status(&self, name: &str) -> MemberStatus {
         let primary = self.group.primary.as_ref().map_or_else(|| member("east"), |p| p.member.clone());
         let history = self.group.primary.as_ref().map_or("h1", |p| &p.lineage.start.replid);
@@ -222,7 +229,7 @@ impl Scene {
         }
     }
 
-    /// Every node has an answer of the member as of `at`, which differs from the usual one by `change`.
+    /// Every node has an answer of the member at `at`. `change` makes it different from the usual one.
     pub(crate) fn answers(&mut self, name: &str, at: Moment, change: impl FnOnce(&mut MemberStatus)) {
         let mut status = match self.group.spec.kind {
             GroupKind::Redis => self.status(name),
@@ -239,12 +246,12 @@ impl Scene {
         }
     }
 
-    /// No node has had an answer since, and nobody knows why.
+    /// No node has had an answer since then, and the reason is unknown.
     pub(crate) fn silent(&mut self, name: &str, since: Moment) {
         self.down(name, since, LinkEnd::Unanswered, None);
     }
 
-    /// Its process was seen to end then, and the links of its replicas with it.
+    /// The process was seen to end then, and its replicas lost their links.
     pub(crate) fn dead(&mut self, name: &str, since: Moment) {
         self.down(name, since, LinkEnd::Eof, Some(ConnectFailure::Refused));
         for seen in self.view.seen.values_mut().flat_map(|by_node| by_node.values_mut()) {
@@ -269,9 +276,11 @@ impl Scene {
                 ended: Some(ended),
                 connect,
                 exited_pid: None,
+                access: None,
+                busy_since: None,
                 detail: "down".to_owned(),
             };
-            // A prober says how fast it grew until its last answer.
+            // A prober reports how fast the offset grew until the last answer.
             let rate_peak_bytes = answer.as_ref().map(|_| 1_000);
             let seen = Observation { at: NOW, reach, last_up: answer, rate_peak_bytes };
             self.view.record(&self.group, &member(name), node, seen);
@@ -313,7 +322,8 @@ impl Scene {
         })
     }
 
-    /// `north` has taken over from `east` in that transition, and all follow it. Its door is shut until the last phase.
+    /// `north` has taken over from `east` in that transition, and all members follow it. It is fenced until
+    /// the last phase.
     pub(crate) fn taken_over(&mut self, phase: Phase) {
         let start = Position { replid: "h2".to_owned(), offset_bytes: 5_000 };
         let primary = self.primary();
@@ -325,11 +335,11 @@ impl Scene {
             self.answers(name, NOW, |_| {});
         }
         if phase == Phase::Redirect {
-            self.answers("north", NOW, |s| s.min_replicas = SHUT_MIN_REPLICAS);
+            self.answers("north", NOW, |s| s.min_replicas = FENCED_MIN_REPLICAS);
         }
     }
 
-    /// The command that its plan begins with.
+    /// The first command of the plan.
     pub(crate) fn proposed(&self) -> Command {
         match self.plan().steps.into_iter().next().map(|step| step.kind) {
             Some(StepKind::Propose(command)) => command,

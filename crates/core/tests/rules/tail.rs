@@ -1,11 +1,13 @@
-//! What was kept of a dead primary's stream, and what that is worth. The primary had written up to 5000 bytes; `north`,
-//! which is to take over, has read up to 3000.
+//! What is left of a dead primary's stream, and how much loss it prevents. The primary had written up to
+//! offset 5000. The candidate `north` has read up to 3000.
 
 use crate::scene::{NEXT, NOW, Scene, ago, reads_to, redis, witness};
-use primacy_core::detect::{Tail, copied_to, copy, holder_is_missing, tail, witness_saw_the_end};
+use primacy_core::detect::{
+    Tail, Until, candidates, copied_to, copy, copy_node_is_missing, expected_loss, tail, witness_saw_the_end,
+};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{LinkEnd, MemberRole, WitnessReport};
-use primacy_core::{Cause, Command, NodeId, Phase};
+use primacy_core::{Cause, Command, Loss, NodeId, Phase};
 
 fn behind() -> Scene {
     let mut scene = redis();
@@ -46,7 +48,7 @@ fn the_tail_is_read_from_the_witness_unless_another_site_has_more() {
 }
 
 #[test]
-fn a_former_witness_still_has_what_replies_were_let_go_for() {
+fn the_tail_can_be_read_from_a_former_witness() {
     let mut scene = behind();
     scene.view.witnesses.clear();
     assert_eq!(scene.tail(), Tail::None);
@@ -56,7 +58,7 @@ fn a_former_witness_still_has_what_replies_were_let_go_for() {
 }
 
 #[test]
-fn a_tail_joins_what_the_candidate_holds_or_is_worth_nothing() {
+fn a_tail_is_used_only_if_it_joins_the_data_of_the_candidate() {
     let mut scene = behind();
     scene.answers("north", NOW, reads_to(1_999));
     assert_eq!(scene.tail(), Tail::None, "a byte is missing between the two");
@@ -68,7 +70,7 @@ fn a_tail_joins_what_the_candidate_holds_or_is_worth_nothing() {
 }
 
 #[test]
-fn a_copy_is_of_use_if_it_joins_and_goes_further() {
+fn a_copy_is_used_if_it_joins_the_data_and_goes_further() {
     let mut scene = behind();
     assert_eq!(scene.copy(), None);
     for (start, end, of_use) in [(3_000, 3_001, true), (3_001, 4_000, false), (2_000, 3_000, false)] {
@@ -83,19 +85,19 @@ fn a_copy_is_of_use_if_it_joins_and_goes_further() {
     assert_eq!(scene.copy(), None, "neither can be asked for it");
 
     let n2 = (scene.name(), NodeId(2));
-    scene.view.holders.get_mut(&n2).unwrap().epoch = NEXT;
+    scene.view.remote_copies.get_mut(&n2).unwrap().epoch = NEXT;
     assert_eq!(copied_to(&scene.group, &scene.view, NodeId(2)), 0, "of another primary");
     scene.copies(2, 2_000, 4_500);
-    scene.view.holders.get_mut(&n2).unwrap().replid = Some("h9".to_owned());
+    scene.view.remote_copies.get_mut(&n2).unwrap().replid = Some("h9".to_owned());
     assert_eq!(copied_to(&scene.group, &scene.view, NodeId(2)), 0, "of another history");
 }
 
 #[test]
-fn replies_may_have_relied_on_a_node_that_cannot_be_asked() {
+fn a_silent_node_with_the_remote_copy_is_missing() {
     let mut scene = behind();
-    let missing = |scene: &Scene| holder_is_missing(&scene.group, &scene.view, NOW);
-    assert!(!missing(&scene), "nobody was appointed");
-    scene.primary().holder = Some(NodeId(3));
+    let missing = |scene: &Scene| copy_node_is_missing(&scene.group, &scene.view, NOW);
+    assert!(!missing(&scene), "no node is appointed");
+    scene.primary().copy_node = Some(NodeId(3));
     assert!(missing(&scene), "it has said nothing");
     scene.copies(3, 2_000, 5_000);
     assert!(!missing(&scene));
@@ -106,16 +108,16 @@ fn replies_may_have_relied_on_a_node_that_cannot_be_asked() {
 }
 
 #[test]
-fn a_witness_that_was_attached_to_the_end_has_all() {
+fn a_witness_that_was_attached_to_the_end_has_the_whole_stream() {
     let mut scene = behind();
     let all = |scene: &Scene| witness_saw_the_end(&scene.group, &scene.view);
-    assert!(!all(&scene), "its connection is open for all that it says");
+    assert!(!all(&scene), "its connection may still be open");
     scene.witness_says(|r| r.ended = Some(LinkEnd::Reset));
     assert!(!all(&scene));
     scene.witness_says(|r| r.ended = Some(LinkEnd::Eof));
     assert!(all(&scene));
     scene.witness_says(|r| (r.ended, r.end_bytes) = (Some(LinkEnd::Eof), 4_999));
-    assert!(!all(&scene), "the primary was further");
+    assert!(!all(&scene), "the primary had written more");
 
     scene.witness_says(|r| r.ended = Some(LinkEnd::Eof));
     scene.view.last_of_primary.clear();
@@ -126,9 +128,9 @@ fn a_witness_that_was_attached_to_the_end_has_all() {
     assert!(!all(&scene), "the primary had closed that connection and gone on");
 }
 
-/// It has not read yet what the node said meanwhile.
+/// The leader has not read yet what the node reported while the leader slept.
 #[test]
-fn a_leader_that_slept_gives_no_tail_up() {
+fn a_leader_that_slept_does_not_give_up_a_tail() {
     let mut scene = behind();
     scene.in_phase(Phase::Fence, Cause::Death);
     scene.dead("east", ago(100));
@@ -142,7 +144,7 @@ fn a_leader_that_slept_gives_no_tail_up() {
 }
 
 #[test]
-fn a_node_that_stalls_for_a_moment_keeps_its_tail() {
+fn a_tail_is_not_given_up_while_its_node_stalls_for_a_moment() {
     let mut scene = behind();
     scene.in_phase(Phase::Fence, Cause::Death).rescue = Some(NodeId(1));
     scene.dead("east", ago(100));
@@ -155,4 +157,29 @@ fn a_node_that_stalls_for_a_moment_keeps_its_tail() {
     };
     let expected = [Some(Some(NodeId(1))), None, None, Some(None)];
     assert_eq!([500, 501, 2_000, 2_001].map(&mut unheard_for), expected);
+}
+
+/// A single value of 20 MB determines the highest rate of ten seconds. It does not show what the last turn of
+/// the event loop wrote.
+#[test]
+fn a_large_value_before_the_last_second_does_not_raise_the_loss() {
+    let lost = |wrote_ms_ago: u64| {
+        let mut scene = redis();
+        scene.view.last_second.clear();
+        for ms in (100..=5_000).rev().step_by(100) {
+            let large = if ms <= wrote_ms_ago { 20_000_000 } else { 0 };
+            scene.answers("east", ago(ms), |s| s.offset_bytes = 5_000 + large + (5_000 - ms));
+        }
+        scene.answers("north", NOW, reads_to(20_009_900));
+        scene.witness_says(|r| (r.ended, r.end_bytes) = (Some(LinkEnd::Eof), 20_009_900));
+        scene.dead("east", ago(50));
+        for rate in scene.view.rates.values_mut().flatten() {
+            rate.peak_bytes = 200_000_000;
+        }
+        let candidates = candidates(&scene.group, &scene.view, NOW);
+        expected_loss(&scene.group, &scene.view, &candidates[0], Until::Gone(ago(50)), NOW)
+    };
+    assert_eq!(lost(4_000), Loss::AtMost(1_000), "what it wrote in its last second");
+    assert_eq!(lost(1_200), Loss::AtMost(1_000));
+    assert_eq!(lost(500), Loss::AtMost(4_000_000), "another large value may have followed");
 }

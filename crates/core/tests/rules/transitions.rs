@@ -1,8 +1,8 @@
-//! How a transition goes on from each phase, or back: `north` takes over from `east`.
+//! How a transition from `east` to `north` continues in each phase, or is rolled back.
 
 use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of, witness};
 use primacy_core::plan::{Step, StepKind};
-use primacy_core::view::{AttachedReplica, Failure, LinkEnd, MemberRole, MemberStatus, SHUT_MIN_REPLICAS};
+use primacy_core::view::{AttachedReplica, FENCED_MIN_REPLICAS, Failure, LinkEnd, MemberRole, MemberStatus};
 use primacy_core::{
     ActionKind, BlockReason, Blocked, Cause, Command, Epoch, FencePolicy, Loss, LossBudget, NodeId, Pause,
     Phase, Position, Proof, TransitionOutcome, WallTime,
@@ -19,7 +19,7 @@ impl Scene {
         self.group.transition.as_mut().unwrap()
     }
 
-    /// It was never shut, and does not answer any more.
+    /// The member was never fenced, and does not answer any more.
     fn cut_off_open(&mut self, name: &str) {
         self.answers(name, ago(600), |s| {
             (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, 0);
@@ -40,15 +40,16 @@ fn a_primary_that_dies_needs_no_fence() {
     scene.in_phase(Phase::Fence, Cause::Death);
     assert_eq!(scene.steps(), ["fence passed: detached, at most 20 bytes lost"]);
     scene.in_phase(Phase::Fence, Cause::Silence);
-    // It was silent before, and clients may have been served behind a firewall until now.
+    // The primary was silent before, and clients behind a firewall may have used it until now.
     assert_eq!(scene.steps(), ["fence passed: detached, at most 2020 bytes lost"]);
     scene.in_phase(Phase::Fence, Cause::Operator).planned = true;
     assert_eq!(scene.steps(), ["roll back: east died during the switchover"]);
 }
 
-/// All members answered when an operator named `north`; `west`, which was open, is cut off before it can be shut.
+/// All members answered when an operator named `north`. `west` accepted writes, and is cut off before it can
+/// be fenced.
 #[test]
-fn the_first_primary_opens_when_every_other_member_was_seen_shut() {
+fn the_first_primary_opens_when_every_other_member_was_seen_fenced() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     scene.transition().from = None;
@@ -56,7 +57,7 @@ fn the_first_primary_opens_when_every_other_member_was_seen_shut() {
     let waits = "block: no member is primary yet: west does not answer and may accept writes";
     assert_eq!(scene.steps(), [waits]);
     scene.group.paused = Some(Pause { by: "ann".to_owned(), reason: None, at: WALL });
-    assert_eq!(scene.steps(), [waits], "it is told of that as well");
+    assert_eq!(scene.steps(), [waits], "an operator is told all the same");
     scene.group.paused = None;
     scene.group.blocked = Some(Blocked { reason: not_seen_shut(), since: WALL });
     assert!(scene.steps().is_empty());
@@ -65,16 +66,16 @@ fn the_first_primary_opens_when_every_other_member_was_seen_shut() {
     scene.group.blocked = None;
     assert_eq!(scene.steps(), ["open north to 2"]);
     scene.silent("west", ago(600));
-    assert_eq!(scene.steps(), ["open north to 2"], "it was shut");
+    assert_eq!(scene.steps(), ["open north to 2"], "it was fenced");
     scene.cut_off_open("west");
     scene.dead("west", ago(600));
     assert_eq!(scene.steps(), ["open north to 2"]);
 }
 
-/// `west` was cut off while it was open, before the group's first primary could be. That one is replaced, or stays: either
-/// way nobody has shut `west`.
+/// `west` accepted writes when it was cut off, before the group's first primary did. That primary is
+/// replaced, or it stays. In both cases `west` was never fenced.
 #[test]
-fn whoever_opens_first_waits_for_a_member_that_nobody_has_shut() {
+fn the_next_primary_waits_for_a_member_that_was_never_fenced() {
     let waits = "block: no member is primary yet: west does not answer and may accept writes";
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
@@ -82,13 +83,13 @@ fn whoever_opens_first_waits_for_a_member_that_nobody_has_shut() {
     (first.from, first.epoch, first.outcome) = (None, EPOCH, Some(TransitionOutcome::RolledBack));
     scene.group.history.push_back(first);
     scene.cut_off_open("west");
-    assert_eq!(scene.steps(), [waits], "it took over from the first");
+    assert_eq!(scene.steps(), [waits], "north replaced the first");
 
     scene.transition().phase = Phase::RollBack;
     scene.transition().from = Some(member("north"));
-    assert_eq!(scene.steps(), ["rolled back"], "and opens later");
+    assert_eq!(scene.steps(), ["rolled back"], "north stays");
     scene.group.transition = None;
-    scene.answers("north", NOW, |s| s.min_replicas = SHUT_MIN_REPLICAS);
+    scene.answers("north", NOW, |s| s.min_replicas = FENCED_MIN_REPLICAS);
     assert_eq!(scene.steps(), [waits]);
     scene.group.blocked = Some(Blocked { reason: not_seen_shut(), since: WALL });
     assert!(scene.steps().is_empty());
@@ -98,12 +99,12 @@ fn whoever_opens_first_waits_for_a_member_that_nobody_has_shut() {
 
     scene.cut_off_open("west");
     scene.group.history[0].phase = Phase::Settle;
-    assert_eq!(scene.steps(), ["open north to 2"], "a primary was open before, so west was shut then");
+    assert_eq!(scene.steps(), ["open north to 2"], "a primary was open, so west was fenced");
 }
 
-/// `east` was replaced by `west`, and that by `north` before `east` was back.
+/// `west` replaced `east`, and `north` replaced `west` before `east` was back.
 #[test]
-fn what_a_primary_before_the_last_brings_back_is_counted_as_well() {
+fn orphaned_bytes_of_an_earlier_primary_are_recorded() {
     let mut scene = redis();
     scene.taken_over(Phase::Settle);
     let mut before = scene.transition().clone();
@@ -120,9 +121,10 @@ fn what_a_primary_before_the_last_brings_back_is_counted_as_well() {
     assert!(matches!(command, Command::RecordOrphaned { epoch: Epoch(3), .. }), "{command:?}");
 }
 
-/// Its transition was given up, and so was the next one: `north` stays, and is open at last.
+/// Its transition was given up, and so was the next one. `north` stays the primary, and accepts writes at
+/// last.
 #[test]
-fn a_first_primary_that_opens_late_is_written_down_as_open() {
+fn a_first_primary_that_opens_late_is_recorded_as_open() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     let mut first = scene.group.transition.take().unwrap();
@@ -141,9 +143,9 @@ fn a_first_primary_that_opens_late_is_written_down_as_open() {
     assert!(state.apply(101, &command).is_err(), "once");
 }
 
-/// The leader that opened it is gone, and so is `west`, which that one had seen shut.
+/// The leader that opened it is gone. So is `west`, which that leader had seen fenced.
 #[test]
-fn a_first_primary_that_somebody_opened_goes_on() {
+fn a_first_primary_that_an_earlier_leader_opened_stays_open() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     scene.transition().from = None;
@@ -152,10 +154,10 @@ fn a_first_primary_that_somebody_opened_goes_on() {
     assert!(matches!(scene.proposed(), Command::ConfirmOpen { .. }));
 }
 
-/// `east` was waited out, a replica that is none of ours keeps it open, and the leader cannot shut it. What is under way was begun
-/// because `north` was silent for a moment, and is over.
+/// The passive bound of `east` expired, but a replica that is not a member keeps it open, and the leader
+/// cannot fence it. A later transition began because `north` was silent for a moment, and has ended.
 #[test]
-fn who_was_never_open_does_not_open_beside_one_that_accepts_writes() {
+fn a_new_primary_stays_fenced_while_another_member_accepts_writes() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     let open = |s: &mut MemberStatus| {
@@ -168,7 +170,7 @@ fn who_was_never_open_does_not_open_beside_one_that_accepts_writes() {
     let mut first = scene.group.transition.take().unwrap();
     first.outcome = Some(TransitionOutcome::RolledBack);
     scene.group.history.push_back(first);
-    assert_eq!(scene.steps(), ["follow east"], "north stays, and shut");
+    assert_eq!(scene.steps(), ["follow east"], "north stays, and is fenced");
     scene.view.phase_since.insert(scene.name(), ago(5_000));
     let told = "block: east does not answer, and nothing proves that it accepts no writes";
     assert_eq!(scene.steps(), [told]);
@@ -176,19 +178,20 @@ fn who_was_never_open_does_not_open_beside_one_that_accepts_writes() {
     assert_eq!(scene.steps(), ["open north to 2"]);
     scene.answers("east", NOW, open);
     scene.group.history[0].phase = Phase::Settle;
-    assert_eq!(scene.steps(), ["follow east", "open north to 2"], "it was open, so east had been shut");
+    assert_eq!(scene.steps(), ["follow east", "open north to 2"], "it was open, so east was fenced");
 }
 
-/// It said so a moment ago, and says nothing more: a replica that is none of ours keeps it open for as long as it likes.
+/// `east` reported a moment ago that it accepts writes, and is silent again. A replica that is not a member
+/// may keep it open for any length of time.
 #[test]
-fn one_that_was_waited_out_and_kept_open_counts_when_it_is_silent_again() {
+fn a_silent_old_primary_that_may_accept_writes_keeps_the_new_one_fenced() {
     let last_said = |stranger: bool, ms: u64| -> Scene {
         let mut scene = redis();
         scene.taken_over(Phase::Redirect);
         scene.transition().proof = Some(Proof::Expired { evidence: vec![], min_replicas: 2, undetached: 1 });
         scene.transition().started_at = WALL.before(Duration::from_secs(10));
         scene.view.primary_since.insert(scene.name(), ago(4_000));
-        // A witness acknowledges nothing.
+        // A witness acknowledges no data.
         let offset_bytes = u64::from(stranger);
         let replica = AttachedReplica { host: "10.9.9.9".into(), port: 1, online: true, offset_bytes };
         scene.answers("east", ago(ms), |s| {
@@ -198,9 +201,9 @@ fn one_that_was_waited_out_and_kept_open_counts_when_it_is_silent_again() {
         scene
     };
     assert!(last_said(true, 9_000).steps().is_empty());
-    assert!(last_said(false, 3_100).steps().is_empty(), "it had been paused, and has not noticed yet");
+    assert!(last_said(false, 3_100).steps().is_empty(), "east may still count its replicas");
     assert_eq!(last_said(false, 3_200).steps(), ["open north to 2"]);
-    assert_eq!(last_said(true, 10_000).steps(), ["open north to 2"], "that was before it was waited out");
+    assert_eq!(last_said(true, 10_000).steps(), ["open north to 2"], "that was before the fence");
     let mut dead = last_said(true, 3_900);
     dead.dead("east", ago(3_900));
     assert_eq!(dead.steps(), ["open north to 2"]);
@@ -209,12 +212,13 @@ fn one_that_was_waited_out_and_kept_open_counts_when_it_is_silent_again() {
     scene.view.leading_since = ago(499);
     assert_eq!(scene.steps(), ["open north to 2"]);
     scene.view.heard.remove(&NodeId(3));
-    assert!(scene.steps().is_empty(), "who hears it may not have said so to this leader yet");
+    assert!(scene.steps().is_empty(), "n3 has not reported to this leader yet");
 }
 
-/// `north` died before it was open, and `west` takes over from that one.
+/// `east` was replaced. A later primary, `west`, died before it accepted writes, and `north` takes over from
+/// it.
 #[test]
-fn one_that_was_waited_out_and_kept_open_counts_for_whoever_comes_next() {
+fn an_old_primary_that_may_accept_writes_keeps_each_later_one_fenced() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     let mut before = scene.transition().clone();
@@ -223,14 +227,14 @@ fn one_that_was_waited_out_and_kept_open_counts_for_whoever_comes_next() {
         (EPOCH, Some(Proof::Expired { evidence: vec![], min_replicas: 2, undetached: 1 }));
     scene.group.history.push_back(before);
     (scene.transition().from, scene.transition().proof) =
-        (Some(member("west")), Some(Proof::Detached { evidence: vec![] }));
+        (Some(member("west")), Some(Proof::ProcessDead { evidence: vec![] }));
     scene.answers("east", ago(9_000), |s| {
         let replica = AttachedReplica { host: "10.9.9.9".into(), port: 1, online: true, offset_bytes: 9 };
         (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![replica] }, 1);
     });
     scene.silent("east", ago(9_000));
     assert!(scene.steps().is_empty());
-    scene.group.history[0].proof = Some(Proof::Detached { evidence: vec![] });
+    scene.group.history[0].proof = Some(Proof::ProcessDead { evidence: vec![] });
     assert_eq!(scene.steps(), ["open north to 2"]);
 }
 
@@ -238,9 +242,9 @@ fn not_seen_shut() -> BlockReason {
     BlockReason::NoFirstPrimary { detail: "west does not answer and may accept writes".to_owned() }
 }
 
-/// It has no replica at the moment, and may have one in the next.
+/// `west` has no replica at the moment, and may have one in the next.
 #[test]
-fn a_member_that_only_lacks_replicas_is_not_shut() {
+fn a_member_that_only_lacks_replicas_is_not_fenced() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     scene.primary().fence.replicas = [member("east")].into();
@@ -248,9 +252,9 @@ fn a_member_that_only_lacks_replicas_is_not_shut() {
         (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, 1);
     };
     scene.answers("west", NOW, short);
-    assert_eq!(scene.steps(), ["follow west", "open north to 2"], "but it was, when it was replaced");
+    assert_eq!(scene.steps(), ["follow west", "open north to 2"], "but it was fenced when it was replaced");
     scene.transition().from = None;
-    assert_eq!(scene.steps(), ["follow west"], "and nobody was before the first primary");
+    assert_eq!(scene.steps(), ["follow west"], "before the first primary none was");
     scene.answers("west", ago(600), short);
     scene.silent("west", ago(600));
     scene.group.blocked = Some(Blocked { reason: not_seen_shut(), since: WALL });
@@ -258,7 +262,7 @@ fn a_member_that_only_lacks_replicas_is_not_shut() {
 }
 
 #[test]
-fn silence_is_enough_where_the_group_asks_for_no_fence() {
+fn silence_is_enough_without_a_fence() {
     let mut scene = redis();
     scene.group.spec.fence = FencePolicy::None;
     scene.silent("east", ago(2_000));
@@ -269,7 +273,7 @@ fn silence_is_enough_where_the_group_asks_for_no_fence() {
 }
 
 #[test]
-fn what_is_lost_is_known_from_the_intent_where_the_leader_never_met_the_primary() {
+fn a_leader_that_never_reached_the_primary_uses_the_committed_loss() {
     let mut scene = redis();
     scene.view.seen.clear();
     scene.dead("east", ago(1_000));
@@ -280,11 +284,11 @@ fn what_is_lost_is_known_from_the_intent_where_the_leader_never_met_the_primary(
     t.lost = Loss::AtMost(100);
     assert_eq!(scene.steps(), ["fence passed: detached, at most 100 bytes lost"]);
     scene.view.heard.remove(&NodeId(1));
-    assert_eq!(scene.steps(), ["fence passed: detached, at most 2100 bytes lost"], "the tail is gone since");
+    assert_eq!(scene.steps(), ["fence passed: detached, at most 2100 bytes lost"], "the tail is gone now");
 }
 
 #[test]
-fn waiting_out_is_given_up_when_too_few_can_be_taken_away() {
+fn a_transition_is_given_up_if_too_few_standbys_can_be_detached() {
     let mut scene = redis();
     scene.silent("east", ago(15_000));
     scene.in_phase(Phase::Fence, Cause::Silence);
@@ -296,7 +300,7 @@ fn waiting_out_is_given_up_when_too_few_can_be_taken_away() {
     assert_eq!(scene.in_it_for(10_000), [failure]);
 }
 
-/// `north` has read up to 3000 and is to read the rest, which n1 has.
+/// `north` has read up to 3000, and must read the rest from n1.
 fn rescuing() -> Scene {
     let mut scene = redis();
     scene.dead("east", ago(1_000));
@@ -304,12 +308,12 @@ fn rescuing() -> Scene {
     let t = scene.in_phase(Phase::Rescue, Cause::Death);
     (t.rescue, t.lost, t.closed_at) =
         (Some(NodeId(1)), Loss::AtMost(100), Some(WALL.before(Duration::from_secs(1))));
-    t.proof = Some(Proof::Detached { evidence: vec![] });
+    t.proof = Some(Proof::ProcessDead { evidence: vec![] });
     scene
 }
 
 #[test]
-fn the_tail_is_read_from_the_node_that_was_committed_while_that_is_heard() {
+fn the_tail_is_read_from_the_committed_node_while_it_reports() {
     let mut scene = rescuing();
     scene.copies(3, 2_000, 5_000);
     scene.view.heard.insert(NodeId(1), ago(500));
@@ -325,7 +329,7 @@ fn the_tail_is_read_from_the_node_that_was_committed_while_that_is_heard() {
 }
 
 #[test]
-fn only_a_node_beside_the_candidate_that_is_heard_is_asked_to_serve_the_tail() {
+fn a_node_at_the_candidates_site_that_reports_serves_the_tail() {
     let mut scene = rescuing();
     assert_eq!(asked_to_serve(&scene), Some(NodeId(2)));
     scene.view.me = NodeId(3);
@@ -333,13 +337,13 @@ fn only_a_node_beside_the_candidate_that_is_heard_is_asked_to_serve_the_tail() {
     assert_eq!(asked_to_serve(&scene), None, "the leader does it");
     scene.view.heard.remove(&NodeId(2));
     scene.view.leading_since = ago(500);
-    assert_eq!(asked_to_serve(&scene), Some(NodeId(2)), "the leader has not heard anybody yet");
+    assert_eq!(asked_to_serve(&scene), Some(NodeId(2)), "no node has reported to the leader yet");
     scene.view.learners.insert(NodeId(1), scene.view.nodes.remove(&NodeId(2)).unwrap());
-    assert_eq!(asked_to_serve(&scene), Some(NodeId(1)), "it need not vote");
+    assert_eq!(asked_to_serve(&scene), Some(NodeId(1)), "a learner can do it");
 }
 
 #[test]
-fn a_tail_that_another_node_has_is_asked_of_that_before_it_is_given_up() {
+fn a_tail_is_read_from_another_node_before_it_is_given_up() {
     let mut scene = rescuing();
     scene.copies(3, 2_000, 5_000);
     scene.view.phase_since.insert(scene.name(), ago(8_000));
@@ -362,9 +366,9 @@ fn a_tail_that_another_node_has_is_asked_of_that_before_it_is_given_up() {
     assert!(failed(3, 0)[0].starts_with("rescue passed: the tail of n3 could not be read"));
 }
 
-/// It was there when it was asked, and did not answer.
+/// The node reported when the candidate asked it, but did not answer.
 #[test]
-fn a_tail_is_asked_of_another_node_when_the_first_is_gone_since() {
+fn a_tail_is_read_from_another_node_if_the_first_one_is_gone() {
     let mut scene = rescuing();
     scene.copies(3, 2_000, 5_000);
     scene.view.phase_since.insert(scene.name(), ago(8_000));
@@ -380,12 +384,12 @@ fn a_tail_is_asked_of_another_node_when_the_first_is_gone_since() {
 fn asked_to_serve(scene: &Scene) -> Option<NodeId> {
     let steps = scene.plan().steps;
     let [Step { kind: StepKind::Perform(action), .. }] = steps.as_slice() else { panic!("{steps:?}") };
-    let ActionKind::Rescue { by, .. } = &action.kind else { panic!("{action:?}") };
+    let ActionKind::RecoverTail { by, .. } = &action.kind else { panic!("{action:?}") };
     *by
 }
 
 #[test]
-fn a_tail_that_ends_with_the_process_leaves_nothing_but_what_was_never_sent() {
+fn a_complete_tail_loses_only_what_was_never_sent() {
     let mut scene = rescuing();
     let mut report = witness();
     report.ended = Some(LinkEnd::Eof);
@@ -397,15 +401,15 @@ fn a_tail_that_ends_with_the_process_leaves_nothing_but_what_was_never_sent() {
 }
 
 #[test]
-fn a_tail_that_cannot_be_read_is_lost_unless_that_is_too_much() {
+fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     let mut scene = rescuing();
     scene.rescue_failed(0);
-    // Since the primary died it has written nothing.
+    // A dead primary writes nothing more.
     let lost = "rescue passed: the tail of n1 could not be read: refused, at most 2020 bytes lost";
     assert_eq!(scene.steps(), [lost]);
     scene.transition().proof = Some(Proof::Acknowledged { code: "NOREPLICAS".to_owned() });
     let lost = "rescue passed: the tail of n1 could not be read: refused, at most 4020 bytes lost";
-    assert_eq!(scene.steps(), [lost], "it may have gone on until now");
+    assert_eq!(scene.steps(), [lost], "east may have written until now");
 
     scene.group.spec.max_loss = LossBudget::Bytes(1_000);
     let over = "block: failover would lose up to 4020 bytes (budget 1000 bytes)";
@@ -420,7 +424,7 @@ fn a_tail_that_cannot_be_read_is_lost_unless_that_is_too_much() {
     scene.rescue_failed(4_999);
     assert!(scene.steps().is_empty(), "it is tried again every five seconds");
 
-    // The candidate was frozen and nobody knew what would be lost; that is little, and it answers again.
+    // The candidate was frozen, and the loss was unknown. It is small, and the candidate answers again.
     scene.group.spec.max_loss = LossBudget::Bytes(10_000);
     let rescue = "rescue north from n1: at most 100 bytes lost, or else at most 100 bytes lost";
     assert_eq!(scene.steps(), [rescue], "once more before the tail is given up");
@@ -429,7 +433,7 @@ fn a_tail_that_cannot_be_read_is_lost_unless_that_is_too_much() {
 }
 
 #[test]
-fn an_old_primary_that_is_back_has_all_that_would_be_lost() {
+fn a_promotion_over_budget_is_rolled_back_if_the_old_primary_answers() {
     let mut scene = redis();
     scene.in_phase(Phase::Promote, Cause::Death).lost = Loss::Unknown;
     assert_eq!(scene.steps(), ["roll back: east answers again"]);
@@ -441,7 +445,7 @@ fn an_old_primary_that_is_back_has_all_that_would_be_lost() {
 }
 
 #[test]
-fn the_door_opens_when_no_other_is_open() {
+fn the_new_primary_opens_when_no_other_member_accepts_writes() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);
     assert_eq!(scene.steps(), ["open north to 2"]);
@@ -453,7 +457,7 @@ fn the_door_opens_when_no_other_is_open() {
 }
 
 #[test]
-fn it_is_settled_when_all_follow_or_have_been_waited_for() {
+fn a_transition_is_settled_when_all_follow_or_after_five_seconds() {
     let mut scene = redis();
     scene.taken_over(Phase::Settle);
     assert_eq!(scene.steps(), ["settle: every member follows"]);
@@ -470,7 +474,7 @@ fn it_is_settled_when_all_follow_or_have_been_waited_for() {
 }
 
 #[test]
-fn what_an_old_primary_brings_back_is_recorded_before_it_is_dropped() {
+fn orphaned_bytes_are_recorded_before_they_are_dropped() {
     let mut scene = redis();
     scene.taken_over(Phase::Settle);
     let mut back = |name: &str, history: &str, offset_bytes: u64, replaced_at| {
@@ -483,11 +487,11 @@ fn what_an_old_primary_brings_back_is_recorded_before_it_is_dropped() {
         scene.answers(name, NOW, |_| {});
         steps
     };
-    // `north` took over at 5000.
+    // `north` took over at offset 5000.
     assert_eq!(back("east", "h1", 5_200, ago(1_000)), ["follow east", "east has 200 bytes of its own"]);
     assert_eq!(back("east", "h1", 5_000, ago(1_000)), ["follow east"]);
-    assert_eq!(back("east", "h1", 5_200, NOW), ["follow east"], "that was seen before it was replaced");
-    assert_eq!(back("east", "h9", 5_200, ago(1_000)), ["follow east"], "the numbers do not compare");
+    assert_eq!(back("east", "h1", 5_200, NOW), ["follow east"], "the answer is too old");
+    assert_eq!(back("east", "h9", 5_200, ago(1_000)), ["follow east"], "the lineages differ");
     assert_eq!(back("west", "h1", 5_200, ago(1_000)), ["follow west"], "it was no primary");
 
     scene.transition().orphaned_bytes = Some(200);
@@ -497,12 +501,12 @@ fn what_an_old_primary_brings_back_is_recorded_before_it_is_dropped() {
             s.offset_bytes = offset_bytes;
         });
         scene.view.primary_since.insert(scene.name(), ago(1_000));
-        assert_eq!(scene.steps().len(), steps, "only more than is known already is news");
+        assert_eq!(scene.steps().len(), steps, "only a higher number is recorded");
     }
 }
 
 #[test]
-fn the_way_back_ends_without_a_primary_that_stays_silent() {
+fn a_rollback_ends_although_the_old_primary_stays_silent() {
     let mut scene = redis();
     scene.in_phase(Phase::RollBack, Cause::Silence);
     assert_eq!(scene.in_it_for(3_000), ["lift east to 2"]);

@@ -1,4 +1,4 @@
-//! What a leader makes of what the nodes see.
+//! How a leader interprets what the nodes see.
 
 use crate::scene::{EPOCH, NOW, Scene, ago, member, of, redis, replica_of};
 use primacy_core::detect::{Health, verdict};
@@ -15,7 +15,7 @@ fn more_than_half_of_the_sites_make_a_quorum() {
 }
 
 #[test]
-fn the_furthest_answer_of_a_primary_is_remembered_and_none_of_whoever_comes_after_it() {
+fn the_answer_with_the_highest_offset_in_the_lineage_is_remembered() {
     let mut scene = redis();
     let mut last = |run_id: &str, history: &str, offset_bytes: u64| {
         scene.answers("east", NOW, |s| {
@@ -25,13 +25,13 @@ fn the_furthest_answer_of_a_primary_is_remembered_and_none_of_whoever_comes_afte
     };
     assert_eq!(last("run-east", "h1", 6_000), 6_000);
     assert_eq!(last("run-east", "h1", 5_500), 6_000, "another node saw that before");
-    assert_eq!(last("another", "h1", 9_000), 6_000, "it was restarted from a dump");
-    assert_eq!(last("run-east", "h9", 9_000), 6_000, "it follows somebody else");
-    assert_eq!(last("run-east", "h0", 6_001), 6_001, "by the name of the history before");
+    assert_eq!(last("another", "h1", 9_000), 6_000, "it loaded a snapshot");
+    assert_eq!(last("run-east", "h9", 9_000), 6_000, "it follows another source");
+    assert_eq!(last("run-east", "h0", 6_001), 6_001, "it has the previous replication id");
 }
 
 #[test]
-fn a_standby_whose_link_is_up_speaks_against_a_death_if_it_is_the_link_to_the_dead_one() {
+fn a_standby_with_a_link_to_the_primary_disproves_its_death() {
     let health = |host: &str, port: u16, link_up: bool, seen_ms: u64| {
         let mut scene: Scene = redis();
         scene.dead("east", ago(1_500));
@@ -42,14 +42,14 @@ fn a_standby_whose_link_is_up_speaks_against_a_death_if_it_is_the_link_to_the_de
         verdict(&scene.group, &member("east"), &scene.view, NOW).health
     };
     assert_eq!(health("10.0.0.1", 6379, false, 0), Health::Dead);
-    assert_eq!(health("10.0.0.1", 6379, true, 0), Health::Silent, "the slow road is taken");
+    assert_eq!(health("10.0.0.1", 6379, true, 0), Health::Silent, "only silence counts");
     assert_eq!(health("10.0.0.1", 6379, true, 501), Health::Dead, "it was up a while ago");
     assert_eq!(health("10.0.0.1", 6380, true, 0), Health::Dead, "to another server on the same host");
     assert_eq!(health("10.0.0.9", 6379, true, 0), Health::Dead);
 }
 
 #[test]
-fn only_a_cluster_speaks_as_one() {
+fn only_a_kafka_member_has_a_cluster_status() {
     let speaks = |kind| {
         let scene = of(kind);
         let (_, status) = scene.view.freshest(&scene.name(), &member("east")).unwrap();
@@ -59,7 +59,7 @@ fn only_a_cluster_speaks_as_one() {
 }
 
 #[test]
-fn how_far_a_mirror_is_is_no_news_and_what_keeps_it_from_going_on_is() {
+fn the_progress_of_a_mirror_is_no_news_and_its_trouble_is() {
     let before = MirrorReport::nothing(ago(1_000), EPOCH);
     let news = |change: fn(&mut MirrorReport)| {
         let mut report = MirrorReport::nothing(NOW, EPOCH);

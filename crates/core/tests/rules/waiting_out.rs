@@ -1,8 +1,10 @@
-//! A silent primary is shut once fewer of its fence quorum than it needs may still be attached. Here it needs two of
-//! the standbys `north` and `west` and the witness.
+//! A silent primary refuses writes once too few of its fence quorum can still be attached. Here it needs two
+//! of these: the standbys `north` and `west`, and the witness.
 
 use crate::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
-use primacy_core::detect::{Until, can_be_waited_out, candidates, expired, expires_at, loss, to_take_away};
+use primacy_core::detect::{
+    Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, to_take_away,
+};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{
     AttachedReplica, MemberRole, MemberStatus, Observation, Reach, WitnessGrant, WitnessReport,
@@ -13,9 +15,9 @@ use primacy_core::{
 };
 use std::time::Duration;
 
-/// With its margin.
+/// The length of a lease, with its margin.
 const LEASE_MS: u64 = 3_130;
-/// After so long a primary has noticed that nobody is there.
+/// After this time a primary has noticed that its replicas are gone.
 const NOTICED_MS: u64 = 3_200;
 
 /// The primary has been silent for a second.
@@ -26,7 +28,7 @@ fn silent_primary() -> Scene {
 }
 
 impl Scene {
-    /// The last answer of the primary was another one.
+    /// Changes the last answer of the primary.
     fn primary_said(&mut self, change: impl FnOnce(&mut MemberStatus)) {
         self.view.last_of_primary.clear();
         self.answers("east", ago(1_000), change);
@@ -44,13 +46,13 @@ fn counts_a_stranger(status: &mut MemberStatus) {
 }
 
 #[test]
-fn it_can_be_waited_out_if_enough_can_be_taken_away_from_it() {
+fn waiting_proves_the_fence_if_enough_replicas_can_be_detached() {
     let mut scene = silent_primary();
     assert!(scene.waits());
     scene.silent("west", ago(1_000));
     assert!(scene.waits(), "west alone does not keep it open");
     scene.primary_said(counts_a_stranger);
-    assert!(!scene.waits(), "west and the stranger do");
+    assert!(!scene.waits(), "west and the foreign replica do");
     scene.primary_said(|_| {});
     scene.silent("north", ago(1_000));
     assert!(!scene.waits(), "west and north do");
@@ -63,9 +65,9 @@ fn it_can_be_waited_out_if_enough_can_be_taken_away_from_it() {
     assert!(scene.waits(), "west is refused by it");
 }
 
-/// Nobody knows that `north` was promoted: as a replica again it would forget out of which history.
+/// The promotion of `north` was not committed. As a replica it would forget which lineage it continued.
 #[test]
-fn a_member_that_was_promoted_stays_so_when_it_is_taken_away() {
+fn a_promoted_member_stays_a_primary_when_it_is_detached() {
     let mut scene = silent_primary();
     scene.in_phase(Phase::Fence, Cause::Silence);
     scene.answers("north", NOW, |s| {
@@ -80,9 +82,9 @@ fn a_member_that_was_promoted_stays_so_when_it_is_taken_away() {
     assert_eq!(taken.collect::<Vec<_>>(), [(member("north"), true), (member("west"), false)]);
 }
 
-/// It was taken out of groups.toml just before, and the primary may not refuse it yet.
+/// `west` was removed from groups.toml a moment ago, and the primary may not refuse it yet.
 #[test]
-fn a_member_that_was_removed_keeps_it_open_until_it_is_refused() {
+fn a_removed_member_keeps_the_primary_open_until_it_is_refused() {
     let mut scene = silent_primary();
     scene.primary_said(without(WEST));
     scene.primary().fence.min_replicas = 1;
@@ -93,10 +95,10 @@ fn a_member_that_was_removed_keeps_it_open_until_it_is_refused() {
 }
 
 #[test]
-fn it_cannot_be_waited_out_where_it_would_not_shut_by_itself() {
+fn waiting_proves_nothing_if_the_primary_would_stay_open() {
     let mut scene = silent_primary();
     scene.primary_said(|s| s.min_replicas = 1);
-    assert!(!scene.waits(), "somebody has set a lower number");
+    assert!(!scene.waits(), "an operator has set a lower number");
     scene.primary_said(|s| s.notices_silence = false);
     assert!(!scene.waits());
     scene.primary_said(|_| {});
@@ -106,15 +108,15 @@ fn it_cannot_be_waited_out_where_it_would_not_shut_by_itself() {
 }
 
 #[test]
-fn whoever_said_that_it_was_the_witness_may_be_the_one_whom_the_primary_counts() {
+fn a_node_that_reported_itself_as_the_witness_may_be_attached() {
     let mut scene = silent_primary();
     scene.silent("west", ago(1_000));
     let report = witness();
     scene.view.witnesses.clear();
-    assert!(scene.waits(), "the appointed one says nothing");
+    assert!(scene.waits(), "the appointed node is silent");
 
     scene.primary().witness = None;
-    assert!(!scene.waits(), "it counts a stranger");
+    assert!(!scene.waits(), "it counts a foreign replica");
     let mut said = |name: GroupName, report: WitnessReport| {
         scene.view.witnesses = [((name, NodeId(3)), report)].into();
         scene.waits()
@@ -127,7 +129,7 @@ fn whoever_said_that_it_was_the_witness_may_be_the_one_whom_the_primary_counts()
 }
 
 #[test]
-fn standbys_are_taken_away_that_it_counts_and_that_answer() {
+fn standbys_that_answer_and_may_be_attached_are_detached() {
     let mut scene = silent_primary();
     let t = scene.in_phase(Phase::Fence, Cause::Silence).clone();
     let take = |scene: &Scene| {
@@ -148,7 +150,7 @@ fn standbys_are_taken_away_that_it_counts_and_that_answer() {
     assert!(take(&scene).is_empty(), "it stays open without them");
 }
 
-/// The proof, where `north` was taken away and the last lease was granted so many milliseconds ago.
+/// The proof, if `north` was detached and the last lease was granted this many milliseconds ago.
 fn proof(taken_ms: u64, granted_ms: u64) -> Option<Proof> {
     let mut scene = silent_primary();
     let t = scene.in_phase(Phase::Fence, Cause::Silence).clone();
@@ -158,7 +160,7 @@ fn proof(taken_ms: u64, granted_ms: u64) -> Option<Proof> {
 }
 
 #[test]
-fn it_is_shut_when_every_lease_is_over_and_it_has_noticed_who_is_gone() {
+fn the_fence_is_proven_after_the_last_lease_and_the_passive_bound() {
     let Some(Proof::Expired { evidence, min_replicas, undetached }) = proof(NOTICED_MS, LEASE_MS) else {
         panic!("that is enough");
     };
@@ -171,7 +173,7 @@ fn it_is_shut_when_every_lease_is_over_and_it_has_noticed_who_is_gone() {
 }
 
 #[test]
-fn the_next_look_is_when_it_may_be_shut() {
+fn the_fence_expires_with_the_lease_or_the_passive_bound() {
     let mut scene = silent_primary();
     let t = scene.in_phase(Phase::Fence, Cause::Silence).clone();
     let after = |at: Moment, ms: u64| Moment(at.0 + ms * 1_000);
@@ -183,11 +185,11 @@ fn the_next_look_is_when_it_may_be_shut() {
 
 fn lost(scene: &Scene) -> Loss {
     let candidates = candidates(&scene.group, &scene.view, NOW);
-    loss(&scene.group, &scene.view, &candidates[0], Until::Notices, NOW)
+    expected_loss(&scene.group, &scene.view, &candidates[0], Until::Notices, NOW)
 }
 
 #[test]
-fn who_was_not_watched_is_taken_to_write_as_the_one_before_did() {
+fn a_primary_of_unknown_rate_is_taken_to_write_like_the_previous_one() {
     let mut scene = silent_primary();
     let grant = WitnessGrant { epoch: EPOCH, at: ago(1_000), closed_before: Moment(0) };
     scene.view.grant_witness(&scene.name(), NodeId(1), grant);
@@ -202,15 +204,15 @@ fn who_was_not_watched_is_taken_to_write_as_the_one_before_did() {
     assert_eq!(lost(&scene), Loss::Unknown);
 }
 
-/// It was idle until it was made the group's first, and fell silent a moment later.
+/// The member was idle until it became the group's first primary, and fell silent a moment later.
 #[test]
-fn a_first_primary_has_no_rate_until_it_has_served_for_a_while() {
+fn the_loss_of_a_first_primary_is_unknown_in_its_first_second() {
     let mut scene = silent_primary();
     let mut first = scene.in_phase(Phase::Settle, Cause::Initial).clone();
     (first.from, first.epoch) = (None, EPOCH);
     scene.group.transition = None;
     scene.group.history = [first].into();
-    // It answered last a second ago.
+    // Its last answer came a second ago.
     let mut promoted = |ms_before: u64| {
         scene.view.primary_since.insert(scene.name(), ago(1_000 + ms_before));
         lost(&scene)
@@ -218,7 +220,7 @@ fn a_first_primary_has_no_rate_until_it_has_served_for_a_while() {
     assert!(promoted(1_000).bytes().is_some());
     assert_eq!(promoted(999), Loss::Unknown);
 
-    // A leader that began later goes by the record, and by the clock of the one before.
+    // A later leader uses the recorded time, by the clock of the earlier leader.
     let mut recorded = |led_for_ms, clock: WallTime, ms_before: u64| {
         scene.view.leading_since = ago(led_for_ms);
         scene.view.leading_since_wall = clock.before(Duration::from_millis(led_for_ms));
@@ -232,9 +234,10 @@ fn a_first_primary_has_no_rate_until_it_has_served_for_a_while() {
     assert!(recorded(500, WallTime(WALL.0 - 20_000_000), 999).bytes().is_some(), "the clocks do not agree");
 }
 
-/// Whoever watched it had lost it before it was written to, and another node met it for a moment.
+/// The nodes that watched the primary lost it before its clients came, and another node reached it only for a
+/// moment.
 #[test]
-fn what_it_wrote_since_it_was_opened_is_a_rate_as_well() {
+fn the_average_since_a_primary_opened_counts_as_a_rate() {
     let mut scene = silent_primary();
     let mut double = silent_primary();
     double.view.rates.values_mut().flatten().for_each(|rate| rate.peak_bytes *= 2);
@@ -255,8 +258,9 @@ fn what_it_wrote_since_it_was_opened_is_a_rate_as_well() {
 }
 
 #[test]
-fn it_is_taken_to_have_written_until_it_shuts() {
-    // Twice the 1000 bytes that it wrote a second, since its last answer; and 20 for a turn of its event loop.
+fn the_loss_covers_the_time_until_the_primary_refuses_writes() {
+    // Twice the 1000 bytes that it wrote a second, since its last answer; and 20 for a turn of its event
+    // loop.
     let mut scene = silent_primary();
     let grant = WitnessGrant { epoch: EPOCH, at: ago(1_000), closed_before: Moment(0) };
     scene.view.grant_witness(&scene.name(), NodeId(1), grant);
@@ -267,9 +271,9 @@ fn it_is_taken_to_have_written_until_it_shuts() {
     assert_eq!(lost(&scene), without_witness, "west and the witness keep it open");
 }
 
-/// A replica that is none of ours had kept it open, or its machine had been paused.
+/// A replica that is not a member kept it open, or its machine had been paused.
 #[test]
-fn one_that_was_waited_out_and_accepts_writes_stays_primary() {
+fn an_old_primary_that_accepts_writes_after_all_stays_the_primary() {
     for phase in [Phase::Rescue, Phase::Promote] {
         let mut scene = silent_primary();
         let t = scene.in_phase(phase, Cause::Silence);
@@ -277,10 +281,10 @@ fn one_that_was_waited_out_and_accepts_writes_stays_primary() {
         t.proof = Some(Proof::Expired { evidence: vec![], min_replicas: 2, undetached: 1 });
         assert!(!scene.steps()[0].starts_with("roll back"), "{:?}", scene.steps());
         scene.answers("east", ago(100), |s| s.min_replicas = 9);
-        assert!(!scene.steps()[0].starts_with("roll back"), "it is back, and shut: {:?}", scene.steps());
+        assert!(!scene.steps()[0].starts_with("roll back"), "it is back, and fenced: {:?}", scene.steps());
         scene.answers("east", ago(100), |_| {});
         assert_eq!(scene.steps(), ["roll back: east accepts writes after all"]);
-        scene.group.transition.as_mut().unwrap().proof = Some(Proof::Detached { evidence: vec![] });
+        scene.group.transition.as_mut().unwrap().proof = Some(Proof::ProcessDead { evidence: vec![] });
         assert!(!scene.steps()[0].starts_with("roll back"), "that answer may be older than the proof");
     }
 }
@@ -294,16 +298,17 @@ fn candidate_silent_for(ms: u64) -> Scene {
     scene
 }
 
-/// What it holds is not known, nor whether a tail joins that.
+/// Nothing shows what a silent candidate holds, and whether a tail joins that.
 #[test]
-fn a_candidate_that_does_not_answer_is_waited_for() {
+fn the_leader_waits_three_seconds_for_a_silent_candidate() {
     assert!(candidate_silent_for(2_999).steps().is_empty());
     assert_eq!(candidate_silent_for(3_000).steps(), ["roll back: north has not answered for 3 s"]);
 }
 
-/// It answers now and then, and too slowly to be promoted. While others were waited for it did no harm.
+/// The candidate answers now and then, and too slowly to be promoted. That does no harm while others are
+/// waited for.
 #[test]
-fn a_slow_candidate_is_given_up_when_only_it_was_waited_for() {
+fn a_slow_candidate_is_given_up_if_the_transition_waits_only_for_it() {
     let slow = || candidate_silent_for(600);
     assert!(slow().in_it_for(19_999).is_empty());
     assert_eq!(slow().in_it_for(20_000), ["roll back: north has not answered for 0 s"]);
@@ -313,12 +318,12 @@ fn a_slow_candidate_is_given_up_when_only_it_was_waited_for() {
     let mut scene = slow();
     let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(9), budget: LossBudget::Bytes(1) };
     scene.group.blocked = Some(Blocked { reason, since: WALL });
-    assert!(scene.in_it_for(20_000).is_empty(), "an operator was waited for");
+    assert!(scene.in_it_for(20_000).is_empty(), "it waited for an operator");
 }
 
-/// `west` could not be taken away from the old primary, and read on.
+/// `west` could not be detached from the old primary, and has read more.
 #[test]
-fn another_candidate_is_taken_where_only_that_one_loses_little_enough() {
+fn another_candidate_is_chosen_if_only_that_one_is_within_the_budget() {
     let mut scene = silent_primary();
     scene.in_phase(Phase::Fence, Cause::Silence);
     scene.view.witnesses.clear();
@@ -332,15 +337,15 @@ fn another_candidate_is_taken_where_only_that_one_loses_little_enough() {
     assert!(scene.steps()[0].starts_with("block: "), "it was of no use: {:?}", scene.steps());
     scene.group.history.clear();
     scene.transition().cause = Cause::Operator;
-    assert!(scene.steps()[0].starts_with("block: "), "somebody asked for north: {:?}", scene.steps());
+    assert!(scene.steps()[0].starts_with("block: "), "an operator chose north: {:?}", scene.steps());
     scene.transition().cause = Cause::Silence;
     scene.answers("west", NOW, reads_to(3_000));
     assert!(scene.steps()[0].starts_with("block: "), "{:?}", scene.steps());
 }
 
-/// Its next witness has the tail, and this leader has not heard it yet.
+/// The node with the tail has not reported to this leader yet.
 #[test]
-fn a_tail_is_not_given_up_before_its_node_was_heard() {
+fn a_tail_is_not_given_up_before_its_node_could_report() {
     let led_for = |ms: u64| {
         let mut scene = silent_primary();
         scene.in_phase(Phase::Fence, Cause::Silence).rescue = Some(NodeId(1));
@@ -356,7 +361,7 @@ fn a_tail_is_not_given_up_before_its_node_was_heard() {
 }
 
 #[test]
-fn rates_of_those_who_were_primary_are_remembered() {
+fn the_rates_of_former_primaries_are_remembered() {
     let mut scene = silent_primary();
     let mut was_primary = |rate_peak_bytes| {
         let reach = Reach::Up(scene.status("north").into());
@@ -364,13 +369,13 @@ fn rates_of_those_who_were_primary_are_remembered() {
         scene.view.record(&scene.group, &member("north"), NodeId(2), seen);
         scene.view.rate_of_any_primary(&scene.group)
     };
-    assert_eq!(was_primary(Some(0)), Some(1_000), "nobody wrote to it");
+    assert_eq!(was_primary(Some(0)), Some(1_000), "no client wrote to it");
     assert_eq!(was_primary(Some(9_000)), Some(9_000));
 }
 
-/// The group waited for an operator for an hour, and nobody has written to the present primary yet.
+/// The group waited for an operator for an hour, and no client has written to the present primary yet.
 #[test]
-fn what_the_primary_before_wrote_counts_however_long_ago_that_was() {
+fn the_rate_of_the_previous_primary_counts_at_any_age() {
     let mut scene = redis();
     scene.taken_over(Phase::Settle);
     let late = NOW.after(Duration::from_hours(1));

@@ -1,16 +1,16 @@
-//! When a leader looks again though nothing is reported: what becomes true with nothing but time is not missed.
+//! When a leader plans again although no node reports anything. Some conditions change by time alone.
 
 use crate::scene::{EPOCH, NOW, Scene, ago, member, redis};
 use primacy_core::view::{Failure, LinkEnd, Observation, Reach};
 use primacy_core::{ActionKey, Cause, GroupName, NodeId, Phase};
 
 impl Scene {
-    /// Milliseconds until then.
+    /// Milliseconds until the leader plans again.
     fn wakes_in(&self) -> u128 {
         self.plan().wake_at.unwrap().since(NOW).as_millis()
     }
 
-    /// An action failed for the first time so many milliseconds ago: it is tried again after 20.
+    /// An action failed for the first time this many milliseconds ago. It is tried again after 20 ms.
     fn failed(&mut self, group: &str, word: &'static str, ms: u64) {
         let key =
             ActionKey { group: GroupName::new(group).unwrap(), epoch: EPOCH, member: member("east"), word };
@@ -20,7 +20,7 @@ impl Scene {
 }
 
 #[test]
-fn twice_a_second_while_all_is_well_and_more_often_otherwise() {
+fn the_leader_plans_twice_a_second_and_more_often_in_trouble() {
     let mut scene = redis();
     assert_eq!((scene.plan().rule, scene.wakes_in()), ("steady", 500));
 
@@ -29,6 +29,8 @@ fn twice_a_second_while_all_is_well_and_more_often_otherwise() {
         ended: Some(LinkEnd::Reset),
         connect: None,
         exited_pid: None,
+        access: None,
+        busy_since: None,
         detail: String::new(),
     };
     let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
@@ -44,7 +46,7 @@ fn twice_a_second_while_all_is_well_and_more_often_otherwise() {
 }
 
 #[test]
-fn when_what_failed_may_be_tried_again() {
+fn the_leader_plans_when_a_failed_action_may_be_tried_again() {
     let mut scene = redis();
     scene.failed("another", "open", 15);
     assert_eq!(scene.wakes_in(), 500);
@@ -52,11 +54,11 @@ fn when_what_failed_may_be_tried_again() {
     assert_eq!(scene.wakes_in(), 10);
     scene.failed("features", "fence", 20);
     scene.failed("features", "follow", 30);
-    assert_eq!(scene.wakes_in(), 10, "what may be tried already is tried now");
+    assert_eq!(scene.wakes_in(), 10, "the others may be tried now");
 }
 
 #[test]
-fn when_a_silent_primary_may_be_shut() {
+fn the_leader_plans_when_the_fence_of_a_silent_primary_may_be_proven() {
     let mut scene = redis();
     scene.in_phase(Phase::Fence, Cause::Silence);
     // A lease holds for 3130 ms.
@@ -67,7 +69,7 @@ fn when_a_silent_primary_may_be_shut() {
     assert_eq!([3_120, 3_130, 3_140].map(&mut granted), [10, 50, 50]);
     granted(3_120);
     scene.in_phase(Phase::Rescue, Cause::Silence);
-    assert_eq!(scene.wakes_in(), 50, "it is shut");
+    assert_eq!(scene.wakes_in(), 50, "it is fenced");
     scene.in_phase(Phase::Fence, Cause::Operator).planned = true;
-    assert_eq!(scene.wakes_in(), 50, "it answers and is asked");
+    assert_eq!(scene.wakes_in(), 50, "a switchover does not wait");
 }

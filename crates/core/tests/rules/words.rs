@@ -1,4 +1,4 @@
-//! What a leader does, in words.
+//! The steps of a leader, in words.
 
 use primacy_core::plan::StepKind;
 use primacy_core::{Action, ActionKind, Command, MemberName};
@@ -14,8 +14,8 @@ fn perform(action: &Action) -> String {
     let what = format!("{} {}", action.kind.word(), action.member);
     match &action.kind {
         ActionKind::Fence { drain: Some((to, _)), .. } => format!("{what}, and {to} catches up"),
-        ActionKind::Rescue { holder, residue, lost, .. } => {
-            format!("{what} from n{holder}: {residue}, or else {lost}")
+        ActionKind::RecoverTail { tail_node, residue, lost, .. } => {
+            format!("{what} from n{tail_node}: {residue}, or else {lost}")
         }
         ActionKind::SetFence { min_replicas, refuse, .. } if !refuse.is_empty() => {
             format!("{what} to {min_replicas}, without {}", names(refuse))
@@ -30,6 +30,7 @@ fn perform(action: &Action) -> String {
         | ActionKind::Detach { .. }
         | ActionKind::Kill { .. }
         | ActionKind::Promote(_)
+        | ActionKind::Mark { .. }
         | ActionKind::Follow { .. } => what,
     }
 }
@@ -37,7 +38,7 @@ fn perform(action: &Action) -> String {
 pub(crate) fn propose(command: &Command) -> String {
     match command {
         Command::StartTransition(start) => {
-            let from = start.from.as_ref().map_or("nobody", |(member, _)| member.as_str());
+            let from = start.from.as_ref().map_or("none", |(member, _)| member.as_str());
             format!("start {from} -> {} ({})", start.to, start.cause)
         }
         Command::ConfirmFence { proof, lost, .. } => {
@@ -58,8 +59,8 @@ pub(crate) fn propose(command: &Command) -> String {
             node.map_or("no witness".to_owned(), |node| format!("n{node} is the witness"))
         }
         Command::AppointHolder { node, degraded, .. } => {
-            let holder = node.map_or("no holder".to_owned(), |node| format!("n{node} is the holder"));
-            if *degraded { format!("{holder}, and gates go on without one") } else { holder }
+            let tail_node = node.map_or("no holder".to_owned(), |node| format!("n{node} is the holder"));
+            if *degraded { format!("{tail_node}, and gates go on without one") } else { tail_node }
         }
         Command::RecordOrphaned { member, bytes, .. } => format!("{member} has {bytes} bytes of its own"),
         other => format!("{other:?}"),

@@ -1,25 +1,25 @@
-//! Gates to the endpoints of a group, as their nodes keep them.
+//! The gates to the endpoints of a group, as their nodes keep them.
 
 use crate::world::{World, group};
 use primacy_core::view::GateReport;
 use primacy_core::{Epoch, Group, Moment, NodeId, Phase, Term, lease};
 use std::collections::BTreeSet;
 
-/// What a node knows and holds.
+/// What a node knows, and its lease.
 #[derive(Clone, Default)]
 pub struct Gate {
-    /// The last epoch that it knows of, and where that leads.
+    /// The last epoch that the node knows, and the member to which that leads.
     known: Epoch,
-    door: Option<(Epoch, String)>,
+    upstream: Option<(Epoch, String)>,
     /// Its lease.
     lease: Option<(Epoch, Moment)>,
-    /// Whether it has a gate at all, or only says so.
+    /// Whether the node has a gate. A node without one reports too.
     exists: bool,
 }
 
 impl Gate {
     fn leads_to(&self, now: Moment) -> Option<&str> {
-        let (epoch, member) = self.door.as_ref().filter(|_| self.exists)?;
+        let (epoch, member) = self.upstream.as_ref().filter(|_| self.exists)?;
         self.lease.filter(|(of, until)| of == epoch && *until > now)?;
         Some(member)
     }
@@ -32,20 +32,20 @@ impl World {
         }
     }
 
-    /// Every node that reaches the leader follows what is committed, renews its lease and says how its gates are.
+    /// Every node that reaches the leader follows the committed state, renews its lease and reports its gate.
     pub fn keep_gates(&mut self) {
         let g = self.state.groups.get(&group()).cloned();
         let leader_site = self.view.nodes.get(&self.view.me).cloned();
         for (node, site) in self.view.nodes.clone() {
             let mut gate = self.gates.remove(&node).unwrap_or_default();
             if self.down_nodes.contains(&node) {
-                (gate.door, gate.lease) = (None, None);
+                (gate.upstream, gate.lease) = (None, None);
             } else if self.view.term != Term(0) && !self.apart(Some(&site), leader_site.as_ref()) {
                 let Some(g) = &g else {
                     self.gates.insert(node, Gate { exists: gate.exists, ..Gate::default() });
                     continue;
                 };
-                (gate.known, gate.door) = (g.epoch_last(), door(g));
+                (gate.known, gate.upstream) = (g.epoch_last(), upstream(g));
                 let epoch = g.primary.as_ref().map(|p| p.epoch).filter(|e| lease::may_grant(g, *e).is_ok());
                 if let Some(epoch) = epoch.filter(|_| gate.exists) {
                     self.view.granted.insert((group(), node), self.now);
@@ -66,17 +66,17 @@ impl World {
     pub fn tell_gates(&mut self) {
         let with_gate = self.gates.iter().filter(|(_, gate)| gate.exists);
         let each =
-            with_gate.map(|(node, g)| format!("n{node} -> {}", g.leads_to(self.now).unwrap_or("nobody")));
+            with_gate.map(|(node, g)| format!("n{node} -> {}", g.leads_to(self.now).unwrap_or("none")));
         let text = format!("    {}", each.collect::<Vec<_>>().join(", "));
         self.say(text);
     }
 }
 
-/// Where a node that has applied this leads.
-fn door(g: &Group) -> Option<(Epoch, String)> {
+/// The member to which the gate of a node leads after the node has applied this state.
+fn upstream(g: &Group) -> Option<(Epoch, String)> {
     let primary = g.primary.as_ref()?;
     let shut = g.transition.as_ref().is_some_and(|t| {
-        t.phase == Phase::Redirect || (t.epoch != primary.epoch && t.phase.closes_the_door())
+        t.phase == Phase::Redirect || (t.epoch != primary.epoch && t.phase.refuses_writes())
     });
     (!shut).then(|| (primary.epoch, primary.member.to_string()))
 }

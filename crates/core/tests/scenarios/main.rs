@@ -1,9 +1,9 @@
-//! Runs the scenarios in `tests/scenarios/*.txt`: each reads as the protocol, with what goes in after `$` and what
-//! the rules make of it below. `PRIMACY_REWRITE=1` writes what comes out into the files; review it as a diff.
+//! Runs the scenarios in `tests/scenarios/*.txt`. A line with `$` is an input, and the lines below it show
+//! what the rules do. `PRIMACY_REWRITE=1` writes the actual output into the files; review it as a diff.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, unreachable_pub)]
 
+mod copy_node;
 mod gates;
-mod holder;
 mod script;
 mod server;
 mod words;

@@ -1,4 +1,4 @@
-//! The words of a scenario.
+//! The inputs of a scenario.
 
 use crate::server::Server;
 use crate::world::{World, group};
@@ -10,7 +10,7 @@ use primacy_core::{
 };
 use std::time::Duration;
 
-/// Runs one line and returns what came of it.
+/// Runs one line and returns its output.
 pub fn execute(world: &mut World, line: &str) -> Vec<String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (verb, args) = words.split_first().expect("an empty line");
@@ -38,7 +38,7 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
         "restart" => restart(world, args),
         "weaken" => server(world, args[0], |s| s.min_replicas = number(args[1])),
         "rate" => server(world, args[0], |s| s.rate = (args[1] != "unknown").then(|| number(args[1]))),
-        "foreign" => server(world, args[0], |s| s.foreign = true),
+        "foreign" => server(world, args[0], |s| s.has_unmanaged_replica = true),
         "shed" => server(world, args[0], |s| s.sheds = true),
         "patient" => server(world, args[0], |s| s.patient = true),
         "isolate" => world.isolated = Some(SiteName::new(args[0]).unwrap()),
@@ -98,6 +98,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: if endpoint { Durability::Async } else { Durability::Local },
         on_no_site: OnNoSite::Refuse,
         mirror: None,
@@ -142,8 +143,8 @@ fn server(world: &mut World, name: &str, change: impl FnOnce(&mut Server)) {
     change(world.servers.get_mut(name).unwrap());
 }
 
-/// `restart MEMBER [plain] [empty] [dump BYTES]`: boots fenced as its file says, or writable where the file says nothing;
-/// from a dump that names its history and where it was made.
+/// `restart MEMBER [plain] [empty] [dump BYTES]`: the server boots fenced, or open for writes with `plain`.
+/// With `dump` it loads a snapshot, which keeps its replication id and its offset.
 fn restart(world: &mut World, args: &[&str]) {
     let dump = args.iter().position(|a| *a == "dump").map(|i| number(args[i + 1]));
     let (plain, empty) = (args.contains(&"plain"), args.contains(&"empty"));
@@ -228,8 +229,7 @@ fn operator(world: &mut World, verb: &str, args: &[&str]) {
 
 fn status(world: &mut World) {
     let Some(g) = world.state.groups.get(&group()) else { return world.say("    no group") };
-    let primary =
-        g.primary.as_ref().map_or("nobody".to_owned(), |p| format!("{} epoch {}", p.member, p.epoch));
+    let primary = g.primary.as_ref().map_or("none".to_owned(), |p| format!("{} epoch {}", p.member, p.epoch));
     let mut lines = vec![format!("    {} ({primary})", g.state())];
     if let Some(b) = g.blocked.as_ref().filter(|_| g.state() == GroupState::Blocked) {
         lines.push(format!("    remedy: {}", b.reason.remedy(&group())));
@@ -248,9 +248,9 @@ fn status(world: &mut World) {
             Some((host, _)) => format!("replica of {host}"),
         };
         let role = if s.answers() { role } else { "-".to_owned() };
-        let door = if world.accepts_writes(m.name.as_str()) { "open" } else { "shut" };
+        let access = if world.accepts_writes(m.name.as_str()) { "open" } else { "shut" };
         lines.push(format!(
-            "    {}: {}, {role}, {door}, {} bytes of {}",
+            "    {}: {}, {role}, {access}, {} bytes of {}",
             m.name,
             verdict.health.word(),
             s.offset,

@@ -1,23 +1,23 @@
-//! A Redis server as far as the rules see one.
+//! A model of a Redis server, as far as the rules see it.
 
 use primacy_core::Address;
-use primacy_core::view::{AttachedReplica, BootFence, MemberRole, MemberStatus};
+use primacy_core::view::{AttachedReplica, BootFence, Condition, MemberRole, MemberStatus};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 pub struct Server {
     pub address: Address,
-    /// A stateless service and no Redis.
+    /// A stateless service, and not a Redis server.
     pub endpoint: bool,
     pub run: u32,
     pub pid: u32,
     pub alive: bool,
     pub frozen: bool,
-    /// Lags: its link is up and nothing comes through.
+    /// Its replication link is up, but no data arrives.
     pub stuck: bool,
-    /// Connections to it end by a reset and new ones find no way: what a firewall does.
+    /// Its connections end by a reset, and new ones are refused, as with a firewall.
     pub resets: bool,
-    /// Who it replicates from; none when it is a primary.
+    /// The address of its source; none if it is a primary.
     pub source: Option<(String, u16)>,
     pub link_up: bool,
     pub replid: String,
@@ -27,15 +27,16 @@ pub struct Server {
     pub min_replicas: u64,
     pub keys: u64,
     pub read_only: bool,
-    /// How fast its stream grew at its fastest, bytes a second; none while no node has watched it for long enough.
+    /// The highest rate at which its stream grew, in bytes a second; none if no node watched it for long
+    /// enough.
     pub rate: Option<u64>,
-    /// Somebody has told it not to notice silent replicas.
+    /// An operator has configured it not to notice silent replicas.
     pub patient: bool,
-    /// Members whose replication it refuses.
     /// It closes the connection of its witness, and lets none attach.
     pub sheds: bool,
-    /// Somebody has attached a replica that is none of the group's.
-    pub foreign: bool,
+    /// A replica that is not a member is attached.
+    pub has_unmanaged_replica: bool,
+    /// The members that it refuses as replicas.
     pub refuses: BTreeSet<String>,
 }
 
@@ -62,7 +63,7 @@ impl Server {
             rate: Some(0),
             patient: false,
             sheds: false,
-            foreign: false,
+            has_unmanaged_replica: false,
             refuses: BTreeSet::new(),
         }
     }
@@ -75,7 +76,7 @@ impl Server {
         self.source.is_none()
     }
 
-    /// With so many replicas attached.
+    /// Whether it accepts writes with this many replicas attached.
     pub fn accepts_writes(&self, attached: u64) -> bool {
         self.answers() && if self.is_primary() { self.min_replicas <= attached } else { !self.read_only }
     }
@@ -111,7 +112,8 @@ impl Server {
         MemberStatus {
             run_id: self.run_id(name),
             pid: self.pid,
-            uptime_s: 100,
+            // A server that a scenario restarts has not run for long.
+            uptime_s: if self.run == 1 { 100 } else { 1 },
             version: "7.0.15".to_owned(),
             role,
             replid: self.replid.clone(),
@@ -125,6 +127,7 @@ impl Server {
             clients: 0,
             sentinels: 0,
             boot: BootFence::Fenced,
+            condition: Condition::default(),
             rtt_us: 100,
         }
     }

@@ -1,4 +1,4 @@
-//! What has happened, in the words of a scenario.
+//! The events, in the words of a scenario.
 
 use primacy_core::{Event, MemberName};
 
@@ -8,7 +8,7 @@ pub fn event(event: &Event) -> String {
         Event::GroupConfigured { group } => format!("{group} configured"),
         Event::GroupRemoved { group } => format!("{group} removed"),
         Event::TransitionStarted { epoch, from, to, cause, .. } => {
-            let from = from.as_ref().map_or("nobody".to_owned(), ToString::to_string);
+            let from = from.as_ref().map_or("none".to_owned(), ToString::to_string);
             format!("transition {epoch}: {from} -> {to} ({cause})")
         }
         Event::PhasePassed { phase, note, .. } => format!("{phase} passed: {note}"),
@@ -24,8 +24,8 @@ pub fn event(event: &Event) -> String {
             format!("{member} is back with {bytes} bytes of its own")
         }
         Event::HolderAppointed { node, degraded, .. } => {
-            let holder = node.map_or("no holder".to_owned(), |n| format!("n{n} is the holder"));
-            if *degraded { format!("{holder}, and gates go on without one") } else { holder }
+            let copy_node = node.map_or("no holder".to_owned(), |n| format!("n{n} is the holder"));
+            if *degraded { format!("{copy_node}, and gates go on without one") } else { copy_node }
         }
         Event::TransitionEnded { outcome, lost, failure, .. } => {
             let why = failure.as_ref().map(|f| format!(": {f}")).unwrap_or_default();

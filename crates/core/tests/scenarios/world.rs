@@ -1,7 +1,7 @@
-//! Servers, nodes and a log that commits at once: enough of a world to read the rules by.
+//! Servers, nodes and a log that commits at once: a small model in which the rules run.
 
+use crate::copy_node::Copy;
 use crate::gates::Gate;
-use crate::holder::Copy;
 use crate::server::Server;
 use primacy_core::plan::{StepKind, conclude, plan};
 use primacy_core::view::{
@@ -24,28 +24,28 @@ pub struct World {
     pub servers: BTreeMap<String, Server>,
     pub sites: BTreeMap<String, SiteName>,
     pub down_nodes: BTreeSet<NodeId>,
-    /// Node and member that do not reach each other.
+    /// Pairs of a node and a member that do not reach each other.
     pub cuts: BTreeSet<(NodeId, String)>,
-    /// Node and member that run on the same host.
+    /// Pairs of a node and a member on the same host.
     pub same_host: BTreeSet<(NodeId, String)>,
-    /// Action words that stay without an answer.
+    /// The words of actions that get no answer.
     pub held: BTreeSet<String>,
-    /// What was begun and has not been written yet.
+    /// Actions that have begun and have not written anything yet.
     pub under_way: Vec<Action>,
-    /// Actions that work and whose answers get lost.
+    /// The words of actions that work, and whose answers are lost.
     pub losing: BTreeSet<String>,
-    /// Action words that fail, and how.
+    /// The words of actions that fail, with the error and whether that is permanent.
     pub failing: BTreeMap<String, (String, bool)>,
     pub said: Vec<String>,
     /// A site whose links to all others are cut.
     pub isolated: Option<SiteName>,
-    /// The witness connection, as its node holds it.
+    /// The witness connection.
     pub witness: Option<Witness>,
     /// What the nodes know of an endpoint group, and their gates.
     pub gates: BTreeMap<NodeId, Gate>,
-    /// The copies of the stream that nodes keep for another site.
+    /// The remote copies of the stream, by node.
     pub copies: BTreeMap<NodeId, Copy>,
-    /// Nodes that are not given the stream by the witness.
+    /// Nodes to which the witness does not send the stream.
     pub starved: BTreeSet<NodeId>,
     histories: u32,
 }
@@ -55,7 +55,7 @@ pub struct World {
 pub struct Witness {
     pub node: NodeId,
     pub of: (Epoch, String),
-    /// It holds its lease until then.
+    /// When its lease ends.
     pub until: Moment,
     pub attached: bool,
     pub ended: Option<LinkEnd>,
@@ -107,7 +107,7 @@ impl World {
         self.index += 1;
         let primary = self.state.groups.get(&group()).and_then(|g| g.primary.clone());
         let phase = self.phase();
-        let held = primary.as_ref().map(|p| (p.epoch, p.holder, p.degraded));
+        let held = primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded));
         let applied = self.state.apply(self.index, command);
         match &applied {
             Ok(events) => {
@@ -122,7 +122,7 @@ impl World {
         if primary.map(|p| p.epoch) != before {
             self.view.primary_since.insert(group(), self.now);
         }
-        if primary.map(|p| (p.epoch, p.holder, p.degraded)) != held {
+        if primary.map(|p| (p.epoch, p.copy_node, p.degraded)) != held {
             self.view.holder_since.insert(group(), self.now);
         }
         if self.phase() != phase {
@@ -135,7 +135,7 @@ impl World {
         self.state.groups.get(&group())?.transition.as_ref().map(|t| (t.epoch.0, t.phase))
     }
 
-    /// Lets time pass; every 50 ms the nodes look and the leader plans.
+    /// Lets time pass. Every 50 ms the nodes observe and the leader plans.
     pub fn wait(&mut self, time: Duration) {
         let end = self.now.after(time);
         while self.now < end {
@@ -152,7 +152,7 @@ impl World {
         self.view.nodes.get(&node)
     }
 
-    /// Whether a cut lies between two sites.
+    /// Whether the link between two sites is cut.
     pub fn apart(&self, a: Option<&SiteName>, b: Option<&SiteName>) -> bool {
         let isolated = self.isolated.as_ref();
         isolated.is_some() && a != b && (a == isolated || b == isolated)
@@ -167,7 +167,7 @@ impl World {
         if self.witness.as_ref().is_some_and(|w| w.attached && w.of.1 == name) {
             list.push(("10.0.1.1:7102".parse().unwrap(), 0));
         }
-        if server.foreign {
+        if server.has_unmanaged_replica {
             list.push(("10.9.9.9:6379".parse().unwrap(), server.offset.max(1)));
         }
         list
@@ -177,7 +177,7 @@ impl World {
         self.servers[name].accepts_writes(self.counted(name).len() as u64)
     }
 
-    /// The appointed node renews its lease, attaches, and lets go when the lease is over.
+    /// The appointed node renews its lease and attaches. It detaches when the lease is over.
     pub fn guard(&mut self) {
         let known = self.state.groups.get(&group());
         if known.map_or(!self.gates.is_empty(), |g| g.spec.kind == GroupKind::Endpoint) {
@@ -197,7 +197,7 @@ impl World {
                 self.view.grant_witness(&group(), node, grant);
                 let until = self.now.after(self.view.times.lease_ttl);
                 let server = &self.servers[&of.1];
-                // It does not attach to another process than the one that was made primary.
+                // The witness attaches only to the process that was promoted.
                 let same =
                     |w: &&mut Witness| w.of == of && (w.replid == server.replid || !server.is_primary());
                 match self.witness.as_mut().filter(same) {
@@ -249,7 +249,7 @@ impl World {
         self.witness = Some(w);
     }
 
-    /// Plans and performs until nothing is left to do.
+    /// Plans and performs until no step is left.
     pub fn settle(&mut self) {
         if self.view.term == Term(0) {
             return;
@@ -286,7 +286,7 @@ impl World {
         self.write_down(action);
     }
 
-    /// What was begun comes to the point of writing: its leader asks itself again whether it may.
+    /// An action is about to write. Its leader checks again whether the action is still allowed.
     pub fn arrive(&mut self, word: &str) {
         let is = |a: &Action| a.kind.word() == word;
         let Some(i) = self.under_way.iter().position(is) else { panic!("no {word} is under way") };
@@ -316,7 +316,7 @@ impl World {
                 self.say(format!("    {word} {}", action.member));
                 self.view.failures.remove(&key);
                 self.view.done.insert(key, self.now);
-                if let Outcome::Rescued { promoted: Some(_), .. } = &outcome {
+                if let Outcome::TailRecovered { promoted: Some(_), .. } = &outcome {
                     self.say(format!("    promote {}", action.member));
                 }
                 for command in conclude(&self.state, action, &outcome, started, self.wall()) {
@@ -343,16 +343,17 @@ impl World {
         let name = action.member.as_str();
         let site = self.sites.get(name).cloned();
         let leader_site = self.view.nodes.get(&self.view.me).cloned();
-        if let ActionKind::Rescue { of, holder, then, .. } = &action.kind {
-            if self.down_nodes.contains(holder) || self.apart(self.site_of_node(*holder), site.as_ref()) {
-                return Err(format!("n{holder} does not answer"));
+        if let ActionKind::RecoverTail { of, tail_node, then, .. } = &action.kind {
+            if self.down_nodes.contains(tail_node) || self.apart(self.site_of_node(*tail_node), site.as_ref())
+            {
+                return Err(format!("n{tail_node} does not answer"));
             }
-            let (end, fetched_bytes, complete) = self.rescue(name, *holder, *of)?;
+            let (end, fetched_bytes, complete) = self.rescue(name, *tail_node, *of)?;
             let asked = then.as_ref().filter(|_| complete);
             let goes = !self.held.contains("promote") && !self.failing.contains_key("promote");
             let promoted = asked.filter(|_| goes).and_then(|asked| self.promote(name, asked).ok());
             let promoted = promoted.map(|promoted| (promoted, Duration::ZERO));
-            return Ok(Outcome::Rescued { end, fetched_bytes, complete, promoted });
+            return Ok(Outcome::TailRecovered { end, fetched_bytes, complete, promoted });
         }
         if let ActionKind::Kill { .. } = &action.kind {
             let near = self.same_host.iter().any(|(_, member)| member == name);
@@ -391,7 +392,7 @@ impl World {
                 }
                 Ok(Outcome::Detached)
             }
-            ActionKind::Kill { .. } | ActionKind::Rescue { .. } => Err("performed above".to_owned()),
+            ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err("performed above".to_owned()),
             ActionKind::SetFence { min_replicas, admit, refuse, .. } => {
                 server.patient = false;
                 server.min_replicas = *min_replicas;
@@ -404,6 +405,7 @@ impl World {
                 server.min_replicas = *min_replicas;
                 Ok(Outcome::Opened)
             }
+            ActionKind::Mark { .. } => Ok(Outcome::Marked),
             ActionKind::Follow { primary, .. } => {
                 server.min_replicas = 1_000_000;
                 server.read_only = true;
@@ -437,9 +439,10 @@ impl World {
         Ok(Promoted { lineage, refused: refuse.clone() })
     }
 
-    /// The candidate reads what the witness kept, or a copy of it: up to where, how much of it, and whether that is all.
-    fn rescue(&mut self, name: &str, holder: NodeId, of: Epoch) -> Result<(Position, u64, bool), String> {
-        if let Some(copy) = self.copies.get_mut(&holder).filter(|c| c.of.0 == of) {
+    /// The candidate reads the tail from the witness, or a copy of it. Returns where the tail ends, how many
+    /// bytes were read and whether that was the whole stream.
+    fn rescue(&mut self, name: &str, copy_node: NodeId, of: Epoch) -> Result<(Position, u64, bool), String> {
+        if let Some(copy) = self.copies.get_mut(&copy_node).filter(|c| c.of.0 == of) {
             copy.sealed = true;
             let copy = copy.clone();
             let server = self.servers.get_mut(name).unwrap();
@@ -469,7 +472,7 @@ impl World {
         Ok((end, fetched_bytes, complete))
     }
 
-    /// Replicas whose source serves have what it has; the others' links are down.
+    /// Copies the data of each source that answers to its replicas. The links of all other replicas are down.
     pub fn replicate(&mut self) {
         let before = self.servers.clone();
         let (isolated, sites) = (self.isolated.clone(), self.sites.clone());
@@ -496,7 +499,7 @@ impl World {
         }
     }
 
-    /// Every node that runs looks at every member.
+    /// Every running node observes every member.
     pub fn observe(&mut self) {
         let nodes: Vec<NodeId> =
             self.view.nodes.keys().copied().filter(|n| !self.down_nodes.contains(n)).collect();
@@ -532,28 +535,31 @@ impl World {
             Some(Reach::Down { since, .. }) => *since,
             _ => self.now,
         };
-        if server.endpoint {
-            let refused = !cut && !server.frozen;
-            let ended = (!refused).then_some(LinkEnd::Unanswered);
-            let connect = refused.then_some(ConnectFailure::Refused);
-            return Reach::Down { since, ended, connect, exited_pid: None, detail: "down".to_owned() };
-        }
         let (ended, connect) = match (cut || (server.alive && server.frozen), server.resets) {
             (true, _) => (Some(LinkEnd::Unanswered), None),
+            (false, _) if server.endpoint => (None, Some(ConnectFailure::Refused)),
             (false, true) => (Some(LinkEnd::Reset), Some(ConnectFailure::Refused)),
             (false, false) => (Some(LinkEnd::Eof), Some(ConnectFailure::Refused)),
         };
-        let watched = !server.alive && self.same_host.contains(&(node, name.to_owned()));
+        let watched = !server.alive && !server.endpoint && self.same_host.contains(&(node, name.to_owned()));
         let exited_pid = watched.then_some(server.pid);
-        Reach::Down { since, ended, connect, exited_pid, detail: "down".to_owned() }
+        Reach::Down {
+            since,
+            ended,
+            connect,
+            exited_pid,
+            access: None,
+            busy_since: None,
+            detail: "down".to_owned(),
+        }
     }
 
-    /// Another node leads, with nothing but the state.
+    /// Another node leads, and knows only the replicated state.
     pub fn lead(&mut self, node: u64, term: u64) {
         self.lead_with(node, term, BTreeMap::new());
     }
 
-    /// The same, and the nodes tell it what they saw last before it led.
+    /// The same, but the nodes tell the new leader what they saw before.
     pub fn lead_told(&mut self, node: u64, term: u64) {
         let mut seen = std::mem::take(&mut self.view.seen);
         for by_node in seen.values_mut() {

@@ -2,11 +2,11 @@
 
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-pub mod cover;
 pub mod resp;
+pub mod tracker;
 
 use primacy_core::{Address, Epoch, Moment};
-use primacy_gate::{Cover, Door, Gate, GateOptions};
+use primacy_gate::{DurabilityTracker, Gate, GateOptions, Passing, Upstream};
 use primacy_runtime::{now, watch};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// For what takes milliseconds unless something is broken.
+/// A limit for steps that take milliseconds unless something is broken.
 pub const SOON: Duration = Duration::from_secs(20);
 
 pub struct Stand {
     pub gate: Gate,
     pub address: SocketAddr,
-    pub door: watch::Sender<Option<Door>>,
+    pub upstream: watch::Sender<Option<Upstream>>,
 }
 
 pub fn options() -> GateOptions {
@@ -38,12 +38,12 @@ pub fn address_of(target: SocketAddr) -> Address {
     Address { host: target.ip().to_string(), port: target.port(), tls: false }
 }
 
-pub fn door_to(target: SocketAddr) -> Door {
-    Door { epoch: Epoch(7), target: address_of(target), until: None, hold: None }
+pub fn door_to(target: SocketAddr) -> Upstream {
+    Upstream { epoch: Epoch(7), target: address_of(target), until: None, hold: None, passing: Passing::All }
 }
 
-pub fn held_door_to(target: SocketAddr, cover: Arc<dyn Cover>) -> Door {
-    Door { hold: Some(cover), ..door_to(target) }
+pub fn held_door_to(target: SocketAddr, tracker: Arc<dyn DurabilityTracker>) -> Upstream {
+    Upstream { hold: Some(tracker), ..door_to(target) }
 }
 
 pub fn in_time(duration: Duration) -> Moment {
@@ -51,22 +51,22 @@ pub fn in_time(duration: Duration) -> Moment {
 }
 
 impl Stand {
-    pub async fn new(door: Option<Door>) -> Stand {
-        Stand::with(door, options()).await
+    pub async fn new(upstream: Option<Upstream>) -> Stand {
+        Stand::with(upstream, options()).await
     }
 
-    pub async fn with(door: Option<Door>, options: GateOptions) -> Stand {
+    pub async fn with(upstream: Option<Upstream>, options: GateOptions) -> Stand {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (sender, receiver) = watch::channel(door);
-        Stand { gate: Gate::spawn(listener, receiver, options), address, door: sender }
+        let (sender, receiver) = watch::channel(upstream);
+        Stand { gate: Gate::spawn(listener, receiver, options), address, upstream: sender }
     }
 
     pub async fn client(&self) -> TcpStream {
         TcpStream::connect(self.address).await.unwrap()
     }
 
-    /// A connection that has been through: its first byte came back from an echo.
+    /// A client whose connection through the gate is proven: its first byte came back from an echo.
     pub async fn echoed_client(&self) -> TcpStream {
         let mut client = self.client().await;
         assert_eq!(exchange(&mut client, b"x").await.unwrap(), b"x");
@@ -74,7 +74,7 @@ impl Stand {
     }
 }
 
-/// Waits until `holds` does.
+/// Waits until `holds` returns true.
 pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let began = std::time::Instant::now();
     while !holds().await {
@@ -83,12 +83,12 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// The result of `future`, which comes soon.
+/// The result of `future`, within [`SOON`].
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(SOON, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
 }
 
-/// Sends `bytes` and reads as many.
+/// Sends `bytes` and reads the same number of bytes.
 pub async fn exchange(stream: &mut TcpStream, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
     stream.write_all(bytes).await?;
     let mut back = vec![0; bytes.len()];
@@ -96,14 +96,14 @@ pub async fn exchange(stream: &mut TcpStream, bytes: &[u8]) -> std::io::Result<V
     Ok(back)
 }
 
-/// Reads until the stream ends, however it does, and returns what came.
+/// Reads until the stream ends, in order or by an error, and returns the bytes.
 pub async fn read_to_the_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
     let _ = soon("the end of a connection", stream.read_to_end(&mut all)).await;
     all
 }
 
-/// A server that hands each of its connections to `serve`. It ends with the test's runtime.
+/// A server that runs `serve` for each connection. It ends with the test's runtime.
 pub async fn server<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> (SocketAddr, JoinHandle<()>)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -118,18 +118,19 @@ where
     (address, accepting)
 }
 
-/// Raises this process's limit of open files to `wanted`, as far as the system lets it; what it then is.
+/// Raises this process's limit of open files to `wanted`, as far as the system permits. Returns the new
+/// limit.
 pub fn raise_open_files(wanted: u64) -> u64 {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let hard = limit.maximum.unwrap_or(u64::MAX);
-    // Beyond the hard limit only the privileged may.
+    // Only a privileged process may exceed the hard limit.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum: Some(hard.max(wanted)) })
         .or_else(|_| setrlimit(Resource::Nofile, Rlimit { current: Some(hard.min(wanted)), ..limit }));
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// A server that sends back what it receives and keeps no buffer for it.
+/// A server that sends back what it receives and keeps no buffer for idle connections.
 pub async fn thrifty_echo() -> SocketAddr {
     let serve = |stream: TcpStream| async move {
         while stream.readable().await.is_ok() {

@@ -1,4 +1,4 @@
-//! As much of RESP as a test says.
+//! The part of RESP that these tests use.
 
 use std::fmt::Write;
 use std::io;
@@ -83,7 +83,7 @@ impl Resp {
         }
     }
 
-    /// What came and was not read yet, and whatever comes next, as bytes.
+    /// The connection as a plain stream of bytes.
     pub fn into_stream(self) -> TcpStream {
         self.stream.into_inner()
     }

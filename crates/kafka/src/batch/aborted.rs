@@ -1,18 +1,18 @@
-//! Which batches belong to transactions that were aborted, as a consumer that reads committed records finds out.
+//! Finds the batches of aborted transactions, as a consumer that reads committed records does.
 
 use super::Header;
 use std::collections::BTreeSet;
 
-/// The aborted transactions that one answer named.
+/// The aborted transactions that one fetch response named.
 #[derive(Debug, Default)]
 pub(crate) struct Aborted {
-    /// Where each begins, and its producer; the next one last.
+    /// First offset and producer of each transaction that is still to come, the next one last.
     coming: Vec<(i64, i64)>,
     open: BTreeSet<i64>,
 }
 
 impl Aborted {
-    /// From pairs of a producer and the first offset of its transaction.
+    /// Takes pairs of a producer and the first offset of its transaction.
     pub(crate) fn new(transactions: Vec<(i64, i64)>) -> Aborted {
         let mut coming: Vec<_> =
             transactions.into_iter().map(|(producer, first)| (first, producer)).collect();
@@ -20,7 +20,7 @@ impl Aborted {
         Aborted { coming, open: BTreeSet::new() }
     }
 
-    /// Whether this batch, each being asked about in order, is to be hidden.
+    /// Whether a consumer must skip this batch. Call it for each batch in order.
     pub(crate) fn covers(&mut self, batch: &Header) -> bool {
         while let Some((_, producer)) = self.coming.pop_if(|(first, _)| *first < batch.end()) {
             self.open.insert(producer);
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_hidden_from_its_first_record_to_its_marker() {
+    fn an_aborted_transaction_is_hidden_from_its_first_record_to_its_marker() {
         const RECORDS: i16 = 0x10;
         const MARKER: i16 = 0x30;
         let mut aborted = Aborted::new(vec![(7, 12), (7, 2)]);

@@ -1,7 +1,7 @@
-//! The records of a batch without their compression, and with it again.
+//! Compresses and decompresses the records of a batch.
 //!
-//! A few kilobytes may become gigabytes: whoever may write to a topic could end every node that mirrors it. So the codecs are
-//! read up to a limit.
+//! A few kilobytes can decompress to gigabytes, so any producer of a mirrored topic could exhaust the memory
+//! of the nodes. Decompression therefore stops at a limit.
 
 use super::BadBatch;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -9,22 +9,22 @@ use flate2::read::MultiGzDecoder;
 use kafka_protocol::compression::{Compressor, Decompressor, Gzip, Lz4, Snappy, Zstd};
 use std::io::Read;
 
-/// Where the attributes of a batch name its codec.
+/// The bits of a batch's attributes that name its codec.
 pub(super) const COMPRESSION: i16 = 0x07;
 
-/// The largest request that a broker takes unless told otherwise: nobody could be given a longer batch.
+/// The largest request that a broker accepts by default. No batch can be longer.
 pub(super) const BATCH_BYTES_MAX: usize = 100 << 20;
 
-/// Before the blocks of a stream of Java's Snappy, each behind its length.
+/// The start of a Snappy stream in Java's format. Its blocks follow the header, each after its length.
 const SNAPPY_STREAM: &[u8] = b"\x82SNAPPY\0";
 const SNAPPY_HEADER_BYTES: usize = 16;
 
-/// The records of a batch with these attributes, as they are without compression.
+/// Decompresses records in the codec that `attributes` name.
 pub(super) fn decompress(attributes: i16, records: Bytes) -> Result<Bytes, BadBatch> {
     up_to(BATCH_BYTES_MAX, attributes, records)
 }
 
-/// Puts records behind what is in `out`, in the codec that these attributes name.
+/// Appends records to `out`, compressed in the codec that `attributes` name.
 pub(super) fn compress(attributes: i16, records: &[u8], out: &mut BytesMut) -> Result<(), BadBatch> {
     let write = |into: &mut BytesMut| {
         into.put_slice(records);
@@ -58,7 +58,7 @@ fn read(max: usize, codec: impl Read) -> Result<Bytes, BadBatch> {
     if plain.len() > max { Err(BadBatch::TooLarge) } else { Ok(plain.into()) }
 }
 
-/// Snappy says beforehand how much memory it wants.
+/// Snappy states the decompressed size in advance, so this checks it first.
 fn read_snappy(max: usize, mut records: Bytes) -> Result<Bytes, BadBatch> {
     if snappy_bytes(&records).ok_or(BadBatch::Corrupt)? > max {
         return Err(BadBatch::TooLarge);
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// So many zeros in each codec, by its number.
+    /// This many zeros compressed in each codec, with the number of the codec.
     fn packed(zeros: usize) -> [(i16, Bytes); 4] {
         [1, 2, 3, 4].map(|codec| {
             let mut out = BytesMut::new();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn gzip_may_come_in_pieces() {
+    fn gzip_may_have_several_members() {
         let mut out = BytesMut::new();
         compress(1, b"one and ", &mut out).unwrap();
         compress(1, b"the other", &mut out).unwrap();
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_take_all_memory_is_refused() {
+    fn records_that_decompress_beyond_the_limit_are_refused() {
         let max = 1 << 20;
         for (codec, bytes) in packed(max) {
             assert_eq!(up_to(max, codec, bytes).map(|plain| plain.len()), Ok(max), "codec {codec}");
@@ -112,14 +112,14 @@ mod tests {
         for (codec, bytes) in packed(max + 1) {
             assert_eq!(up_to(max, codec, bytes), Err(BadBatch::TooLarge), "codec {codec}");
         }
-        // Five bytes that announce four gigabytes.
+        // Five bytes that announce 4 GB.
         let announced = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
         assert_eq!(decompress(2, announced), Err(BadBatch::TooLarge));
     }
 
     proptest! {
         #[test]
-        fn any_bytes_are_records_or_refused(codec in 0..8_i16, bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn no_bytes_cause_a_panic(codec in 0..8_i16, bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let framed = [SNAPPY_STREAM, &[0; 9], &bytes].concat();
             for bytes in [bytes, framed] {
                 let _ = decompress(codec, bytes.into());

@@ -1,16 +1,17 @@
-//! Batches of empty records: they stand for offsets that no record has, or that are gone at the source.
+//! Batches of empty records. They fill offsets that have no record at the source, or whose records the source
+//! has deleted.
 
 use super::varint::put_varint;
 use super::{HEADER_BYTES, Header, first, pack, put, seal};
 use bytes::{BufMut, BytesMut};
 
-/// Of the codecs the one that every broker knows and packs best what is all alike.
+/// The codec that every broker supports and that packs equal records best.
 const GZIP: i16 = 1;
 
-/// The key of fillers where a topic wants keys.
+/// The key of fillers, for topics that require keys.
 pub(crate) const FILLER_KEY: &[u8] = b"primacy-filler";
 
-/// A batch of `count` records without a value, all of one time, with one key or none.
+/// A batch of `count` records without a value. All have the same timestamp and the same key, or none.
 pub(crate) fn filler(base_offset: i64, count: i32, key: Option<&[u8]>, timestamp_ms: i64) -> BytesMut {
     let mut batch = BytesMut::with_capacity(HEADER_BYTES + 16 * count.unsigned_abs() as usize);
     batch.put_bytes(0, HEADER_BYTES);
@@ -31,7 +32,7 @@ pub(crate) fn filler(base_offset: i64, count: i32, key: Option<&[u8]>, timestamp
     batch
 }
 
-/// The same with the key that topics want, compressed.
+/// The same batch with a key, compressed.
 pub(crate) fn packed_filler(count: i32, timestamp_ms: i64) -> BytesMut {
     let plain = filler(0, count, Some(FILLER_KEY), timestamp_ms);
     let packed = first(&plain).ok().flatten().and_then(|header| {
@@ -41,7 +42,7 @@ pub(crate) fn packed_filler(count: i32, timestamp_ms: i64) -> BytesMut {
     packed.unwrap_or(plain)
 }
 
-/// One record without a value.
+/// Appends one record without a value.
 pub(super) fn put_filler(batch: &mut BytesMut, delta: i64, key: Option<&[u8]>) {
     let mut record = BytesMut::with_capacity(32);
     record.put_u8(0);
@@ -68,7 +69,7 @@ mod tests {
     use kafka_protocol::records::RecordBatchDecoder;
 
     #[test]
-    fn the_library_reads_what_is_written() {
+    fn the_library_decodes_a_filler() {
         let batch = filler(100, 300, Some(FILLER_KEY), 5);
         assert_eq!(verify(&batch), Ok(()));
         let header = first(&batch).unwrap().unwrap();
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn packed_fillers_are_small_and_the_same() {
+    fn packed_fillers_hold_the_same_records_in_less_space() {
         let (plain, packed) = (filler(0, 40_000, Some(FILLER_KEY), 5), packed_filler(40_000, 5));
         assert!(packed.len() < plain.len() / 5, "{} of {}", packed.len(), plain.len());
         assert_eq!(verify(&packed), Ok(()));

@@ -1,25 +1,26 @@
-//! Makes one batch of several that follow each other.
+//! Joins several consecutive batches into one.
 //!
-//! A broker works for each request as much as for a hundred records, and takes one batch of a partition in each. Producers
-//! that do not wait make small batches, so a backlog of theirs costs more in requests than in bytes.
+//! A produce request costs a broker as much work as a hundred records, and has one batch for each partition.
+//! Producers that do not linger make small batches, so a backlog of theirs costs more in requests than in
+//! bytes.
 
 use super::rebuild::finish;
 use super::varint::{Varint, get_varint};
 use super::{ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, HEADER_BYTES, MAX_TIMESTAMP, field, put};
 use bytes::{Bytes, BytesMut};
 
-/// Whether nothing is special about a batch: no compression, no transaction, timestamps of its producer.
+/// Whether a batch has no compression, no transaction and the timestamps of its producer.
 pub(crate) fn is_plain(batch: &[u8]) -> bool {
     i16::from_be_bytes(field(batch, ATTRIBUTES)) == 0
 }
 
-/// One batch with the records of all of `batches`, which are whole, plain and without gaps. It is written as the first
-/// of them is.
+/// Joins the records of all `batches` into one batch. The batches must be whole, plain and without gaps. The
+/// first one gives the header.
 pub(crate) fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Result<BytesMut, BadBatch> {
     let first = batches.clone().next().ok_or(BadBatch::Malformed)?;
     let base = i64::from_be_bytes(field(first, BASE_TIMESTAMP));
     let size: usize = batches.clone().map(Bytes::len).sum();
-    // Offsets within a larger batch are longer numbers.
+    // Offset deltas take more bytes in a larger batch.
     let mut out = BytesMut::with_capacity(size + size / 16);
     out.extend_from_slice(first.get(..HEADER_BYTES).ok_or(BadBatch::Malformed)?);
     let (mut count, mut latest) = (0_i32, i64::MIN);
@@ -64,7 +65,7 @@ mod tests {
     };
     use proptest::prelude::*;
 
-    /// A batch whose records have these times and sizes, as the library writes it.
+    /// A batch whose records have these timestamps and sizes, encoded by the library.
     fn batch(base: i64, records: &[(i64, usize)]) -> Bytes {
         let record = |(offset, (timestamp, size)): (i64, &(i64, usize))| Record {
             transactional: false,
@@ -115,7 +116,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_are_too_bad(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = join([&Bytes::from(bytes)].into_iter());
         }
     }

@@ -1,12 +1,13 @@
-//! Record batches as bytes: what their headers say, and the few fields that a mirror may change.
+//! Record batches as bytes: their headers, and the few fields that a mirror may change.
 //!
-//! The layout is that of Kafka's message format 2. Records inside are looked at where they must be written anew and
-//! nowhere else: they may be compressed, and copying them as they are is what makes the mirror cheap.
+//! The layout is Kafka's message format 2. The mirror copies records as they are, compressed or not, which
+//! makes it cheap. It reads them only where it must rewrite them.
 
 mod aborted;
 mod compression;
 mod filler;
 mod join;
+mod keyless;
 mod rebuild;
 mod records;
 mod varint;
@@ -14,6 +15,7 @@ mod varint;
 pub(crate) use aborted::Aborted;
 pub(crate) use filler::{FILLER_KEY, filler, packed_filler};
 pub(crate) use join::{is_plain, join};
+pub(crate) use keyless::drop_keyless;
 pub(crate) use rebuild::{condense, cut, pack, rebuild};
 pub(crate) use records::{Placed, placed, records};
 
@@ -22,7 +24,7 @@ use std::fmt;
 /// Bytes before the first record.
 pub(crate) const HEADER_BYTES: usize = 61;
 
-/// Before the length field ends, nothing is known about a batch.
+/// Where the length field ends. The length counts from here.
 const PREFIX_BYTES: usize = 12;
 
 const ATTRIBUTES: usize = 21;
@@ -38,11 +40,11 @@ const LOG_APPEND_TIME: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 
-/// What a batch's header says.
+/// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) base_offset: i64,
-    /// All of it, in bytes.
+    /// The size of the whole batch in bytes.
     pub(crate) size: usize,
     pub(crate) attributes: i16,
     pub(crate) last_offset_delta: i32,
@@ -52,12 +54,12 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// The offset after its last one.
+    /// The offset after the last one of the batch.
     pub(crate) fn end(&self) -> i64 {
         self.base_offset + i64::from(self.last_offset_delta) + 1
     }
 
-    /// Whether it marks the end of a transaction instead of carrying records.
+    /// Whether it is the marker that ends a transaction, which has no records of producers.
     pub(crate) fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
@@ -67,7 +69,7 @@ impl Header {
         self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Whether a broker set its timestamps.
+    /// Whether a broker set the timestamps.
     pub(crate) fn is_stamped_by_broker(&self) -> bool {
         self.attributes & LOG_APPEND_TIME != 0
     }
@@ -81,13 +83,13 @@ impl Header {
 /// Why bytes are not a batch that can be copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BadBatch {
-    /// Message formats 0 and 1, of before Kafka 0.11.
+    /// Message format 0 or 1, from before Kafka 0.11.
     OldFormat(i8),
-    /// A field that cannot be.
+    /// A field has an impossible value.
     Malformed,
-    /// The bytes are not those that were written.
+    /// The checksum is wrong.
     Corrupt,
-    /// Its records take more without their compression than a broker takes in one request.
+    /// The decompressed records are larger than the largest request that a broker accepts.
     TooLarge,
 }
 
@@ -102,7 +104,8 @@ impl fmt::Display for BadBatch {
     }
 }
 
-/// Reads the header of the first batch in `bytes`; none when its end is missing, as it may be at the end of an answer.
+/// Reads the header of the first batch in `bytes`. None if the batch is incomplete, as the last one of a
+/// fetch response may be.
 pub(crate) fn first(bytes: &[u8]) -> Result<Option<Header>, BadBatch> {
     let Some(length) = get::<4>(bytes, 8).map(i32::from_be_bytes) else { return Ok(None) };
     let size = usize::try_from(length).map_err(|_| BadBatch::Malformed)? + PREFIX_BYTES;
@@ -130,41 +133,42 @@ pub(crate) fn first(bytes: &[u8]) -> Result<Option<Header>, BadBatch> {
     if sound { Ok(Some(header)) } else { Err(BadBatch::Malformed) }
 }
 
-/// Whether the bytes of one whole batch are those that were written.
+/// Verifies the checksum of one whole batch.
 pub(crate) fn verify(batch: &[u8]) -> Result<(), BadBatch> {
     let written = get::<4>(batch, 17).map(u32::from_be_bytes);
     let actual = batch.get(ATTRIBUTES..).map(crc32c::crc32c);
     if written.is_some() && written == actual { Ok(()) } else { Err(BadBatch::Corrupt) }
 }
 
-/// As whom batches are written.
+/// The producer that batches are written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Producer {
     pub(crate) id: i64,
     pub(crate) epoch: i16,
 }
 
-/// Makes one whole batch ours: our producer instead of its own, no transaction, and timestamps that its producer set.
+/// Turns a whole batch into one of the mirror's own: with the mirror's producer, without a transaction, and
+/// with timestamps as if a producer had set them.
 pub(crate) fn stamp(batch: &mut [u8], producer: Producer, sequence: i32) {
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & !(TRANSACTIONAL | LOG_APPEND_TIME);
     put(batch, ATTRIBUTES, attributes.to_be_bytes());
     put(batch, PRODUCER_ID, producer.id.to_be_bytes());
     put(batch, PRODUCER_EPOCH, producer.epoch.to_be_bytes());
     put(batch, BASE_SEQUENCE, sequence.to_be_bytes());
-    // The broker that takes it sets both.
+    // The target's broker sets the base offset and the leader epoch.
     put(batch, 0, 0_i64.to_be_bytes());
     put(batch, 12, (-1_i32).to_be_bytes());
     seal(batch);
 }
 
-/// The sequence number after a batch: they go round without their sign.
+/// The sequence number after a batch. After `i32::MAX` it continues at 0.
 pub(crate) fn next_sequence(sequence: i32, count: i32) -> i32 {
     let next = i64::from(sequence) + i64::from(count);
     i32::try_from(next % (i64::from(i32::MAX) + 1)).unwrap_or(0)
 }
 
-/// A sum over all of a batch that is equal on both sides: records, their number, compression and, unless brokers set
-/// them, timestamps; not who wrote it.
+/// A checksum that is equal for a batch and its copy. It covers the records, their number, the codec and, if
+/// `timestamps` is set, the timestamps. It leaves out the producer.
 pub(crate) fn digest(batch: &[u8], timestamps: bool) -> u32 {
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & !(TRANSACTIONAL | LOG_APPEND_TIME);
     let sum = crc32c::crc32c(&attributes.to_be_bytes());
@@ -183,7 +187,7 @@ fn get<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk::<N>().copied()
 }
 
-/// A field of a whole batch, whose length is checked.
+/// A field of a whole batch whose length was checked.
 fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     get(bytes, at).unwrap_or([0; N])
 }
@@ -203,7 +207,7 @@ mod tests {
     const OURS: Producer = Producer { id: 7, epoch: 3 };
 
     #[test]
-    fn a_stamped_batch_is_sound_and_says_the_same() {
+    fn a_stamped_batch_is_valid_and_has_the_same_digest() {
         let original = filler(40, 3, None, 1_000);
         let mut stamped = original.to_vec();
         stamp(&mut stamped, OURS, 12);
@@ -215,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn another_record_is_another_digest() {
+    fn different_records_have_different_digests() {
         let one = filler(0, 3, None, 1_000);
         assert_ne!(digest(&one, true), digest(&filler(0, 3, Some(b"k"), 1_000), true));
         assert_ne!(digest(&one, true), digest(&filler(0, 4, None, 1_000), true));
@@ -231,16 +235,16 @@ mod tests {
     }
 
     #[test]
-    fn sequences_go_round_as_brokers_count_them() {
+    fn sequence_numbers_wrap_as_in_the_broker() {
         assert_eq!(next_sequence(0, 5), 5);
         assert_eq!(next_sequence(i32::MAX, 1), 0);
         assert_eq!(next_sequence(i32::MAX - 1, 4), 2);
     }
 
     proptest! {
-        /// Sealed again, so that nothing but the fields themselves can tell.
+        /// The checksum is valid, so that only the fields themselves are wrong.
         #[test]
-        fn no_fields_are_too_bad(
+        fn no_header_fields_cause_a_panic(
             base_offset in prop_oneof![0..9_i64, i64::MAX - 60..=i64::MAX],
             last in prop_oneof![0..60_i32, i32::MAX - 1..=i32::MAX],
             count in prop_oneof![0..60_i32, i32::MAX - 1..=i32::MAX],
@@ -267,7 +271,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_are_too_bad(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(Some(header)) = first(&bytes) {
                 prop_assert!(header.size <= bytes.len());
             }
@@ -276,7 +280,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_cut_off_is_not_a_batch(count in 1..50_i32, cut in 1..60_usize) {
+        fn an_incomplete_batch_is_no_batch(count in 1..50_i32, cut in 1..60_usize) {
             let batch = filler(0, count, None, 0);
             prop_assert_eq!(first(&batch[..batch.len() - cut.min(batch.len())]), Ok(None));
         }

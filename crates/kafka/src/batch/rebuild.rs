@@ -1,5 +1,5 @@
-//! Writes a batch anew in which compaction left gaps: every offset gets a record, those that were there keep their
-//! bytes.
+//! Rewrites a batch in which compaction left gaps: every missing offset gets an empty record, and the
+//! existing records keep their bytes.
 
 use super::compression::{BATCH_BYTES_MAX, COMPRESSION, compress, decompress};
 use super::filler::put_filler;
@@ -10,10 +10,10 @@ use super::{
 };
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// A record that stands in for another takes at least as much.
+/// The smallest size of an empty record.
 const FILLER_BYTES_MIN: usize = 7 + FILLER_KEY.len();
 
-/// A whole batch with a record for each of its offsets, not compressed.
+/// A copy of the batch with a record for each of its offsets, not compressed.
 pub(crate) fn rebuild(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBatch> {
     let missing = i64::from(header.last_offset_delta) + 1 - i64::from(header.count);
     if usize::try_from(missing).is_ok_and(|missing| missing > BATCH_BYTES_MAX / FILLER_BYTES_MIN) {
@@ -46,12 +46,12 @@ pub(crate) fn rebuild(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBat
     Ok(out)
 }
 
-/// A whole batch with the same records and no offset between them, not compressed.
+/// A copy of the batch with the same records at consecutive offsets, not compressed.
 pub(crate) fn condense(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBatch> {
     cut(header, batch, 0)
 }
 
-/// The same without its first `skipped` records.
+/// Like [`condense`], without the first `skipped` records.
 pub(crate) fn cut(header: &Header, batch: &Bytes, skipped: i32) -> Result<BytesMut, BadBatch> {
     let mut out = BytesMut::from(batch.get(..HEADER_BYTES).ok_or(BadBatch::Malformed)?);
     let mut records = decompress(header.attributes, batch.slice(HEADER_BYTES..))?;
@@ -80,8 +80,8 @@ pub(crate) fn cut(header: &Header, batch: &Bytes, skipped: i32) -> Result<BytesM
     Ok(out)
 }
 
-/// A batch that was made anew, with its records in the codec of the one it was made from: a topic that takes the one takes the
-/// other.
+/// Compresses a rewritten batch in the codec of the original: a topic that accepted the original accepts this
+/// one.
 pub(crate) fn pack(header: &Header, plain: BytesMut) -> Result<BytesMut, BadBatch> {
     if header.attributes & COMPRESSION == 0 {
         return Ok(plain);
@@ -96,7 +96,7 @@ pub(crate) fn pack(header: &Header, plain: BytesMut) -> Result<BytesMut, BadBatc
     Ok(out)
 }
 
-/// Makes the header fit the records, which are not compressed and have all offsets up to `last`.
+/// Makes the header fit the records, which are not compressed and have every offset up to `last`.
 pub(super) fn finish(batch: &mut BytesMut, last: i32) -> Result<(), BadBatch> {
     measure(batch)?;
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & !COMPRESSION;
@@ -107,14 +107,14 @@ pub(super) fn finish(batch: &mut BytesMut, last: i32) -> Result<(), BadBatch> {
     Ok(())
 }
 
-/// Writes down how long it is.
+/// Sets the length field.
 fn measure(batch: &mut BytesMut) -> Result<(), BadBatch> {
     let length = u32::try_from(batch.len() - PREFIX_BYTES).map_err(|_| BadBatch::Malformed)?;
     put(batch, 8, length.to_be_bytes());
     Ok(())
 }
 
-/// Zigzag, as records use it.
+/// A zigzag number, as records have them.
 #[cfg(test)]
 fn varint(value: i64) -> Bytes {
     let mut bytes = BytesMut::new();
@@ -202,7 +202,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn varints_come_back(value in any::<i64>()) {
+        fn varints_survive_a_round_trip(value in any::<i64>()) {
             prop_assert_eq!(get_varint(&mut varint(value)), Ok(value));
         }
     }

@@ -1,4 +1,4 @@
-//! The records inside of a batch, for those few topics whose records are read rather than copied.
+//! Decodes the records of a batch, for the few topics whose records are read rather than copied.
 
 use super::compression::decompress;
 use super::varint::get_varint;
@@ -29,16 +29,16 @@ fn record(rest: &mut Bytes) -> Result<KeyValue, BadBatch> {
     Ok((field(&mut record)?, field(&mut record)?))
 }
 
-/// A record, apart from the batch that it came in.
+/// A record with its absolute offset and timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Placed {
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
-    /// Key, value and headers, as they are written.
+    /// Key, value and headers, still encoded.
     pub(crate) body: Bytes,
 }
 
-/// The records of a whole batch, each with its place.
+/// The records of a whole batch, with their offsets and timestamps.
 pub(crate) fn placed(header: &Header, batch: &Bytes) -> Result<Vec<Placed>, BadBatch> {
     let base_timestamp = i64::from_be_bytes(super::get(batch, BASE_TIMESTAMP).ok_or(BadBatch::Malformed)?);
     let mut rest = decompress(header.attributes, batch.slice(HEADER_BYTES..))?;

@@ -1,12 +1,12 @@
-//! Numbers as records have them: zigzag, seven bits a byte.
+//! Variable-length integers as records have them: zigzag, 7 bits a byte.
 
 use super::BadBatch;
 use bytes::{Buf, BufMut, BytesMut};
 
-/// No 64-bit number is longer.
+/// The longest encoding of a 64-bit integer.
 const BYTES_MAX: usize = 10;
 
-/// A number on the stack, for whoever must know its length first.
+/// An encoded integer on the stack, for callers that need its length first.
 pub(super) struct Varint {
     bytes: [u8; BYTES_MAX],
     length: usize,

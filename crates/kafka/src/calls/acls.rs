@@ -1,4 +1,4 @@
-//! Who may write to topics, as the cluster's authorizer has it written down.
+//! Which users may write to topics, according to the cluster's ACLs.
 
 use super::{WITHIN, text};
 use crate::link::{Cluster, LinkError};
@@ -9,27 +9,61 @@ use kafka_protocol::messages::describe_acls_response::DescribeAclsResponse;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// By the numbers of the protocol: a type of resource, kinds of patterns, operations, permissions.
-const TOPIC: i8 = 2;
+/// Numbers of the protocol: a resource type, pattern types, operations and permissions.
+pub(super) const TOPIC: i8 = 2;
 const ANY_PATTERN: i8 = 1;
-const ALL_OPERATIONS: i8 = 2;
+const LITERAL: i8 = 3;
+pub(super) const ALL_OPERATIONS: i8 = 2;
 const WRITE: i8 = 4;
 const ANY_PERMISSION: i8 = 1;
-const DENY: i8 = 2;
-const ALLOW: i8 = 3;
+pub(super) const DENY: i8 = 2;
+pub(super) const ALLOW: i8 = 3;
 
-/// Everybody, and everywhere.
-const EVERYBODY: &str = "User:*";
-const EVERYWHERE: &str = "*";
+/// All users, and all hosts.
+pub(super) const EVERYBODY: &str = "User:*";
+pub(super) const EVERYWHERE: &str = "*";
 
-/// The topics that an ACL is about: a name, and whether it stands for itself or for what begins with it.
+/// The topics of an ACL: a name, and whether it is literal or a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pattern {
-    name: String,
-    kind: i8,
+    pub(super) name: String,
+    pub(super) kind: i8,
 }
 
-/// The ACLs about writing to topics, by principal.
+impl Pattern {
+    /// The name, if the pattern is for this name alone.
+    pub(crate) fn literal(&self) -> Option<&str> {
+        (self.kind == LITERAL && self.name != "*").then_some(&self.name)
+    }
+
+    /// Whether the pattern holds for a name.
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        match self.literal() {
+            Some(literal) => name == literal,
+            None => name.starts_with(self.prefix()),
+        }
+    }
+
+    /// Whether it holds for every name for which the other one holds.
+    pub(super) fn covers(&self, other: &Pattern) -> bool {
+        match other.literal() {
+            Some(name) => self.matches(name),
+            None => self.literal().is_none() && other.prefix().starts_with(self.prefix()),
+        }
+    }
+
+    /// Whether some name may match both.
+    pub(super) fn meets(&self, other: &Pattern) -> bool {
+        self.covers(other) || other.covers(self)
+    }
+
+    /// How all names begin for which a wide pattern holds.
+    pub(crate) fn prefix(&self) -> &str {
+        if self.kind == LITERAL { "" } else { &self.name }
+    }
+}
+
+/// The ACLs for writing to topics, by principal.
 #[derive(Debug, Default)]
 pub(crate) struct WriteAcls {
     allowed: BTreeMap<String, BTreeSet<Pattern>>,
@@ -37,23 +71,15 @@ pub(crate) struct WriteAcls {
 }
 
 impl WriteAcls {
-    /// Asks any broker.
+    /// Reads the ACLs from any broker.
     ///
     /// # Errors
-    /// Those of the link; a cluster without an authorizer, and a missing right, by name.
+    /// Those of the link; a cluster without an authorizer; a missing right, which the error names.
     pub(crate) async fn read(cluster: &Cluster) -> Result<WriteAcls, LinkError> {
         let mut acls = WriteAcls::default();
         let connection = cluster.any().await?;
         for operation in [WRITE, ALL_OPERATIONS] {
-            let request = DescribeAclsRequest::default()
-                .with_resource_type_filter(TOPIC)
-                .with_resource_name_filter(None)
-                .with_pattern_type_filter(ANY_PATTERN)
-                .with_principal_filter(None)
-                .with_host_filter(None)
-                .with_operation(operation)
-                .with_permission_type(ANY_PERMISSION);
-            let answer = connection.call(&request, WITHIN).await?;
+            let answer = connection.call(&all_of(TOPIC, operation), WITHIN).await?;
             check(answer.error_code, "reading ACLs on the standby", "Describe")?;
             acls.take_in(answer);
         }
@@ -74,24 +100,36 @@ impl WriteAcls {
         }
     }
 
-    /// Where a principal may write as far as ACLs say: each of these patterns has an ACL already, so that another one
-    /// changes nothing for anybody else.
+    /// The patterns under which ACLs allow a principal to write. Each of them has an ACL already, so a
+    /// further ACL there does not change the rights of other users. (The first ACL of a topic may.)
     pub(crate) fn open_to<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a Pattern> {
         let denied = self.denied.get(principal);
         let allowed = [principal, EVERYBODY].into_iter().filter_map(|who| self.allowed.get(who));
         allowed.flatten().filter(move |pattern| denied.is_none_or(|denied| !denied.contains(pattern)))
     }
 
-    /// Whether it is denied anything.
+    /// Whether any ACL denies writes by this principal.
     pub(crate) fn denies(&self, principal: &str) -> bool {
         self.denied.contains_key(principal)
     }
 }
 
-/// Has these principals denied to write there.
+/// Asks for all ACLs of one type of resource and one operation.
+pub(super) fn all_of(resource: i8, operation: i8) -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(resource)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY_PATTERN)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(operation)
+        .with_permission_type(ANY_PERMISSION)
+}
+
+/// Denies these principals write access to these topics.
 ///
 /// # Errors
-/// Those of the link, and a missing right, by name.
+/// Those of the link; a missing right, which the error names.
 pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, Pattern)]) -> Result<(), LinkError> {
     let creations = denials.iter().map(|(principal, pattern)| {
         AclCreation::default()
@@ -111,10 +149,10 @@ pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, Pattern)])
         .try_for_each(|result| check(result.error_code, "denying earlier owners to write", "Alter"))
 }
 
-/// Takes back every such denial of a principal.
+/// Deletes every such denial of a principal.
 ///
 /// # Errors
-/// Those of the link, and a missing right, by name.
+/// Those of the link; a missing right, which the error names.
 pub(crate) async fn allow_write(cluster: &Cluster, principal: &str) -> Result<(), LinkError> {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPIC)
@@ -137,7 +175,7 @@ pub(crate) async fn allow_write(cluster: &Cluster, principal: &str) -> Result<()
 
 fn check(code: i16, doing: &str, operation: &str) -> Result<(), LinkError> {
     if ResponseError::try_from_code(code) == Some(ResponseError::SecurityDisabled) {
-        let reason = "the standby has no authorizer, so nobody can be shut out there; \
+        let reason = "the standby has no authorizer, so ACLs cannot fence earlier owners there; \
                       set authorizer.class.name on its brokers, or remove mirror_user from node.toml";
         return Err(LinkError::Configuration(reason.to_owned()));
     }
@@ -166,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_open_is_what_is_allowed_and_not_denied_by_the_same_pattern() {
+    fn a_principal_may_write_where_the_same_pattern_does_not_deny_it() {
         let acls = acls(&[
             ("User:a", ALLOW, "orders", 3),
             ("User:a", ALLOW, "clicks-", 4),

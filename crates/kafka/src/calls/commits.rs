@@ -10,8 +10,8 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest}
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A broker writes down the offsets of one request as one batch, and takes 1 MiB at most unless told otherwise; with an
-/// offset it takes 4 KiB.
+/// How many offsets one request commits. A broker writes them as one batch of at most 1 MiB by default, and
+/// each offset may come with 4 KiB of metadata.
 const AT_ONCE: usize = 200;
 
 /// One offset.
@@ -24,7 +24,7 @@ pub(crate) struct Committed {
 /// All offsets of a group.
 ///
 /// # Errors
-/// Those of the link, and a group that we may not read.
+/// Those of the link; a group that our user may not read.
 pub(crate) async fn committed(
     cluster: &Cluster,
     group: &str,
@@ -52,11 +52,11 @@ pub(crate) async fn committed(
     Ok(found)
 }
 
-/// Commits offsets for a group in which nobody takes part. Leader epochs are left out: those of another cluster mean
-/// nothing here.
+/// Commits offsets for a group without active members. Leader epochs are left out, because those of another
+/// cluster mean nothing here.
 ///
 /// # Errors
-/// Those of the link; `UnknownMemberId` when consumers are at work in the group.
+/// Those of the link; `UnknownMemberId` when the group has active consumers.
 pub(crate) async fn commit(
     cluster: &Cluster,
     group: &str,
@@ -66,7 +66,7 @@ pub(crate) async fn commit(
     let mut outcome = Ok(());
     for some in offsets.chunks(AT_ONCE) {
         match commit_some(cluster, group, some).await {
-            // What is refused of some keeps no others.
+            // When the broker refuses some offsets, the others are still committed.
             Err(e) if e.api().is_some() => outcome = outcome.and(Err(e)),
             done => done?,
         }
@@ -101,7 +101,7 @@ async fn commit_some(
     for topic in answer.topics {
         for result in topic.partitions {
             let right = match ResponseError::try_from_code(result.error_code) {
-                // A topic that has just gone takes its offsets with it.
+                // A deleted topic takes its offsets with it.
                 Some(ResponseError::UnknownTopicOrPartition) => continue,
                 Some(ResponseError::TopicAuthorizationFailed) => {
                     format!("Read on topic {}", topic.name.as_str())
@@ -115,8 +115,12 @@ async fn commit_some(
     Ok(())
 }
 
-/// Has the next call look for the coordinator again when this one says that it is not.
-fn noticed(cluster: &Cluster, group: &str, outcome: Result<(), LinkError>) -> Result<(), LinkError> {
+/// After a transient error, makes the next call look for the coordinator again.
+pub(super) fn noticed(
+    cluster: &Cluster,
+    group: &str,
+    outcome: Result<(), LinkError>,
+) -> Result<(), LinkError> {
     if outcome.as_ref().is_err_and(LinkError::is_transient) {
         cluster.forget_coordinator(Coordinating::Group, group);
     }

@@ -11,29 +11,31 @@ use std::sync::Arc;
 /// Which offset is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum At {
-    /// The first that is still there.
+    /// The first offset that still exists.
     Start,
     /// The end that consumers may read to.
     End,
-    /// The end of the leader's log, what its followers lack included. Asked as a replica that debugs would: brokers
-    /// answer consumers with what all followers have.
+    /// The end of the leader's log, including what its followers lack. The request poses as a debugging
+    /// replica, because brokers tell consumers only the high watermark.
     LogEnd,
 }
 
-/// Asks each leader for its partitions at once. A partition without a leader, or whose leader refuses, is left out.
+/// Asks all partition leaders at once. Leaves out a partition that has no leader or whose leader refuses. A
+/// broker refuses when it knows another leader epoch than `topology` (KIP-320).
 ///
 /// # Errors
-/// Those of the link, if no leader answered at all.
+/// Those of the link, if no leader answered.
 pub(crate) async fn ends(
     cluster: &Cluster,
     topology: &Topology,
     places: &[Place],
     at: At,
 ) -> Result<BTreeMap<Place, i64>, LinkError> {
-    let mut by_leader: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<(Place, i32)>> = BTreeMap::new();
     for place in places {
-        if let Some(leader) = topology.leader(&place.0, place.1) {
-            by_leader.entry(leader).or_default().push(place.clone());
+        let known = topology.topics.get(&*place.0).and_then(|topic| topic.partitions.get(&place.1));
+        if let Some((leader, epoch)) = known.and_then(|known| Some((known.leader?, known.leader_epoch))) {
+            by_leader.entry(leader).or_default().push((place.clone(), epoch));
         }
     }
     let answers =
@@ -55,7 +57,7 @@ pub(crate) async fn ends(
 async fn ask(
     cluster: &Cluster,
     leader: i32,
-    places: Vec<Place>,
+    places: Vec<(Place, i32)>,
     at: At,
 ) -> Result<Vec<(Place, i64)>, LinkError> {
     let (timestamp, replica) = match at {
@@ -63,18 +65,17 @@ async fn ask(
         At::End => (-1, -1),
         At::LogEnd => (-1, -2),
     };
-    let partition = |(index, ()): &(i32, ())| {
+    let partition = |(index, leader_epoch): &(i32, i32)| {
         ListOffsetsPartition::default()
             .with_partition_index(*index)
-            .with_current_leader_epoch(-1)
+            .with_current_leader_epoch(*leader_epoch)
             .with_timestamp(timestamp)
     };
-    let topics =
-        by_topic(places.into_iter().map(|place| (place, ()))).into_iter().map(|(topic, partitions)| {
-            ListOffsetsTopic::default()
-                .with_name(topic_name(&topic))
-                .with_partitions(partitions.iter().map(partition).collect())
-        });
+    let topics = by_topic(places).into_iter().map(|(topic, partitions)| {
+        ListOffsetsTopic::default()
+            .with_name(topic_name(&topic))
+            .with_partitions(partitions.iter().map(partition).collect())
+    });
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(replica)).with_topics(topics.collect());
     let answer = cluster.broker(leader).await?.call(&request, WITHIN).await?;

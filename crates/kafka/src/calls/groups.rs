@@ -1,5 +1,6 @@
-//! Consumer groups: which there are, and making one of the newer kind.
+//! Lists consumer groups, and creates groups of the newer protocol.
 
+use super::commits::noticed;
 use super::{WITHIN, text, topic_name};
 use crate::link::{Cluster, Coordinating, LinkError};
 use futures::future::join_all;
@@ -8,23 +9,27 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, ListGroup
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// A group as a broker lists it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Listed {
-    /// Of the newer kind, whose members the broker assigns (KIP-848).
-    pub(crate) is_consumer: bool,
-    /// Nobody takes part in it at the moment.
-    pub(crate) is_empty: bool,
+/// The protocol of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GroupKind {
+    /// Its members agree on their partitions.
+    Classic,
+    /// The broker assigns partitions (KIP-848).
+    Consumer,
+    /// Consumers share partitions, and acknowledge each record (KIP-932).
+    Share,
+    /// The broker assigns the tasks of a Kafka Streams application (KIP-1071).
+    Streams,
 }
 
-/// All groups of a cluster with offsets of topics: each broker lists those that it coordinates.
+/// Lists all groups that have offsets.
 ///
 /// # Errors
-/// Those of the link: a list that lacks a broker's groups would look as if they were gone.
+/// Those of the link. A list without the groups of one broker would look as if they were deleted.
 pub(crate) async fn groups(
     cluster: &Cluster,
     brokers: impl Iterator<Item = i32>,
-) -> Result<BTreeMap<String, Listed>, LinkError> {
+) -> Result<BTreeMap<String, GroupKind>, LinkError> {
     let ask = |broker| async move {
         let answer = cluster.broker(broker).await?.call(&ListGroupsRequest::default(), WITHIN).await?;
         LinkError::check_right(answer.error_code, "listing groups", "Describe on cluster")?;
@@ -33,25 +38,32 @@ pub(crate) async fn groups(
     let mut found = BTreeMap::new();
     for listed in join_all(brokers.map(ask)).await {
         for group in listed? {
-            // Connect's workers and schema registries coordinate as groups too, but commit no offsets.
-            if !matches!(group.protocol_type.as_str(), "" | "consumer")
-                || group.group_type.as_str() == "share"
-            {
-                continue;
+            if let Some(kind) = GroupKind::of(&group.group_type, &group.protocol_type) {
+                found.insert(group.group_id.to_string(), kind);
             }
-            let is_consumer = group.group_type.eq_ignore_ascii_case("consumer");
-            let is_empty = matches!(group.group_state.as_str(), "Empty" | "Dead" | "");
-            found.insert(group.group_id.to_string(), Listed { is_consumer, is_empty });
         }
     }
     Ok(found)
 }
 
-/// Makes a group of the newer kind, by joining and leaving at once: a member of such a group that comes over finds no
-/// group otherwise, and dies.
+impl GroupKind {
+    /// The kind of a group that a broker lists with these words. Older brokers have no word for the type.
+    fn of(group_type: &str, protocol_type: &str) -> Option<GroupKind> {
+        match group_type.to_ascii_lowercase().as_str() {
+            "consumer" => Some(GroupKind::Consumer),
+            "share" => Some(GroupKind::Share),
+            "streams" => Some(GroupKind::Streams),
+            // Connect workers and schema registries also use groups to coordinate, but commit no offsets.
+            _ => matches!(protocol_type, "" | "consumer").then_some(GroupKind::Classic),
+        }
+    }
+}
+
+/// Creates a group of the newer protocol by joining and leaving it. A consumer that moves here from the other
+/// cluster fails if its group does not exist.
 ///
 /// # Errors
-/// Those of the link, and a cluster that is too old for such groups.
+/// Those of the link; a cluster that is too old for such groups.
 pub(crate) async fn create_consumer_group(
     cluster: &Cluster,
     group: &str,
@@ -59,14 +71,6 @@ pub(crate) async fn create_consumer_group(
 ) -> Result<(), LinkError> {
     let connection = cluster.coordinator(Coordinating::Group, group).await?;
     let member = Uuid::from_u128(rand::random()).to_string();
-    let check = |code| {
-        // To name a topic as what it reads takes a right as well.
-        let right = match ResponseError::try_from_code(code) {
-            Some(ResponseError::TopicAuthorizationFailed) => format!("Describe on topic {topic}"),
-            _ => format!("Read on group {group}"),
-        };
-        LinkError::check_right(code, format!("making group {group}"), &right)
-    };
     let join = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_member_id(text(&member))
@@ -75,7 +79,7 @@ pub(crate) async fn create_consumer_group(
         .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
         .with_topic_partitions(Some(Vec::new()));
     let joined = connection.call(&join, WITHIN).await?;
-    check(joined.error_code)?;
+    check_joined(cluster, joined.error_code, group, topic)?;
     let member = joined.member_id.unwrap_or_else(|| text(&member));
     let leave = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
@@ -85,5 +89,31 @@ pub(crate) async fn create_consumer_group(
         .with_subscribed_topic_names(None)
         .with_topic_partitions(None);
     let left = connection.call(&leave, WITHIN).await?;
-    check(left.error_code)
+    check_joined(cluster, left.error_code, group, topic)
+}
+
+/// Names the missing right. Naming a subscribed topic requires a right on that topic as well.
+fn check_joined(cluster: &Cluster, code: i16, group: &str, topic: &str) -> Result<(), LinkError> {
+    let right = match ResponseError::try_from_code(code) {
+        Some(ResponseError::TopicAuthorizationFailed) => format!("Describe on topic {topic}"),
+        _ => format!("Read on group {group}"),
+    };
+    noticed(cluster, group, LinkError::check_right(code, format!("making group {group}"), &right))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_that_only_coordinate_have_no_offsets() {
+        let kind = |(group_type, protocol_type)| GroupKind::of(group_type, protocol_type);
+        assert_eq!(kind(("", "consumer")), Some(GroupKind::Classic));
+        // An admin client committed its offsets.
+        assert_eq!(kind(("classic", "")), Some(GroupKind::Classic));
+        assert_eq!(kind(("Consumer", "consumer")), Some(GroupKind::Consumer));
+        assert_eq!(kind(("share", "share")), Some(GroupKind::Share));
+        assert_eq!(kind(("streams", "streams")), Some(GroupKind::Streams));
+        assert_eq!(kind(("classic", "connect")), None);
+    }
 }

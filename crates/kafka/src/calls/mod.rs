@@ -1,5 +1,6 @@
-//! Questions and changes that take one request to one broker each, grouped by who leads or coordinates.
+//! Requests that each go to one broker: the leader of a partition, a coordinator or the controller.
 
+mod acl;
 mod acls;
 mod commits;
 mod ends;
@@ -9,10 +10,13 @@ mod producer;
 mod reader;
 mod trim;
 
+#[cfg(test)]
+pub(crate) use acl::tests::acl;
+pub(crate) use acl::{Acl, acls, create_acls};
 pub(crate) use acls::{Pattern, WriteAcls, allow_write, deny_write};
 pub(crate) use commits::{Committed, commit, committed};
 pub(crate) use ends::{At, ends};
-pub(crate) use groups::{Listed, create_consumer_group, groups};
+pub(crate) use groups::{GroupKind, create_consumer_group, groups};
 pub(crate) use permitted::permitted;
 pub(crate) use producer::{init_producer, is_superseded, renew_producer};
 pub(crate) use reader::{ReadError, Reader};
@@ -27,7 +31,7 @@ use std::time::Duration;
 /// A partition of a topic.
 pub(crate) type Place = (Arc<str>, i32);
 
-/// How long one such request may take.
+/// The time limit of one such request.
 pub(crate) const WITHIN: Duration = Duration::from_secs(15);
 
 pub(crate) fn text(text: &str) -> StrBytes {
@@ -38,7 +42,7 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// Partitions by topic, as requests want them.
+/// Groups partitions by topic, as requests need them.
 fn by_topic<T: Clone>(places: impl IntoIterator<Item = (Place, T)>) -> BTreeMap<Arc<str>, Vec<(i32, T)>> {
     let mut topics: BTreeMap<Arc<str>, Vec<(i32, T)>> = BTreeMap::new();
     for ((topic, partition), value) in places {

@@ -1,4 +1,5 @@
-//! What a user may do on topics, by the broker's own word (KIP-430), so that nothing has to be tried.
+//! Which operations a user may do on topics, as the broker reports them (KIP-430). No trial request is
+//! needed.
 
 use super::topic_name;
 use crate::link::{Connection, LinkError};
@@ -10,13 +11,13 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Permitted {
     pub(crate) topic: String,
-    /// The protocol's error for it; zero is none.
+    /// The protocol's error code, 0 for none.
     pub(crate) error: i16,
-    /// A bit for each `AclOperation`; none where the broker does not say.
+    /// A bit for each `AclOperation`. None if the broker does not report them.
     pub(crate) operations: Option<i32>,
 }
 
-/// Asks the broker at the other end.
+/// Asks the broker of this connection.
 ///
 /// # Errors
 /// Those of the link.

@@ -1,4 +1,4 @@
-//! A producer id of the mirror's own.
+//! The producer id of the mirror.
 
 use super::{WITHIN, text};
 use crate::batch::Producer;
@@ -6,8 +6,8 @@ use crate::link::{Cluster, Coordinating, LinkError};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalId};
 
-/// Asks the cluster for the producer of this transactional id, in a new epoch: from the first batch of that epoch on,
-/// a partition refuses those of earlier ones. No transaction is ever begun.
+/// Gets the producer of this transactional id with a new epoch. From the first batch of that epoch on, a
+/// partition refuses batches of earlier epochs. The mirror never begins a transaction.
 ///
 /// # Errors
 /// Those of the link; transient while the coordinator is not ready.
@@ -15,7 +15,8 @@ pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> 
     ask(cluster, transactional_id, Producer { id: -1, epoch: -1 }).await
 }
 
-/// The same, unless somebody else asked since `last` was given: then it is refused (KIP-360), see [`is_superseded`].
+/// Does the same, unless another mirror got a newer epoch since `last`. Then the coordinator refuses
+/// (KIP-360), see [`is_superseded`].
 ///
 /// # Errors
 /// Those of the link; transient while the coordinator is not ready.
@@ -27,7 +28,7 @@ pub(crate) async fn renew_producer(
     ask(cluster, transactional_id, last).await
 }
 
-/// Whether a producer is not renewed because there is a newer one.
+/// Whether the coordinator refused because there is a newer producer.
 pub(crate) fn is_superseded(error: &LinkError) -> bool {
     matches!(error.api(), Some(ResponseError::ProducerFenced | ResponseError::InvalidProducerEpoch))
 }

@@ -1,4 +1,4 @@
-//! Reads the batches of one partition from an offset on, one answer at a time.
+//! Reads the batches of one partition from an offset on, one fetch at a time.
 
 use super::{Place, WITHIN};
 use crate::batch::{self, Aborted, BadBatch, Header};
@@ -9,13 +9,13 @@ use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How much one answer may bring.
+/// The most bytes of one fetch response.
 const ANSWER_BYTES: i32 = 1 << 20;
 
-/// The least pause after an answer without the partition.
+/// The shortest pause after a response without the partition.
 const THROTTLED_MIN: Duration = Duration::from_millis(100);
 
-/// Where the reader stopped.
+/// Why the reader stopped.
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Link(LinkError),
@@ -36,9 +36,10 @@ pub(crate) struct Reader<'a> {
     offset: i64,
     rest: BytesMut,
     next: Option<(Header, Bytes)>,
-    /// Where only what is committed is read: which transactions were not.
+    /// The aborted transactions, if only committed records are read.
     aborted: Option<Aborted>,
     hidden: bool,
+    drops_keyless: bool,
     answer_bytes: i32,
 }
 
@@ -53,26 +54,32 @@ impl<'a> Reader<'a> {
             next: None,
             aborted: None,
             hidden: false,
+            drops_keyless: false,
             answer_bytes: ANSWER_BYTES,
         }
     }
 
-    /// Asks for a single batch at a time: a broker gives one, however long it is.
+    /// Fetches one batch at a time. A broker returns one batch, however large it is.
     pub(crate) fn batchwise(self) -> Reader<'a> {
         Reader { answer_bytes: 1, ..self }
     }
 
-    /// Reads no further than what is committed, and knows what was aborted.
+    /// Leaves out records without a key, as Kafka's cleaner does.
+    pub(crate) fn without_keyless(self) -> Reader<'a> {
+        Reader { drops_keyless: true, ..self }
+    }
+
+    /// Reads only committed records, and knows which transactions were aborted.
     pub(crate) fn committed(self) -> Reader<'a> {
         Reader { aborted: Some(Aborted::default()), ..self }
     }
 
-    /// Whether the batch at the position is of a transaction that was aborted.
+    /// Whether the batch at the position belongs to an aborted transaction.
     pub(crate) fn is_hidden(&self) -> bool {
         self.hidden
     }
 
-    /// The batch at the position; none when the log ends there for now.
+    /// The batch at the position. None at the current end of the log.
     pub(crate) async fn peek(&mut self) -> Result<Option<&(Header, Bytes)>, ReadError> {
         if self.next.is_none() {
             self.next = self.read().await?;
@@ -80,7 +87,7 @@ impl<'a> Reader<'a> {
         Ok(self.next.as_ref())
     }
 
-    /// Goes past the batch at the position.
+    /// Moves past the batch at the position.
     pub(crate) fn advance(&mut self) {
         if let Some((header, _)) = self.next.take() {
             self.offset = header.end();
@@ -95,6 +102,11 @@ impl<'a> Reader<'a> {
                 batch::verify(&bytes).map_err(bad)?;
                 self.hidden = self.aborted.as_mut().is_some_and(|aborted| aborted.covers(&header));
                 if header.end() > self.offset {
+                    let (header, bytes) = if self.drops_keyless {
+                        batch::drop_keyless(header, bytes).map_err(bad)?
+                    } else {
+                        (header, bytes)
+                    };
                     return Ok(Some((header, bytes.freeze())));
                 }
                 continue;
@@ -114,8 +126,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// What the broker has from the position on. One whose quota is used up says nothing of the partition, which does not
-    /// mean that there is nothing.
+    /// Fetches from the position on. A broker whose quota is used up leaves the partition out of its
+    /// response, so the reader asks again: there may be records.
     async fn fetch(&self) -> Result<(BytesMut, Vec<(i64, i64)>), LinkError> {
         loop {
             let answer = self.ask().await?;

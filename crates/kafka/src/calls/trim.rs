@@ -1,29 +1,34 @@
-//! Deleting from the beginning of logs.
+//! Deletes records from the beginning of a log.
 
-use super::{Place, WITHIN, topic_name};
+use super::{Place, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
-/// Has a partition's log begin at `offset`.
+/// Deletes the records of partitions before an offset of each. All have the same leader.
 ///
 /// # Errors
-/// Those of the link, and the broker's refusal: a compacted topic deletes nothing.
+/// Those of the link; the broker's refusal, as for a compacted topic.
 pub(crate) async fn delete_records(
     cluster: &Cluster,
     leader: i32,
-    place: &Place,
-    offset: i64,
+    before: impl IntoIterator<Item = (Place, i64)>,
 ) -> Result<(), LinkError> {
-    let (topic, partition) = place;
-    let partition = DeleteRecordsPartition::default().with_partition_index(*partition).with_offset(offset);
-    let named = DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![named]).with_timeout_ms(10_000);
+    let partition = |(index, offset): (i32, i64)| {
+        DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset)
+    };
+    let topics = by_topic(before).into_iter().map(|(topic, partitions)| {
+        let partitions = partitions.into_iter().map(partition).collect();
+        DeleteRecordsTopic::default().with_name(topic_name(&topic)).with_partitions(partitions)
+    });
+    let request = DeleteRecordsRequest::default().with_topics(topics.collect()).with_timeout_ms(10_000);
     let answer = cluster.broker(leader).await?.call(&request, WITHIN).await?;
-    let results = answer.topics.into_iter().flat_map(|topic| topic.partitions);
-    for result in results {
-        let doing = format!("deleting records of {topic} below {offset}");
-        LinkError::check_right(result.error_code, doing, &format!("Delete on topic {topic}"))?;
+    for topic in answer.topics {
+        let name = topic.name.as_str();
+        for result in topic.partitions {
+            let doing = format!("deleting the first records of {name}-{}", result.partition_index);
+            LinkError::check_right(result.error_code, doing, &format!("Delete on topic {name}"))?;
+        }
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! The records that MirrorMaker 2 keeps, as its own schemas lay them out.
+//! Decodes the records that MirrorMaker 2 keeps about its progress.
 
 use bytes::Buf;
 
-/// Which offset of the source is which on the target.
+/// The offset of a record at the source that MirrorMaker 2 has copied to the target.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct OffsetSync {
     pub(super) topic: String,
@@ -10,7 +10,7 @@ pub(super) struct OffsetSync {
     pub(super) upstream: i64,
 }
 
-/// Which offset of a group is which on the target.
+/// The committed offset of a group at the source, and the matching offset on the target.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     pub(super) group: String,
@@ -31,7 +31,7 @@ impl OffsetSync {
 }
 
 impl Checkpoint {
-    /// Version 0, the only one there is.
+    /// Reads version 0, the only one that exists.
     pub(super) fn read(mut key: &[u8], mut value: &[u8]) -> Option<Checkpoint> {
         let group = string(&mut key)?;
         let topic = string(&mut key)?;
@@ -43,6 +43,12 @@ impl Checkpoint {
         let downstream = value.try_get_i64().ok()?;
         Some(Checkpoint { group, topic, partition, upstream, downstream })
     }
+}
+
+/// The alias of the cluster that holds a heartbeat, by the heartbeat's key. It names a source first.
+pub(super) fn alias_in_heartbeat(mut key: &[u8]) -> Option<String> {
+    let _source = string(&mut key)?;
+    string(&mut key)
 }
 
 fn string(bytes: &mut &[u8]) -> Option<String> {
@@ -58,7 +64,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_layouts_are_those_of_mirror_maker() {
+    fn records_of_mirror_maker_2_are_decoded() {
         let key = b"\x00\x01t\x00\x00\x00\x03";
         let value = b"\x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x00\x00\x00\x00\x07";
         let expected = OffsetSync { topic: "t".into(), partition: 3, upstream: 9 };
@@ -68,13 +74,15 @@ mod tests {
         let (group, topic) = ("g".into(), "t".into());
         let expected = Checkpoint { group, topic, partition: 3, upstream: 9, downstream: 7 };
         assert_eq!(Checkpoint::read(key, value), Some(expected));
+        assert_eq!(alias_in_heartbeat(b"\x00\x01a\x00\x04west"), Some("west".into()));
     }
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_bad(key in proptest::collection::vec(any::<u8>(), 0..40), value in proptest::collection::vec(any::<u8>(), 0..40)) {
+        fn no_bytes_cause_a_panic(key in proptest::collection::vec(any::<u8>(), 0..40), value in proptest::collection::vec(any::<u8>(), 0..40)) {
             let _ = OffsetSync::read(&key, &value);
             let _ = Checkpoint::read(&key, &value);
+            let _ = alias_in_heartbeat(&key);
         }
     }
 }

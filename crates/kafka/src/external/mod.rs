@@ -1,8 +1,12 @@
-//! A mirror that is not ours: what MirrorMaker 2 writes down about itself, read.
+//! Reads the progress of MirrorMaker 2, for groups that Primacy does not mirror itself.
 //!
-//! MirrorMaker 2 keeps a topic of offset syncs at the source (which offset of the source is which on the target) and one
-//! of checkpoints on the target (which offset of a group is which there). It writes a sync only now and then, by
-//! default once a partition moved by 100 records, so the lag that follows from it is an upper bound, and said to be one.
+//! MirrorMaker 2 keeps a topic of offset syncs at the source: pairs of a source offset and its target offset.
+//! On the target it keeps a topic of checkpoints: the same pairs for the offsets of consumer groups. By
+//! default it writes a sync only after a partition has moved by 100 records. The lag computed from syncs is
+//! therefore an upper bound.
+//!
+//! The names of these topics hold MirrorMaker's alias of the other cluster. There may be several, for several
+//! standbys. The heartbeats on a cluster tell its alias.
 
 mod messages;
 
@@ -10,46 +14,53 @@ use crate::batch;
 use crate::calls::{At, Place, ReadError, Reader, ends};
 use crate::link::{Cluster, LinkError, Topology, Wanted};
 use crate::{ClusterAccess, Patterns};
-use messages::{Checkpoint, OffsetSync};
+use messages::{Checkpoint, OffsetSync, alias_in_heartbeat};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What is asked about.
+/// The names of MirrorMaker's topics. The alias of the other cluster comes in between.
+const SYNCS: (&str, &str) = ("mm2-offset-syncs.", ".internal");
+const CHECKPOINTS: &str = ".checkpoints.internal";
+
+/// On each cluster MirrorMaker 2 writes heartbeats, with the aliases of both clusters.
+const HEARTBEATS: &str = "heartbeats";
+
+/// The clusters and topics to report on.
 #[derive(Clone, Debug)]
 pub struct ExternalPlan {
-    /// Where records come from.
+    /// The cluster that records come from.
     pub source: ClusterAccess,
-    /// Where they go.
+    /// The cluster that records go to.
     pub target: ClusterAccess,
-    /// The topics that matter, by their names at the source.
+    /// The topics to report on, by their names at the source.
     pub topics: Patterns,
-    /// What the mirror calls the target, where it writes to several; else the only topic of offset syncs is taken.
-    pub target_alias: Option<String>,
-    /// What it calls the source; likewise.
-    pub source_alias: Option<String>,
+    /// The name of the source. It counts as MirrorMaker's alias if there are no heartbeats.
+    pub source_name: String,
+    /// The same for the target.
+    pub target_name: String,
 }
 
-/// What a mirror of others has done.
+/// The progress of MirrorMaker 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExternalStatus {
     /// By topic and partition of the source.
     pub partitions: BTreeMap<(String, i32), ExternalPartition>,
-    /// Groups and the partitions that it has checkpoints of.
+    /// The offsets of each group that has checkpoints, by topic and partition.
     pub groups: BTreeMap<String, BTreeMap<(String, i32), ExternalOffset>>,
 }
 
-/// A partition as that mirror sees it.
+/// The progress in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExternalPartition {
     /// Where the source's log ends.
     pub source_end: i64,
-    /// The last offset of the source that is known to be on the target; none before the first sync.
+    /// The last source offset that is known to be on the target. None before the first sync.
     pub synced: Option<i64>,
-    /// Records that the target may lack, at most.
+    /// The most records that the target may lack.
     pub lag_records_max: u64,
 }
 
-/// A group's offset on both sides.
+/// A group's offset on both clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExternalOffset {
     /// At the source.
@@ -58,46 +69,61 @@ pub struct ExternalOffset {
     pub target: i64,
 }
 
-/// A watch over a mirror of others. Each look reads what was written since the last one.
+/// Follows MirrorMaker 2. Each [`External::look`] reads what was written since the last one.
 pub struct External {
     plan: ExternalPlan,
     source: Cluster,
     target: Cluster,
+    /// The topics of offset syncs and of checkpoints.
+    topics: (String, Option<String>),
     syncs: Journal,
     checkpoints: Journal,
     status: ExternalStatus,
 }
 
-/// How far a topic of the mirror is read.
+/// How far each partition of a topic has been read.
 #[derive(Default)]
 struct Journal {
     read: BTreeMap<Place, i64>,
 }
 
 impl External {
-    /// Opens nothing yet.
+    /// Opens no connection yet.
     ///
     /// # Errors
-    /// Certificates that cannot be read, and no bootstrap address.
+    /// A cluster without a bootstrap address.
     pub fn new(plan: ExternalPlan) -> Result<External, LinkError> {
         let source = Cluster::new(plan.source.clone())?;
         let target = Cluster::new(plan.target.clone())?;
-        let (syncs, checkpoints) = (Journal::default(), Journal::default());
-        Ok(External { plan, source, target, syncs, checkpoints, status: ExternalStatus::default() })
+        Ok(External {
+            plan,
+            source,
+            target,
+            topics: Default::default(),
+            syncs: Journal::default(),
+            checkpoints: Journal::default(),
+            status: ExternalStatus::default(),
+        })
     }
 
     /// Reads what is new.
     ///
     /// # Errors
-    /// Those of the link; no topic of offset syncs, or several and no alias to choose by.
+    /// Those of the link; no topic of offset syncs; several topics, and no hint which of them is meant.
     pub async fn look(&mut self) -> Result<&ExternalStatus, LinkError> {
         let (source, target) =
             tokio::try_join!(self.source.topology(Wanted::All), self.target.topology(Wanted::All))?;
-        let syncs = choose(&source, "mm2-offset-syncs.", ".internal", self.plan.target_alias.as_deref())?;
+        let found = self.find(&source, &target).await?;
+        if found != self.topics {
+            // MirrorMaker 2 has created them one after the other.
+            let (syncs, checkpoints) = (Journal::default(), Journal::default());
+            let status = ExternalStatus::default();
+            (self.topics, self.syncs, self.checkpoints, self.status) = (found, syncs, checkpoints, status);
+        }
         let topics = &self.plan.topics;
         let partitions = &mut self.status.partitions;
         self.syncs
-            .read(&self.source, &source, &syncs, |key, value| {
+            .read(&self.source, &source, &self.topics.0, |key, value| {
                 let Some(sync) = OffsetSync::read(key, value).filter(|s| topics.match_topic(&s.topic)) else {
                     return;
                 };
@@ -110,11 +136,10 @@ impl External {
                 known.synced = Some(sync.upstream);
             })
             .await?;
-        // Without groups that are copied there are no checkpoints.
-        if let Ok(topic) = choose(&target, "", ".checkpoints.internal", self.plan.source_alias.as_deref()) {
+        if let Some(topic) = &self.topics.1 {
             let groups = &mut self.status.groups;
             self.checkpoints
-                .read(&self.target, &target, &topic, |key, value| {
+                .read(&self.target, &target, topic, |key, value| {
                     let Some(found) = Checkpoint::read(key, value) else { return };
                     let offset = ExternalOffset { source: found.upstream, target: found.downstream };
                     groups.entry(found.group).or_default().insert((found.topic, found.partition), offset);
@@ -123,6 +148,30 @@ impl External {
         }
         self.measure(&source).await?;
         Ok(&self.status)
+    }
+
+    /// The topics of offset syncs and of checkpoints. If MirrorMaker 2 copies no groups, there are no
+    /// checkpoints.
+    async fn find(
+        &self,
+        source: &Topology,
+        target: &Topology,
+    ) -> Result<(String, Option<String>), LinkError> {
+        let (before, after) = SYNCS;
+        let alias_of_target = alias(&self.target, target).await?;
+        let syncs =
+            choose(&named(source, before, after), alias_of_target.as_deref(), &self.plan.target_name)?;
+        let alias_of_source = alias(&self.source, source).await?;
+        let checkpoints =
+            choose(&named(target, "", CHECKPOINTS), alias_of_source.as_deref(), &self.plan.source_name)?;
+        let syncs = syncs.ok_or_else(|| {
+            let alias = alias_of_target.as_deref().unwrap_or("ALIAS");
+            LinkError::Configuration(format!(
+                "there is no topic {before}{alias}{after}: MirrorMaker 2 does not run, or keeps it on the other \
+                 cluster (offset-syncs.topic.location)"
+            ))
+        })?;
+        Ok((syncs, checkpoints))
     }
 
     async fn measure(&mut self, source: &Topology) -> Result<(), LinkError> {
@@ -142,7 +191,7 @@ impl External {
                 .entry((place.0.to_string(), place.1))
                 .or_insert(ExternalPartition { source_end: end, synced: None, lag_records_max: 0 });
             known.source_end = end;
-            // The synced offset itself is on the target.
+            // The record at the synced offset is already on the target.
             let from = known.synced.map_or(start, |synced| synced + 1);
             known.lag_records_max = (end - from).max(0).unsigned_abs();
         }
@@ -150,23 +199,52 @@ impl External {
     }
 }
 
-/// The one topic between these two, or that of the alias.
-fn choose(topology: &Topology, before: &str, after: &str, alias: Option<&str>) -> Result<String, LinkError> {
-    let of = |name: &str| name.strip_prefix(before)?.strip_suffix(after).map(str::to_owned);
-    let found: Vec<(&String, String)> =
-        topology.topics.keys().filter_map(|name| Some((name, of(name)?))).collect();
-    let mut chosen = found.iter().filter(|(_, named)| alias.is_none_or(|alias| alias == named));
-    match (chosen.next(), chosen.next()) {
-        (Some((name, _)), None) => Ok((*name).clone()),
-        (None, _) => Err(LinkError::Configuration(format!(
-            "there is no topic {before}ALIAS{after}: MirrorMaker 2 does not run, or keeps it on the other cluster \
-             (offset-syncs.topic.location)"
-        ))),
-        (Some(_), Some(_)) => {
-            let aliases: Vec<_> = found.into_iter().map(|(_, alias)| alias).collect();
-            Err(LinkError::Configuration(format!("say which alias is meant: {}", aliases.join(", "))))
-        }
+/// The topics whose names have an alias between this prefix and suffix, by alias.
+fn named(topology: &Topology, before: &str, after: &str) -> BTreeMap<String, String> {
+    let of = |name: &String| Some((name.strip_prefix(before)?.strip_suffix(after)?.to_owned(), name.clone()));
+    topology.topics.keys().filter_map(of).collect()
+}
+
+/// Chooses the topic of a cluster: the one with its alias. If that is not known, the only topic, or the one
+/// with the cluster's name.
+fn choose(
+    named: &BTreeMap<String, String>,
+    alias: Option<&str>,
+    name: &str,
+) -> Result<Option<String>, LinkError> {
+    if let Some(alias) = alias {
+        return Ok(named.get(alias).cloned());
     }
+    let only = named.values().next().filter(|_| named.len() == 1);
+    let chosen = only.or_else(|| named.get(name));
+    if chosen.is_none() && !named.is_empty() {
+        let aliases: Vec<_> = named.keys().map(String::as_str).collect();
+        return Err(LinkError::Configuration(format!(
+            "MirrorMaker 2 knows the clusters {}, and it is not known which of them is {name}: let it write \
+             heartbeats (emit.heartbeats.enabled) and give our user Read on topic {HEARTBEATS}, or name the member \
+             like the alias",
+            aliases.join(", ")
+        )));
+    }
+    Ok(chosen.cloned())
+}
+
+/// MirrorMaker's alias of a cluster, according to the last heartbeat there.
+async fn alias(cluster: &Cluster, topology: &Topology) -> Result<Option<String>, LinkError> {
+    let Some(leader) = topology.leader(HEARTBEATS, 0) else { return Ok(None) };
+    let place: Place = (HEARTBEATS.into(), 0);
+    let end = ends(cluster, topology, std::slice::from_ref(&place), At::End).await?;
+    let last = end.get(&place).map_or(0, |end| end - 1).max(0);
+    let mut reader = Reader::new(cluster, leader, &place, last);
+    let (header, bytes) = match reader.peek().await {
+        Ok(Some(found)) => found,
+        Ok(None) => return Ok(None),
+        // The names of the clusters may be enough.
+        Err(ReadError::Link(e)) if e.is_refused_right() => return Ok(None),
+        Err(e) => return Err(described(HEARTBEATS, e)),
+    };
+    let keys = batch::records(header, bytes).unwrap_or_default().into_iter().filter_map(|(key, _)| key);
+    Ok(keys.last().and_then(|key| alias_in_heartbeat(&key)))
 }
 
 impl Journal {
@@ -222,12 +300,17 @@ mod tests {
     }
 
     #[test]
-    fn the_only_topic_is_taken_and_an_alias_chooses_among_several() {
-        let choose = |names: &[&str], alias| choose(&with(names), "mm2-offset-syncs.", ".internal", alias);
-        let (b, c) = ("mm2-offset-syncs.b.internal", "mm2-offset-syncs.c.internal");
-        assert_eq!(choose(&["orders", b], None).unwrap(), b);
-        assert_eq!(choose(&[b, c], Some("c")).unwrap(), c);
-        assert!(choose(&[b, c], None).unwrap_err().to_string().contains("b, c"));
-        assert!(choose(&["orders"], None).unwrap_err().to_string().contains("does not run"));
+    fn the_only_topic_is_taken_and_an_alias_or_a_name_chooses_among_several() {
+        let choose = |names: &[&str], alias| choose(&named(&with(names), SYNCS.0, SYNCS.1), alias, "west");
+        let of = |alias: &str| format!("mm2-offset-syncs.{alias}.internal");
+        let (b, c, west) = (&*of("b"), &*of("c"), &*of("west"));
+        assert_eq!(choose(&["orders", b], None).unwrap().as_deref(), Some(b));
+        assert_eq!(choose(&[b, c, west], Some("c")).unwrap().as_deref(), Some(c));
+        // The other one belongs to another standby.
+        assert_eq!(choose(&[b], Some("c")).unwrap(), None);
+        assert_eq!(choose(&[b, c, west], None).unwrap().as_deref(), Some(west));
+        let told = choose(&[b, c], None).unwrap_err().to_string();
+        assert!(told.contains("the clusters b, c") && told.contains("emit.heartbeats.enabled"), "{told}");
+        assert_eq!(choose(&["orders"], None).unwrap(), None);
     }
 }

@@ -1,30 +1,37 @@
-//! A cluster behind its bootstrap addresses: connections are opened when they are asked for and kept while they live.
+//! A client of one cluster. Its connections open on demand and stay open.
 //!
-//! Nothing here retries: who asks knows how long it may take and what a second attempt means.
+//! Nothing here retries: only the caller knows how long a request may take and whether it may be repeated.
+
+mod compare;
 
 use super::connection::Connection;
 use super::dial;
 use super::error::LinkError;
 use super::topology::{self, Topology, Wanted};
 use crate::ClusterAccess;
+use compare::Compared;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-/// How long opening a connection may take, login included.
+/// The time limit for opening a connection, login included.
 const OPEN: Duration = Duration::from_secs(10);
 
-/// How long a question about the cluster may take.
+/// The time limit for a request about the cluster.
 const ASK: Duration = Duration::from_secs(10);
 
-/// What a connection carries: answers come in order, so a long fetch must not stand before a short question.
+/// The traffic that a connection carries. Responses come in order, so a long fetch must not delay a short
+/// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Questions and changes.
+    /// Short requests and changes.
     Control,
-    /// Records from the cluster; several of them, by number.
+    /// Questions whose answer is compared with that of another broker.
+    Compare,
+    /// Records from the cluster. There may be several such connections, told apart by number.
     Fetch(u8),
     /// Records to the cluster.
     Produce,
@@ -32,7 +39,7 @@ pub enum Lane {
     Offsets,
 }
 
-/// What a coordinator is asked for.
+/// What a coordinator coordinates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Coordinating {
     /// A consumer group.
@@ -41,7 +48,7 @@ pub enum Coordinating {
     Transaction,
 }
 
-/// A cluster that can be asked. Cheap to clone; clones share connections.
+/// A client of one cluster. Cheap to clone; clones share connections.
 #[derive(Clone)]
 pub struct Cluster {
     shared: Arc<Shared>,
@@ -55,19 +62,20 @@ struct Shared {
 #[derive(Default)]
 struct Known {
     addresses: BTreeMap<i32, String>,
-    controller: Option<i32>,
     connections: BTreeMap<(i32, Lane), Arc<Connection>>,
+    /// The connection for questions that any broker can answer.
     entry: Option<Arc<Connection>>,
-    /// The address to look for the next entry at first.
-    better: Option<String>,
+    /// How many addresses to pass over when `entry` is opened.
+    turn: usize,
     coordinators: BTreeMap<(Coordinating, String), i32>,
+    compared: Compared,
 }
 
 impl Cluster {
-    /// Opens nothing yet.
+    /// Opens no connection yet.
     ///
     /// # Errors
-    /// No bootstrap address.
+    /// An access without a bootstrap address.
     pub fn new(access: ClusterAccess) -> Result<Cluster, LinkError> {
         if access.bootstrap.is_empty() {
             return Err(LinkError::Configuration("a cluster needs a bootstrap address".into()));
@@ -76,64 +84,95 @@ impl Cluster {
         Ok(Cluster { shared: Arc::new(shared) })
     }
 
-    /// Asks the cluster about itself.
+    /// Asks the cluster for its brokers and topics. The answer about all topics is the newest of several
+    /// brokers.
     ///
     /// # Errors
-    /// Those of the link.
+    /// Those of the link; [`LinkError::Outdated`] if only brokers answer that are cut off from the others.
     pub async fn topology(&self, wanted: Wanted<'_>) -> Result<Topology, LinkError> {
-        let connection = self.any().await?;
-        let topology = topology::read(connection.call(&topology::request(wanted), ASK).await?)?;
+        let topology = match wanted {
+            Wanted::All => self.newest().await?.1,
+            Wanted::Named(_) | Wanted::None => ask(&*self.any().await?, wanted, ASK).await?,
+        };
         self.learn(&topology);
         Ok(topology)
     }
 
-    /// Takes over where brokers are from somebody who asked as another user.
+    /// Learns the addresses of brokers from a topology that another user's client has read.
     pub(crate) fn learn(&self, topology: &Topology) {
         let mut known = self.known();
         known.addresses = topology.brokers.iter().map(|(id, b)| (*id, b.address.clone())).collect();
-        known.controller = topology.controller;
         let Known { addresses, connections, .. } = &mut *known;
         connections.retain(|(id, _), c| addresses.get(id).is_some_and(|a| a == c.address()));
     }
 
-    /// A connection to any broker.
+    /// A connection to any broker. After the first answer about all topics, a broker that is cut off does not
+    /// count.
     ///
     /// # Errors
-    /// The last of the errors, when none answers.
+    /// The error of the last address, when no broker answers; [`LinkError::Outdated`].
     pub async fn any(&self) -> Result<Arc<Connection>, LinkError> {
-        let (entry, known) = {
+        let compares = {
             let known = self.known();
-            (known.entry.clone(), known.addresses.values().cloned().collect::<Vec<_>>())
+            known.open_entry().is_none() && known.compared.has_answers()
         };
-        if let Some(entry) = entry.filter(|c| !c.is_closed()) {
+        if compares { self.newest().await.map(|(entry, _)| entry) } else { self.entry().await }
+    }
+
+    /// Asks one broker whether the cluster answers, with a single short request. Nothing is compared, so a
+    /// broker that is cut off counts until the next question about all topics.
+    ///
+    /// # Errors
+    /// As [`Cluster::any`].
+    pub(crate) async fn greet(&self) -> Result<(Arc<Connection>, Topology), LinkError> {
+        let outdated = self.known().compared.outdated.clone();
+        if let Some(outdated) = outdated {
+            return Err(outdated);
+        }
+        let entry = self.entry().await?;
+        let topology = ask(&entry, Wanted::None, ASK).await?;
+        Ok((entry, topology))
+    }
+
+    async fn entry(&self) -> Result<Arc<Connection>, LinkError> {
+        let open = self.known().open_entry();
+        if let Some(entry) = open {
             return Ok(entry);
         }
+        let entry = self.open_any().await?;
+        self.known().entry = Some(entry.clone());
+        Ok(entry)
+    }
+
+    async fn open_any(&self) -> Result<Arc<Connection>, LinkError> {
+        let mut addresses = self.shared.access.bootstrap.clone();
+        {
+            let known = self.known();
+            addresses.extend(known.addresses.values().cloned());
+            let turn = known.turn % addresses.len();
+            addresses.rotate_left(turn);
+        }
         let mut failure = LinkError::Configuration("a cluster needs a bootstrap address".into());
-        let better = self.known().better.take();
-        for address in better.iter().chain(&self.shared.access.bootstrap).chain(&known) {
+        for address in &addresses {
             match self.open(address).await {
-                Ok(connection) => {
-                    self.known().entry = Some(connection.clone());
-                    return Ok(connection);
-                }
+                Ok(connection) => return Ok(connection),
                 Err(e) => failure = e,
             }
         }
         Err(failure)
     }
 
-    /// Has the cluster ask this broker about itself from now on: it knows of a change that the one asked so far does not, which may be
-    /// cut off from the others.
-    pub(crate) fn believe(&self, broker: i32) {
+    /// Asks another broker about the cluster from now on.
+    pub(crate) fn turn(&self) {
         let mut known = self.known();
-        known.better = known.addresses.get(&broker).cloned();
         known.entry = None;
+        known.turn += 1;
     }
 
-    /// A connection to one broker, for questions.
+    /// A connection to one broker, for short requests.
     ///
     /// # Errors
-    /// Those of the link, and a broker that the cluster does not know.
+    /// Those of the link; a broker that is not in the cluster.
     pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, LinkError> {
         self.lane(id, Lane::Control).await
     }
@@ -141,14 +180,19 @@ impl Cluster {
     /// A connection to one broker, for one kind of traffic.
     ///
     /// # Errors
-    /// Those of the link, and a broker that the cluster does not know.
+    /// Those of the link; a broker that is not in the cluster.
     pub async fn lane(&self, id: i32, lane: Lane) -> Result<Arc<Connection>, LinkError> {
+        if !self.known().addresses.contains_key(&id) {
+            self.topology(Wanted::None).await?;
+        }
+        self.reach(id, lane).await
+    }
+
+    /// Does the same for a broker whose address is known.
+    async fn reach(&self, id: i32, lane: Lane) -> Result<Arc<Connection>, LinkError> {
         let open = self.known().connections.get(&(id, lane)).cloned();
         if let Some(connection) = open.filter(|c| !c.is_closed()) {
             return Ok(connection);
-        }
-        if !self.known().addresses.contains_key(&id) {
-            self.topology(Wanted::None).await?;
         }
         let address = self.known().addresses.get(&id).cloned();
         let address =
@@ -158,7 +202,7 @@ impl Cluster {
         Ok(connection)
     }
 
-    /// A connection to the broker that carries out changes.
+    /// A connection to the controller, which executes changes.
     ///
     /// # Errors
     /// Those of the link.
@@ -173,7 +217,7 @@ impl Cluster {
     /// A connection to the broker that coordinates a group or a transactional id.
     ///
     /// # Errors
-    /// Those of the link; transient while the cluster still makes up its mind.
+    /// Those of the link; transient while the cluster has not chosen the coordinator.
     pub async fn coordinator(&self, kind: Coordinating, key: &str) -> Result<Arc<Connection>, LinkError> {
         let known = self.known().coordinators.get(&(kind, key.to_owned())).copied();
         let id = match known {
@@ -187,7 +231,7 @@ impl Cluster {
         connection
     }
 
-    /// Has the next call look for the coordinator again: the last one said that it is not, or ended.
+    /// Makes the next call look for the coordinator again, after the last one refused or ended.
     pub fn forget_coordinator(&self, kind: Coordinating, key: &str) {
         self.known().coordinators.remove(&(kind, key.to_owned()));
     }
@@ -214,6 +258,16 @@ impl Cluster {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.shared.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.known.lock()
     }
+}
+
+impl Known {
+    fn open_entry(&self) -> Option<Arc<Connection>> {
+        self.entry.clone().filter(|entry| !entry.is_closed())
+    }
+}
+
+async fn ask(connection: &Connection, wanted: Wanted<'_>, within: Duration) -> Result<Topology, LinkError> {
+    topology::read(connection.call(&topology::request(wanted), within).await?)
 }

@@ -1,38 +1,40 @@
-//! One connection to a broker: requests are written as they come, answers are matched in order.
+//! One connection to a broker. It writes requests as they come, and matches responses in order.
 //!
-//! The problem: an answer may be large, late, or not Kafka's at all, and a request whose answer never comes must not
-//! hold up its caller for ever. The idea: frames are bounded, each call has a deadline, and a connection on which a
-//! deadline passed is ended, because answers come in order and everything behind the late one is late too.
+//! The problem: a response may be large, late or not Kafka's protocol, and a missing response must not block
+//! its caller forever. The idea: frames have a size limit, and each call has a deadline. When a deadline
+//! passes, the connection ends: responses come in order, so every response behind the late one is late too.
 
 use super::error::LinkError;
 use super::guarded::Guarded;
+use super::login::{Login, Session};
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
+use parking_lot::Mutex;
 use primacy_core::Moment;
 use primacy_runtime::{Stream, Task};
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 
-/// The largest answer that is read. Larger ones are the sign of another protocol: "HTTP" read as a length is 1.2 GB.
+/// The largest response. A larger one is a sign of another protocol: "HTTP" read as a length is 1.2 GB.
 const FRAME_BYTES_MAX: usize = 128 << 20;
 
-/// The largest answer that is decoded as a whole: everything but records.
+/// The largest response that is decoded as a whole. Responses with records are not decoded as a whole.
 const DECODED_BYTES_MAX: usize = 32 << 20;
 
-/// Requests that wait to be written.
+/// The most requests that wait to be written.
 const QUEUED_MAX: usize = 64;
 
-/// Small reads and writes are gathered up to this many bytes; larger ones pass by the buffer.
+/// The size of the read and the write buffer. Larger reads and writes bypass them.
 const BUFFER_BYTES: usize = 32 << 10;
 
-/// The highest versions used of requests that would otherwise carry topic ids or batched keys, which the oldest
-/// supported broker lacks; everything else is bounded by the broker and the library alone.
+/// The highest versions to use of some requests. Later versions need topic ids or batched keys, which the
+/// oldest supported broker lacks. Every other request uses the highest version that broker and library share.
 const VERSIONS_MAX: [(ApiKey, i16); 8] = [
     (ApiKey::Metadata, 12),
     (ApiKey::ListOffsets, 6),
@@ -48,19 +50,21 @@ const VERSIONS_MAX: [(ApiKey, i16); 8] = [
 pub struct Connection {
     wire: Wire,
     versions: BTreeMap<i16, (i16, i16)>,
+    /// None where the listener requires no login.
+    login: Option<Login>,
 }
 
 impl Connection {
-    pub(super) fn new(wire: Wire, versions: BTreeMap<i16, (i16, i16)>) -> Connection {
-        Connection { wire, versions }
+    pub(super) fn new(wire: Wire, versions: BTreeMap<i16, (i16, i16)>, login: Option<Login>) -> Connection {
+        Connection { wire, versions, login }
     }
 
-    /// Who is at the other end.
+    /// The address of the broker.
     pub fn address(&self) -> &str {
         self.wire.address()
     }
 
-    /// Whether it has ended.
+    /// Whether the connection has ended.
     pub fn is_closed(&self) -> bool {
         self.wire.task.is_finished()
     }
@@ -70,17 +74,21 @@ impl Connection {
         self.versions.get(&(key as i16)).copied()
     }
 
-    /// Asks in the highest version that both sides know.
+    /// Sends a request in the highest version that both sides support, and returns the response.
     ///
     /// # Errors
     /// Those of the link. After a timeout the connection is closed.
     pub async fn call<R: Request>(&self, request: &R, within: Duration) -> Result<R::Response, LinkError> {
         let version = self.negotiated::<R>()?;
-        self.wire.call_version(request, version, within).await
+        let deadline = primacy_runtime::now().after(within);
+        let session = self.session(within).await?;
+        let answered = self.wire.ask(request, version, deadline).await?;
+        drop(session);
+        self.wire.answer::<R>(answered, version, deadline).await
     }
 
-    /// Sends a request that is already encoded, in the order of the calls, and returns what to await: what follows the
-    /// correlation id of the answer.
+    /// Sends an encoded request, in the order of the calls. The returned future yields the response from
+    /// behind its correlation id.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         key: ApiKey,
@@ -95,9 +103,21 @@ impl Connection {
         let header =
             RequestHeader::default().with_request_api_key(key as i16).with_request_api_version(version);
         let deadline = primacy_runtime::now().after(within);
+        let session = self.session(within).await?;
         let answered = self.wire.send(header, 1, body, deadline).await?;
+        drop(session);
         let connection = self.clone();
         Ok(async move { connection.wire.receive(answered, deadline).await })
+    }
+
+    /// Waits until the login is valid for another request.
+    async fn session(&self, within: Duration) -> Result<Option<Session<'_>>, LinkError> {
+        let Some(login) = &self.login else { return Ok(None) };
+        match primacy_runtime::timeout(within, login.session(&self.wire, within)).await {
+            Ok(session) => session.map(Some),
+            // The broker waits for the rest of the login, and accepts nothing else.
+            Err(_) => Err(self.wire.expire()),
+        }
     }
 
     fn negotiated<R: Request>(&self) -> Result<i16, LinkError> {
@@ -114,7 +134,7 @@ impl Connection {
     }
 }
 
-/// The connection before anything is known about its broker.
+/// A connection whose broker has not told its versions yet.
 pub(super) struct Wire {
     address: String,
     client_id: StrBytes,
@@ -157,15 +177,31 @@ impl Wire {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, LinkError> {
-        let wrong = |e: &dyn std::fmt::Display| LinkError::protocol(&self.address, e.to_string());
-        let mut body = BytesMut::new();
-        request.encode(&mut body, version).map_err(|e| wrong(&e))?;
-        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
-        let header_version = R::header_version(version);
         let deadline = primacy_runtime::now().after(within);
-        let answered = self.send(header, header_version, vec![body.freeze()], deadline).await?;
+        let answered = self.ask(request, version, deadline).await?;
+        self.answer::<R>(answered, version, deadline).await
+    }
+
+    async fn ask<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        deadline: Moment,
+    ) -> Result<oneshot::Receiver<BytesMut>, LinkError> {
+        let mut body = BytesMut::new();
+        request.encode(&mut body, version).map_err(|e| LinkError::protocol(&self.address, e.to_string()))?;
+        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
+        self.send(header, R::header_version(version), vec![body.freeze()], deadline).await
+    }
+
+    async fn answer<R: Request>(
+        &self,
+        answered: oneshot::Receiver<BytesMut>,
+        version: i16,
+        deadline: Moment,
+    ) -> Result<R::Response, LinkError> {
         let answer = self.receive(answered, deadline).await?;
-        decode::<R>(answer.freeze(), version).map_err(|e| wrong(&e))
+        decode::<R>(answer.freeze(), version).map_err(|e| LinkError::protocol(&self.address, e))
     }
 
     async fn send(
@@ -207,7 +243,7 @@ impl Wire {
         }
     }
 
-    /// Ends the connection: what is behind a late answer is late too.
+    /// Ends the connection: every response behind a late one is late too.
     fn expire(&self) -> LinkError {
         self.end(LinkError::Timeout(self.address.clone()));
         self.task.abort();
@@ -215,12 +251,12 @@ impl Wire {
     }
 
     fn end(&self, error: LinkError) {
-        self.ending.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+        self.ending.lock().get_or_insert(error);
     }
 
     fn ended(&self) -> LinkError {
-        let ending = self.ending.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        ending.unwrap_or_else(|| LinkError::closed(&self.address, "it was given up"))
+        let ending = self.ending.lock().clone();
+        ending.unwrap_or_else(|| LinkError::closed(&self.address, "this node gave it up"))
     }
 }
 
@@ -231,16 +267,16 @@ fn decode<R: Request>(answer: Bytes, version: i16) -> Result<R::Response, String
     let flexible = <R::Response as HeaderVersion>::header_version(version) >= 1;
     let mut answer = Guarded::new(answer, flexible);
     if flexible {
-        // The correlation id is read already; what is left of the header are tagged fields.
+        // The correlation id is read already. Only the tagged fields of the header are left.
         let tags = answer.try_get_u8().map_err(|e| e.to_string())?;
         if tags != 0 {
-            return Err("its header has fields that nobody asked for".into());
+            return Err("its header has unexpected fields".into());
         }
     }
     R::Response::decode(&mut answer, version).map_err(|e| e.to_string())
 }
 
-/// Carries requests and answers until either side ends.
+/// Carries requests and responses until one side ends the connection.
 async fn serve(
     stream: Box<dyn Stream>,
     queue: mpsc::Receiver<Outgoing>,
@@ -255,7 +291,7 @@ async fn serve(
         futures::future::Either::Left((reason, _)) => LinkError::closed(&address, reason),
         futures::future::Either::Right((error, _)) => error,
     };
-    ending.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+    ending.lock().get_or_insert(error);
 }
 
 async fn write_requests(
@@ -279,7 +315,7 @@ async fn write_requests(
             return e.to_string();
         }
     }
-    "it was given up".into()
+    "this node gave it up".into()
 }
 
 async fn read_answers(
@@ -299,13 +335,13 @@ async fn read_answers(
             return LinkError::protocol(address, format!("an answer of {length} bytes"));
         }
         let Ok((expected, answer)) = answers.try_recv() else {
-            return LinkError::protocol(address, "an answer to nothing");
+            return LinkError::protocol(address, "an answer to no request");
         };
         if correlation != expected {
             return LinkError::protocol(address, "an answer to another request");
         }
         match read_body(&mut read, length - 4).await {
-            // Who asked may have gone away.
+            // The caller may have stopped waiting.
             Ok(body) => drop(answer.send(body)),
             Err(e) => return LinkError::closed(address, e.to_string()),
         }
@@ -332,7 +368,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(10);
 
-    /// A wire whose other end answers the first request with these bytes and then ends.
+    /// The error of a request when the broker answers with these bytes and closes the connection.
     async fn answered_with(bytes: Vec<u8>) -> LinkError {
         let (near, mut far) = duplex(1 << 16);
         let wire = Wire::new(Box::new(near), "broker:9092", "test");
@@ -369,7 +405,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_the_connection_answers_whoever_waits() {
+    async fn a_waiting_request_fails_when_the_connection_ends() {
         assert!(matches!(answered_with(vec![0, 0, 0]).await, LinkError::Closed { .. }));
     }
 

@@ -1,61 +1,64 @@
-//! What can go wrong between us and a broker, named so that an operator knows what to do.
+//! Errors of connections to brokers, each with a remedy for the operator.
 
 use kafka_protocol::error::ResponseError;
 use std::io;
 
-/// Why a broker did not do what it was asked.
+/// Why a request to a broker failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
-    /// Nobody listens.
+    /// No process listens at the address.
     #[error("{0} refuses connections")]
     Refused(String),
-    /// No answer, or no route.
+    /// There is no answer, or no route.
     #[error("{address} is unreachable: {reason}")]
     Unreachable {
-        /// Who was dialled.
+        /// The address of the broker.
         address: String,
-        /// What the system says.
+        /// What the operating system reports.
         reason: String,
     },
-    /// The encryption could not be agreed on.
+    /// The TLS handshake failed.
     #[error("TLS with {address} failed: {reason}")]
     Tls {
-        /// Who was dialled.
+        /// The address of the broker.
         address: String,
-        /// What rustls says.
+        /// What rustls reports.
         reason: String,
     },
-    /// The login was refused.
+    /// The broker refused the login.
     #[error("{address} does not accept our login: {reason}")]
     Authentication {
-        /// Who was dialled.
+        /// The address of the broker.
         address: String,
-        /// What the broker says.
+        /// What the broker reports.
         reason: String,
     },
-    /// It did not answer in time.
+    /// The broker did not answer in time.
     #[error("{0} did not answer in time")]
     Timeout(String),
-    /// The connection ended while an answer was due: whether the request was carried out is unknown.
+    /// The connection ended before the response. Whether the broker executed the request is unknown.
     #[error("{address} closed the connection: {reason}")]
     Closed {
-        /// Who was dialled.
+        /// The address of the broker.
         address: String,
-        /// How it ended.
+        /// How the connection ended.
         reason: String,
     },
-    /// What came back is not Kafka's protocol.
+    /// The broker does not know leaders that another broker has named before.
+    #[error("{0} is cut off from its cluster, which has elected newer leaders")]
+    Outdated(String),
+    /// The answer is not in Kafka's protocol.
     #[error("{address} does not answer as Kafka does: {reason}")]
     Protocol {
-        /// Who was dialled.
+        /// The address of the broker.
         address: String,
-        /// What is wrong with it.
+        /// What is wrong with the answer.
         reason: String,
     },
     /// The broker is too old or too new for a request.
     #[error("{address} does not support {request}")]
     Unsupported {
-        /// Who was dialled.
+        /// The address of the broker.
         address: String,
         /// Which request.
         request: String,
@@ -63,9 +66,9 @@ pub enum LinkError {
     /// The broker answered with an error of the protocol.
     #[error("{doing}: {error}", error = ResponseError::try_from_code(*.code).map_or_else(|| "no error".to_owned(), |e| e.to_string()))]
     Api {
-        /// The protocol's number for it.
+        /// The protocol's error code.
         code: i16,
-        /// What was being done.
+        /// What failed, such as "reading the offsets of group billing".
         doing: String,
     },
     /// The configuration cannot work.
@@ -74,12 +77,12 @@ pub enum LinkError {
 }
 
 impl LinkError {
-    /// The error that a code in an answer stands for; zero is none.
+    /// Turns the error code of a response into an error. 0 is no error.
     pub fn check(code: i16, doing: impl Into<String>) -> Result<(), LinkError> {
         if code == 0 { Ok(()) } else { Err(LinkError::Api { code, doing: doing.into() }) }
     }
 
-    /// The same, where a right may be what is missing: then it is named.
+    /// Does the same, and names `right` if the user lacks it.
     pub fn check_right(code: i16, doing: impl Into<String>, right: &str) -> Result<(), LinkError> {
         let refused = LinkError::check(code, doing);
         refused.map_err(|error| match error {
@@ -98,13 +101,14 @@ impl LinkError {
         }
     }
 
-    /// Whether the same request may succeed later without anybody changing anything.
+    /// Whether the same request may succeed later without any change by the operator.
     pub fn is_transient(&self) -> bool {
         match self {
             LinkError::Refused(_)
             | LinkError::Unreachable { .. }
             | LinkError::Timeout(_)
-            | LinkError::Closed { .. } => true,
+            | LinkError::Closed { .. }
+            | LinkError::Outdated(_) => true,
             LinkError::Api { .. } => self.api().is_some_and(|e| e.is_retriable()),
             LinkError::Tls { .. }
             | LinkError::Authentication { .. }
@@ -127,6 +131,9 @@ impl LinkError {
             LinkError::Closed { .. } => {
                 "look into the broker's log; a listener that speaks TLS or wants a login closes like this too"
             }
+            LinkError::Outdated(_) => {
+                "bring back the other brokers, and the network between them and this one"
+            }
             LinkError::Protocol { .. } => {
                 "correct the address: it must be a Kafka listener, without TLS unless set"
             }
@@ -139,7 +146,7 @@ impl LinkError {
         }
     }
 
-    /// Whether a right is missing.
+    /// Whether our user lacks a right.
     pub fn is_refused_right(&self) -> bool {
         matches!(self, LinkError::Api { code, .. } if error_is_refused_right(*code))
     }
@@ -178,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_becomes_words() {
+    fn an_error_code_becomes_its_name() {
         let error = LinkError::check(6, "producing to orders-0").unwrap_err();
         assert_eq!(error.to_string(), "producing to orders-0: NotLeaderOrFollower");
         assert!(error.is_transient());
@@ -186,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_right_is_told_from_a_fault() {
+    fn only_a_missing_right_is_named_as_such() {
         let error = LinkError::check_right(29, "reading orders", "Read on topic orders").unwrap_err();
         assert!(error.is_refused_right() && !error.is_transient());
         assert!(error.to_string().contains("Read on topic orders is needed"), "{error}");

@@ -1,8 +1,8 @@
-//! A buffer that refuses lengths longer than itself.
+//! A buffer that refuses lengths beyond its own end.
 //!
-//! The problem: the protocol library reserves memory for as many elements as a length in an answer claims, so four
-//! bytes from a broken or hostile broker could end the process. The idea: stand between the library and the bytes,
-//! and let no length pass that the rest of the answer cannot hold.
+//! The problem: the protocol library reserves memory for as many elements as a length in a response claims.
+//! Four bytes from a broken or hostile broker could exhaust the memory. The idea: this buffer stands between
+//! the library and the bytes, and refuses each length that the rest of the response cannot hold.
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::protocol::buf::ByteBuf;
@@ -11,7 +11,7 @@ use std::ops::Range;
 /// Bytes of an answer.
 pub(super) struct Guarded {
     rest: Bytes,
-    /// Whether lengths are varints, as in all newer versions; else they are plain integers.
+    /// Whether lengths are varints, as in all newer versions. Otherwise they are 32-bit integers.
     flexible: bool,
     varint: u64,
     shift: u32,
@@ -30,7 +30,7 @@ impl Guarded {
     }
 
     fn exceeds(&self, length: u64) -> bool {
-        // Compact lengths count from one.
+        // Compact lengths are stored plus one.
         length > self.rest.len() as u64 + 1
     }
 }
@@ -48,7 +48,7 @@ impl Buf for Guarded {
         self.rest.advance(count);
     }
 
-    /// The library reads varints byte by byte, and nothing else that spans bytes this way.
+    /// The library reads varints byte by byte, and reads nothing else that is longer than a byte this way.
     fn try_get_u8(&mut self) -> Result<u8, TryGetError> {
         let byte = self.rest.try_get_u8()?;
         self.varint |= u64::from(byte & 0x7f) << self.shift;
@@ -93,7 +93,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_bad(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from(bytes);
             let _ = MetadataResponse::decode(&mut Guarded::new(bytes.clone(), true), 12);
             let _ = ApiVersionsResponse::decode(&mut Guarded::new(bytes, false), 2);
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_true_passes() {
+    fn a_valid_response_passes() {
         let answer = MetadataResponse::default().with_throttle_time_ms(i32::MAX);
         let mut bytes = bytes::BytesMut::new();
         answer.encode(&mut bytes, 12).unwrap();

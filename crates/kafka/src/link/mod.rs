@@ -1,10 +1,11 @@
-//! Connections to the brokers of one cluster, and who leads what there.
+//! Connections to the brokers of one cluster, and which broker leads each partition.
 
 mod cluster;
 mod connection;
 mod dial;
 mod error;
 mod guarded;
+mod login;
 mod scram;
 mod topology;
 

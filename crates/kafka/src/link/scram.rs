@@ -1,7 +1,7 @@
-//! The client's side of SCRAM (RFC 5802, RFC 7677): a password proved to a broker, and the broker to us, without
-//! either sending it.
+//! The client's side of SCRAM (RFC 5802, RFC 7677). Client and broker prove to each other that they know the
+//! password, and neither sends it.
 //!
-//! Pure: the nonce is an argument. The text that the two sides sign is made of their own messages.
+//! This module is pure: the nonce is an argument. Both sides sign the text of their own messages.
 
 use crate::Mechanism;
 use base64::Engine;
@@ -9,10 +9,11 @@ use base64::engine::general_purpose::STANDARD;
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
 
-/// Fewer rounds than the RFC asks for are refused, as are so many that they would be an attack on us.
+/// Fewer rounds than the RFC requires are refused. So are more than a million, which would keep the client
+/// busy.
 const ITERATIONS: std::ops::RangeInclusive<u32> = 4096..=1_000_000;
 
-/// An exchange whose first message is sent.
+/// An exchange after its first message.
 pub(super) struct Scram {
     hash: Hash,
     password: String,
@@ -20,7 +21,7 @@ pub(super) struct Scram {
     first_bare: String,
 }
 
-/// What the broker must answer at the end.
+/// The signature that the broker must send at the end.
 pub(super) struct Expected {
     signature: Vec<u8>,
 }
@@ -33,7 +34,7 @@ struct Hash {
 }
 
 impl Scram {
-    /// Opens the exchange: itself and the first message.
+    /// Starts an exchange. Returns it with the first message.
     pub(super) fn start(
         mechanism: Mechanism,
         username: &str,
@@ -54,7 +55,7 @@ impl Scram {
         (Scram { hash, password: password.to_owned(), nonce: nonce.to_owned(), first_bare }, message)
     }
 
-    /// Answers the broker's challenge: the last message, and what must come back.
+    /// Answers the broker's challenge. Returns the last message, and the signature to expect.
     pub(super) fn answer(&self, challenge: &str) -> Result<(String, Expected), String> {
         let nonce = attribute(challenge, "r")?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
@@ -85,13 +86,13 @@ impl Scram {
 }
 
 impl Expected {
-    /// Judges the broker's last message: only who knows the password can sign it.
+    /// Checks the broker's last message. Only a broker that knows the password can sign it.
     pub(super) fn verify(&self, message: &str) -> Result<(), String> {
         if let Ok(error) = attribute(message, "e") {
             return Err(error.to_owned());
         }
         let signature = STANDARD.decode(attribute(message, "v")?).map_err(|e| e.to_string())?;
-        if signature == self.signature { Ok(()) } else { Err("it does not know the password itself".into()) }
+        if signature == self.signature { Ok(()) } else { Err("the broker does not know the password".into()) }
     }
 }
 
@@ -122,9 +123,8 @@ mod tests {
         }
     }
 
-    /// The example of RFC 7677.
     #[test]
-    fn the_example_of_the_rfc() {
+    fn the_example_of_rfc_7677_passes() {
         let (scram, first) = Scram::start(Mechanism::ScramSha256, "user", "pencil", "rOprNGfwEbeRWgbNEkqO");
         assert_eq!(first, "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let challenge =
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strange_challenge_is_refused() {
+    fn an_invalid_challenge_is_refused() {
         let (scram, _) = Scram::start(Mechanism::ScramSha512, "u", "p", "abc");
         for challenge in
             ["", "r=xyz,s=AAAA,i=4096", "r=abc,s=AAAA,i=4096", "r=abcd,s=AAAA,i=1", "r=abcd,s=*,i=4096"]

@@ -1,4 +1,4 @@
-//! What a cluster says about itself, as plain values.
+//! The brokers, topics and partitions of a cluster, as plain values.
 
 use super::error::LinkError;
 use kafka_protocol::error::ResponseError;
@@ -12,11 +12,11 @@ use uuid::Uuid;
 /// Which topics to ask about.
 #[derive(Clone, Copy, Debug)]
 pub enum Wanted<'a> {
-    /// All that our user may see.
+    /// All topics that our user may see.
     All,
-    /// These; those that do not exist are left out of the answer.
+    /// These topics. The answer leaves out those that do not exist.
     Named(&'a [&'a str]),
-    /// None: brokers alone.
+    /// No topics, only brokers.
     None,
 }
 
@@ -25,14 +25,17 @@ pub enum Wanted<'a> {
 pub struct Topology {
     /// Its identity, chosen when it was formatted.
     pub cluster_id: String,
-    /// The broker that carries out changes.
+    /// The controller, which executes changes.
     pub controller: Option<i32>,
     /// Its live brokers by id.
     pub brokers: BTreeMap<i32, Broker>,
     /// Its topics by name.
     pub topics: BTreeMap<String, Topic>,
-    /// Of the topics that were asked for by name, those that our user may not see.
+    /// The topics that were asked for by name and that our user may not see.
     pub hidden: BTreeSet<String>,
+    /// The brokers that did not answer when they were last asked for all topics, and why. They may know newer
+    /// leaders.
+    pub silent: BTreeMap<i32, LinkError>,
 }
 
 /// Where a broker is reached.
@@ -47,7 +50,7 @@ pub struct Broker {
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its identity: a topic that is deleted and created again has another. Nil where the broker knows none.
+    /// Its id. A topic that is deleted and created again has a new one. Nil if the broker knows none.
     pub id: Uuid,
     /// Whether it belongs to Kafka itself.
     pub internal: bool,
@@ -58,15 +61,15 @@ pub struct Topic {
 /// A partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The broker that leads it; none while there is no leader.
+    /// The broker that leads the partition. None while there is no leader.
     pub leader: Option<i32>,
     /// How often leadership changed.
     pub leader_epoch: i32,
     /// The brokers that hold it.
     pub replicas: Vec<i32>,
-    /// Those that are in step with the leader.
+    /// The in-sync replicas.
     pub in_sync: Vec<i32>,
-    /// Those that are not there.
+    /// The replicas that are offline.
     pub offline: Vec<i32>,
 }
 
@@ -76,7 +79,7 @@ impl Topology {
         self.topics.get(topic)?.partitions.get(&partition)?.leader
     }
 
-    /// Whether it has a topic, as far as is known.
+    /// Whether the topic exists, even if our user may not see it.
     pub fn has(&self, topic: &str) -> bool {
         self.topics.contains_key(topic) || self.hidden.contains(topic)
     }
@@ -107,7 +110,7 @@ pub(super) fn read(answer: MetadataResponse) -> Result<Topology, LinkError> {
         |t: &&MetadataResponseTopic| t.error_code == ResponseError::TopicAuthorizationFailed.code();
     let hidden = answer.topics.iter().filter(is_hidden).filter_map(|t| Some(t.name.as_ref()?.to_string()));
     let hidden = hidden.collect();
-    // A topic that is just being deleted or hidden from us comes with an error instead of partitions.
+    // A topic that is being deleted, or that our user may not see, has an error instead of partitions.
     let topics = answer.topics.into_iter().filter(|t| t.error_code == 0 || t.error_code == 5);
     Ok(Topology {
         cluster_id: answer.cluster_id.map(|id| id.to_string()).unwrap_or_default(),
@@ -115,6 +118,7 @@ pub(super) fn read(answer: MetadataResponse) -> Result<Topology, LinkError> {
         brokers: brokers.collect(),
         topics: topics.filter_map(topic).collect(),
         hidden,
+        silent: BTreeMap::new(),
     })
 }
 

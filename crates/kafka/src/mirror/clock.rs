@@ -1,12 +1,12 @@
-//! How old what a standby lacks is.
+//! Measures for how long the standby has lacked records.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// For how long the oldest record that is missing has been known: no clock but ours is needed.
+/// For how long the oldest missing record has been known. No clock but this node's is needed.
 #[derive(Debug, Default)]
 pub(super) struct LagClock {
-    /// When the source's end was first heard to be beyond what was reached, in order.
+    /// Ends of the source's log beyond what the target had, in order, and when each was first reported.
     marks: VecDeque<(Instant, i64)>,
 }
 

@@ -1,43 +1,53 @@
 //! What the parts of one mirror share.
 
+use super::producers::Producers;
+use super::retention::{self, Repeats};
 use super::translation::Translation;
 use super::writers::Writers;
 use super::{MirrorPlan, MirrorStatus};
-use crate::calls::Place;
+use crate::batch::Producer;
+use crate::calls::{Place, init_producer, renew_producer};
 use crate::link::{Cluster, LinkError, Topology};
 use crate::pattern::OWN_PREFIX;
 use crate::rate::RateLimit;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
-use tokio::sync::{Notify, watch};
+use std::time::Instant;
+use tokio::sync::{Notify, OnceCell, watch};
 
-/// The plan, both clusters, and where to say how it goes.
+/// The plan, both clusters, and the status to report.
 pub(super) struct Context {
     pub(super) plan: MirrorPlan,
     pub(super) source: Cluster,
     pub(super) target: Cluster,
-    /// As whom records are written, where each owner has a user of its own.
+    /// The users that records are written as, if each owner has its own.
     pub(super) writers: Option<Writers>,
+    /// The producers that records are written with.
+    pub(super) producers: Producers,
     pub(super) status: watch::Sender<MirrorStatus>,
-    /// Asks for another look at both clusters.
+    /// Requests another survey of both clusters.
     pub(super) look: Notify,
-    /// Where records are in partitions with gaps.
+    /// Where records are, in partitions with gaps.
     pub(super) translations: Mutex<BTreeMap<Place, SharedTranslation>>,
-    /// Asks the next look to compare the settings of topics too.
+    /// Makes the next survey compare the settings of topics too.
     pub(super) compare_settings: AtomicBool,
+    repeats: OnceCell<Repeats>,
+    /// The topics of which the target refused records by a limit, and when it last did.
+    pub(super) refused_by_limit: Mutex<BTreeMap<Arc<str>, Instant>>,
 }
 
-/// Extended by whoever copies, read by whoever translates.
+/// The task that copies records extends it. The task that copies group offsets reads it.
 pub(super) type SharedTranslation = Arc<Mutex<Translation>>;
 
 /// Both clusters at one moment.
 #[derive(Debug)]
 pub(super) struct Surveyed {
     pub(super) source: Topology,
-    /// Without leaders that may still take records from an earlier owner.
+    /// Without leaders that may still accept records from an earlier owner.
     pub(super) target: Topology,
-    /// Which claim to write this is true for.
+    /// The claim to write for which this survey is valid.
     pub(super) turn: Option<u64>,
     /// The partitions whose leader was left out.
     pub(super) unproven: BTreeSet<Place>,
@@ -57,40 +67,64 @@ impl Context {
             source,
             target,
             writers,
+            producers: Producers::default(),
             status,
             look: Notify::new(),
             translations: Mutex::default(),
             compare_settings: AtomicBool::new(false),
+            repeats: OnceCell::new(),
+            refused_by_limit: Mutex::default(),
         }))
     }
 
-    /// Where the records of a partition are, if not at their own offsets.
+    /// Where the records of a partition are, if they are not at their own offsets.
     pub(super) fn translation(&self, place: &Place) -> Option<SharedTranslation> {
-        self.translations.lock().unwrap_or_else(PoisonError::into_inner).get(place).cloned()
+        self.translations.lock().get(place).cloned()
     }
 
-    /// The target, as the user that writes records.
+    /// The target, logged in as the user that writes records.
     pub(super) fn writer(&self) -> Cluster {
         self.writers.as_ref().and_then(Writers::writer).unwrap_or_else(|| self.target.clone())
     }
 
-    /// Which claim to write holds, where owners make one.
+    /// Gets this owner's producer with a new epoch.
+    pub(super) async fn new_epoch(&self) -> Result<Producer, LinkError> {
+        self.may_write()?;
+        let producer = init_producer(&self.target, &self.own_name()).await?;
+        self.producers.note(producer);
+        Ok(producer)
+    }
+
+    /// Does the same, unless a newer owner got an epoch after `last`: see `calls::is_superseded`.
+    pub(super) async fn new_epoch_after(&self, last: Producer) -> Result<Producer, LinkError> {
+        self.may_write()?;
+        let producer = renew_producer(&self.target, &self.own_name(), last).await?;
+        self.producers.note(producer);
+        Ok(producer)
+    }
+
+    /// How often to repeat what the target would forget.
+    pub(super) async fn repeats(&self) -> Result<Repeats, LinkError> {
+        self.repeats.get_or_try_init(|| retention::repeats(&self.target)).await.copied()
+    }
+
+    /// The number of the current claim to write, if owners make claims.
     pub(super) fn turn(&self) -> Option<u64> {
         self.writers.as_ref().and_then(Writers::turn)
     }
 
-    /// Asked right before each change of the target.
+    /// Checks the lease. Call it right before each change of the target.
     pub(super) fn may_write(&self) -> Result<(), LinkError> {
-        let refused = || LinkError::Configuration("it holds no lease to write".into());
+        let refused = || LinkError::Configuration("this node holds no lease to write".into());
         if self.plan.authority.holds() { Ok(()) } else { Err(refused()) }
     }
 
-    /// Says in the status what went wrong while something was done, or that it went well.
+    /// Reports in the status why an operation failed, or removes that report after a success.
     pub(super) fn tell(&self, doing: &str, error: Option<&LinkError>) {
         self.tell_words(doing, error.map(|e| format!("{e}; {}", e.remedy())));
     }
 
-    /// The same in words.
+    /// Does the same with a text.
     pub(super) fn tell_words(&self, doing: &str, told: Option<String>) {
         self.status.send_if_modified(|status| match told {
             Some(told) => status.problems.insert(doing.to_owned(), told.clone()) != Some(told),
@@ -98,7 +132,7 @@ impl Context {
         });
     }
 
-    /// The transactional id, and the consumer group, in which the target keeps what is ours.
+    /// The transactional id and the consumer group under which the mirror keeps its own state on the target.
     pub(super) fn own_name(&self) -> String {
         format!("{OWN_PREFIX}{}", self.plan.group)
     }

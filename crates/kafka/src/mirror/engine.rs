@@ -1,51 +1,57 @@
-//! The loop of a mirror: one owner of all that is under way, so that nothing is shared and each decision sees it all.
+//! The loop of a mirror. One task owns the state of all partitions, so nothing is shared and each decision
+//! sees everything.
 //!
-//! Fetches, produces, preparations and surveys run beside it and report here; it keeps the state of each partition,
-//! starts what can be started, and judges what comes back.
+//! Fetches, produce requests, preparations and surveys run in other tasks and report here. The loop starts
+//! new work and judges the results.
 
 mod deliver;
+mod log_starts;
 mod recognise;
 
 use super::context::{Context, Surveyed};
-use super::judge::{self, Kept, Take};
+use super::decisions::{self, Kept, Take};
 use super::part::{Origin, Part, Phase};
 use super::prepare::{self, Asked, Outcome, Prepared};
 use super::pull::{self, Pull, PullKey, Pulled};
 use super::push::{Push, Pushed};
 use super::{Gaps, Unaligned, ledger, report};
 use crate::batch::{self, Producer};
-use crate::calls::{Place, init_producer};
+use crate::calls::Place;
 use crate::link::LinkError;
 use crate::wire::fetch::Fetched;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use kafka_protocol::error::ResponseError;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use uuid::Uuid;
 
-/// Lanes to each source broker: while one answer crosses, the next request is on its way.
+/// Connections to each source broker: while one response arrives, the next request is on its way.
 const LANES: u8 = 2;
 
-/// The least that a fetch asks for.
+/// The smallest number of bytes that a fetch asks for.
 const FETCH_BYTES_MIN: usize = 256 << 10;
 
-/// What is being done when a topic suffers, in the words of the status.
+/// Names of operations for the problems in the status. The topic follows.
 pub(super) const READING: &str = "reading ";
 pub(super) const WRITING: &str = "writing to ";
 pub(super) const PREPARING: &str = "preparing ";
 
 const TICK: Duration = Duration::from_millis(200);
 
-/// How long a partition rests after something did not go well.
+/// How long a partition pauses after a failure.
 const REST: Duration = Duration::from_millis(300);
+
+/// How long to wait for a missing broker before the mirror examines a partition again.
+const PUT_OFF_FOR: Duration = Duration::from_secs(3);
 
 /// Why the loop ended.
 #[derive(Debug)]
 pub(super) enum Ended {
-    /// It was asked to.
+    /// The mirror was stopped.
     Stopped,
     /// A newer owner writes.
     Fenced,
@@ -55,6 +61,8 @@ pub(super) enum Ended {
 pub(super) struct Copied {
     pub(super) source_id: Uuid,
     pub(super) target_id: Uuid,
+    /// The source's topic whose records the target holds, once that is known.
+    pub(super) copy_of: Option<Uuid>,
     pub(super) unaligned: Option<Unaligned>,
     pub(super) parts: BTreeMap<i32, usize>,
 }
@@ -66,24 +74,25 @@ pub(super) struct Engine {
     pub(super) pulls: BTreeMap<PullKey, Pull>,
     pub(super) meter: report::Meter,
     pub(super) ledger: ledger::Ledger,
-    /// What partitions suffer from at the moment, by what is being done.
+    /// The current problems of partitions, by operation.
     pub(super) troubles: BTreeMap<(&'static str, usize), String>,
-    /// When the source was last asked for the ends of its logs, and answered.
+    /// When the source last answered a request for the ends of its logs.
     pub(super) looked: Option<Instant>,
     pushes: BTreeMap<i32, Push>,
     pulled: FuturesUnordered<BoxFuture<'static, Pulled>>,
     results: (mpsc::UnboundedSender<Pushed>, mpsc::UnboundedReceiver<Pushed>),
     prepared: (mpsc::UnboundedSender<Prepared>, mpsc::UnboundedReceiver<Prepared>),
-    /// Work beside the copying, each with what it found out.
+    /// Tasks beside the copying, each with its result.
     asides: FuturesUnordered<BoxFuture<'static, ledger::Aside>>,
     budget: Arc<Semaphore>,
     surveyed: watch::Receiver<Option<Arc<Surveyed>>>,
     latest: Option<Arc<Surveyed>>,
     producer: Producer,
+    log_starts: log_starts::LogStarts,
     turn: usize,
-    /// The lane that was given a part of the buffer last.
+    /// The lane that last got a share of the buffer.
     served: PullKey,
-    /// Whether one was given none since the last tick.
+    /// Whether a lane got no share since the last tick.
     is_short: bool,
 }
 
@@ -113,13 +122,14 @@ impl Engine {
             surveyed,
             latest: None,
             producer,
+            log_starts: log_starts::LogStarts::default(),
             turn: 0,
             served: PullKey::default(),
             is_short: false,
         }
     }
 
-    /// Copies until it is told to stop, or may no longer.
+    /// Copies until the mirror is stopped or a newer owner writes.
     pub(super) async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Ended {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -144,10 +154,10 @@ impl Engine {
         }
     }
 
-    /// Writes down what is aligned, at the end.
+    /// Saves the progress at the end.
     pub(super) async fn close(&mut self) {
         let due = self.ledger.due(&self.parts, true);
-        // Without it the next owner compares more, and that is all.
+        // If this fails, the next owner only compares more records.
         let _ = ledger::write(&self.context, due).await;
     }
 
@@ -155,7 +165,7 @@ impl Engine {
         self.topics.get(topic)?.parts.get(&partition).copied()
     }
 
-    /// Whether both clusters have a partition, led or not.
+    /// Whether both clusters have a partition, with or without a leader.
     pub(super) fn is_on_both_sides(&self, (topic, partition): &Place) -> bool {
         let has = |topology: &crate::link::Topology| {
             topology.topics.get(&**topic).is_some_and(|t| t.partitions.contains_key(partition))
@@ -163,22 +173,23 @@ impl Engine {
         self.latest.as_ref().is_some_and(|latest| has(&latest.source) && has(&latest.target))
     }
 
-    /// Whether the source still has a topic, by the last look.
+    /// Whether the source still has a topic, according to the last survey.
     pub(super) fn is_at_source(&self, topic: &str) -> bool {
         self.latest.as_ref().is_none_or(|latest| latest.source.has(topic))
     }
 
-    /// Whether it is not known yet that its leader refuses earlier owners.
+    /// Whether the partition's leader has not confirmed yet that it refuses earlier owners.
     pub(super) fn is_unproven(&self, place: &Place) -> bool {
         self.latest.as_ref().is_some_and(|latest| latest.unproven.contains(place))
     }
 
-    /// Leaves a topic alone.
+    /// Stops copying a topic.
     fn refuse(&mut self, topic: &str, why: Unaligned) {
         let Some(copied) = self.topics.get_mut(topic) else { return };
         if copied.unaligned.is_none() {
             tracing::warn!(group = self.context.plan.group, topic, "unaligned: {why}");
             copied.unaligned = Some(why);
+            copied.copy_of = None;
         }
         for part in copied.parts.values() {
             self.parts[*part].stop();
@@ -203,8 +214,9 @@ impl Engine {
                 part.phase = Phase::Preparing;
                 wrote |= part.has_written_as(self.producer);
                 let (generation, kept) = (part.generation, part.kept.clone());
-                let leader_epoch = part.source_epoch;
-                asked.push(Asked { part: index, generation, place: part.place.clone(), kept, leader_epoch });
+                let (leader_epoch, refusals) = (part.source_epoch, part.refusals);
+                let place = part.place.clone();
+                asked.push(Asked { part: index, generation, place, kept, leader_epoch, refusals });
             }
         }
         if asked.is_empty() {
@@ -213,8 +225,8 @@ impl Engine {
         let (context, answers) = (self.context.clone(), self.prepared.0.clone());
         let producer = self.producer;
         let preparing = async move {
-            // Sequence numbers begin again only with a new epoch.
-            let renewed = if wrote { renew(&context).await } else { Ok(producer) };
+            // Sequence numbers restart only with a new epoch.
+            let renewed = if wrote { context.new_epoch().await } else { Ok(producer) };
             match renewed {
                 Ok(producer) => {
                     prepare::run(context, surveyed, asked, producer, answers).await;
@@ -237,24 +249,34 @@ impl Engine {
             return;
         }
         if part.source_epoch != leader_epoch {
-            // What was found out is of the former leader.
+            // The result is that of the former leader.
             part.phase = Phase::Waiting(Instant::now());
             return;
         }
         match outcome {
-            Outcome::Ready { source_start, source_end, first_copy, kept } => {
+            Outcome::Ready { source_start, source_end, first_copy, drops_keyless, kept } => {
                 self.troubles.remove(&(PREPARING, index));
                 part.source_start = source_start;
+                part.catches_up_to = source_end;
                 part.first_copy = first_copy;
+                if drops_keyless {
+                    part.keyless_before = source_end;
+                }
                 part.kept = Some(Kept { moved: None, ..kept.clone() });
                 let next = kept.moved.as_ref().map_or(kept.offset, |moved| moved.reached);
                 let translation = kept.moved.clone().map(|moved| Arc::new(Mutex::new(moved.translation)));
                 part.run(next, kept.offset, translation, producer);
                 part.heard(source_end, Instant::now());
+                if let Some(topic) = self.topics.get_mut(&place.0) {
+                    topic.copy_of = Some(kept.source_id);
+                }
                 self.ledger.note(&place, kept);
                 self.publish_translation(index);
             }
-            Outcome::Refused(why) => self.refuse_part(index, why),
+            Outcome::Refused(why) => match self.silent_replica(&place) {
+                Some(broker) => self.put_off(index, &why, broker),
+                None => self.refuse_part(index, why),
+            },
             Outcome::Later(why) => {
                 tracing::debug!(topic = %place.0, partition = place.1, why, "not ready to be copied");
                 self.troubles.insert((PREPARING, index), why);
@@ -264,10 +286,27 @@ impl Engine {
         }
     }
 
-    /// Lets those who copy offsets of groups know where records are.
+    /// A source broker that holds the partition and does not answer. It may have newer records than the others.
+    fn silent_replica(&self, (topic, partition): &Place) -> Option<i32> {
+        let source = &self.latest.as_ref()?.source;
+        let replicas = &source.topics.get(&**topic)?.partitions.get(partition)?.replicas;
+        replicas.iter().copied().find(|broker| source.silent.contains_key(broker))
+    }
+
+    /// Examines a partition again later, because the verdict rests on the word of some brokers alone.
+    fn put_off(&mut self, index: usize, why: &Unaligned, broker: i32) {
+        let told = format!(
+            "{}; bring back broker {broker} of the active cluster, which may have newer records",
+            why.reason
+        );
+        self.troubles.insert((PREPARING, index), told);
+        self.parts[index].phase = Phase::Waiting(Instant::now() + PUT_OFF_FOR);
+    }
+
+    /// Tells the task that copies group offsets where records are.
     fn publish_translation(&self, index: usize) {
         let part = &self.parts[index];
-        let mut known = self.context.translations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.context.translations.lock();
         match &part.translation {
             Some(translation) => known.insert(part.place.clone(), translation.clone()),
             None => known.remove(&part.place),
@@ -279,7 +318,7 @@ impl Engine {
     fn pull(&mut self, now: Instant) {
         let mut wanted: BTreeMap<PullKey, Vec<usize>> = BTreeMap::new();
         for (index, part) in self.parts.iter().enumerate() {
-            // What the target does not take now would only fill the buffer.
+            // Records that the target does not accept now would only fill the buffer.
             let taken =
                 part.is_running() && part.has_room() && part.target_leader.is_some() && !part.is_failed();
             if let Some(leader) = part.source_leader.filter(|_| taken) {
@@ -287,7 +326,8 @@ impl Engine {
             }
         }
         let lanes = wanted.len().max(1);
-        // Behind the one that was served last, or those at the end would get what the first leave.
+        // Starts behind the lane that was served last. Otherwise the last lanes would get only what the first
+        // ones leave.
         let (broker, lane) = self.served;
         let behind = wanted.split_off(&(broker, lane.saturating_add(1)));
         for (key, parts) in behind.into_iter().chain(wanted) {
@@ -342,8 +382,8 @@ impl Engine {
         for fetched in response.partitions {
             let Some(part) = self.part_of(&fetched.topic, fetched.partition) else { continue };
             let fresh = asked.get(&part) == Some(&self.parts[part].wanted()) && self.parts[part].is_running();
-            // Each partition holds what is its own, so that one which the target does not take stops no other; what the answer
-            // did not use is free again at once.
+            // Each partition holds its own share of the buffer, so that a partition which the target does not
+            // accept stops no other. What the response did not use is free again at once.
             let used = ((fetched.records.len() >> 10) + 1).min(share.num_permits());
             if let Some(own) = share.split(used).filter(|_| fresh) {
                 self.on_fetched(part, fetched, &Arc::new(own), now);
@@ -362,7 +402,7 @@ impl Engine {
         let part = &mut self.parts[index];
         match ResponseError::try_from_code(error) {
             None => part.heard(end, now),
-            // Retention has passed by, or the topic is another one: find out anew.
+            // Retention deleted the records, or the topic was created again: prepare the partition again.
             Some(ResponseError::OffsetOutOfRange) => {
                 tracing::info!(topic = %part.place.0, partition = part.place.1, next = part.next, start, "out of range");
                 part.restart(now);
@@ -370,7 +410,7 @@ impl Engine {
             }
             Some(error) => {
                 if let (ResponseError::FencedLeaderEpoch, Some(leader)) = (error, part.source_leader) {
-                    self.context.source.believe(leader);
+                    self.context.source.compare_with(leader);
                 }
                 part.restart(now + REST);
                 self.suffer(READING, index, error);
@@ -388,22 +428,29 @@ impl Engine {
                 Ok(Some(header)) => header,
                 Ok(None) => return,
                 Err(bad) => {
-                    let why = judge::unreadable(partition, part.next, bad);
+                    let why = decisions::unreadable(partition, part.next, bad);
                     return self.refuse_part(index, why);
                 }
             };
             let bytes = records.split_to(header.size);
-            if let Err(bad) = batch::verify(&bytes) {
-                let why = judge::unreadable(partition, part.next, bad);
-                return self.refuse_part(index, why);
-            }
+            let read = batch::verify(&bytes).and_then(|()| {
+                let is_old = header.base_offset < part.keyless_before;
+                if is_old { batch::drop_keyless(header, bytes) } else { Ok((header, bytes)) }
+            });
+            let (header, bytes) = match read {
+                Ok(read) => read,
+                Err(bad) => {
+                    let why = decisions::unreadable(partition, part.next, bad);
+                    return self.refuse_part(index, why);
+                }
+            };
             let hidden = transactions.covers(&header);
             let is_moved = part.translation.is_some();
             let take = |part: &Part| {
-                judge::take(partition, part.next, &header, gaps, hidden, part.translation.is_some())
+                decisions::take(partition, part.next, &header, gaps, hidden, part.translation.is_some())
             };
             let taken = match take(part) {
-                // There is no room: what is left is asked for again.
+                // There is no room: the next fetch asks for the rest again.
                 Take::FillBefore(count) if !part.fill(count, header.max_timestamp, share) => return,
                 Take::Rebuild if !part.has_room() => return,
                 Take::FillBefore(_) => take(part),
@@ -442,7 +489,7 @@ impl Engine {
                     .and_then(pack)
                     .map(|dense| part.enqueue(dense, header.last_offset_delta + 1, origin, share)),
                 Take::Condense => batch::condense(&header, &bytes.freeze()).and_then(pack).map(|dense| {
-                    // From its first gap on offsets differ.
+                    // From its first gap on, offsets differ.
                     part.leave_out(header.base_offset);
                     origin.thinned = true;
                     part.enqueue(dense, header.count, origin, share);
@@ -450,7 +497,7 @@ impl Engine {
                 Take::Refuse(why) => return self.refuse_part(index, why),
             };
             if let Err(bad) = done {
-                let why = judge::unreadable(partition, self.parts[index].next, bad);
+                let why = decisions::unreadable(partition, self.parts[index].next, bad);
                 return self.refuse_part(index, why);
             }
             if !is_moved && self.parts[index].translation.is_some() {
@@ -459,7 +506,8 @@ impl Engine {
         }
     }
 
-    /// Has partitions that the target does not take give back what they hold of the buffer, when others want it.
+    /// Makes partitions that the target does not accept release their share of the buffer when others need
+    /// it.
     fn make_room(&mut self, now: Instant) {
         let others_wait = self.parts.iter().any(|part| part.is_running() && !part.is_stuck());
         if std::mem::take(&mut self.is_short) && others_wait {
@@ -467,13 +515,14 @@ impl Engine {
         }
     }
 
-    // --- beside it ---
+    // --- other results ---
 
     fn on_tick(&mut self) {
         let now = Instant::now();
         self.make_room(now);
         self.prepare(now);
         self.asides.extend(self.ledger.tick(&self.context, &self.parts, self.latest.as_ref()));
+        self.follow_log_starts(now);
         report::publish(self, now);
     }
 
@@ -492,7 +541,7 @@ impl Engine {
             let known = &self.parts[part];
             let same = known.generation == generation && known.acked == acked && known.is_idle();
             if same && end > acked {
-                self.refuse_part(part, judge::stranger(known.place.1, acked, end));
+                self.refuse_part(part, decisions::another_producer_wrote(known.place.1, acked, end));
             } else if same && end < acked {
                 self.parts[part].restart(now);
             }
@@ -517,14 +566,4 @@ impl Engine {
             }
         }
     }
-}
-
-/// A new epoch for this owner.
-async fn renew(context: &Context) -> Result<Producer, LinkError> {
-    context.may_write()?;
-    let producer = init_producer(&context.target, &context.own_name()).await?;
-    if let Some(writers) = &context.writers {
-        writers.note(producer);
-    }
-    Ok(producer)
 }

@@ -1,9 +1,8 @@
-//! Stands in for records that are gone at the source, so that those that are still there get their own offsets: empty
-//! records, deleted at once.
+//! Fills the offsets of records that the source has deleted with empty records, and deletes those at once. So
+//! the records that still exist get their own offsets.
 
-use super::Unaligned;
 use super::context::{Context, Surveyed};
-
+use super::{Remedy, Unaligned};
 use crate::batch::packed_filler;
 use crate::calls::{Place, ReadError, Reader, WITHIN, delete_records};
 use crate::link::{Lane, LinkError};
@@ -13,19 +12,20 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
 
-/// Offsets in one batch: a megabyte, and a fraction of that packed.
+/// The most offsets in one batch: 1 MB, and a fraction of that compressed.
 const BATCH_MAX: i64 = 40_000;
 
-/// A log that begins late has many offsets before it: the standby's disk never holds all of them.
+/// After this many offsets the fillers are deleted. A log may begin at a high offset, and the standby's disk
+/// must never hold fillers for all offsets before it.
 const DELETED_EVERY: i64 = 50 * BATCH_MAX;
 
-/// Why the place could not be prepared.
+/// Why a partition could not be filled.
 pub(super) enum Failure {
-    /// It never will be.
+    /// It can never be copied.
     Refused(Unaligned),
-    /// It never will be, because what is before the source's first batch, which is at this offset, could not be deleted.
+    /// Kafka refuses to delete the topic's fillers before the source's first batch, which is at this offset.
     NoFillers(i64, Unaligned),
-    /// It may be later.
+    /// It may succeed later.
     Later(String),
 }
 
@@ -35,8 +35,8 @@ impl From<LinkError> for Failure {
     }
 }
 
-/// Fills a partition of the target from its end `from` up to the batch at the source that holds `to`, and deletes what
-/// is before that; where copying begins.
+/// Fills a partition of the target from its end `from` up to the source's batch that holds `to`, and deletes
+/// the fillers. Returns the offset where copying starts.
 pub(super) async fn fill(
     context: &Context,
     surveyed: &Surveyed,
@@ -50,12 +50,12 @@ pub(super) async fn fill(
     let target = surveyed.target.leader(topic, *partition).ok_or_else(unknown)?;
     let mut reader = Reader::new(&context.source, source, place, to);
     let to = match reader.peek().await {
-        // A log may begin inside of a batch, which can be copied only as a whole.
+        // A log may begin inside a batch, which can be copied only as a whole.
         Ok(Some((header, _))) => header.base_offset.clamp(from, to),
         Ok(None) => to,
         Err(ReadError::Link(e)) => return Err(e.into()),
         Err(ReadError::Bad(bad, at)) => {
-            return Err(Failure::Refused(super::judge::unreadable(*partition, at, bad)));
+            return Err(Failure::Refused(super::decisions::unreadable(*partition, at, bad)));
         }
     };
     tracing::info!(
@@ -66,9 +66,10 @@ pub(super) async fn fill(
         to,
         "the source begins later than the standby ends: filling the offsets between"
     );
-    // Deletes nothing, and shows that what is about to be written can be deleted.
+    // Deletes nothing. It shows that fillers can be deleted before any is written.
     let refused = |e: LinkError| refusal(&e, *partition, to);
-    delete_records(&context.target, target, place, 0).await.map_err(refused)?;
+    let delete_before = |offset| delete_records(&context.target, target, [(place.clone(), offset)]);
+    delete_before(0).await.map_err(refused)?;
     let (mut next, mut deleted) = (from, from);
     let mut batch = Bytes::new();
     let mut size = 0;
@@ -86,11 +87,11 @@ pub(super) async fn fill(
         append(context, target, place, next, batch.clone()).await?;
         next += size;
         if next - deleted >= DELETED_EVERY {
-            delete_records(&context.target, target, place, next).await.map_err(refused)?;
+            delete_before(next).await.map_err(refused)?;
             deleted = next;
         }
     }
-    delete_records(&context.target, target, place, to).await.map_err(refused)?;
+    delete_before(to).await.map_err(refused)?;
     Ok(next)
 }
 
@@ -102,10 +103,9 @@ fn refusal(error: &LinkError, partition: i32, to: i64) -> Failure {
                 partition: Some(partition),
                 offset: Some(to),
                 reason: format!(
-                    "the source begins at {to}, and a topic that is only compacted cannot be made to"
+                    "the source begins at {to}, and Kafka deletes no fillers from a compacted topic"
                 ),
-                remedy: "add delete to its cleanup.policy until it is copied, or leave it out of `topics`"
-                    .into(),
+                remedy: Remedy::AllowDeletion,
             },
         ),
         _ => Failure::Later(error.to_string()),
@@ -134,5 +134,9 @@ async fn append(
     if produced.base_offset == expected {
         return Ok(());
     }
-    Err(Failure::Refused(super::judge::stranger(*partition, expected, produced.base_offset)))
+    Err(Failure::Refused(super::decisions::another_producer_wrote(
+        *partition,
+        expected,
+        produced.base_offset,
+    )))
 }

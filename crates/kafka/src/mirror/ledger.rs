@@ -1,10 +1,12 @@
-//! What a mirror writes down, and the look it takes at what it wrote: both on the target, so that whoever owns the
-//! mirror next finds it there.
+//! Saves the progress of a mirror on the target, so that its next owner finds it there, and checks the ends
+//! of logs. It also asks for a producer from time to time: otherwise the target would forget the mirror's
+//! transactional id, and with it the order of its owners.
 
 use super::context::{Context, Surveyed};
-use super::judge::Kept;
+use super::decisions::Kept;
 use super::part::Part;
 use super::prepare::Asked;
+use super::retention::Repeats;
 use crate::calls::{At, Committed, Place, commit, committed, ends};
 use crate::link::LinkError;
 use futures::FutureExt;
@@ -13,69 +15,79 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often what is aligned is written down. A crash costs comparing what was copied since.
+/// How often to save the progress. After a crash, the next owner compares what was copied since.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
 
-/// How often all of it is, because brokers forget offsets after some days.
-const WRITE_ALL_EVERY: Duration = Duration::from_hours(1);
-
-/// How often the ends of the target's logs are looked at.
+/// How often to check the ends of logs.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
-/// What is being done, in the words of the status.
-const NOTING: &str = "writing down how far both sides are equal";
+/// The name of the operation in the status.
+const NOTING: &str = "saving how far both clusters are equal";
 
-/// What work beside the copying found out.
+/// The result of a task beside the copying.
 pub(super) enum Aside {
     /// Nothing to act on.
     Done,
-    /// There was no producer to prepare these with.
+    /// There was no producer id, so these partitions could not be prepared.
     Unprepared(Vec<Asked>, LinkError),
-    /// What was to be written down is not.
+    /// The progress could not be saved.
     NotWritten,
-    /// Where logs end.
+    /// The ends of logs.
     Watched(Watched),
 }
 
-/// The ends of logs, apart from what fetches and acknowledgements tell.
+/// The ends of logs, read apart from fetches and acknowledgements.
 pub(super) struct Watched {
-    /// At the target: parts, their generation, what was acknowledged when the question was put, and the end.
+    /// At the target: the part, its generation, what was acknowledged at the time of the request, and the
+    /// end.
     pub(super) target: Vec<(usize, u64, i64, i64)>,
-    /// At the source: parts and the end.
+    /// At the source: the part and the end.
     pub(super) source: Vec<(usize, i64)>,
 }
 
-/// What is written down, and when to do so again.
+/// The saved progress, and when to save it again.
 pub(super) struct Ledger {
     kept: BTreeMap<Place, Kept>,
-    /// Where the target ended, and how far the source was copied.
+    /// Where the target ended, and how far the source was copied, when this was last saved.
     written: BTreeMap<Place, (i64, i64)>,
     write: Instant,
     write_all: Instant,
     watch: Instant,
+    renew: Instant,
+    repeats: Repeats,
 }
 
 impl Ledger {
-    /// Reads what earlier owners wrote down.
+    /// Reads the progress that earlier owners saved.
     pub(super) async fn open(context: &Context) -> Result<Ledger, LinkError> {
         let found = committed(&context.target, &context.own_name()).await?;
         let kept = found.into_iter();
-        let kept = kept.filter_map(|(place, c)| Some((place, Kept::read(c.offset, &c.metadata)?)));
+        let read = |c: Committed| Kept::read(c.offset, context.producers.take_from(&c.metadata));
+        let kept = kept.filter_map(|(place, c)| Some((place, read(c)?))).collect();
+        let repeats = context.repeats().await?;
         let now = Instant::now();
-        Ok(Ledger { kept: kept.collect(), written: BTreeMap::new(), write: now, write_all: now, watch: now })
+        Ok(Ledger {
+            kept,
+            written: BTreeMap::new(),
+            write: now,
+            write_all: now,
+            watch: now,
+            renew: now + repeats.producer,
+            repeats,
+        })
     }
 
     pub(super) fn kept(&self, place: &Place) -> Option<Kept> {
         self.kept.get(place).cloned()
     }
 
-    /// Up to here a partition is known to be equal on both sides.
+    /// Notes up to where a partition is known to be equal on both clusters.
     pub(super) fn note(&mut self, place: &Place, kept: Kept) {
         self.kept.insert(place.clone(), kept);
         self.write = Instant::now();
     }
 
-    /// What is to be written down: what changed, or all.
+    /// The progress to save: what changed, or all of it.
     pub(super) fn due(&mut self, parts: &[Part], all: bool) -> BTreeMap<Place, Committed> {
         let running = parts.iter().filter(|part| part.is_running());
         let due = running.filter_map(|part| {
@@ -91,12 +103,12 @@ impl Ledger {
         due.collect()
     }
 
-    /// The next time all is written.
+    /// Makes the next save cover all partitions.
     pub(super) fn forget_written(&mut self) {
         self.written.clear();
     }
 
-    /// Starts what is due.
+    /// Starts the tasks that are due.
     pub(super) fn tick(
         &mut self,
         context: &Arc<Context>,
@@ -108,7 +120,7 @@ impl Ledger {
         if self.write <= now && context.plan.authority.holds() {
             let all = self.write_all <= now;
             if all {
-                self.write_all = now + WRITE_ALL_EVERY;
+                self.write_all = now + self.repeats.offsets;
             }
             self.write = now + WRITE_EVERY;
             let due = self.due(parts, all);
@@ -117,6 +129,10 @@ impl Ledger {
                 let aside = |written| if written { Aside::Done } else { Aside::NotWritten };
                 started.push(async move { write(&context, due).map(aside).await }.boxed());
             }
+        }
+        if self.renew <= now {
+            self.renew = now + self.repeats.producer;
+            started.push(renew(context.clone()).boxed());
         }
         if let Some(surveyed) = surveyed.filter(|_| self.watch <= now) {
             self.watch = now + WATCH_EVERY;
@@ -130,18 +146,33 @@ impl Ledger {
     }
 }
 
-/// Writes down; whether it did.
-pub(super) async fn write(context: &Context, due: BTreeMap<Place, Committed>) -> bool {
+/// Asks for a new epoch of the mirror's producer. The mirror writes with the epoch that it has, until
+/// partitions start anew.
+async fn renew(context: Arc<Context>) -> Aside {
+    if let Some(last) = context.producers.last()
+        && let Err(e) = context.new_epoch_after(last).await
+    {
+        tracing::debug!(group = context.plan.group, "asking for a producer again: {e}");
+    }
+    Aside::Done
+}
+
+/// Saves progress. Returns whether that succeeded.
+pub(super) async fn write(context: &Context, mut due: BTreeMap<Place, Committed>) -> bool {
+    for saved in due.values_mut() {
+        saved.metadata = context.producers.add_to(&saved.metadata);
+    }
     let written = commit(&context.target, &context.own_name(), &due).await;
     if let Err(e) = &written {
-        tracing::debug!(group = context.plan.group, "writing down what is aligned: {e}");
+        tracing::debug!(group = context.plan.group, "saving the progress: {e}");
     }
     context.tell(NOTING, written.as_ref().err());
     written.is_ok()
 }
 
-/// Asks where logs end: at the target, those to which nothing is under way, because an end beyond what was
-/// acknowledged is somebody else's doing; at the source all, because those that are not fetched have a lag too.
+/// Asks for the ends of logs. At the target it asks only for idle partitions: an end beyond what they
+/// acknowledged shows that another producer writes. At the source it asks for all, because partitions that
+/// are not fetched have a lag too.
 async fn look(
     context: Arc<Context>,
     surveyed: Arc<Surveyed>,

@@ -1,25 +1,31 @@
-//! The mirror: from the active cluster to one standby, every record at its own offset.
+//! The mirror copies the active cluster to one standby, each record to its own offset.
 //!
-//! Whole batches go from Fetch to Produce, compressed as they are; small ones that wait are joined. Each acknowledgement must name the offset that the
-//! record has at the source; the first that does not ends the copying of its topic, because a log cannot be mended.
-//! What is written is stamped with a producer id of our own, so that the target drops what it is sent twice and refuses
-//! what comes out of order, and so that a newer owner's first batch shuts out an older owner; with users of
-//! its own, it has brokers refuse older owners before it writes anything.
+//! Whole batches go from Fetch to Produce, compressed as they are. Small batches that wait are joined. Each
+//! acknowledgement must name the offset that the record has at the source. If one does not, the mirror stops
+//! copying the topic, because a log cannot be corrected.
+//!
+//! The mirror writes with its own producer id. So the target drops repeated batches and refuses batches that
+//! are out of order, and the first batch of a newer owner fences an older owner. If the mirror has users of
+//! its own, the brokers refuse older owners before it writes anything.
 
 mod clock;
 mod context;
+mod decisions;
 mod engine;
 mod fill;
-mod judge;
 mod ledger;
 mod offsets;
 mod part;
 mod plan;
 mod prepare;
+mod producers;
 mod pull;
 mod push;
 mod recheck;
+mod remedy;
 mod report;
+mod retention;
+mod rights;
 mod status;
 mod survey;
 mod topics;
@@ -28,12 +34,14 @@ mod verify;
 mod writers;
 
 pub use plan::{Authority, Gaps, MirrorPlan};
+pub use remedy::Remedy;
+pub use rights::CLIENT_RIGHTS;
 pub use status::{
     GroupStatus, Lag, MirrorStatus, Mode, PartitionStatus, Progress, Side, TopicState, TopicStatus, Unaligned,
 };
 
 use crate::batch::Producer;
-use crate::calls::{init_producer, is_superseded};
+use crate::calls::is_superseded;
 use crate::link::LinkError;
 use context::Context;
 use engine::{Ended, Engine};
@@ -43,10 +51,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// How long to rest when the target cannot be reached to begin.
+/// How long to pause when the mirror cannot start at the target.
 const REST: Duration = Duration::from_millis(500);
 
-/// A running mirror. Dropping it ends it where it stands.
+/// A running mirror. Dropping it stops it at once.
 pub struct Mirror {
     status: watch::Receiver<MirrorStatus>,
     stop: watch::Sender<bool>,
@@ -55,7 +63,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Starts copying. What goes wrong is told by the status, and tried again.
+    /// Starts copying. The status reports what fails, and the mirror tries again.
     pub fn start(plan: MirrorPlan) -> Mirror {
         let (status, told) = watch::channel(MirrorStatus::new(&plan.group, plan.epoch));
         let (stop, stopped) = watch::channel(false);
@@ -64,26 +72,28 @@ impl Mirror {
         Mirror { status: told, stop, ask, task }
     }
 
-    /// How it goes.
+    /// The current status.
     pub fn status(&self) -> MirrorStatus {
         self.status.borrow().clone()
     }
 
-    /// Whether it has ended for ever because a newer owner has begun: who still is the owner starts another one.
+    /// Whether it has ended for good because a newer owner has started. A node that still owns the mirror
+    /// must start another one.
     pub fn is_superseded(&self) -> bool {
         self.status.borrow().superseded
     }
 
-    /// How it goes, each time that changes.
+    /// The status, each time it changes.
     pub fn watch(&self) -> watch::Receiver<MirrorStatus> {
         self.status.clone()
     }
 
-    /// Copies the offsets of all consumer groups now, as before a switch: when it returns, what was committed at the
-    /// source before the call is committed on the target, as far as the target holds the records.
+    /// Copies the offsets of all consumer groups now, as before a switchover. When it returns, each offset
+    /// that was committed at the source before the call is committed on the target, as far as the target
+    /// holds the records.
     ///
     /// # Errors
-    /// The first group whose offsets could not be read or written, and a mirror that has ended.
+    /// The last error of a group whose offsets could not be read or written; a mirror that has ended.
     pub async fn copy_offsets(&self) -> Result<(), LinkError> {
         let (answer, answered) = oneshot::channel();
         let ended = || LinkError::Configuration("the mirror has ended".into());
@@ -91,9 +101,9 @@ impl Mirror {
         answered.await.map_err(|_| ended())?
     }
 
-    /// Ends it, and writes down on the target how far it came.
+    /// Stops the mirror, and saves its progress on the target.
     pub async fn stop(self) {
-        // It may have ended by itself.
+        // The mirror may have ended by itself.
         let _ = self.stop.send(true);
         let _ = self.task.await;
     }
@@ -115,6 +125,7 @@ async fn run(
     };
     let (found, surveyed) = watch::channel(None);
     let _offsets = primacy_runtime::spawn(offsets::run(context.clone(), asked));
+    let _rights = primacy_runtime::spawn(rights::run(context.clone()));
     let _survey = primacy_runtime::spawn(survey::run(context.clone(), found));
     loop {
         let mut stopping = stop.clone();
@@ -128,7 +139,7 @@ async fn run(
             ended = engine.run(stop.clone()) => ended,
             what = disturbed(&context) => {
                 let group = &context.plan.group;
-                tracing::warn!(group, "{what}: nothing is written until all earlier owners are shut out again");
+                tracing::warn!(group, "{what}: the mirror stops until brokers refuse all earlier owners");
                 continue;
             }
         };
@@ -140,7 +151,7 @@ async fn run(
     }
 }
 
-/// Says that it has ended for ever.
+/// Reports in the status that the mirror has ended for good.
 fn end(context: &Context) {
     tracing::warn!(group = context.plan.group, "a newer owner of the mirror has begun: this one has ended");
     context.status.send_modify(|status| {
@@ -149,7 +160,7 @@ fn end(context: &Context) {
     });
 }
 
-/// Returns when somebody else may write; never where that is only detected.
+/// Returns when another user of the mirror may write. Never returns if all owners write as the same user.
 async fn disturbed(context: &Context) -> String {
     match &context.writers {
         Some(writers) => writers.until_disturbed(context).await,
@@ -157,8 +168,8 @@ async fn disturbed(context: &Context) -> String {
     }
 }
 
-/// A producer in a new epoch, and what was written down before: from here on no older owner can write where we do.
-/// Nothing when a newer owner has begun.
+/// Gets a producer with a new epoch, and reads the saved progress. From here on no older owner can write to
+/// the same partitions. Returns nothing when a newer owner has started.
 async fn open(context: &Arc<Context>) -> Option<(Producer, Ledger)> {
     let producer = loop {
         match begin(context).await {
@@ -179,10 +190,9 @@ async fn open(context: &Arc<Context>) -> Option<(Producer, Ledger)> {
 }
 
 async fn begin(context: &Context) -> Result<Producer, LinkError> {
-    context.may_write()?;
     match &context.writers {
         Some(writers) => writers.claim(context).await,
-        None => init_producer(&context.target, &context.own_name()).await,
+        None => context.new_epoch().await,
     }
 }
 

@@ -1,41 +1,43 @@
-//! One partition on its way: what is fetched, sent and acknowledged. Pure; time is an argument.
+//! The state of one partition: what is fetched, sent and acknowledged. It is pure: time is an argument.
 
 use super::Lag;
 use super::clock::LagClock;
 use super::context::SharedTranslation;
-use super::judge::{Kept, Moved};
+use super::decisions::{Kept, Moved};
 use super::translation::Translation;
 use crate::batch::{self, Producer};
 use crate::calls::Place;
 use crate::wire::fetch::Position;
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Requests for one partition under way at once: brokers remember so many batches of a producer, and can tell a
-/// repeated one from a new one only among them.
+/// The most batches of one partition in flight. Brokers remember this many batches of a producer, and
+/// recognise a repeated batch only among them.
 const SENT_MAX: usize = 5;
 
-/// More bytes that wait for the target, and no more are fetched for this partition.
+/// When more bytes than this wait for the target, the mirror fetches no more of the partition.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 
-/// Brokers forget a producer that is quiet for a day, unless they are told otherwise. Long before that it counts as forgotten.
+/// By default, brokers forget a producer that has been quiet for a day. The mirror assumes it after this
+/// time.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
-/// How long a partition rests at first that held what others wanted.
+/// How long a partition first pauses after it released its share of the buffer.
 const GIVEN_BACK_FOR: Duration = Duration::from_secs(3);
 
-/// Small batches that wait are joined up to this size, which is below what any topic takes unless it is told otherwise.
+/// Small batches that wait are joined up to this size. Every topic accepts it by default.
 const JOINED_BYTES_MAX: usize = 256 << 10;
 
-/// Where a partition is.
+/// What happens with a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It has to be found out where copying begins, not before this time.
+    /// The mirror must find out where copying starts, but not before this time.
     Waiting(Instant),
-    /// That is being found out.
+    /// The mirror is finding that out.
     Preparing,
     /// Records are copied.
     Running,
@@ -43,27 +45,28 @@ pub(super) enum Phase {
     Stopped,
 }
 
-/// Which offsets of the source a batch stands for.
+/// The source offsets that a batch covers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub(super) from: i64,
     pub(super) end: i64,
-    /// Whether compaction took some of its records.
+    /// Whether compaction removed some of its records.
     pub(super) thinned: bool,
 }
 
-/// A batch that is to be at `base` on the target.
+/// A batch for the offset `base` of the target.
 #[derive(Debug)]
 struct Queued {
     base: i64,
     count: i32,
     origin: Origin,
-    /// The offset of the source up to which there is nothing more behind it.
+    /// The source offset up to which no records follow this batch.
     end: i64,
     bytes: Bytes,
-    /// Whether it may become one batch with others: it is plain, and not sent yet. What is sent again must be the same.
+    /// Whether it may be joined with others: it is plain, and was not sent yet. A batch that is sent again
+    /// must be unchanged.
     joinable: bool,
-    /// Its share of the buffer, given back with the last batch of a fetch.
+    /// Its share of the buffer. It is free again with the last batch of a fetch.
     share: Arc<OwnedSemaphorePermit>,
 }
 
@@ -72,50 +75,61 @@ struct Queued {
 pub(super) struct Part {
     pub(super) place: Place,
     pub(super) source_leader: Option<i32>,
-    /// How often the source's leadership had changed by the last look.
+    /// The source's leader epoch, according to the last survey.
     pub(super) source_epoch: Option<i32>,
     pub(super) target_leader: Option<i32>,
     pub(super) phase: Phase,
-    /// Counts how often copying began: what was asked before is not listened to.
+    /// Counts how often copying started. Answers to requests of earlier generations are ignored.
     pub(super) generation: u64,
-    /// The offset that is fetched next.
+    /// The next offset to fetch.
     pub(super) next: i64,
-    /// The offset that the next batch will have at the target: `next`, unless gaps are left out.
+    /// The offset of the next batch on the target: `next`, unless gaps are left out.
     target_next: i64,
-    /// Up to which offset of the source the target has acknowledged all there is: `acked`, unless gaps are left out.
+    /// The source offset up to which the target has acknowledged all records: `acked`, unless gaps are left
+    /// out.
     pub(super) reached: i64,
-    /// Where records are, once gaps were left out.
+    /// Where records are, once a gap was left out.
     pub(super) translation: Option<SharedTranslation>,
+    /// Whether the target lacks the partition, because it was not created there yet.
+    pub(super) is_missing: bool,
     /// Whether small batches are joined.
     pub(super) joins: bool,
-    /// Where the source's log begins: inside of a batch, when that is beyond `next`.
+    /// The source offset before which records without a key are left out. They are older than the compaction of
+    /// the topic, and the target refuses them.
+    pub(super) keyless_before: i64,
+    /// How often the target has refused a record since it last accepted a batch.
+    pub(super) refusals: u32,
+    /// Until this source offset is copied, nothing is deleted on the target. It is the source's end at the time
+    /// when copying started.
+    pub(super) catches_up_to: i64,
+    /// Where the source's log begins. If that is beyond `next`, it is inside a batch.
     pub(super) source_start: i64,
     /// The end of what the target has acknowledged.
     pub(super) acked: i64,
-    /// Where this copy began.
+    /// Where this copy started.
     pub(super) from: i64,
-    /// Whether the target held nothing when it began.
+    /// Whether the target was empty when copying started.
     pub(super) first_copy: bool,
     pub(super) source_end: Option<i64>,
     pub(super) kept: Option<Kept>,
-    /// As whom it is written, and the sequence number of the next batch.
+    /// The producer that it is written with, and the sequence number of the next batch.
     producer: Producer,
     sequence: i32,
     queue: VecDeque<Queued>,
     queued_bytes: usize,
-    /// How many of the queue's first are sent, and how many of those not answered.
+    /// How many batches at the head of the queue are sent, and how many of these have no answer yet.
     sent: usize,
     outstanding: usize,
-    /// Whether the target has taken one since copying began. Where it knows nothing of a producer any batch may be the first, so
-    /// until then only one is under way.
+    /// Whether the target has accepted a batch since copying started. A broker that does not know the
+    /// producer accepts any batch as its first, so until then only one batch is in flight.
     known: bool,
-    /// When the last one was sent.
+    /// When the last batch was sent.
     sent_at: Instant,
-    /// How many were sent and not answered, of former generations too.
+    /// How many sent batches have no answer yet, those of earlier generations included.
     unanswered: usize,
-    /// One of them failed: when all are answered they are sent again, not before the time.
+    /// Set when a sent batch failed. Once all are answered, they are sent again, but not before this time.
     failed: Option<Instant>,
-    /// How often it gave back what it held, since the target took something.
+    /// How often it released its share of the buffer since the target last accepted a batch.
     given_back: u32,
     clock: LagClock,
 }
@@ -133,7 +147,11 @@ impl Part {
             target_next: 0,
             reached: 0,
             translation: None,
+            is_missing: false,
             joins: true,
+            keyless_before: 0,
+            refusals: 0,
+            catches_up_to: 0,
             source_start: 0,
             acked: 0,
             from: 0,
@@ -155,19 +173,20 @@ impl Part {
         }
     }
 
-    /// Whether it wrote as this producer already, so that sequence numbers cannot begin again.
+    /// Whether it has written with this producer already, so that sequence numbers cannot restart.
     pub(super) fn has_written_as(&self, producer: Producer) -> bool {
         self.producer.id == producer.id && self.producer.epoch >= producer.epoch && self.sequence != 0
     }
 
-    /// Forgets what is under way; it will be found out anew where copying begins.
+    /// Drops everything in flight. The mirror then finds out again where copying starts.
     pub(super) fn restart(&mut self, at: Instant) {
         self.leave(Phase::Waiting(at));
     }
 
-    /// Leaves the partition alone.
+    /// Stops copying the partition.
     pub(super) fn stop(&mut self) {
         self.leave(Phase::Stopped);
+        self.refusals = 0;
     }
 
     fn leave(&mut self, phase: Phase) {
@@ -183,8 +202,8 @@ impl Part {
         self.failed = None;
     }
 
-    /// Takes note of the source's leadership. A new leader may lack what the former one had, so it is found out anew where
-    /// copying goes on.
+    /// Notes the leader epoch of the source. A new leader may lack records of the former one, so the mirror
+    /// finds out again where copying continues.
     pub(super) fn led(&mut self, epoch: Option<i32>, now: Instant) {
         let before = std::mem::replace(&mut self.source_epoch, epoch);
         if before.is_some() && before != epoch && self.is_running() {
@@ -192,18 +211,18 @@ impl Part {
         }
     }
 
-    /// What is known of both sides now.
+    /// The progress to save now.
     pub(super) fn kept_now(&self) -> Option<Kept> {
         let moved = self.translation.as_ref().and_then(|translation| {
-            let known = translation.lock().unwrap_or_else(PoisonError::into_inner);
-            // As long as no gap is passed both sides are equal, and are compared as such.
+            let known = translation.lock();
+            // Before the first gap both clusters are equal, and are compared as such.
             let passed = self.acked != self.reached || !known.is_equal_up_to(self.reached);
             passed.then(|| Moved { reached: self.reached, translation: known.clone() })
         });
         Some(Kept { offset: self.acked, moved, ..self.kept.clone()? })
     }
 
-    /// Copies from `next` on, which comes to `target_next`.
+    /// Starts copying at `next`, which becomes `target_next` on the target.
     pub(super) fn run(
         &mut self,
         next: i64,
@@ -224,12 +243,12 @@ impl Part {
         self.clock = LagClock::default();
     }
 
-    /// Whether something that was sent may still arrive: where copying begins is not known before that.
+    /// Whether a sent batch may still arrive. Until then it is not known where copying starts.
     pub(super) fn is_awaited(&self) -> bool {
         self.unanswered > 0
     }
 
-    /// One of those sent was answered, or never will be.
+    /// A sent batch was answered, or will never be.
     pub(super) fn answered(&mut self) {
         self.unanswered = self.unanswered.saturating_sub(1);
     }
@@ -242,7 +261,7 @@ impl Part {
         self.phase == Phase::Running
     }
 
-    /// What to ask the source for.
+    /// The position to fetch from.
     pub(super) fn wanted(&self) -> Position {
         Position { offset: self.next.max(self.source_start), leader_epoch: self.source_epoch }
     }
@@ -252,23 +271,23 @@ impl Part {
         self.queued_bytes < QUEUED_BYTES_MAX
     }
 
-    /// Whether the target holds exactly what was acknowledged.
+    /// Whether nothing is in flight, so that the target holds exactly what it has acknowledged.
     pub(super) fn is_idle(&self) -> bool {
         self.is_running() && self.queue.is_empty()
     }
 
-    /// Whether it holds records that the target does not take at the moment.
+    /// Whether it holds records that the target does not accept at the moment.
     pub(super) fn is_stuck(&self) -> bool {
         self.is_running() && !self.queue.is_empty() && (self.is_failed() || self.target_leader.is_none())
     }
 
-    /// Drops what it holds, and rests the longer the more often that did not help.
+    /// Releases its share of the buffer, and pauses. The pause grows while the target still accepts nothing.
     pub(super) fn give_back(&mut self, now: Instant) {
         self.restart(now + GIVEN_BACK_FOR * (1 << self.given_back.min(3)));
         self.given_back += 1;
     }
 
-    /// Takes over a batch that comes next.
+    /// Queues the next batch.
     pub(super) fn enqueue(
         &mut self,
         mut bytes: BytesMut,
@@ -293,7 +312,8 @@ impl Part {
         self.next = origin.end;
     }
 
-    /// Puts empty records in the place of so many offsets that have none. False when there was no room for all of them.
+    /// Fills `count` offsets that have no record with empty records. Returns false when there was no room for
+    /// all of them.
     pub(super) fn fill(&mut self, count: i64, timestamp_ms: i64, share: &Arc<OwnedSemaphorePermit>) -> bool {
         const AT_ONCE: i64 = 10_000;
         let mut left = count;
@@ -307,11 +327,11 @@ impl Part {
         left == 0
     }
 
-    /// Goes past offsets without a record, so that the target has others from here on.
+    /// Skips offsets without a record. From here on, the target has other offsets.
     pub(super) fn leave_out(&mut self, end: i64) {
         self.next = self.next.max(end);
         if self.translation.is_none() {
-            // What is under way is equal too, and is noted when it is acknowledged.
+            // What is in flight is equal too, and is noted when it is acknowledged.
             self.translation = Some(Arc::new(Mutex::new(Translation::equal_up_to(self.acked))));
         }
         if let Some(last) = self.queue.back_mut() {
@@ -322,7 +342,7 @@ impl Part {
         }
     }
 
-    /// The batch to send next, if one may be sent now; it counts as sent.
+    /// The batch to send next, if one may be sent now. It counts as sent.
     pub(super) fn send(&mut self, now: Instant) -> Option<(i64, Bytes)> {
         if !self.is_running() {
             return None;
@@ -347,9 +367,9 @@ impl Part {
         Some((queued.base, queued.bytes.clone()))
     }
 
-    /// Makes one batch of the next ones, if they wait behind each other and are small.
+    /// Joins the next batches, if they wait behind each other and are small.
     fn join(&mut self) {
-        // Behind a gap the next owner compares batch by batch.
+        // Behind a gap, the next owner compares batch by batch.
         if !self.joins || self.translation.is_some() {
             return;
         }
@@ -365,7 +385,7 @@ impl Part {
             return;
         }
         let together = self.queue.range(self.sent..=self.sent + more);
-        // What cannot be taken apart goes as it is.
+        // Batches that cannot be decoded are sent as they are.
         let Ok(joined) = batch::join(together.clone().map(|queued| &queued.bytes)) else { return };
         let (before, count) =
             together.fold((0, 0), |(bytes, count), q| (bytes + q.bytes.len(), count + q.count));
@@ -379,7 +399,7 @@ impl Part {
         }
     }
 
-    /// Whether [`send`](Self::send) would give something.
+    /// Whether [`send`](Self::send) would return a batch.
     pub(super) fn can_send(&self, now: Instant) -> bool {
         let ready = match self.failed {
             Some(until) => self.outstanding == 0 && until <= now && !self.queue.is_empty(),
@@ -388,27 +408,28 @@ impl Part {
         ready && self.is_running()
     }
 
-    /// One of those sent was answered and is at its place.
+    /// The target acknowledged a sent batch at its offset.
     pub(super) fn taken(&mut self, base: i64) {
         self.outstanding = self.outstanding.saturating_sub(1);
-        // After a failure all are sent again; the broker knows those that it has.
+        // After a failure all batches are sent again. The broker recognises those that it has.
         if self.failed.is_some() {
             return;
         }
         if self.queue.front().is_none_or(|first| first.base != base) {
-            // The answer of a former leader comes after that of the present one.
+            // The answer of a former leader arrived after that of the current one.
             self.failed = Some(self.sent_at);
             return;
         }
         if let Some(first) = self.queue.pop_front() {
             self.known = true;
             self.given_back = 0;
+            self.refusals = 0;
             self.queued_bytes -= first.bytes.len();
             self.sent = self.sent.saturating_sub(1);
             self.acked = first.base + i64::from(first.count);
             self.reached = first.end;
             if let Some(translation) = &self.translation {
-                let mut translation = translation.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut translation = translation.lock();
                 let Origin { from, end, thinned } = first.origin;
                 if thinned {
                     translation.note_thinned(from, end, first.base, i64::from(first.count));
@@ -420,31 +441,58 @@ impl Part {
         }
     }
 
-    /// One of those sent was not taken, or nobody knows.
+    /// A sent batch was refused, or its outcome is unknown.
     pub(super) fn again(&mut self, until: Instant) {
         self.outstanding = self.outstanding.saturating_sub(1);
         self.failed = Some(self.failed.map_or(until, |at| at.max(until)));
     }
 
-    /// Whether one of those sent failed, so that what follows it must.
+    /// Whether a sent batch failed, so that those behind it must fail too.
     pub(super) fn is_failed(&self) -> bool {
         self.failed.is_some()
     }
 
-    /// The source said where its log ends.
-    pub(super) fn heard(&mut self, end: i64, now: Instant) {
-        self.source_end = Some(end);
-        self.clock.heard(end, self.reached, now);
+    /// The source reported where its log begins. Records before that are not missing.
+    pub(super) fn begins_at(&mut self, start: i64) {
+        if !self.is_running() {
+            self.source_start = start;
+            self.clock.reached(start);
+        }
     }
 
-    /// The source does not have it any more, so that nothing is missing.
+    /// The offset before which the target holds nothing that the source still has, when the source's log
+    /// begins at `start`. None while the source is in doubt: it has lost its end, or has deleted records that
+    /// were not copied. None also during a catch-up: if the source is lost then, the old records are all that is
+    /// left.
+    pub(super) fn deleted_before(&self, start: i64) -> Option<i64> {
+        let is_sound = start <= self.reached
+            && self.reached >= self.catches_up_to
+            && self.source_end.is_some_and(|end| self.reached <= end);
+        (self.is_running() && is_sound).then(|| match &self.translation {
+            Some(translation) => translation.lock().floor(start),
+            None => start,
+        })
+    }
+
+    /// The source reported the end of its log.
+    pub(super) fn heard(&mut self, end: i64, now: Instant) {
+        self.source_end = Some(end);
+        self.clock.heard(end, self.copied(), now);
+    }
+
+    /// The source does not have the partition any more, so nothing is missing.
     pub(super) fn source_is_gone(&mut self) {
         self.source_end = None;
         self.clock = LagClock::default();
     }
 
+    /// The source offset before which the target lacks nothing that the source still has.
+    fn copied(&self) -> i64 {
+        self.reached.max(self.source_start)
+    }
+
     pub(super) fn lag(&self, record_bytes: f64, now: Instant) -> Lag {
-        let records = self.source_end.map_or(0, |end| (end - self.reached).max(0)).cast_unsigned();
+        let records = self.source_end.map_or(0, |end| (end - self.copied()).max(0)).cast_unsigned();
         let bytes = (records as f64 * record_bytes) as u64;
         Lag { records, bytes, seconds: self.clock.age(now).as_secs_f64() }
     }

@@ -1,4 +1,4 @@
-//! What a mirror is told to do.
+//! The configuration of a mirror.
 
 use crate::{ClusterAccess, Patterns, RateLimit};
 use std::fmt;
@@ -7,56 +7,58 @@ use std::sync::Arc;
 /// One mirror: from the active cluster of a group to one standby.
 #[derive(Clone, Debug)]
 pub struct MirrorPlan {
-    /// The group: it names what the mirror keeps on the target.
+    /// The group. Its name is part of all names that the mirror uses on the target.
     pub group: String,
     /// The epoch in which this mirror may write.
     pub epoch: u64,
-    /// Where records come from.
+    /// The active cluster, which records come from.
     pub source: ClusterAccess,
-    /// Where they go.
+    /// The standby, which records go to.
     pub target: ClusterAccess,
     /// The topics that are copied.
     pub topics: Patterns,
     /// The consumer groups whose offsets are copied.
     pub groups: Patterns,
-    /// What is done about offsets that no record has.
+    /// What to do with offsets that have no record.
     pub gaps: Gaps,
-    /// How fast, if there is a limit; shared by all mirrors of a node.
+    /// The rate limit, if there is one. All mirrors of a node share it.
     pub rate: Option<RateLimit>,
     /// Asked before each write to the target.
     pub authority: Authority,
-    /// Records that are held between source and target at most.
+    /// The most bytes of records to hold between source and target.
     pub buffer_bytes_max: usize,
 }
 
 impl MirrorPlan {
-    /// What a mirror holds unless it is told otherwise.
+    /// The default of `buffer_bytes_max`: 16 MiB.
     pub const BUFFER_BYTES_MAX: usize = 16 << 20;
 }
 
-/// What is done about offsets that no record has: those of transaction markers, and of records that compaction removed.
+/// What to do with offsets that have no record: those of transaction markers, and of records that compaction
+/// removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Gaps {
-    /// Records are copied without them, so that those behind have other offsets, and offsets of groups are translated.
+    /// Copies records without the gaps. Records behind a gap get other offsets, and offsets of groups are
+    /// translated.
     #[default]
     Translate,
-    /// The topic is reported as unaligned and left alone.
+    /// Reports the topic as unaligned and does not copy it.
     Refuse,
-    /// Each is filled with an empty record, which consumers will see.
+    /// Fills each such offset with an empty record, which consumers see.
     Fill,
 }
 
-/// Whether this mirror still may write. Whoever decides that may have changed its mind since the mirror was started.
+/// Whether this mirror may still write. The answer can change while the mirror runs.
 #[derive(Clone)]
 pub struct Authority(Arc<dyn Fn() -> bool + Send + Sync>);
 
 impl Authority {
-    /// Asks this each time; it must not block.
+    /// Calls `holds` before each write. It must not block.
     pub fn new(holds: impl Fn() -> bool + Send + Sync + 'static) -> Authority {
         Authority(Arc::new(holds))
     }
 
-    /// For ever: where nothing else can write.
+    /// Always allows writes, for a target that no other mirror writes to.
     pub fn always() -> Authority {
         Authority::new(|| true)
     }

@@ -1,10 +1,11 @@
-//! Finds out where copying a partition begins: asks both sides for their ends, compares what they hold, stands in for
-//! what is gone at the source.
+//! Finds out where copying a partition starts. It reads the ends of both logs, compares their records, and
+//! fills the offsets of records that the source has deleted.
 
 use super::context::{Context, Surveyed};
+use super::decisions::{self, Beginning, Facts, Kept, Moved, Rejoin};
 use super::fill;
-use super::judge::{self, Beginning, Facts, Kept, Moved, Rejoin};
 use super::recheck;
+use super::topics::{is_compacted_at_source, is_compacted_on_standby};
 use super::translation::{Both, Translation};
 use super::verify::{self, Difference, Rejoined};
 use super::{Gaps, TopicState, Unaligned};
@@ -14,45 +15,55 @@ use crate::link::LinkError;
 use futures::StreamExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::{Semaphore, mpsc};
 
-/// Partitions that are prepared at once: most need a round trip.
+/// How many partitions to prepare at once. Most need one round trip.
 const AT_ONCE: usize = 64;
 
-/// Of them, those that are compared or filled.
+/// How many of them to compare or fill at once.
 const READ_AT_ONCE: usize = 4;
 
-/// A partition whose beginning is wanted.
+/// A partition to prepare.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) part: usize,
     pub(super) generation: u64,
     pub(super) place: Place,
     pub(super) kept: Option<Kept>,
-    /// The source's leadership by then.
+    /// The source's leader epoch at the time of the request.
     pub(super) leader_epoch: Option<i32>,
+    /// How often the target refused a record, as a compacted topic refuses those without a key.
+    pub(super) refusals: u32,
 }
 
-/// What was found out.
+/// The result for one partition.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) asked: Asked,
     pub(super) outcome: Outcome,
-    /// As whom it is to be written.
+    /// The producer to write it with.
     pub(super) producer: Producer,
 }
 
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Copy from where `kept` ends; up to there it is known how both sides correspond.
-    Ready { source_start: i64, source_end: i64, first_copy: bool, kept: Kept },
-    /// Leave it alone.
+    /// Copy from the end of `kept`. Up to there it is known how both clusters correspond.
+    Ready {
+        source_start: i64,
+        source_end: i64,
+        first_copy: bool,
+        /// Whether to leave out the records without a key that the source has now.
+        drops_keyless: bool,
+        kept: Kept,
+    },
+    /// Leave the topic alone.
     Refused(Unaligned),
-    /// Ask again later.
+    /// Try again later.
     Later(String),
 }
 
-/// Answers for each partition in its own time.
+/// Prepares the partitions, and sends each result as soon as it is known.
 pub(super) async fn run(
     context: Arc<Context>,
     surveyed: Arc<Surveyed>,
@@ -74,14 +85,14 @@ pub(super) async fn run(
     let (known, context, surveyed, answers) = (&known, &context, &surveyed, &answers);
     let reading = &Semaphore::new(READ_AT_ONCE);
     let each = futures::stream::iter(asked).for_each_concurrent(AT_ONCE, |asked| async move {
-        let outcome = prepare(context, surveyed, known, &asked, producer, reading).await;
-        // The mirror may have ended meanwhile.
+        let outcome = prepare(context, surveyed, known, &asked, reading).await;
+        // The mirror may have ended.
         let _ = answers.send(Prepared { asked, outcome, producer });
     });
     each.await;
 }
 
-/// The ends of many partitions, asked at once.
+/// The starts and ends of many partitions, read at once.
 struct Ends {
     source_start: BTreeMap<Place, i64>,
     source_end: BTreeMap<Place, i64>,
@@ -93,7 +104,8 @@ struct Ends {
 impl Ends {
     async fn ask(context: &Context, surveyed: &Surveyed, places: &[Place]) -> Result<Ends, LinkError> {
         let Surveyed { source, target, .. } = surveyed;
-        // The target's before the source's: what the target holds must not seem to be beyond the source's end.
+        // The target's ends are read before the source's. Otherwise the target could seem to end beyond the
+        // source.
         let (target_start, target_end, target_log_end) = tokio::try_join!(
             ends(&context.target, target, places, At::Start),
             ends(&context.target, target, places, At::End),
@@ -126,7 +138,6 @@ async fn prepare(
     surveyed: &Surveyed,
     ends: &Ends,
     asked: &Asked,
-    producer: Producer,
     reading: &Semaphore,
 ) -> Outcome {
     let Some(facts) = ends.facts(surveyed, asked) else {
@@ -139,9 +150,13 @@ async fn prepare(
     {
         return differing(*partition, difference);
     }
+    let drops_keyless = match explain_refusal(context, asked).await {
+        Ok(drops_keyless) => drops_keyless,
+        Err(outcome) => return outcome,
+    };
     let mut moved = None;
-    let beginning = judge::begin(*partition, &facts, gaps);
-    // It is never closed.
+    let beginning = decisions::begin(*partition, &facts, gaps);
+    // The semaphore is never closed.
     let _turn = match beginning {
         Beginning::Wait | Beginning::Refuse(_) | Beginning::Copy(_) => None,
         Beginning::Verify { .. } | Beginning::Rejoin(_) | Beginning::Fill { .. } => {
@@ -162,7 +177,7 @@ async fn prepare(
         Beginning::Rejoin(rejoin) => {
             show_verifying(context, topic);
             let to = rejoin.to;
-            match bring_together(context, surveyed, asked, rejoin, producer).await {
+            match bring_together(context, surveyed, asked, rejoin).await {
                 Ok(Rejoined { next, translation }) => {
                     moved = translation.map(|translation| Moved { reached: next, translation });
                     to
@@ -188,7 +203,32 @@ async fn prepare(
     };
     let kept = Kept { source_id: facts.source_id, target_id: facts.target_id, offset: next, moved };
     let first_copy = facts.target_log_end == 0;
-    Outcome::Ready { source_start: facts.source_start, source_end: facts.source_end, first_copy, kept }
+    let (source_start, source_end) = (facts.source_start, facts.source_end);
+    Outcome::Ready { source_start, source_end, first_copy, drops_keyless, kept }
+}
+
+/// Why the target refused a record. True if both clusters compact the topic: then the record has no key, and is
+/// older than the compaction at the source.
+async fn explain_refusal(context: &Context, asked: &Asked) -> Result<bool, Outcome> {
+    let (topic, partition) = &asked.place;
+    if asked.refusals == 0 {
+        return Ok(false);
+    }
+    let are_compacted =
+        tokio::try_join!(is_compacted_at_source(context, topic), is_compacted_on_standby(context, topic));
+    match are_compacted {
+        Ok((true, true)) => Ok(true),
+        Ok((false, true)) => {
+            context.compare_settings.store(true, Ordering::Relaxed);
+            Err(Outcome::Later(
+                "the standby still compacts the topic, and the source does not any more".into(),
+            ))
+        }
+        // The standby may have compacted it until just now.
+        Ok((_, false)) if asked.refusals == 1 => Ok(false),
+        Ok((_, false)) => Err(Outcome::Refused(decisions::refused(*partition, None, "InvalidRecord"))),
+        Err(e) => Err(Outcome::Later(e.to_string())),
+    }
 }
 
 fn differing(partition: i32, difference: Difference) -> Outcome {
@@ -196,7 +236,7 @@ fn differing(partition: i32, difference: Difference) -> Outcome {
         Difference::Found(why) => Outcome::Refused(why),
         Difference::Failed(ReadError::Link(e)) => Outcome::Later(e.to_string()),
         Difference::Failed(ReadError::Bad(bad, at)) => {
-            Outcome::Refused(judge::unreadable(partition, at, bad))
+            Outcome::Refused(decisions::unreadable(partition, at, bad))
         }
     }
 }
@@ -206,15 +246,15 @@ async fn bring_together(
     surveyed: &Surveyed,
     asked: &Asked,
     rejoin: Rejoin,
-    producer: Producer,
 ) -> Result<Rejoined, Difference> {
     let (at_source, at_target) = leaders(surveyed, &asked.place)?;
-    let mut source = Reader::new(&context.source, at_source, &asked.place, rejoin.source).committed();
-    let mut target = Reader::new(&context.target, at_target, &asked.place, rejoin.target);
-    verify::rejoin(&mut source, &mut target, asked.place.1, rejoin, producer.id).await
+    let source = Reader::new(&context.source, at_source, &asked.place, rejoin.source).committed();
+    let target = Reader::new(&context.target, at_target, &asked.place, rejoin.target);
+    let (mut source, mut target) = as_compacted(context, asked, source, target).await?;
+    verify::rejoin(&mut source, &mut target, asked.place.1, rejoin, &context.producers).await
 }
 
-/// Who leads a partition at the source and at the target.
+/// The brokers that lead a partition at the source and at the target.
 fn leaders(surveyed: &Surveyed, (topic, partition): &Place) -> Result<(i32, i32), ReadError> {
     let unknown = || LinkError::Api { code: 5, doing: format!("comparing {topic}-{partition}") };
     let source = surveyed.source.leader(topic, *partition);
@@ -243,10 +283,24 @@ async fn compare(
 ) -> Result<(), Difference> {
     let (at_source, at_target) = leaders(surveyed, &asked.place)?;
     let source = Reader::new(&context.source, at_source, &asked.place, range.0);
-    // Fillers stand for what was aborted.
-    let mut source = if context.plan.gaps == Gaps::Fill { source.committed() } else { source };
-    let mut target = Reader::new(&context.target, at_target, &asked.place, range.0);
+    // Fillers replace the records of aborted transactions.
+    let source = if context.plan.gaps == Gaps::Fill { source.committed() } else { source };
+    let target = Reader::new(&context.target, at_target, &asked.place, range.0);
+    let (mut source, mut target) = as_compacted(context, asked, source, target).await?;
     verify::compare(&mut source, &mut target, asked.place.1, range, context.plan.gaps).await
+}
+
+/// Makes readers leave out records without a key, if the standby compacts the topic. It has refused those that
+/// the source still has from before.
+async fn as_compacted<'a>(
+    context: &Context,
+    asked: &Asked,
+    source: Reader<'a>,
+    target: Reader<'a>,
+) -> Result<(Reader<'a>, Reader<'a>), ReadError> {
+    let may_have_gaps = context.plan.gaps != Gaps::Refuse;
+    let is_compacted = may_have_gaps && is_compacted_on_standby(context, &asked.place.0).await?;
+    Ok(if is_compacted { (source.without_keyless(), target.without_keyless()) } else { (source, target) })
 }
 
 fn show_verifying(context: &Context, topic: &str) {

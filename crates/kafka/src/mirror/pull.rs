@@ -1,5 +1,5 @@
-//! Fetching: one request at a time for each lane to a source broker, in a session, so that a request names only what
-//! changed since the last one.
+//! Fetches records. Each lane to a source broker has one request at a time. It uses a fetch session, so that
+//! a request names only the partitions that changed.
 
 use super::part::Part;
 use crate::calls::Place;
@@ -11,40 +11,40 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// How long a broker holds a request while there is nothing.
+/// How long a broker holds a request while there are no new records.
 const MAX_WAIT_MS: i32 = 500;
 
-/// How long an answer may take: a slow line brings a large one late.
+/// How long a response may take. A large one takes long on a slow line.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// A lane to a source broker.
+/// A lane to a source broker: the broker's id and the number of the lane.
 pub(super) type PullKey = (i32, u8);
 
-/// What one lane has told its broker.
+/// The fetch session of one lane.
 #[derive(Debug)]
 pub(super) struct Pull {
     session_id: i32,
     session_epoch: i32,
-    /// What the broker knows of each partition in the session.
+    /// The position of each partition that the broker knows in the session.
     told: BTreeMap<usize, Position>,
     pub(super) busy: bool,
     pub(super) not_before: Instant,
     pub(super) failures: u32,
-    /// When the broker was last heard.
+    /// When the broker last answered.
     pub(super) heard: Option<Instant>,
 }
 
-/// A request ready to be sent.
+/// A request that is ready to be sent.
 pub(super) struct Pulling {
     pub(super) key: PullKey,
     body: bytes::Bytes,
-    /// Which offset is asked for: an answer to another one is stale.
+    /// The requested positions. A response for another position is stale.
     pub(super) asked: BTreeMap<usize, Position>,
-    /// What the answer may fill of the buffer.
+    /// The share of the buffer that the response may fill.
     pub(super) share: OwnedSemaphorePermit,
 }
 
-/// What came of it.
+/// The result of a request.
 pub(super) struct Pulled {
     pub(super) key: PullKey,
     pub(super) asked: BTreeMap<usize, Position>,
@@ -65,14 +65,14 @@ impl Pull {
         }
     }
 
-    /// Begins a new session with the next request.
+    /// Starts a new session with the next request.
     pub(super) fn reset(&mut self) {
         self.session_id = 0;
         self.session_epoch = 0;
         self.told.clear();
     }
 
-    /// The broker opened, or goes on with, this session.
+    /// Notes that the broker opened or continued this session.
     pub(super) fn opened(&mut self, session_id: i32) {
         if session_id == 0 {
             self.reset();
@@ -84,7 +84,7 @@ impl Pull {
         }
     }
 
-    /// The next request for the partitions `wanted`, each from its `next`.
+    /// Builds the next request for the partitions `wanted`, each from its next offset.
     pub(super) fn request(
         &mut self,
         key: PullKey,
@@ -127,7 +127,7 @@ impl Pull {
     }
 }
 
-/// Sends a request and awaits its answer.
+/// Sends a request and waits for its response.
 pub(super) async fn pull(source: Cluster, rate: Option<RateLimit>, pulling: Pulling) -> Pulled {
     let Pulling { key, body, asked, share } = pulling;
     if let Some(rate) = &rate {

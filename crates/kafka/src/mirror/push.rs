@@ -1,4 +1,4 @@
-//! Producing: to each target broker one connection, on which requests keep the order in which they were handed over.
+//! Produces records. Each target broker has one connection, on which requests keep their order.
 
 use crate::link::{Cluster, Lane, LinkError};
 use crate::wire::produce::{self, Produced};
@@ -10,22 +10,22 @@ use primacy_runtime::Task;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// How long the target may take to have a batch on all replicas.
+/// How long the target may take until all in-sync replicas have a batch.
 pub(super) const TIMEOUT_MS: i32 = 15_000;
 
 /// How long an acknowledgement may take.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// Requests under way to one broker.
+/// The most requests in flight to one broker.
 pub(super) const IN_FLIGHT_MAX: usize = 8;
 
-/// A request, and the batches in it: part, generation, offset.
+/// A request, and the batches in it.
 pub(super) struct Job {
     pub(super) segments: Vec<Bytes>,
     pub(super) batches: Vec<Sent>,
 }
 
-/// A batch under way.
+/// A batch in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     pub(super) part: usize,
@@ -33,14 +33,14 @@ pub(super) struct Sent {
     pub(super) base: i64,
 }
 
-/// What came of a request.
+/// The result of a request.
 pub(super) struct Pushed {
     pub(super) broker: i32,
     pub(super) batches: Vec<Sent>,
     pub(super) answer: Result<Vec<Produced>, LinkError>,
 }
 
-/// A target broker.
+/// The requests to one target broker.
 pub(super) struct Push {
     jobs: mpsc::UnboundedSender<Job>,
     pub(super) in_flight: usize,

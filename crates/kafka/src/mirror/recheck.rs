@@ -1,19 +1,19 @@
-//! Whether what was copied is there still.
+//! Checks that a copied record is still the same on both clusters.
 //!
-//! The problem: a log that lost its end, as after an unclean election, and grew past it again looks as long as it was; so does
-//! a standby that was emptied and written to since. Copying on from there would leave both sides different for ever. The
-//! idea: whenever copying begins, and when the source has another leader, the last record that was on both sides is read
-//! again.
+//! The problem: a log may lose its end, as after an unclean election, and grow past its old end. Then it
+//! looks as long as before. So does a standby that was emptied and written to since. Copying on from there
+//! would leave both clusters different for good. The idea: whenever copying starts, and when the source has a
+//! new leader, the mirror reads the last common record again.
 
-use super::Unaligned;
-use super::judge::{COPY_ANEW, Facts, Kept};
+use super::decisions::{Facts, Kept};
 use super::translation::Both;
 use super::verify::Difference;
+use super::{Remedy, Unaligned};
 use crate::batch;
 use crate::calls::{ReadError, Reader};
 
 impl Kept {
-    /// The offsets of the last record that is known to be on both sides.
+    /// The offsets of the last record that is known to be on both clusters.
     pub(super) fn last_record(&self) -> Option<Both> {
         match &self.moved {
             Some(moved) => moved.translation.last_record(),
@@ -22,12 +22,13 @@ impl Kept {
     }
 }
 
-/// A record that both sides should hold still, if one can be named.
+/// A record that both clusters should still hold, if there is one.
 pub(super) fn witness(facts: &Facts) -> Option<Both> {
     let kept = facts.kept.as_ref();
     let kept = kept.filter(|kept| (kept.source_id, kept.target_id) == (facts.source_id, facts.target_id))?;
     let last = kept.last_record()?;
-    // The standby may have lost the end, which is copied again; before the first gap one offset is as good as another.
+    // The standby may have lost its end, which is then copied again. Before the first gap, any common offset
+    // will do.
     let last = match &kept.moved {
         None => {
             let at = last.target.min(facts.target_log_end - 1);
@@ -39,8 +40,8 @@ pub(super) fn witness(facts: &Facts) -> Option<Both> {
     (held && last.source >= facts.source_start && last.source < facts.source_end).then_some(last)
 }
 
-/// Looks whether a record that was copied is the same on both sides still. One side that has none there says nothing: compaction may
-/// have taken it.
+/// Checks whether a copied record is still the same on both clusters. If one of them has no record there,
+/// that proves nothing: compaction may have removed it.
 pub(super) async fn still_same(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
@@ -55,8 +56,8 @@ pub(super) async fn still_same(
     }
 }
 
-/// What consumers read at an offset, as its length and a checksum: a batch may be long without its compression. What cannot be read
-/// says nothing here.
+/// The record that consumers read at an offset, as its length and a checksum, because a decompressed batch
+/// may be large. A record that cannot be decoded counts as missing.
 async fn record_at(reader: &mut Reader<'_>, offset: i64) -> Result<Option<(usize, u32)>, ReadError> {
     let Some((header, bytes)) = reader.peek().await?.cloned() else { return Ok(None) };
     if header.is_control() || reader.is_hidden() || header.base_offset > offset {
@@ -67,26 +68,24 @@ async fn record_at(reader: &mut Reader<'_>, offset: i64) -> Result<Option<(usize
     Ok(record.map(|record| (record.body.len(), crc32c::crc32c(&record.body))))
 }
 
-/// One of the logs was shorter for a time, and has other records now.
+/// One of the logs lost its end, and has other records there now.
 pub(super) fn replaced(partition: i32, at: Both) -> Unaligned {
     Unaligned {
         partition: Some(partition),
         offset: Some(at.source),
-        reason: "a record that was copied is another one now: one side lost the end of its log, as after an unclean election, and \
-                 has others there since"
-            .into(),
-        remedy: format!("read from the standby what only it has, if that is worth keeping; then {COPY_ANEW}"),
+        reason: "a copied record differs now: one log lost its end, as after an unclean election".into(),
+        remedy: Remedy::SaveRecords,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::judge::Moved;
+    use super::super::decisions::Moved;
     use super::super::translation::Translation;
     use super::*;
     use uuid::Uuid;
 
-    /// The source has 10 to 100 and the standby 0 to `end`, of which all up to `kept` was equal once.
+    /// The source holds 10 to 100, and the standby 0 to `end`. Both were equal up to `kept` once.
     fn facts(end: i64, kept: Option<i64>) -> Facts {
         let id = Uuid::nil();
         Facts {
@@ -102,17 +101,17 @@ mod tests {
     }
 
     #[test]
-    fn the_last_record_that_was_on_both_sides_is_looked_at_again() {
+    fn the_last_common_record_is_checked_again() {
         let both = |source, target| Some(Both { source, target });
         assert_eq!(witness(&facts(60, None)), None);
         assert_eq!(witness(&facts(60, Some(60))), both(59, 59));
-        // The standby lost its end, or retention took all of it.
+        // The standby lost its end, or the source's retention deleted the common records.
         assert_eq!(witness(&facts(40, Some(60))), both(39, 39));
         assert_eq!(witness(&facts(5, Some(5))), None);
     }
 
     #[test]
-    fn behind_gaps_it_has_two_offsets() {
+    fn behind_gaps_the_last_common_record_has_two_offsets() {
         let moved = |end| {
             let mut translation = Translation::equal_up_to(50);
             translation.note(80, 50, 10);

@@ -1,22 +1,21 @@
-//! Turns what the loop knows into what others are told.
+//! Builds the status of a mirror from the state of its loop.
 
 use super::engine::{Copied, Engine, PREPARING, READING, WRITING};
 use super::part::{Part, Phase};
 use super::{Lag, Mode, PartitionStatus, Progress, TopicState, TopicStatus};
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-/// A lag of fewer seconds is what a live mirror has.
+/// A mirror is live while its lag is shorter than this.
 const LIVE_SECONDS: f64 = 2.0;
 
-/// How much what was measured last counts.
+/// The weight of the latest measurement in the average.
 const WEIGHT: f64 = 0.2;
 
-/// Partitions that are named with what goes wrong in them; there may be thousands.
+/// The most partitions to name with a problem. There may be thousands.
 const PARTITIONS_NAMED: usize = 5;
 
-/// How much is copied, and how fast lately.
+/// How much was copied, and how fast lately.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     records: u64,
@@ -32,7 +31,7 @@ impl Meter {
         self.bytes += bytes as u64;
     }
 
-    /// The mean size of a record, as it crosses.
+    /// The mean size of a copied record, compressed as it is.
     fn record_bytes(&self) -> f64 {
         if self.records == 0 { 0.0 } else { self.bytes as f64 / self.records as f64 }
     }
@@ -48,7 +47,7 @@ impl Meter {
     }
 }
 
-/// Tells the state of everything.
+/// Publishes the status.
 pub(super) fn publish(engine: &mut Engine, now: Instant) {
     engine.meter.measure(now);
     let (meter, parts) = (&engine.meter, &engine.parts);
@@ -63,7 +62,8 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     });
     let progress = progress(parts, meter);
     let mode = mode(parts, now);
-    // Lanes that carry nothing any more say nothing; what is not fetched is asked for.
+    // Only lanes with a request in flight count. The ends of all other partitions are read apart from
+    // fetches.
     let heard = engine.pulls.values().filter(|pull| pull.busy).filter_map(|pull| pull.heard);
     let sampled = heard.chain(engine.looked).min();
     let troubles = troubles(engine);
@@ -79,10 +79,10 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     });
 }
 
-/// What goes wrong, by what is being done with which topic, with the partitions that it concerns.
+/// The problems by operation and topic, each with the partitions that it concerns.
 fn troubles(engine: &Engine) -> BTreeMap<String, String> {
     const LEADERLESS: &str =
-        "nobody leads it; bring the brokers back that hold it, or their disks, of which one may be full";
+        "it has no leader; bring back the brokers that hold it, or their disks: one may be full";
     let known = engine.troubles.iter().map(|((doing, part), why)| (*doing, *part, why.as_str()));
     let parts = engine.parts.iter().enumerate().filter(|(_, part)| part.phase != Phase::Stopped);
     let leaderless = parts.flat_map(|(index, part)| {
@@ -116,20 +116,26 @@ fn describe(topic: &Copied, parts: &[Part], record_bytes: f64, now: Instant) -> 
         let copied_to = target_end.is_some().then_some(part.reached);
         Some((*number, PartitionStatus { source_end: part.source_end, target_end, copied_to, lag }))
     });
-    let running = topic.parts.values().all(|part| parts.get(*part).is_some_and(Part::is_running));
+    let mut there = topic.parts.values().filter_map(|part| parts.get(*part)).filter(|part| !part.is_missing);
+    let running = there.clone().next().is_some() && there.all(Part::is_running);
     let state = match &topic.unaligned {
         Some(why) => TopicState::Unaligned(why.clone()),
         None if running => moved(topic, parts).unwrap_or(TopicState::Aligned),
         None => TopicState::Verifying,
     };
-    TopicStatus { state, target_id: topic.target_id, partitions: partitions.collect() }
+    TopicStatus {
+        state,
+        copy_of: topic.copy_of,
+        target_id: topic.target_id,
+        partitions: partitions.collect(),
+    }
 }
 
-/// Where offsets begin to differ, if they do.
+/// The first offset that differs on the target, if one does.
 fn moved(topic: &Copied, parts: &[Part]) -> Option<TopicState> {
     topic.parts.iter().find_map(|(partition, part)| {
         let translation = parts.get(*part)?.translation.as_ref()?;
-        let offset = translation.lock().unwrap_or_else(PoisonError::into_inner).first_gap();
+        let offset = translation.lock().first_gap();
         Some(TopicState::Translated { partition: *partition, offset })
     })
 }
@@ -156,7 +162,7 @@ fn progress(parts: &[Part], meter: &Meter) -> Progress {
     }
 }
 
-/// What is left alone has no part in it, however much the source has of that.
+/// Partitions that are left alone do not count, however far the source is ahead.
 fn mode(parts: &[Part], now: Instant) -> Mode {
     let settling = parts.iter().any(|part| matches!(part.phase, Phase::Preparing));
     let behind = |part: &&Part| part.is_running() && part.source_end.is_some_and(|end| end > part.reached);
@@ -173,7 +179,7 @@ mod tests {
     use crate::batch::Producer;
 
     #[test]
-    fn a_topic_that_is_left_alone_has_no_part_in_the_progress() {
+    fn a_topic_that_is_left_alone_does_not_count_as_progress() {
         let now = Instant::now();
         let running = |end| {
             let mut part = Part::new(("orders".into(), 0), now);
@@ -188,6 +194,6 @@ mod tests {
         assert_eq!(told(&parts), (Mode::Full, 500));
         parts[1].stop();
         assert_eq!(told(&parts), (Mode::Live, 0));
-        assert_eq!(parts[1].lag(1.0, later).records, 500, "it would be lost all the same");
+        assert_eq!(parts[1].lag(1.0, later).records, 500, "a failover would lose them all the same");
     }
 }

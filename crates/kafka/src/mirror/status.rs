@@ -1,5 +1,6 @@
-//! What a mirror says about itself.
+//! The status of a mirror.
 
+use super::Remedy;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -8,33 +9,34 @@ use uuid::Uuid;
 /// A mirror at one moment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MirrorStatus {
-    /// The group it serves.
+    /// The group that it belongs to.
     pub group: String,
-    /// The epoch it was started in.
+    /// The epoch in which it was started.
     pub epoch: u64,
-    /// Which kind of work it does.
+    /// The kind of synchronisation.
     pub mode: Mode,
-    /// How far it is.
+    /// How far the copy is.
     pub progress: Progress,
     /// The cluster that records come from.
     pub source: Side,
-    /// The cluster that they go to.
+    /// The cluster that records go to.
     pub target: Side,
-    /// Why it does not write although it could; none while it may.
+    /// Why it does not write. None while it may write.
     pub stopped: Option<String>,
-    /// It ended for ever: a newer owner has begun.
+    /// Whether it has ended for good because a newer owner has started.
     pub superseded: bool,
-    /// The user as whom it writes, where brokers refuse what earlier owners send; none where that is detected.
+    /// The user that it writes as, if brokers refuse earlier owners. None if writes of earlier owners are
+    /// only detected.
     pub writes_as: Option<String>,
-    /// What else goes wrong, by what was being done, each with its remedy.
+    /// Other problems by operation, each with its remedy.
     pub problems: BTreeMap<String, String>,
     /// Its topics.
     pub topics: BTreeMap<String, TopicStatus>,
     /// The consumer groups whose offsets it copies.
     pub groups: BTreeMap<String, GroupStatus>,
-    /// What would be lost, over all topics.
+    /// What a failover would lose, over all topics.
     pub lag: Lag,
-    /// When the source was last heard: what is said about lag is of that time.
+    /// When the source last answered. The figures of the lag are of that time.
     pub sampled: Option<Instant>,
 }
 
@@ -43,11 +45,11 @@ pub struct MirrorStatus {
 pub enum Mode {
     /// It has not yet reached both clusters.
     Connecting,
-    /// A first copy: the target held nothing of some topic when the mirror found it.
+    /// The first copy: the target held nothing of some topic when the mirror started.
     Full,
     /// Catching up after an interruption.
     Incremental,
-    /// Each record is copied as it comes.
+    /// Each record is copied as soon as it arrives.
     Live,
 }
 
@@ -62,18 +64,18 @@ impl fmt::Display for Mode {
     }
 }
 
-/// How far a copy is. What is written at the source meanwhile counts too, so the total can grow.
+/// How far a copy is. Records written at the source meanwhile count too, so the total can grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Progress {
     /// Records copied since the copy began.
     pub done_records: u64,
-    /// Records to copy, those done included.
+    /// Records to copy, those already copied included.
     pub total_records: u64,
-    /// When it will be done at the pace of the last seconds; none while that cannot be told.
+    /// The time until the copy is complete, at the current rate. None while it cannot be estimated.
     pub eta: Option<Duration>,
-    /// Records a second, lately.
+    /// Records a second, averaged over the last seconds.
     pub records_per_second: f64,
-    /// Bytes a second, lately.
+    /// Bytes a second, averaged over the last seconds.
     pub bytes_per_second: f64,
 }
 
@@ -82,40 +84,43 @@ pub struct Progress {
 pub struct Side {
     /// Whether it answers.
     pub reachable: bool,
-    /// Its identity, once known.
+    /// Its cluster id, once known.
     pub cluster_id: Option<String>,
-    /// What went wrong last, while it does not answer, with what to do about it.
+    /// The last error while it does not answer, with the remedy.
     pub error: Option<String>,
-    /// Since when it does not answer.
+    /// Since when it has not answered.
     pub silent_since: Option<Instant>,
 }
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicStatus {
-    /// Whether its offsets are equal on both sides.
+    /// Whether its offsets are equal on both clusters.
     pub state: TopicState,
-    /// Its id on the target: another one once it was deleted there and made anew.
+    /// The id of the source's topic whose records the target holds, once that is known.
+    pub copy_of: Option<Uuid>,
+    /// Its id on the target. A topic that is deleted and created again there has a new one.
     pub target_id: Uuid,
     /// Its partitions by number.
     pub partitions: BTreeMap<i32, PartitionStatus>,
 }
 
-/// Whether offsets mean the same on both sides.
+/// Whether offsets are equal on both clusters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicState {
-    /// What both sides hold is being compared.
+    /// The mirror is comparing both clusters.
     Verifying,
-    /// Each record that the target has is at the offset that it has at the source.
+    /// Each record of the target has the same offset as at the source.
     Aligned,
-    /// Only before the first gap; behind it each record is there, at another offset, and those of groups are translated.
+    /// Offsets are equal only before the first gap. Records behind it have other offsets on the target, and
+    /// offsets of groups are translated.
     Translated {
         /// The first partition with a gap.
         partition: i32,
-        /// Its first offset that is another one on the target.
+        /// Its first offset that differs on the target.
         offset: i64,
     },
-    /// It is not, and the topic is left alone.
+    /// The clusters differ, and the topic is not copied.
     Unaligned(Unaligned),
 }
 
@@ -129,17 +134,17 @@ impl TopicState {
     }
 }
 
-/// Why a topic is left alone.
+/// Why a topic is not copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unaligned {
-    /// Where it was noticed, if in one partition.
+    /// The partition, if the problem is in one.
     pub partition: Option<i32>,
-    /// At which offset.
+    /// The offset, if the problem is at one.
     pub offset: Option<i64>,
     /// What is wrong.
     pub reason: String,
     /// What the operator can do.
-    pub remedy: String,
+    pub remedy: Remedy,
 }
 
 impl fmt::Display for Unaligned {
@@ -158,40 +163,40 @@ impl fmt::Display for Unaligned {
 /// A partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct PartitionStatus {
-    /// The offset that the next record at the source will have, as last heard.
+    /// The offset that the next record at the source will have, as of the source's last answer.
     pub source_end: Option<i64>,
-    /// The same at the target: what it has acknowledged.
+    /// The same at the target, as of its last acknowledgement.
     pub target_end: Option<i64>,
-    /// Up to which offset of the source the target has everything: `target_end`, unless offsets are translated.
+    /// The source offset up to which the target has all records: `target_end`, unless offsets are translated.
     pub copied_to: Option<i64>,
-    /// The difference.
+    /// What the target lacks.
     pub lag: Lag,
 }
 
 /// What the source has and the target lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Lag {
-    /// Exact as of the sample.
+    /// The number of records, exact as of the source's last answer.
     pub records: u64,
-    /// Estimated from the size of the records copied lately, compressed as they are.
+    /// Their compressed size, estimated from the records copied lately.
     pub bytes: u64,
-    /// For how long the oldest of them has been missing.
+    /// For how many seconds the oldest of them has been missing.
     pub seconds: f64,
 }
 
 /// A consumer group whose offsets are copied.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupStatus {
-    /// Partitions that it has offsets for at the source.
+    /// The partitions for which it has offsets at the source.
     pub partitions: u32,
-    /// Records that its consumers would read again after a failover, by the last copy.
+    /// Records that its consumers would read again after a failover, as of the last copy.
     pub behind_records: u64,
-    /// Why its offsets are not copied; none when they are.
+    /// Why its offsets are not copied. None if they are.
     pub problem: Option<String>,
 }
 
 impl MirrorStatus {
-    /// The status of a mirror that has just begun.
+    /// The status of a mirror that has just started.
     pub(crate) fn new(group: &str, epoch: u64) -> MirrorStatus {
         MirrorStatus {
             group: group.to_owned(),
@@ -211,12 +216,12 @@ impl MirrorStatus {
         }
     }
 
-    /// How old the figures of lag are.
+    /// The age of the figures of the lag.
     pub fn age(&self) -> Option<Duration> {
         self.sampled.map(|at| at.elapsed())
     }
 
-    /// Topics that are left alone, and why.
+    /// Topics that are not copied, and why.
     pub fn unaligned(&self) -> impl Iterator<Item = (&str, &Unaligned)> {
         self.topics.iter().filter_map(|(name, topic)| match &topic.state {
             TopicState::Unaligned(why) => Some((name.as_str(), why)),

@@ -1,4 +1,4 @@
-//! Looks at both clusters again and again: who leads what, which topics there are.
+//! Surveys both clusters repeatedly: their topics, partitions and leaders.
 
 use super::context::{Context, Surveyed};
 use super::topics::Topics;
@@ -9,16 +9,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How often, when nobody asks.
+/// How often to survey without a request.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// How often at most.
+/// The shortest pause between two surveys.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What is being done, in the words of the status.
+/// The names of the operations in the status.
 const SEEING: &str = "seeing topics";
+const COMPARING: &str = "comparing the active cluster's brokers";
 
-/// Looks until it is dropped.
+/// Surveys until it is dropped.
 pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<Surveyed>>>) {
     let mut topics = Topics::default();
     let mut prover = Prover::default();
@@ -45,10 +46,16 @@ pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<S
 }
 
 async fn look(cluster: &Cluster) -> Result<Topology, LinkError> {
-    cluster.topology(Wanted::All).await
+    let looked = cluster.topology(Wanted::All).await;
+    if looked.is_err() {
+        // Another broker may answer.
+        cluster.turn();
+    }
+    looked
 }
 
-/// Topics that are not shown any more are asked for by name: deleted is one thing, hidden from our user another.
+/// Asks by name for topics that are no longer listed. The answer tells deleted topics from topics that our
+/// user may not see.
 async fn look_again(context: &Context, known: &mut BTreeSet<String>) -> Result<Topology, LinkError> {
     let mut topology = look(&context.source).await?;
     let missing: Vec<&str> = known.iter().map(String::as_str).filter(|name| !topology.has(name)).collect();
@@ -57,12 +64,19 @@ async fn look_again(context: &Context, known: &mut BTreeSet<String>) -> Result<T
     }
     let told = (!topology.hidden.is_empty()).then(|| {
         let names = topology.hidden.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        format!("the active cluster hides {names} from our user; allow it to describe what it copies")
+        format!("the active cluster hides {names} from our user; give it Describe on them")
     });
     context.tell_words(SEEING, told);
+    context.tell_words(COMPARING, missing_answer(&topology));
     let there = topology.topics.keys().chain(&topology.hidden);
     *known = there.filter(|name| context.plan.topics.match_topic(name)).cloned().collect();
     Ok(topology)
+}
+
+/// Why the standby may lack records although it has all that the other brokers know of.
+fn missing_answer(source: &Topology) -> Option<String> {
+    let error = source.silent.values().next()?;
+    Some(format!("{error}, and may have records that the standby lacks; {}", error.remedy()))
 }
 
 fn note(side: &mut super::Side, looked: &Result<Topology, LinkError>) {

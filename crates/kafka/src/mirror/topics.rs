@@ -1,5 +1,8 @@
-//! Topics on the target: created as they are at the source, given more partitions and changed settings when the
-//! source's are, never deleted.
+//! Keeps the topics of the target like those of the source: it creates topics, adds partitions and copies
+//! settings. It never deletes a topic.
+
+mod configs;
+mod settings;
 
 use super::context::{Context, Surveyed};
 use crate::calls::{WITHIN, text, topic_name};
@@ -7,46 +10,37 @@ use crate::link::{Cluster, LinkError};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-};
-use std::collections::BTreeMap;
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How often settings are compared.
+/// How often to compare settings.
 const SETTINGS_EVERY: Duration = Duration::from_secs(5);
 
-/// The resource type of a topic.
-const TOPIC: i8 = 2;
-
-/// Where a value comes from when it is set on the topic itself.
-const SET_ON_TOPIC: i8 = 1;
-
-/// Settings that name brokers, which the other cluster does not have.
-const NOT_COPIED: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-
-/// What is being done, in the words of the status.
+/// The names of the operations in the status.
 const CREATING: &str = "creating topics";
 const GROWING: &str = "adding partitions";
 const SETTING: &str = "copying topic settings";
+const DIFFERING: &str = "topic settings that differ";
 const FINDING: &str = "finding topics";
-const DOING: [&str; 4] = [CREATING, GROWING, SETTING, FINDING];
+const DOING: [&str; 5] = [CREATING, GROWING, SETTING, DIFFERING, FINDING];
 
-/// Where, in the same words.
+/// The most differences to name, and the most topics with each. There may be thousands.
+const DIFFERENCES_NAMED: usize = 8;
+const TOPICS_NAMED: usize = 3;
+
+/// The names of the clusters in these messages.
 const SOURCE: &str = "at the source";
 const STANDBY: &str = "on the standby";
 
-/// Brokers do not say what they hide.
+/// Brokers do not say which topics they hide.
 const NOTHING: &str = "no topic that our user may see at the source matches `topics`; create one, correct `topics`, or \
                        give our user Describe on them";
 
-type Settings = BTreeMap<String, String>;
-
-/// What was compared last, and what went wrong.
+/// When settings were last compared, and the current problems.
 #[derive(Default)]
 pub(super) struct Topics {
     compared: Option<Instant>,
@@ -54,7 +48,8 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    /// Makes the target's topics like the source's; whether something was created, so that another look is worth it.
+    /// Makes the target's topics like the source's. Returns whether it created anything, so that another
+    /// survey is worthwhile.
     pub(super) async fn follow(&mut self, context: &Context, surveyed: &Surveyed) -> bool {
         let meant: Vec<&String> =
             surveyed.source.topics.keys().filter(|name| context.plan.topics.match_topic(name)).collect();
@@ -65,13 +60,28 @@ impl Topics {
         if meant.is_empty() {
             self.problems.insert(FINDING.to_owned(), NOTHING.to_owned());
         }
+        let wanted = context.compare_settings.swap(false, Ordering::Relaxed);
+        if wanted || self.compared.is_none_or(|at| at.elapsed() >= SETTINGS_EVERY) {
+            self.compared = Some(Instant::now());
+            let same: Vec<&str> = meant
+                .iter()
+                .map(|name| name.as_str())
+                .filter(|name| is_same(context, surveyed, name))
+                .collect();
+            let copied = copy_settings(context, surveyed, &same).await;
+            if let Ok(differing) = &copied {
+                self.problems.remove(DIFFERING);
+                self.problems.extend(named(differing).map(|told| (DIFFERING.to_owned(), told)));
+            }
+            self.note(copied.map(|_| Vec::new()), SETTING);
+        }
         let missing: Vec<&str> = meant
             .iter()
             .map(|name| name.as_str())
             .filter(|name| !surveyed.target.topics.contains_key(*name))
             .collect();
         let mut changed = false;
-        // What there is nothing more to do about does not go wrong any more.
+        // An operation that has nothing left to do has no problem any more.
         self.problems.remove(CREATING);
         self.problems.remove(GROWING);
         if !missing.is_empty() {
@@ -83,17 +93,6 @@ impl Topics {
             let added = add_partitions(&context.target, &grown).await;
             changed |= self.note(added, GROWING);
         }
-        let wanted = context.compare_settings.swap(false, Ordering::Relaxed);
-        if wanted || self.compared.is_none_or(|at| at.elapsed() >= SETTINGS_EVERY) {
-            self.compared = Some(Instant::now());
-            let both: Vec<&str> = meant
-                .iter()
-                .map(|n| n.as_str())
-                .filter(|n| surveyed.target.topics.contains_key(*n))
-                .collect();
-            let copied = copy_settings(context, &both).await;
-            self.note(copied.map(|()| Vec::new()), SETTING);
-        }
         context.status.send_modify(|status| {
             status.problems.retain(|doing, _| !DOING.contains(&doing.as_str()));
             status.problems.extend(self.problems.clone());
@@ -101,7 +100,7 @@ impl Topics {
         changed
     }
 
-    /// Remembers what went wrong until it goes well; whether anything was done.
+    /// Records a problem until the operation succeeds. Returns whether anything was done.
     fn note(&mut self, outcome: Result<Vec<String>, LinkError>, doing: &str) -> bool {
         match outcome {
             Ok(done) => {
@@ -116,7 +115,17 @@ impl Topics {
     }
 }
 
-/// Topics that have more partitions at the source: how many.
+/// Whether the mirror copies the topic. A topic that was lost and created anew at the source must not pass its
+/// settings to the copy, which may be the only one left: a shorter retention would delete it.
+fn is_same(context: &Context, surveyed: &Surveyed, name: &str) -> bool {
+    let status = context.status.borrow();
+    let ids = surveyed.source.topics.get(name).zip(surveyed.target.topics.get(name));
+    status.topics.get(name).zip(ids).is_some_and(|(known, (source, target))| {
+        (known.copy_of, known.target_id) == (Some(source.id), target.id)
+    })
+}
+
+/// Topics that have more partitions at the source, with their number there.
 fn grown(surveyed: &Surveyed, meant: &[&String]) -> BTreeMap<String, i32> {
     let count = |topic: &crate::link::Topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let grown = meant.iter().filter_map(|name| {
@@ -127,15 +136,16 @@ fn grown(surveyed: &Surveyed, meant: &[&String]) -> BTreeMap<String, i32> {
     grown.collect()
 }
 
+/// Creates topics with the settings that they have at the source. Returns the names of those that exist now.
 async fn create(context: &Context, surveyed: &Surveyed, names: &[&str]) -> Result<Vec<String>, LinkError> {
-    let settings = settings(&context.source, SOURCE, names).await?;
+    let settings = configs::describe(&context.source, SOURCE, names).await?;
     let brokers = surveyed.target.brokers.len();
     let creatable = |name: &&str| {
         let topic = surveyed.source.topics.get(*name)?;
         let replicas =
             topic.partitions.values().map(|p| p.replicas.len()).max().unwrap_or(1).clamp(1, brokers.max(1));
-        let of = settings.get(*name).cloned().unwrap_or_default();
-        let configs = of.into_iter().map(|(key, value)| {
+        let own = settings.get(*name).map(settings::own).unwrap_or_default();
+        let configs = own.into_iter().map(|(key, value)| {
             CreatableTopicConfig::default().with_name(text(&key)).with_value(Some(text(&value)))
         });
         let topic = CreatableTopic::default()
@@ -145,26 +155,60 @@ async fn create(context: &Context, surveyed: &Surveyed, names: &[&str]) -> Resul
             .with_configs(configs.collect());
         Some(topic)
     };
-    let topics = names.iter().filter_map(creatable).collect();
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
-    let answer = context.target.controller().await?.call(&request, WITHIN).await?;
+    let topics: Vec<_> = names.iter().filter_map(creatable).collect();
+    let answers = ask_for(context, topics.clone()).await?;
+    let (refused, mut answers): (Vec<_>, Vec<_>) =
+        answers.into_iter().partition(|answer| configs::is_refused_setting(answer.error_code));
+    // The standby refuses a setting of these topics. They are created without, and the next comparison sets
+    // those that it accepts.
+    let bare = topics.into_iter().filter(|topic| refused.iter().any(|answer| answer.name == topic.name));
+    let bare = bare.map(|mut topic| {
+        topic.configs.retain(|config| &*config.name == settings::CLEANUP_POLICY);
+        topic
+    });
+    answers.extend(ask_for(context, bare.collect()).await?);
     let mut created = Vec::new();
-    for topic in answer.topics {
-        let name = topic.name.to_string();
-        // Somebody was faster, and the next look shows it; or it is there and hidden from us.
-        if ResponseError::try_from_code(topic.error_code) == Some(ResponseError::TopicAlreadyExists) {
-            let refused = ResponseError::TopicAuthorizationFailed.code();
-            let doing = format!("topic {name} exists on the standby, and we do not see it");
-            LinkError::check_right(refused, doing, &format!("Describe on topic {name}"))?;
-        } else {
-            let words = topic.error_message.map(|m| format!(" ({})", m.as_str())).unwrap_or_default();
-            let doing = format!("creating topic {name} on the standby{words}");
-            LinkError::check_right(topic.error_code, doing, &format!("Create on topic {name}"))?;
+    let mut failure = Ok(());
+    for answer in answers {
+        let name = answer.name.to_string();
+        match check_created(answer) {
+            Ok(()) => {
+                tracing::info!(group = context.plan.group, topic = name, "created on the standby");
+                created.push(name);
+            }
+            // The other topics must not wait for this one.
+            Err(e) => failure = Err(e),
         }
-        tracing::info!(group = context.plan.group, topic = name, "created on the standby");
-        created.push(name);
     }
-    Ok(created)
+    if !created.is_empty() {
+        context.compare_settings.store(true, Ordering::Relaxed);
+    }
+    failure.map(|()| created)
+}
+
+async fn ask_for(
+    context: &Context,
+    topics: Vec<CreatableTopic>,
+) -> Result<Vec<CreatableTopicResult>, LinkError> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    context.may_write()?;
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
+    Ok(context.target.controller().await?.call(&request, WITHIN).await?.topics)
+}
+
+fn check_created(answer: CreatableTopicResult) -> Result<(), LinkError> {
+    let name = answer.name.as_str();
+    // Another process has just created it, and the next survey shows it. Or our user may not see it.
+    if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::TopicAlreadyExists) {
+        let refused = ResponseError::TopicAuthorizationFailed.code();
+        let doing = format!("topic {name} exists on the standby, but our user does not see it");
+        return LinkError::check_right(refused, doing, &format!("Describe on topic {name}"));
+    }
+    let words = answer.error_message.map(|m| format!(" ({})", m.as_str())).unwrap_or_default();
+    let doing = format!("creating topic {name} on the standby{words}");
+    LinkError::check_right(answer.error_code, doing, &format!("Create on topic {name}"))
 }
 
 async fn add_partitions(target: &Cluster, grown: &BTreeMap<String, i32>) -> Result<Vec<String>, LinkError> {
@@ -181,99 +225,69 @@ async fn add_partitions(target: &Cluster, grown: &BTreeMap<String, i32>) -> Resu
     Ok(grown.keys().cloned().collect())
 }
 
-/// Sets and takes back what differs, topic by topic.
-async fn copy_settings(context: &Context, names: &[&str]) -> Result<(), LinkError> {
-    if names.is_empty() {
-        return Ok(());
-    }
-    let (wanted, actual) = tokio::try_join!(
-        settings(&context.source, SOURCE, names),
-        settings(&context.target, STANDBY, names)
-    )?;
-    let resources: Vec<_> = names
-        .iter()
-        .filter_map(|name| {
-            let changes = differences(wanted.get(*name)?, actual.get(*name)?);
-            let configs: Vec<_> = changes.into_iter().map(|(key, value)| alterable(&key, value)).collect();
-            let resource =
-                AlterConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text(name));
-            (!configs.is_empty()).then(|| resource.with_configs(configs))
-        })
-        .collect();
-    if resources.is_empty() {
-        return Ok(());
-    }
-    let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
-    let answer = context.target.controller().await?.call(&request, WITHIN).await?;
-    for response in answer.responses {
-        let name = response.resource_name.to_string();
-        let doing = format!("changing topic {name} on the standby");
-        LinkError::check_right(response.error_code, doing, &format!("AlterConfigs on topic {name}"))?;
-    }
-    Ok(())
-}
-
-fn alterable(key: &str, value: Option<String>) -> AlterableConfig {
-    let operation = i8::from(value.is_none());
-    let value = value.map(|value| text(&value));
-    AlterableConfig::default().with_name(text(key)).with_config_operation(operation).with_value(value)
-}
-
-/// What has to be set, or taken back, so that `actual` becomes `wanted`.
-fn differences(wanted: &Settings, actual: &Settings) -> BTreeMap<String, Option<String>> {
-    let set = wanted.iter().filter(|(key, value)| actual.get(*key) != Some(*value));
-    let set = set.map(|(key, value)| (key.clone(), Some(value.clone())));
-    let unset = actual.keys().filter(|key| !wanted.contains_key(*key)).map(|key| (key.clone(), None));
-    set.chain(unset).collect()
-}
-
-/// What is set on each topic itself, rather than by its brokers or by default.
-async fn settings(
-    cluster: &Cluster,
-    side: &str,
+/// Copies the settings of topics. Returns how each topic still differs.
+async fn copy_settings(
+    context: &Context,
+    surveyed: &Surveyed,
     names: &[&str],
-) -> Result<BTreeMap<String, Settings>, LinkError> {
-    let resource = |name: &&str| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(name))
-            .with_configuration_keys(None)
-    };
-    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    let answer = cluster.any().await?.call(&request, WITHIN).await?;
-    let mut found = BTreeMap::new();
-    for result in answer.results {
-        let name = result.resource_name.to_string();
-        // It has just gone: the next look shows it.
-        if result.error_code == 3 {
-            continue;
-        }
-        let doing = format!("reading the settings of {name} {side}");
-        LinkError::check_right(result.error_code, doing, &format!("DescribeConfigs on topic {name}"))?;
-        let set = result.configs.into_iter().filter(|c| c.config_source == SET_ON_TOPIC);
-        let set = set.filter(|c| !NOT_COPIED.contains(&c.name.as_str()));
-        let set = set.filter_map(|c| Some((c.name.to_string(), c.value?.to_string())));
-        found.insert(name, set.collect());
+) -> Result<Vec<(String, String)>, LinkError> {
+    if names.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(found)
+    let (source, standby) = tokio::try_join!(
+        configs::describe(&context.source, SOURCE, names),
+        configs::describe(&context.target, STANDBY, names)
+    )?;
+    let lifted = lifted(context);
+    let (mut differing, mut changes) = (Vec::new(), BTreeMap::new());
+    for (name, theirs) in source {
+        let Some((ours, topic)) = standby.get(&name).zip(surveyed.target.topics.get(&name)) else { continue };
+        let replicas = topic.partitions.values().map(|p| p.replicas.len()).min().unwrap_or(1).max(1);
+        let (wanted, differences) = settings::adapt(&theirs, ours, replicas, lifted.contains(&*name));
+        differing.extend(differences.into_iter().map(|difference| (name.clone(), difference)));
+        changes.insert(name, settings::changes(&wanted, &settings::own(ours)));
+    }
+    differing.extend(configs::alter(context, changes).await?);
+    Ok(differing)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The topics of which the standby refused records by a limit, until all their records are copied.
+fn lifted(context: &Context) -> BTreeSet<Arc<str>> {
+    let status = context.status.borrow();
+    let is_behind = |topic: &str| {
+        status.topics.get(topic).is_some_and(|topic| topic.partitions.values().any(|p| p.lag.records > 0))
+    };
+    let mut refused = context.refused_by_limit.lock();
+    // The status is published a little later than the refusal.
+    refused.retain(|topic, at| at.elapsed() < SETTINGS_EVERY || is_behind(topic));
+    refused.keys().cloned().collect()
+}
 
-    #[test]
-    fn settings_are_set_changed_and_taken_back() {
-        let of = |pairs: &[(&str, &str)]| -> Settings {
-            pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
-        };
-        let wanted = of(&[("retention.ms", "1000"), ("cleanup.policy", "compact")]);
-        let actual = of(&[("retention.ms", "1000"), ("cleanup.policy", "delete"), ("segment.bytes", "14")]);
-        let expected = BTreeMap::from([
-            ("cleanup.policy".to_owned(), Some("compact".to_owned())),
-            ("segment.bytes".to_owned(), None),
-        ]);
-        assert_eq!(differences(&wanted, &actual), expected);
-        assert!(differences(&wanted, &wanted).is_empty());
+/// The differences, each with the topics that have it.
+fn named(differing: &[(String, String)]) -> Option<String> {
+    let mut topics: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (topic, difference) in differing {
+        topics.entry(difference).or_default().push(topic);
     }
+    let told = topics.into_iter().map(|(difference, topics)| {
+        let more = if topics.len() > TOPICS_NAMED { ", ..." } else { "" };
+        format!("{difference} ({}{more})", topics[..topics.len().min(TOPICS_NAMED)].join(", "))
+    });
+    Some(told.take(DIFFERENCES_NAMED).collect::<Vec<_>>().join("; ")).filter(|told| !told.is_empty())
+}
+
+/// Whether the standby compacts a topic, so that it accepts no records without a key.
+pub(super) async fn is_compacted_on_standby(context: &Context, topic: &str) -> Result<bool, LinkError> {
+    is_compacted(&context.target, STANDBY, topic).await
+}
+
+/// Whether the source compacts a topic.
+pub(super) async fn is_compacted_at_source(context: &Context, topic: &str) -> Result<bool, LinkError> {
+    is_compacted(&context.source, SOURCE, topic).await
+}
+
+async fn is_compacted(cluster: &Cluster, side: &str, topic: &str) -> Result<bool, LinkError> {
+    let settings = configs::describe(cluster, side, &[topic]).await?;
+    let policy = settings.get(topic).and_then(|settings| settings.get(settings::CLEANUP_POLICY));
+    Ok(policy.is_some_and(|policy| policy.value.contains("compact")))
 }

@@ -1,21 +1,24 @@
-//! Where the records of a topic with gaps are on a standby that has none.
+//! Translates offsets from a topic with gaps to its copy without gaps.
 //!
-//! The problem: transaction markers and compaction leave offsets without a record, and nobody can write those, so behind
-//! the first gap a record has another offset on the standby. The idea: runs of records that follow each other on both
-//! sides. An offset is translated by floor: to a place before which the standby has nothing that the source has from that
-//! offset on. So a consumer reads some records again at worst, and never misses one.
+//! The problem: transaction markers and compaction leave offsets without a record, and no producer can write
+//! those. So behind the first gap, a record has another offset on the standby. The idea: remember runs of
+//! consecutive records on both clusters, and round each offset down. Before the translated offset, the
+//! standby has no record that the source has from the original offset on. So a consumer reads some records
+//! again at worst, and never misses one.
 //!
-//! Pure. It must not know who consumes.
+//! This module is pure. It must not know consumers.
 
 use std::collections::VecDeque;
 
-/// Runs that are remembered of a partition; of older ones every other is forgotten, which only moves the floor down.
+/// The most runs to remember of a partition. Beyond that, every other one of the older runs is forgotten,
+/// which only makes translated offsets smaller.
 const RUNS_MAX: usize = 2_048;
 
-/// Runs that are written down: brokers take 4 KiB with a committed offset, and one batch must hold all partitions.
+/// The most runs to save. Brokers accept 4 KiB of metadata with a committed offset, and one batch must hold
+/// all partitions.
 const WRITTEN_MAX: usize = 24;
 
-/// So many offsets from `source` on are those from `target` on.
+/// `count` consecutive offsets from `source` on are those from `target` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     source: i64,
@@ -33,14 +36,14 @@ impl Run {
     }
 }
 
-/// Where a record is on both sides.
+/// The offsets of a record on both clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Both {
     pub(super) source: i64,
     pub(super) target: i64,
 }
 
-/// What is known of a partition: at least one run, in order on both sides.
+/// What is known of a partition: at least one run, in ascending order on both clusters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Translation {
     first: Run,
@@ -48,18 +51,18 @@ pub(super) struct Translation {
 }
 
 impl Translation {
-    /// Both sides are equal up to `end`.
+    /// Both clusters are equal up to `end`.
     pub(super) fn equal_up_to(end: i64) -> Translation {
         Translation { first: Run { source: 0, target: 0, count: end }, runs: VecDeque::new() }
     }
 
-    /// Copying begins with the source's first record at `source`, which comes to `target`.
+    /// Copying starts with the source's first record at `source`, which becomes `target`.
     pub(super) fn from_here(source: i64, target: i64) -> Translation {
         Translation { first: Run { source, target, count: 0 }, runs: VecDeque::new() }
     }
 
-    /// Records from `source` on, one at each offset, are at `target` now. Those that were copied before stay where they
-    /// were first.
+    /// Notes that `count` consecutive records from `source` on are at `target`. Records that were copied
+    /// before keep their first offsets.
     pub(super) fn note(&mut self, source: i64, target: i64, count: i64) {
         let last = self.last();
         let known = (last.source_end() - source).clamp(0, count);
@@ -75,7 +78,8 @@ impl Translation {
         }
     }
 
-    /// Some of the offsets from `source` to `end` have a record, and those are at `target` now, `count` of them.
+    /// Notes that `count` of the offsets from `source` to `end` have a record, and that these records are at
+    /// `target`.
     pub(super) fn note_thinned(&mut self, source: i64, end: i64, target: i64, count: i64) {
         if source < self.last().source_end() {
             return;
@@ -84,32 +88,32 @@ impl Translation {
         self.push(Run { source: end, target: target + count, count: 0 });
     }
 
-    /// The place on the standby from which on everything is that the source has from `offset` on.
+    /// The offset on the standby from which on it has all records that the source has from `offset` on.
     pub(super) fn floor(&self, offset: i64) -> i64 {
         let after = self.runs.partition_point(|run| run.source <= offset);
         let run = after.checked_sub(1).and_then(|at| self.runs.get(at)).unwrap_or(&self.first);
         run.target + (offset - run.source).clamp(0, run.count)
     }
 
-    /// Whether offsets before this one are the same on both sides.
+    /// Whether all offsets before this one are equal on both clusters.
     pub(super) fn is_equal_up_to(&self, offset: i64) -> bool {
         self.first.source == self.first.target && offset <= self.first.source_end()
     }
 
-    /// The first offset that is another one on the standby.
+    /// The first offset that differs on the standby.
     pub(super) fn first_gap(&self) -> i64 {
         self.first.source_end()
     }
 
-    /// The offsets of the last record that is known to be on both sides.
+    /// The offsets of the last record that is known to be on both clusters.
     pub(super) fn last_record(&self) -> Option<Both> {
         let runs = self.runs.iter().rev().chain([&self.first]);
         let run = runs.into_iter().find(|run| run.count > 0)?;
         Some(Both { source: run.source_end() - 1, target: run.target_end() - 1 })
     }
 
-    /// The standby ends at `target`: forgets what would be beyond, and returns from where the source has to be copied
-    /// again, which may be too early.
+    /// Forgets what lies beyond the standby's end `target`. Returns the source offset from which to copy
+    /// again, which may be earlier than necessary.
     pub(super) fn cut(&mut self, target: i64) -> i64 {
         while self.runs.back().is_some_and(|run| run.target > target) {
             self.runs.pop_back();
@@ -119,7 +123,7 @@ impl Translation {
         last.source_end()
     }
 
-    /// As text: the first run, and later ones the closer to each other the newer they are.
+    /// Encodes the first run, and some later ones. The newer they are, the closer they lie together.
     pub(super) fn write(&self) -> String {
         let (mut steps, mut at) = (Vec::new(), Some(self.runs.len()));
         while let Some(next) = at.and_then(|at| at.checked_sub(1 << (steps.len() / 2).min(30))) {
@@ -131,7 +135,7 @@ impl Translation {
         std::iter::once(&self.first).chain(later).map(word).collect::<Vec<_>>().join(",")
     }
 
-    /// Reads what was written; none if it is something else.
+    /// Decodes such a text. None for any other text.
     pub(super) fn read(text: &str) -> Option<Translation> {
         let run = |word: &str| -> Option<Run> {
             let mut numbers = word.splitn(3, ':').map(str::parse::<i64>);
@@ -172,10 +176,10 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn behind_a_gap_offsets_are_moved_and_within_it_they_are_those_of_what_follows() {
+    fn an_offset_inside_a_gap_becomes_that_of_the_next_record() {
         let mut known = Translation::equal_up_to(10);
         known.note(10, 10, 5);
-        // A marker at 15, and another batch.
+        // A marker is at 15, and another batch follows.
         known.note(16, 15, 4);
         assert_eq!([0, 9, 14, 15, 16, 18, 20, 99].map(|o| known.floor(o)), [0, 9, 14, 15, 15, 17, 19, 19]);
         assert_eq!(known.first_gap(), 15);
@@ -183,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn within_a_batch_that_compaction_thinned_the_floor_is_its_beginning() {
+    fn an_offset_inside_a_compacted_batch_becomes_the_start_of_the_batch() {
         let mut known = Translation::equal_up_to(0);
         known.note_thinned(0, 10, 0, 3);
         known.note(12, 3, 2);
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_copied_again_stays_where_it_was_first() {
+    fn a_record_that_is_copied_again_keeps_its_first_offset() {
         let mut known = Translation::equal_up_to(10);
         known.note(12, 10, 5);
         known.note(12, 15, 5);
@@ -200,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_that_lost_its_end_is_gone_on_with_from_there() {
+    fn after_the_standby_lost_its_end_copying_continues_from_there() {
         let mut known = Translation::equal_up_to(10);
         known.note(12, 10, 5);
         known.note(20, 15, 5);
@@ -211,20 +215,20 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_what_was_written_is_read() {
+    fn a_text_of_another_form_is_refused() {
         for text in ["", "1:2", "1:2:x", "1:2:-3", "5:5:1,0:0:1", "0:0:9,8:8:1", "9223372036854775807:0:1"] {
             assert_eq!(Translation::read(text), None, "{text}");
         }
     }
 
-    /// Steps of a source: records, then offsets without one.
+    /// The history of a source: some records, then some offsets without a record, and so on.
     fn history() -> impl Strategy<Value = Vec<(i64, i64, bool)>> {
         proptest::collection::vec((1..5_i64, 0..4_i64, any::<bool>()), 1..4_000)
     }
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(
+        fn no_text_causes_a_panic(
             text in prop_oneof![".{0,60}", "([0-9]{1,2}|[0-9]{18,19}):[0-9]{1,19}:[0-9]{1,19}(,[0-9]{19}:[0-9]{19}:[0-9]){0,2}"],
             at in 0..i64::MAX,
         ) {
@@ -237,9 +241,9 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn no_record_is_ever_missed(history in history(), restart in any::<bool>()) {
+        fn a_consumer_never_misses_a_record(history in history(), restart in any::<bool>()) {
             let mut known = Translation::equal_up_to(0);
-            // Where each record of the source is.
+            // The offsets of each record on both clusters.
             let mut records = Vec::new();
             let (mut source, mut target) = (0, 0);
             for (count, gap, thinned) in history {

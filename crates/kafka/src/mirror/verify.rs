@@ -1,6 +1,7 @@
-//! Compares what both sides hold of a partition, batch by batch.
+//! Compares the records that both clusters hold of a partition, batch by batch.
 
-use super::judge::{self, Rejoin, Take};
+use super::decisions::{self, Rejoin, Take};
+use super::producers::Producers;
 use super::translation::Translation;
 use super::{Gaps, Unaligned};
 use crate::batch::{self, Header, Placed};
@@ -8,12 +9,12 @@ use crate::calls::{ReadError, Reader};
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 
-/// Why a comparison did not end well.
+/// Why a comparison did not succeed.
 #[derive(Debug)]
 pub(super) enum Difference {
-    /// The sides differ.
+    /// The clusters differ.
     Found(Unaligned),
-    /// It could not be carried out.
+    /// The comparison could not be carried out.
     Failed(ReadError),
 }
 
@@ -23,7 +24,8 @@ impl From<ReadError> for Difference {
     }
 }
 
-/// Compares up to the offset `to`. Where gaps are filled, what the source has no record for is not compared.
+/// Compares up to the offset `to`. Where gaps are filled, offsets without a record at the source are not
+/// compared.
 pub(super) async fn compare(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
@@ -33,77 +35,89 @@ pub(super) async fn compare(
 ) -> Result<(), Difference> {
     let mut next = from;
     while next < to {
-        let Some((theirs, bytes)) = source.peek().await?.cloned() else {
+        let Some((original, bytes)) = source.peek().await?.cloned() else {
             let what = "the source holds nothing there";
-            return Err(Difference::Found(judge::differs(partition, next, what)));
+            return Err(Difference::Found(decisions::differs(partition, next, what)));
         };
-        match judge::take(partition, theirs.base_offset.max(next), &theirs, gaps, source.is_hidden(), false) {
-            Take::Copy | Take::CopyRest(_) | Take::Skip if gaps == Gaps::Refuse || theirs.is_dense() => {
+        match decisions::take(
+            partition,
+            original.base_offset.max(next),
+            &original,
+            gaps,
+            source.is_hidden(),
+            false,
+        ) {
+            Take::Copy | Take::CopyRest(_) | Take::Skip if gaps == Gaps::Refuse || original.is_dense() => {
                 if gaps == Gaps::Fill {
-                    // Fillers, and what compaction took since.
-                    skip_before(target, theirs.base_offset, |_| {}).await?;
+                    // Skips fillers, and records that compaction has removed at the source since.
+                    skip_before(target, original.base_offset, |_| {}).await?;
                 }
-                let Some(ours) = target.peek().await? else {
-                    return Err(Difference::Found(judge::differs(
+                let Some(copy) = target.peek().await? else {
+                    return Err(Difference::Found(decisions::differs(
                         partition,
                         next,
                         "the standby holds nothing there",
                     )));
                 };
-                if !same(&theirs, &bytes, ours) {
+                if !same(&original, &bytes, copy) {
                     next = by_record(source, target, partition, next, to).await?;
                     continue;
                 }
                 target.advance();
             }
-            Take::Refuse(why) if theirs.base_offset >= next => return Err(Difference::Found(why)),
+            Take::Refuse(why) if original.base_offset >= next => return Err(Difference::Found(why)),
             _ => {}
         }
-        next = theirs.end();
+        next = original.end();
         source.advance();
     }
     Ok(())
 }
 
-/// What both sides hold, brought together.
+/// The result of [`rejoin`].
 pub(super) struct Rejoined {
-    /// From where the source is copied on.
+    /// The source offset from which copying continues.
     pub(super) next: i64,
     pub(super) translation: Option<Translation>,
 }
 
-/// Goes along both sides up to the target's end, where gaps of the source are left out. Before the first gap both must
-/// be equal. Behind it the target must hold what this mirror wrote, and what of that cannot be found at the source is
-/// taken for something that has to be copied again.
+/// Compares both clusters up to the target's end, without the gaps of the source. Before the first gap both
+/// must be equal. Behind it, the target must hold only batches of this mirror. Where such a batch does not
+/// match the source, the source is copied again from there. A batch that matches is one of this mirror,
+/// whatever its producer id.
 pub(super) async fn rejoin(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
     partition: i32,
     rejoin: Rejoin,
-    producer_id: i64,
+    producers: &Producers,
 ) -> Result<Rejoined, Difference> {
     let Rejoin { source: mut next, target: mut at, to, mut translation } = rejoin;
     while at < to {
-        let Some((ours, held)) = target.peek().await?.cloned() else { break };
-        if translation.is_some() && ours.producer_id != producer_id {
-            return Err(Difference::Found(judge::stranger(partition, ours.base_offset, to)));
-        }
-        let Some((theirs, bytes)) = follow(source, partition, &mut next, &mut translation, at).await? else {
+        let Some((copy, copied)) = target.peek().await?.cloned() else { break };
+        let is_foreign = !producers.wrote(&copy);
+        let stranger =
+            || Difference::Found(decisions::another_producer_wrote(partition, copy.base_offset, to));
+        let Some((original, bytes)) = follow(source, partition, &mut next, &mut translation, at).await?
+        else {
             if translation.is_some() {
+                if is_foreign {
+                    return Err(stranger());
+                }
                 break;
             }
             let what = "the source holds nothing there";
-            return Err(Difference::Found(judge::differs(partition, next, what)));
+            return Err(Difference::Found(decisions::differs(partition, next, what)));
         };
         let Some(known) = &mut translation else {
-            if theirs.base_offset > at {
-                match behind_gap(target, (&theirs, &bytes), &(ours, held), producer_id).await? {
+            if original.base_offset > at {
+                match behind_gap(target, (&original, &bytes), &(copy, copied), producers).await? {
                     Behind::Moved => translation = Some(Translation::equal_up_to(at)),
                     Behind::Equal => {
-                        at = theirs.base_offset.min(to);
+                        at = original.base_offset.min(to);
                         next = at;
                     }
-                    Behind::Other => {
+                    Behind::OldCopy => {
                         tracing::info!(
                             partition,
                             at,
@@ -114,52 +128,62 @@ pub(super) async fn rejoin(
                         break;
                     }
                     Behind::Foreign => {
-                        let what = "the source has no records there, and nobody knows who wrote these";
-                        return Err(Difference::Found(judge::differs(partition, at, what)));
+                        let what = "the source has no records there, and another producer wrote these";
+                        return Err(Difference::Found(decisions::differs(partition, at, what)));
                     }
                 }
                 continue;
             }
-            if !same(&theirs, &bytes, &(ours, held)) {
+            if !same(&original, &bytes, &(copy, copied)) {
                 next = by_record(source, target, partition, next, to).await?;
                 at = next;
                 continue;
             }
-            (next, at) = (theirs.end(), ours.end());
+            producers.note_copy(&copy);
+            (next, at) = (original.end(), copy.end());
             source.advance();
             target.advance();
             continue;
         };
-        let thinned = !theirs.is_dense();
-        // Nobody promises that a codec gives the same bytes again.
+        let thinned = !original.is_dense();
+        // Compressing the same records again may give other bytes, so compare them uncompressed.
         let plain = |header: &Header, bytes: Bytes| {
             let plain =
                 if thinned { batch::condense(header, &bytes).map(BytesMut::freeze) } else { Ok(bytes) };
             plain.map_err(|bad| ReadError::Bad(bad, header.base_offset))
         };
-        if !alike(&theirs, &plain(&theirs, bytes)?, &ours, &plain(&ours, held)?) {
+        if !alike(&original, &plain(&original, bytes)?, &copy, &plain(&copy, copied)?) {
+            if is_foreign {
+                return Err(stranger());
+            }
             tracing::warn!(
                 partition,
-                source = theirs.base_offset,
+                source = original.base_offset,
                 target = at,
                 to,
-                "what the standby holds there cannot be found at the source, and is copied again"
+                "the batch on the standby does not match the source, which is copied again from there"
             );
             break;
         }
+        producers.note_copy(&copy);
         if thinned {
-            known.note_thinned(theirs.base_offset, theirs.end(), ours.base_offset, i64::from(theirs.count));
+            known.note_thinned(
+                original.base_offset,
+                original.end(),
+                copy.base_offset,
+                i64::from(original.count),
+            );
         } else {
-            known.note(theirs.base_offset, ours.base_offset, i64::from(theirs.count));
+            known.note(original.base_offset, copy.base_offset, i64::from(original.count));
         }
-        (next, at) = (theirs.end(), ours.end());
+        (next, at) = (original.end(), copy.end());
         source.advance();
         target.advance();
     }
     Ok(Rejoined { next, translation })
 }
 
-/// The source's next batch with records that are committed, at `at` on the target if there was no gap before.
+/// The source's next batch with committed records. If a gap comes before it, the translation starts at `at`.
 async fn follow(
     source: &mut Reader<'_>,
     partition: i32,
@@ -167,11 +191,11 @@ async fn follow(
     translation: &mut Option<Translation>,
     at: i64,
 ) -> Result<Option<(Header, Bytes)>, Difference> {
-    while let Some((theirs, bytes)) = source.peek().await?.cloned() {
+    while let Some((original, bytes)) = source.peek().await?.cloned() {
         let moved = translation.is_some();
-        let from = if moved { *next } else { theirs.base_offset.max(*next) };
-        match judge::take(partition, from, &theirs, Gaps::Translate, source.is_hidden(), moved) {
-            Take::LeaveOut(end) if end == theirs.end() => {
+        let from = if moved { *next } else { original.base_offset.max(*next) };
+        match decisions::take(partition, from, &original, Gaps::Translate, source.is_hidden(), moved) {
+            Take::LeaveOut(end) if end == original.end() => {
                 translation.get_or_insert_with(|| Translation::equal_up_to(at));
                 *next = end;
                 source.advance();
@@ -180,49 +204,50 @@ async fn follow(
             Take::Skip => source.advance(),
             Take::LeaveOut(_) | Take::Condense => {
                 translation.get_or_insert_with(|| Translation::equal_up_to(at));
-                return Ok(Some((theirs, bytes)));
+                return Ok(Some((original, bytes)));
             }
             Take::Copy | Take::CopyRest(_) | Take::FillBefore(_) | Take::FillInstead(_) | Take::Rebuild => {
-                return Ok(Some((theirs, bytes)));
+                return Ok(Some((original, bytes)));
             }
         }
     }
     Ok(None)
 }
 
-/// What the standby has where the source has a gap, and behind it.
+/// What the standby has where the source has a gap.
 enum Behind {
     /// The source's next batch, in place of the gap.
     Moved,
-    /// What compaction took at the source since, and then the source's next batch at its offset.
+    /// Records that compaction has removed at the source since, and then the source's next batch at its
+    /// offset.
     Equal,
-    /// Something else that this mirror wrote.
-    Other,
-    /// Something else.
+    /// Other batches of this mirror.
+    OldCopy,
+    /// Batches of another producer.
     Foreign,
 }
 
 async fn behind_gap(
     target: &mut Reader<'_>,
-    (theirs, bytes): (&Header, &Bytes),
-    (ours, held): &(Header, Bytes),
-    producer_id: i64,
+    (original, bytes): (&Header, &Bytes),
+    (copy, copied): &(Header, Bytes),
+    producers: &Producers,
 ) -> Result<Behind, ReadError> {
-    if alike(theirs, bytes, ours, held) {
+    if alike(original, bytes, copy, copied) {
         return Ok(Behind::Moved);
     }
-    let mut is_ours = true;
-    skip_before(target, theirs.base_offset, |passed| is_ours &= passed.producer_id == producer_id).await?;
+    let mut by_mirror = true;
+    skip_before(target, original.base_offset, |passed| by_mirror &= producers.wrote(passed)).await?;
     Ok(match target.peek().await? {
-        Some(next) if same(theirs, bytes, next) => Behind::Equal,
-        Some((next, _)) if is_ours && next.producer_id == producer_id => Behind::Other,
-        // All of it was compacted.
-        None if is_ours => Behind::Equal,
+        Some(next) if same(original, bytes, next) => Behind::Equal,
+        Some((next, _)) if by_mirror && producers.wrote(next) => Behind::OldCopy,
+        // Compaction has removed all of it.
+        None if by_mirror => Behind::Equal,
         _ => Behind::Foreign,
     })
 }
 
-/// Goes past batches that end before an offset, and shows each.
+/// Skips batches that end before an offset, and passes each to `show`.
 async fn skip_before(
     target: &mut Reader<'_>,
     offset: i64,
@@ -236,17 +261,18 @@ async fn skip_before(
 }
 
 /// Whether two batches are equal and at the same offsets.
-fn same(theirs: &Header, bytes: &[u8], (ours, held): &(Header, Bytes)) -> bool {
-    (ours.base_offset, ours.end()) == (theirs.base_offset, theirs.end()) && alike(theirs, bytes, ours, held)
+fn same(original: &Header, bytes: &[u8], (copy, copied): &(Header, Bytes)) -> bool {
+    (copy.base_offset, copy.end()) == (original.base_offset, original.end())
+        && alike(original, bytes, copy, copied)
 }
 
-/// Whether two batches hold the same records, as far as a checksum over all of them tells.
-fn alike(theirs: &Header, bytes: &[u8], ours: &Header, held: &[u8]) -> bool {
-    let timestamps = !ours.is_stamped_by_broker() && !theirs.is_stamped_by_broker();
-    batch::digest(bytes, timestamps) == batch::digest(held, timestamps)
+/// Whether two batches hold the same records, according to a checksum over all of them.
+fn alike(original: &Header, bytes: &[u8], copy: &Header, copied: &[u8]) -> bool {
+    let timestamps = !copy.is_stamped_by_broker() && !original.is_stamped_by_broker();
+    batch::digest(bytes, timestamps) == batch::digest(copied, timestamps)
 }
 
-/// Records of one side that the other has not come to yet.
+/// Records of one cluster that the other one's reader has not reached yet.
 #[derive(Default)]
 struct Ahead {
     records: VecDeque<Placed>,
@@ -254,7 +280,7 @@ struct Ahead {
 }
 
 impl Ahead {
-    /// Takes the next batch, from `next` on; false at the end of the log.
+    /// Takes the records of the next batch from `next` on. Returns false at the end of the log.
     async fn refill(&mut self, reader: &mut Reader<'_>, next: i64) -> Result<bool, ReadError> {
         let Some((header, bytes)) = reader.peek().await?.cloned() else { return Ok(false) };
         let placed = batch::placed(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
@@ -266,8 +292,9 @@ impl Ahead {
     }
 }
 
-/// Compares record by record where batches are not the same: other clients, or another compression, may have put the same
-/// records into other batches. Returns where both sides come to the end of a batch at once, or the target ends.
+/// Compares record by record where batches differ: another client or another compression may have put the
+/// same records into other batches. Returns the offset where both clusters come to the end of a batch at
+/// once, or where the target ends.
 async fn by_record(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
@@ -275,25 +302,25 @@ async fn by_record(
     mut next: i64,
     to: i64,
 ) -> Result<i64, Difference> {
-    let differs = |offset, what: &str| Difference::Found(judge::differs(partition, offset, what));
-    let (mut theirs, mut ours) = (Ahead::default(), Ahead::default());
+    let differs = |offset, what: &str| Difference::Found(decisions::differs(partition, offset, what));
+    let (mut original, mut copy) = (Ahead::default(), Ahead::default());
     loop {
-        if ours.records.is_empty() && next < to && !ours.refill(target, next).await? {
+        if copy.records.is_empty() && next < to && !copy.refill(target, next).await? {
             return Err(differs(next, "the standby holds nothing there"));
         }
-        if theirs.records.is_empty() && !theirs.refill(source, next).await? {
+        if original.records.is_empty() && !original.refill(source, next).await? {
             return Err(differs(next, "the source holds nothing there"));
         }
-        while let (Some(a), Some(b)) = (theirs.records.front(), ours.records.front()) {
-            let timestamps = !ours.stamped && !theirs.stamped;
+        while let (Some(a), Some(b)) = (original.records.front(), copy.records.front()) {
+            let timestamps = !copy.stamped && !original.stamped;
             if a.offset != b.offset || a.body != b.body || (timestamps && a.timestamp != b.timestamp) {
                 return Err(differs(a.offset.min(b.offset), "its records differ"));
             }
             next = a.offset + 1;
-            theirs.records.pop_front();
-            ours.records.pop_front();
+            original.records.pop_front();
+            copy.records.pop_front();
         }
-        if ours.records.is_empty() && (theirs.records.is_empty() || next >= to) {
+        if copy.records.is_empty() && (original.records.is_empty() || next >= to) {
             return Ok(next);
         }
     }

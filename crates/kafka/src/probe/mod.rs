@@ -1,45 +1,43 @@
-//! What a cluster answers about itself: who is in it, and which partitions are not as they should be.
+//! Probes a cluster: its brokers, and its partitions without a leader or with too few in-sync replicas.
 //!
-//! The problem: whether a cluster lives must be known several times a second, and what it holds costs it more to say. The
-//! idea: each look asks for its brokers alone; partitions, the offsets at which they end, and our rights are asked for
-//! now and then, and the last answer stands in between. When a broker that we entered by is silent the next look
-//! enters by another one: a frozen broker is not the cluster.
+//! The problem: a node must know several times a second whether a cluster is alive, but a full report costs
+//! the cluster more. The idea: each probe asks for the brokers alone. It asks less often for partitions,
+//! their end offsets and our user's rights, and keeps the last answer in between. When a broker does not
+//! answer, the next probe can start at another one: one frozen broker does not mean that the cluster is down.
+//! A broker that is cut off from the others does not count.
 //!
-//! It must not judge: it says what was answered.
+//! This module must not judge. It reports what the cluster answered.
 
 mod rights;
 
+use crate::calls::{At, Place, ends};
 use crate::link::{Cluster, Topology, Wanted};
 use crate::{ClusterAccess, LinkError, Patterns};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_core::view::ClusterStatus;
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// How often partitions and the offsets at which they end are asked for.
+/// How often to ask for partitions and their end offsets.
 const PARTITIONS_EVERY: Duration = Duration::from_secs(2);
-/// How often our rights are.
+/// How often to ask for our user's rights.
 const RIGHTS_EVERY: Duration = Duration::from_secs(30);
-/// How long one question about partitions may take.
+/// The time limit of the request for rights.
 const WITHIN: Duration = Duration::from_secs(5);
-/// The end of a partition, in a question for offsets.
-const LATEST: i64 = -1;
 
 /// One answer of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterAnswer {
     /// Its identity, chosen when it was formatted.
     pub cluster_id: String,
-    /// Which release it is, as far as the requests that it knows tell.
+    /// Its release, as far as the requests that it supports tell.
     pub version: String,
-    /// Its brokers now, and its partitions as last asked.
+    /// Its brokers now, and its partitions as of the last request for them.
     pub status: ClusterStatus,
 }
 
-/// Asks one cluster again and again.
+/// Probes one cluster repeatedly.
 pub struct ClusterProbe {
     access: ClusterAccess,
     topics: Option<Patterns>,
@@ -51,7 +49,7 @@ pub struct ClusterProbe {
 }
 
 impl ClusterProbe {
-    /// Asks nothing yet. Rights are looked at on the topics that `topics` means; on none without.
+    /// Sends nothing yet. Rights are checked on the topics that `topics` selects, or on none.
     pub fn new(access: ClusterAccess, topics: Option<Patterns>) -> ClusterProbe {
         ClusterProbe {
             access,
@@ -64,7 +62,7 @@ impl ClusterProbe {
         }
     }
 
-    /// Looks at our rights on these topics from now on; what was told of others is forgotten.
+    /// Checks our user's rights on these topics from now on, and forgets earlier results.
     pub fn look_at(&mut self, topics: Option<Patterns>) {
         self.topics = topics;
         self.rights.clear();
@@ -72,13 +70,14 @@ impl ClusterProbe {
         self.partitions_at = None;
     }
 
-    /// Enters by another broker from now on.
+    /// Asks another broker from now on.
     pub fn turn(&mut self) {
-        self.cluster = None;
-        self.access.bootstrap.rotate_left(1);
+        if let Some(cluster) = &self.cluster {
+            cluster.turn();
+        }
     }
 
-    /// Whether it lives, by the cheapest question.
+    /// Checks with the cheapest request whether the cluster answers.
     ///
     /// # Errors
     /// Those of the link.
@@ -87,8 +86,7 @@ impl ClusterProbe {
             Some(cluster) => cluster.clone(),
             None => self.cluster.insert(Cluster::new(self.access.clone())?).clone(),
         };
-        let topology = cluster.topology(Wanted::None).await?;
-        let connection = cluster.any().await?;
+        let (connection, topology) = cluster.greet().await?;
         let produce = connection.versions_of(ApiKey::Produce).map_or(0, |(_, highest)| highest);
         let old = connection.versions_of(ApiKey::DescribeCluster).is_none();
         let mut status = ClusterStatus {
@@ -104,7 +102,8 @@ impl ClusterProbe {
         Ok(ClusterAnswer { cluster_id: topology.cluster_id, version: version.to_owned(), status })
     }
 
-    /// The question for more than that, where it is time to ask: to be asked beside the others, because it may take long.
+    /// The request for partitions and rights, if it is due. Run it beside the probes, because it may take
+    /// long.
     pub fn more(&mut self, now: Moment) -> Option<impl Future<Output = Option<Details>> + Send + 'static> {
         let cluster = self.cluster.clone()?;
         let due = |at: Option<Moment>, every| at.is_none_or(|at| now.since(at) >= every);
@@ -120,7 +119,7 @@ impl ClusterProbe {
         Some(async move {
             let topology = cluster.topology(Wanted::All).await.ok()?;
             let mut status = partitions(&topology);
-            status.end_records = ends(&cluster, &topology).await;
+            status.end_records = end_records(&cluster, &topology).await;
             let rights = match patterns {
                 Some(patterns) => Some(missing_rights(&cluster, &topology, &patterns, writes).await),
                 None => None,
@@ -129,7 +128,7 @@ impl ClusterProbe {
         })
     }
 
-    /// Takes in what was answered.
+    /// Keeps the result of [`ClusterProbe::more`].
     pub fn take_in(&mut self, details: Details) {
         self.partitions = details.status;
         if let Some(rights) = details.rights {
@@ -138,7 +137,7 @@ impl ClusterProbe {
     }
 }
 
-/// What is asked for now and then.
+/// What the probe asks for less often.
 #[derive(Debug)]
 pub struct Details {
     status: ClusterStatus,
@@ -156,7 +155,7 @@ async fn missing_rights(
     rights::missing(cluster, &names, writes, WITHIN).await.unwrap_or_default()
 }
 
-/// The release that knows a version of Produce: each of the last ones brought a new one.
+/// The release that supports this version of Produce. Each recent release brought a new version.
 fn release(produce_version: i16) -> &'static str {
     match produce_version {
         13.. => "4.1 or later",
@@ -186,29 +185,15 @@ fn partitions(topology: &Topology) -> ClusterStatus {
     status
 }
 
-/// The sum of the ends of all partitions that somebody leads and that are no business of Kafka's own.
-async fn ends(cluster: &Cluster, topology: &Topology) -> u64 {
-    let mut by_leader: BTreeMap<i32, Vec<ListOffsetsTopic>> = BTreeMap::new();
-    for (name, topic) in topology.topics.iter().filter(|(_, topic)| !topic.internal) {
-        let mut of_topic: BTreeMap<i32, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for (number, partition) in &topic.partitions {
-            let Some(leader) = partition.leader else { continue };
-            let asked = ListOffsetsPartition::default().with_partition_index(*number).with_timestamp(LATEST);
-            of_topic.entry(leader).or_default().push(asked);
-        }
-        for (leader, partitions) in of_topic {
-            let name = TopicName(StrBytes::from_string(name.clone()));
-            let asked = ListOffsetsTopic::default().with_name(name).with_partitions(partitions);
-            by_leader.entry(leader).or_default().push(asked);
-        }
-    }
-    let mut sum = 0;
-    for (leader, topics) in by_leader {
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics);
-        let Ok(connection) = cluster.broker(leader).await else { continue };
-        let Ok(answer) = connection.call(&request, WITHIN).await else { continue };
-        let offsets = answer.topics.iter().flat_map(|t| &t.partitions).map(|p| p.offset);
-        sum += offsets.filter_map(|offset| u64::try_from(offset).ok()).sum::<u64>();
-    }
-    sum
+/// The sum of the end offsets of all partitions that have a leader, without Kafka's internal topics.
+async fn end_records(cluster: &Cluster, topology: &Topology) -> u64 {
+    let topics = topology.topics.iter().filter(|(_, topic)| !topic.internal);
+    let places: Vec<Place> = topics
+        .flat_map(|(name, topic)| {
+            let name: Arc<str> = name.as_str().into();
+            topic.partitions.keys().map(move |partition| (name.clone(), *partition))
+        })
+        .collect();
+    let ends = ends(cluster, topology, &places, At::End).await.unwrap_or_default();
+    ends.into_values().filter_map(|end| u64::try_from(end).ok()).sum()
 }

@@ -1,16 +1,16 @@
-//! What our user may not do on topics, named by the ACL that it needs.
+//! Finds the rights that our user lacks on topics, named by the ACL that it needs.
 //!
-//! A broker says which operations are permitted when it is asked for metadata (KIP-430), so nothing has to be tried.
+//! A broker reports the permitted operations with its metadata (KIP-430), so no trial request is needed.
 
 use crate::calls::permitted;
 use crate::link::{Cluster, LinkError};
 use std::time::Duration;
 
-/// How many topics are looked at: rights are given by pattern, so that more would say the same.
+/// The most topics to check. ACLs usually name patterns, so more topics would show the same.
 const TOPICS_MAX: usize = 100;
 
-/// What a mirror needs on a topic on either side, because today's standby is tomorrow's source; by the numbers of
-/// `AclOperation`.
+/// What a mirror needs on a topic of either cluster, because a standby can become the source. The numbers are
+/// those of `AclOperation`.
 const NEEDED: [(u32, &str); 7] = [
     (3, "Read"),
     WRITE,
@@ -21,10 +21,10 @@ const NEEDED: [(u32, &str); 7] = [
     (11, "AlterConfigs"),
 ];
 
-/// What others may do in our place: see [`crate::Security::writers`].
+/// Our user does not need this right if others write in its place: see [`crate::Security::writers`].
 const WRITE: (u32, &str) = (4, "Write");
 
-/// Which rights are missing; `writes` says whether our user is the one that writes.
+/// Lists the missing rights. `writes` says whether our user is the one that writes.
 pub(super) async fn missing(
     cluster: &Cluster,
     topics: &[&str],
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_rights_are_named() {
         assert_eq!(lacking(0x0ff8, true), "");
         assert_eq!(lacking(0x0ff8 & !(1 << 4) & !(1 << 11), true), "Write, AlterConfigs");
         assert_eq!(lacking(0x0ff8 & !(1 << 4) & !(1 << 11), false), "AlterConfigs");

@@ -7,26 +7,26 @@ use std::time::Duration;
 
 pub(crate) const VERSION: i16 = 11;
 
-/// From where a partition is wanted.
+/// Where to read a partition from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) offset: i64,
-    /// How often leadership had changed when its leader was looked up: another one refuses. None takes any.
+    /// The leader epoch that the client knows. A broker with another one refuses. None accepts any.
     pub(crate) leader_epoch: Option<i32>,
 }
 
-/// What is asked of one broker.
+/// A request to one broker.
 pub(crate) struct Request<'a> {
     pub(crate) max_wait_ms: i32,
     pub(crate) bytes_max: i32,
     pub(crate) partition_bytes_max: i32,
-    /// Whether records of open and aborted transactions stay hidden.
+    /// Whether to read only up to the first open transaction, and to list the aborted ones.
     pub(crate) committed: bool,
     pub(crate) session_id: i32,
     pub(crate) session_epoch: i32,
-    /// Which partitions are wanted; in a session, those of which something changed.
+    /// The wanted partitions. In a session, only those that changed.
     pub(crate) wanted: BTreeMap<&'a str, Vec<(i32, Position)>>,
-    /// Those that are no longer wanted in the session.
+    /// The partitions to remove from the session.
     pub(crate) forgotten: BTreeMap<&'a str, Vec<i32>>,
 }
 
@@ -69,17 +69,17 @@ fn length<K, V>(map: &BTreeMap<K, V>) -> i32 {
     i32::try_from(map.len()).unwrap_or(i32::MAX)
 }
 
-/// What one broker answers.
+/// The response of one broker.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Response {
-    /// For how long the broker holds back, because a quota is used up.
+    /// How long the broker throttles the client because a quota is used up.
     pub(crate) throttle: Duration,
     pub(crate) error: i16,
     pub(crate) session_id: i32,
     pub(crate) partitions: Vec<Fetched>,
 }
 
-/// What it says of one partition.
+/// The response for one partition.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Fetched {
     pub(crate) topic: String,
@@ -88,9 +88,9 @@ pub(crate) struct Fetched {
     /// The end that consumers may read to.
     pub(crate) end: i64,
     pub(crate) start: i64,
-    /// Aborted transactions: the producer and where each begins.
+    /// Aborted transactions: the producer and the first offset of each.
     pub(crate) aborted: Vec<(i64, i64)>,
-    /// Whole batches and perhaps the beginning of another.
+    /// Whole batches, and perhaps the beginning of another.
     pub(crate) records: BytesMut,
 }
 
@@ -131,7 +131,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_library_reads_the_request() {
+    fn the_library_decodes_the_request() {
         let request = Request {
             max_wait_ms: 500,
             bytes_max: 1000,
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_library_writes_is_read() {
+    fn a_response_encoded_by_the_library_is_decoded() {
         let aborted = AbortedTransaction::default().with_producer_id(ProducerId(9)).with_first_offset(3);
         let data = PartitionData::default()
             .with_partition_index(2)
@@ -180,7 +180,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_bad(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode(BytesMut::from(&bytes[..]));
         }
     }

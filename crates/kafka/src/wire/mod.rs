@@ -1,15 +1,16 @@
 //! The two requests that carry records, encoded and decoded by hand.
 //!
-//! The problem: the library copies records and owns what it decodes, while a mirror wants to hand on the bytes it
-//! received and change a few of them in place. The idea: fixed versions without flexible fields, which every broker
-//! from 2.8 to 4.x speaks, and slices of the answer instead of copies.
+//! The problem: the protocol library copies records and owns what it decodes, but a mirror wants to pass on
+//! the bytes that it received and change a few of them in place. The idea: use fixed versions without
+//! flexible fields, which every broker from 2.8 to 4.x supports, and slices of the response instead of
+//! copies.
 
 pub(crate) mod fetch;
 pub(crate) mod produce;
 
 use bytes::{Buf, BufMut, BytesMut};
 
-/// An answer that ends too early or holds what cannot be.
+/// A response that ends too early or has an impossible value.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -48,7 +49,7 @@ fn get_nullable_string(bytes: &mut BytesMut) -> Result<Option<String>, Malformed
     String::from_utf8(text.to_vec()).map(Some).map_err(|_| Malformed)
 }
 
-/// Reads as many elements as the answer says there are; a null array is empty.
+/// Reads as many elements as the response announces. A null array is empty.
 fn get_array<T>(
     bytes: &mut BytesMut,
     element: impl Fn(&mut BytesMut) -> Result<T, Malformed>,

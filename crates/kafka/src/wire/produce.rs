@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 pub(crate) const VERSION: i16 = 8;
 
-/// Encodes one batch for each of some partitions, to be acknowledged by all replicas that are in step. The batches
-/// are not copied: they are segments of their own.
+/// Encodes one batch for each of some partitions, to be acknowledged by all in-sync replicas. The batches are
+/// not copied: each is a segment of its own.
 pub(crate) fn encode(batches: &BTreeMap<&str, Vec<(i32, Bytes)>>, timeout_ms: i32) -> Vec<Bytes> {
     let mut segments = Vec::with_capacity(2 * batches.len() + 1);
     let mut bytes = BytesMut::with_capacity(128);
@@ -31,15 +31,15 @@ pub(crate) fn encode(batches: &BTreeMap<&str, Vec<(i32, Bytes)>>, timeout_ms: i3
     segments
 }
 
-/// What the broker says of one partition.
+/// The response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Produced {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) error: i16,
-    /// The offset that the batch's first record was given.
+    /// The offset that the first record of the batch got.
     pub(crate) base_offset: i64,
-    /// The broker's words about an error.
+    /// The broker's message about an error.
     pub(crate) message: Option<String>,
 }
 
@@ -75,7 +75,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_library_reads_the_request() {
+    fn the_library_decodes_the_request() {
         let batch = Bytes::from_static(b"batch");
         let batches = BTreeMap::from([
             ("clicks", vec![(0, batch.clone())]),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_library_writes_is_read() {
+    fn a_response_encoded_by_the_library_is_decoded() {
         let one = PartitionProduceResponse::default()
             .with_index(3)
             .with_error_code(87)
@@ -118,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_are_too_bad(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode(BytesMut::from(&bytes[..]));
         }
     }

@@ -1,4 +1,4 @@
-//! Two real clusters, writers, and the comparison that every test ends with.
+//! Two real clusters, producers, and the comparison that every test ends with.
 #![allow(
     dead_code,
     unreachable_pub,
@@ -32,7 +32,7 @@ pub struct Pair {
     _dirs: (Workdir, Workdir),
 }
 
-/// What small test brokers run with: large records, and segments that come and go quickly.
+/// The settings of small test brokers: large records, and segments that are short-lived.
 const CONFIG: [&str; 7] = [
     "message.max.bytes=12000000",
     "replica.fetch.max.bytes=12000000",
@@ -48,7 +48,7 @@ impl Pair {
         Pair::start_with(1).await
     }
 
-    /// One broker at the source, and so many at the target.
+    /// One broker at the source, and `target_brokers` at the target.
     pub async fn start_with(target_brokers: u16) -> Pair {
         Pair::start_as(|options| {
             if options.name == "west" {
@@ -58,7 +58,7 @@ impl Pair {
         .await
     }
 
-    /// The clusters east and west, each with its options changed.
+    /// The clusters east and west. `change` changes the options of each.
     pub async fn start_as(change: impl Fn(&mut KafkaOptions)) -> Pair {
         let dirs = (Workdir::create().unwrap(), Workdir::create().unwrap());
         let options = |name: &str, dir: &Workdir| {
@@ -95,7 +95,7 @@ pub fn access(cluster: &KafkaCluster) -> ClusterAccess {
     ClusterAccess { bootstrap: cluster.bootstrap(), client_id: "primacy".into(), ..ClusterAccess::default() }
 }
 
-/// Clients of a test come in where brokers meet, which is open to them whatever else wants a login.
+/// Clients of a test use the listener between brokers, which requires no login.
 pub fn client(cluster: &KafkaCluster) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", cluster.internal_bootstrap().join(","));
@@ -125,7 +125,7 @@ pub async fn create_replicated(
     admin(cluster).create_topics([&topic], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
 }
 
-/// Sets one setting on a topic; the others that it has stay.
+/// Sets one setting on a topic, and keeps the others.
 pub async fn set_on_topic(cluster: &KafkaCluster, topic: &str, key: &str, value: &str) {
     let kept = topic_settings(cluster, topic).await;
     let mut change = AlterConfig::new(ResourceSpecifier::Topic(topic));
@@ -161,7 +161,7 @@ pub async fn write(
     write_to(cluster, topic, &[partition], count, size, config).await;
 }
 
-/// The same for several partitions, in turns.
+/// Writes to several partitions in turns.
 pub async fn write_to(
     cluster: &KafkaCluster,
     topic: &str,
@@ -217,7 +217,7 @@ pub struct Seen {
     pub timestamp: Option<i64>,
 }
 
-/// Partitions of a topic.
+/// The number of partitions of a topic.
 pub async fn partitions(cluster: &KafkaCluster, topic: &str) -> i32 {
     let (config, topic) = (client(cluster), topic.to_owned());
     let ask = move || {
@@ -228,17 +228,17 @@ pub async fn partitions(cluster: &KafkaCluster, topic: &str) -> i32 {
     tokio::task::spawn_blocking(ask).await.unwrap()
 }
 
-/// All records of a partition, from its first to its end as of now.
+/// All records of a partition up to its current end.
 pub async fn read(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<Seen> {
     read_all(cluster, topic, vec![partition]).await.remove(&partition).unwrap()
 }
 
-/// The same, of what is committed.
+/// The committed records of a partition.
 pub async fn read_committed(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<Seen> {
     read_all_as(cluster, topic, vec![partition], "read_committed").await.remove(&partition).unwrap()
 }
 
-/// The same of several partitions.
+/// All records of several partitions.
 async fn read_all(cluster: &KafkaCluster, topic: &str, partitions: Vec<i32>) -> BTreeMap<i32, Vec<Seen>> {
     read_all_as(cluster, topic, partitions, "read_uncommitted").await
 }
@@ -296,7 +296,7 @@ fn as_seen(message: &impl Message) -> Seen {
     }
 }
 
-/// Panics unless each record of the source is on the target at the same offset with the same bytes, and nothing else.
+/// Panics unless both clusters hold the same records at the same offsets.
 pub async fn assert_same(pair: &Pair, topic: &str) {
     let count = partitions(&pair.a, topic).await;
     assert_eq!(count, partitions(&pair.b, topic).await, "partitions of {topic}");
@@ -311,7 +311,7 @@ pub async fn assert_same(pair: &Pair, topic: &str) {
     }
 }
 
-/// Waits until some hundred records more are copied.
+/// Waits until the mirror has copied 300 more records.
 pub async fn progressed(mirror: &Mirror) {
     let copied = |status: &MirrorStatus| -> i64 {
         status.topics.values().flat_map(|t| t.partitions.values()).filter_map(|p| p.target_end).sum()
@@ -324,7 +324,7 @@ pub async fn progressed(mirror: &Mirror) {
     };
 }
 
-/// Writes to the first partitions of a topic until it is stopped, whatever becomes of the brokers meanwhile.
+/// Writes to the first partitions of a topic until it is stopped, even while brokers fail.
 pub struct Load {
     stop: Arc<AtomicBool>,
     writing: tokio::task::JoinHandle<u32>,
@@ -357,14 +357,14 @@ impl Load {
         Load { stop, writing }
     }
 
-    /// How many records it wrote.
+    /// Stops writing. Returns how many records were written.
     pub async fn stop(self) -> u32 {
         self.stop.store(true, Ordering::Relaxed);
         self.writing.await.unwrap()
     }
 }
 
-/// Waits until the mirror says this.
+/// Waits until the status of the mirror meets the condition.
 pub async fn until(mirror: &Mirror, what: &str, holds: impl Fn(&MirrorStatus) -> bool) -> MirrorStatus {
     let mut watch = mirror.watch();
     let waited = tokio::time::timeout(DEADLINE, watch.wait_for(|status| holds(status))).await;
@@ -372,7 +372,7 @@ pub async fn until(mirror: &Mirror, what: &str, holds: impl Fn(&MirrorStatus) ->
     status.unwrap().clone()
 }
 
-/// Waits until all that these partitions hold is copied.
+/// Waits until the mirror has copied all current records of a topic.
 pub async fn until_copied(mirror: &Mirror, cluster: &KafkaCluster, topic: &str) {
     let ends = ends(cluster, topic).await;
     let copied = |status: &MirrorStatus| {
@@ -385,7 +385,7 @@ pub async fn until_copied(mirror: &Mirror, cluster: &KafkaCluster, topic: &str) 
     until(mirror, &format!("copied {topic} up to {ends:?}"), copied).await;
 }
 
-/// Where each partition ends.
+/// The end offset of each partition.
 pub async fn ends(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, i64> {
     let count = partitions(cluster, topic).await;
     let (config, topic) = (client(cluster), topic.to_owned());
@@ -397,14 +397,14 @@ pub async fn ends(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, i64> {
     tokio::task::spawn_blocking(ask).await.unwrap()
 }
 
-/// Waits until the mirror leaves a topic alone, and says why.
+/// Waits until the mirror reports the topic as unaligned. Returns the reason.
 pub async fn until_unaligned(mirror: &Mirror, topic: &str) -> String {
     let status = until(mirror, "unaligned", |status| status.unaligned().any(|(name, _)| name == topic)).await;
     let (_, why) = status.unaligned().find(|(name, _)| *name == topic).unwrap();
     why.to_string()
 }
 
-/// Has a group read some records, commit, and leave.
+/// Makes a consumer group read some records, commit and leave.
 pub async fn consume(cluster: &KafkaCluster, topic: &str, group: &str, protocol: &str, count: usize) {
     let mut config = client(cluster);
     config.set("group.id", group).set("group.protocol", protocol).set("auto.offset.reset", "earliest");

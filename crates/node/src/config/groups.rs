@@ -1,4 +1,4 @@
-//! `groups.toml`: the groups as the operator wants them, the same for every node.
+//! `groups.toml`: the groups, the same file for every node.
 
 mod kafka;
 
@@ -28,7 +28,7 @@ impl GroupsFile {
     /// Reads and checks a `groups.toml`.
     ///
     /// # Errors
-    /// Everything that is wrong with it, at once.
+    /// All problems of the file at once.
     pub fn load(path: &Path) -> Result<Vec<GroupSpec>, Problems> {
         GroupsFile::from_table(&section::read(path)?)
     }
@@ -38,10 +38,7 @@ impl GroupsFile {
     /// # Errors
     /// As [`GroupsFile::load`].
     pub fn parse(text: &str) -> Result<Vec<GroupSpec>, Problems> {
-        let table = section::parse(text).map_err(|reason| {
-            let remedy = section::NOT_TOML.to_owned();
-            Problems(vec![Problem { key: "groups.toml".to_owned(), reason, remedy }])
-        })?;
+        let table = section::parse(text).map_err(|wrong| wrong.of("groups.toml"))?;
         GroupsFile::from_table(&table)
     }
 
@@ -72,7 +69,7 @@ impl GroupsFile {
 
 type Reader = fn(Section<'_>) -> Option<GroupSpec>;
 
-/// What groups of every kind say of themselves.
+/// The settings that groups of every kind have.
 struct Common {
     name: Option<GroupName>,
     failover: FailoverMode,
@@ -100,11 +97,13 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     let fence = section.optional("fence", |v| word(v, &fences)).unwrap_or(FencePolicy::Witness);
     let tail_max_bytes = section.optional("tail_max", size).unwrap_or(TAIL_MAX_BYTES);
     let may_kill = section.optional("may_kill", boolean).unwrap_or(false);
+    let busy_max = section.optional("busy_max", |v| duration(v, "\"10s\""));
+    let busy_max_ms = busy_max.map_or(GroupSpec::BUSY_MAX_MS, |max| max.as_millis().max(1) as u64);
     let durabilities =
         [("async", Durability::Async), ("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(match fence {
         FencePolicy::Witness => Durability::Local,
-        // There is no witness that a reply could wait for.
+        // There is no witness that replies could wait for.
         FencePolicy::None => Durability::Async,
     });
     let answers = [("refuse", OnNoSite::Refuse), ("degrade", OnNoSite::Degrade)];
@@ -121,6 +120,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
         fence,
         tail_max_bytes,
         may_kill,
+        busy_max_ms,
         durability,
         on_no_site,
         mirror: None,
@@ -128,7 +128,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     })
 }
 
-/// An endpoint has no data: nothing can be lost, kept or waited for, and gates lead to it under a lease alone.
+/// An endpoint has no data, so there is nothing to lose or to copy. Gates lead to it only under a lease.
 fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
     let common = read_common(&mut section, GroupKind::Endpoint, FailoverMode::Automatic);
     let probe = |member: &Section<'_>, _: &[Address]| member.optional("probe", probe).unwrap_or(Probe::Tcp);
@@ -143,6 +143,7 @@ fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
         fence: FencePolicy::Witness,
         tail_max_bytes: 0,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: Durability::Async,
         on_no_site: OnNoSite::Refuse,
         mirror: None,
@@ -150,16 +151,16 @@ fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
     })
 }
 
-/// What members of one kind look like.
+/// How the members of one kind are configured.
 struct Shape {
-    /// A name, for messages.
+    /// A member's name, for messages.
     example: &'static str,
-    /// Where it is entered; the first address stands for it.
+    /// Reads the addresses of a member. The first one identifies it.
     addresses: fn(&Section<'_>) -> Option<Vec<Address>>,
     probe: fn(&Section<'_>, &[Address]) -> Probe,
 }
 
-/// All members, or none when one cannot be read.
+/// All members, or `None` if one cannot be read.
 fn read_members(section: &Section<'_>, shape: &Shape) -> Option<Vec<MemberSpec>> {
     let listed = section.sections("member");
     let expected = listed.len();
@@ -192,7 +193,7 @@ fn one_address(section: &Section<'_>) -> Option<Vec<Address>> {
     })
 }
 
-/// The same without TLS, which a gate passes on without speaking it.
+/// An address without TLS: a gate passes bytes on and cannot speak TLS itself.
 fn endpoint_address(section: &Section<'_>) -> Option<Vec<Address>> {
     section.required("address", "address = \"10.0.0.1:8000\"", |v| {
         let text = string(v, "an address", "\"10.0.0.1:8000\"")?;
@@ -200,7 +201,7 @@ fn endpoint_address(section: &Section<'_>) -> Option<Vec<Address>> {
     })
 }
 
-/// `"64 MiB"`.
+/// Reads a size such as `"64 MiB"`.
 fn size(value: &Value) -> Result<u64, Wrong> {
     const EXAMPLE: &str = "\"64 MiB\"";
     let text = string(value, "a size", EXAMPLE)?;
@@ -213,7 +214,7 @@ fn size(value: &Value) -> Result<u64, Wrong> {
     }
 }
 
-/// `"tcp"`, or `"http:"` with a path.
+/// Reads a probe: `"tcp"`, or `"http:"` with a path.
 fn probe(value: &Value) -> Result<Probe, Wrong> {
     const KNOWN: &str = "\"tcp\" or \"http:/healthz\"";
     match string(value, "a probe", KNOWN)? {
@@ -226,7 +227,8 @@ fn probe(value: &Value) -> Result<Probe, Wrong> {
     }
 }
 
-/// What the rules say of the groups: each by itself first, so that one bad group does not hide the next.
+/// Checks the groups against the rules. Each is checked by itself first, so that one invalid group does not
+/// hide another.
 fn check(groups: &[GroupSpec]) -> Vec<Problem> {
     let nothing = State::default();
     let refused = |groups: &[GroupSpec]| check_groups(&nothing, groups, true).err().map(problem_of);
@@ -239,7 +241,7 @@ fn check(groups: &[GroupSpec]) -> Vec<Problem> {
     problems
 }
 
-/// A rejected configuration as a problem of the file.
+/// Converts a rejected configuration into a problem of the file.
 pub(crate) fn problem_of(rejected: Rejected) -> Problem {
     match rejected {
         Rejected::InvalidGroup { key, reason, remedy } => Problem { key, reason, remedy },

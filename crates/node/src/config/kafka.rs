@@ -1,10 +1,12 @@
-//! `[kafka.default]` and `[kafka.NAME]`: how this node logs in to the clusters of a group, and over what. Files are read
-//! at load, so that a wrong one is found before the node starts; what they hold is never printed.
+//! `[kafka.default]` and `[kafka.NAME]`: credentials and TLS for the clusters of a group. The files are read
+//! when the configuration is loaded, so that an error is found before the node starts. Their content is never
+//! printed.
 
 use super::credentials::{
-    ByGroup, file_of, read_by_group, read_file, read_password, read_username, tls, username, warn_if_open,
+    ByGroup, file_of, read_by_group, read_password, read_username, tls, username, warn_if_open,
 };
 use super::section::{Findings, Section, Wrong, boolean, word};
+use super::text;
 use primacy_kafka::{Mechanism, Sasl, Security};
 use std::path::Path;
 use std::sync::Arc;
@@ -50,7 +52,8 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Security {
     Security { tls, sasl, writers }
 }
 
-/// The users as whom mirrors write, one owner after the other; they log in by the section's mechanism.
+/// The users for the mirrors' writes: each new owner of a mirror takes the next one. They log in by the
+/// section's mechanism.
 fn read_writers(section: &Section<'_>, own: Option<&Sasl>, base: &Path, warned: &Findings) -> Vec<Sasl> {
     let mut writers: Vec<Sasl> = Vec::new();
     let given = section.sections("mirror_user");
@@ -87,16 +90,17 @@ fn read_writers(section: &Section<'_>, own: Option<&Sasl>, base: &Path, warned: 
     writers
 }
 
-/// TLS where `tls = true` or a certificate is named.
+/// The TLS settings, if `tls = true` or a certificate is named.
 fn read_tls(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<Arc<rustls::ClientConfig>> {
     let given = |key: &str| section.names().any(|name| name == key);
     let asked = section.optional("tls", boolean);
-    let ca = section.optional("ca_file", |v| read_file(&file_of(v, base)?).and_then(|pem| tls::roots(&pem)));
-    let chain =
-        section.optional("cert_file", |v| read_file(&file_of(v, base)?).and_then(|pem| tls::chain(&pem)));
+    let ca =
+        section.optional("ca_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::roots(&pem)));
+    let chain = section
+        .optional("cert_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::chain(&pem)));
     let key = section.optional("key_file", |v| {
         let file = file_of(v, base)?;
-        let key = tls::key(&read_file(&file)?)?;
+        let key = tls::key(&text::read_pem(&file)?)?;
         warn_if_open(section, "key_file", &file, warned);
         Ok(key)
     });

@@ -1,8 +1,9 @@
 //! The files that an operator writes: `node.toml` for one node, `groups.toml` for the cluster.
 //!
-//! The problem: a setting that is misspelt, ignored or contradictory shows up as an outage months later. The idea:
-//! every key is read once by the component that owns it, everything wrong is listed at once with its remedy, and what
-//! this version cannot do is refused, so nothing looks accepted and does nothing. This module opens no socket.
+//! The problem: a key that is misspelt, ignored or contradictory causes an outage months later. The idea: the
+//! component that owns a key reads it, once. All errors are listed at once with their remedies, and features
+//! that this version does not have are refused, so that no accepted setting is without effect. This module
+//! opens no socket.
 
 mod credentials;
 mod groups;
@@ -10,6 +11,7 @@ mod kafka;
 mod node;
 mod problem;
 mod section;
+mod text;
 mod timings;
 
 pub(crate) use credentials::NAME_CERTIFICATE;

@@ -1,4 +1,4 @@
-//! `node.toml`: what this node is, which cluster it belongs to, and what must not be replicated.
+//! `node.toml`: the identity of this node, its cluster, and settings that must not be replicated.
 
 use super::credentials::{self, RedisAccess};
 use super::kafka::{self, KafkaAccess};
@@ -7,20 +7,20 @@ use super::section::{
 };
 use super::timings::{self, Profile, Timings};
 use super::{Problem, Problems};
-use primacy_core::{GroupName, NodeId, SiteName};
+use primacy_core::{GroupKind, GroupName, GroupSpec, NodeId, SiteName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::{Table, Value};
 
-/// How old a local read may be when `[cluster] stale_max` says nothing.
+/// How old a local read may be, unless `[cluster] stale_max` is set.
 const STALE_MAX: Duration = Duration::from_mins(1);
 
-/// How many connections a gate takes when `connections_max` says nothing.
+/// The most connections of a gate, unless `connections_max` is set.
 const CONNECTIONS_MAX: u64 = 10_000;
 
-/// A node's configuration, checked.
+/// The checked configuration of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     /// `[node]`.
@@ -33,67 +33,67 @@ pub struct NodeConfig {
     pub kafka: KafkaAccess,
     /// `[[gate]]`.
     pub gates: Vec<GateConfig>,
-    /// What works and should still be put right.
+    /// Problems that do not stop the node but should be corrected.
     pub warnings: Vec<Problem>,
 }
 
-/// What this node is.
+/// The identity and the ports of this node.
 #[derive(Clone, Debug)]
 pub struct NodeSection {
-    /// Unique for ever.
+    /// The id of the node, which no other node ever has.
     pub id: NodeId,
-    /// Its failure domain.
+    /// The site, which can fail as a whole.
     pub site: SiteName,
-    /// Where the log and the snapshots live. Relative paths are relative to the file.
+    /// The directory for the log and the snapshots. A relative path is relative to the file.
     pub data_dir: PathBuf,
-    /// Where gRPC listens, for nodes and operators.
+    /// The gRPC port for nodes and operators.
     pub listen: SocketAddr,
-    /// What others dial, `HOST:PORT`.
+    /// The address by which others reach this node, `HOST:PORT`.
     pub advertise: String,
-    /// Where replicas fetch a tail from; none takes a free port of the host of `listen` when one is needed.
+    /// The port at which replicas read tails. `None`: a free port on the host of `listen`.
     pub witness: Option<SocketAddr>,
-    /// Where HTTP listens, if anywhere.
+    /// The HTTP port, if any.
     pub http: Option<SocketAddr>,
-    /// Where gRPC listens for those who may ask and change nothing, if anywhere besides.
+    /// The read-only gRPC port for clients, if any.
     pub directory: Option<SocketAddr>,
 }
 
-/// A door to the primary of a group.
+/// A TCP port that leads to the primary of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateConfig {
-    /// The group that it leads to.
+    /// The group.
     pub group: GroupName,
-    /// Where clients connect.
+    /// The address at which clients connect.
     pub listen: SocketAddr,
-    /// Whether the primary is told the client's address, by the PROXY protocol, version 2.
+    /// Whether the gate sends the client's address to the primary, by the PROXY protocol, version 2.
     pub proxy_protocol: bool,
-    /// How many clients it takes at a time; further ones are refused.
+    /// The most clients at a time. Further ones are refused.
     pub connections_max: usize,
 }
 
 /// The cluster that this node belongs to.
 #[derive(Clone, Debug)]
 pub struct ClusterSection {
-    /// Keeps two clusters apart that reach each other by mistake.
+    /// Prevents two clusters from mixing if they reach each other by mistake.
     pub name: String,
-    /// Where the timings came from.
+    /// The profile that sets the default timings.
     pub profile: Profile,
     /// The timings in force.
     pub timings: Timings,
-    /// The oldest state that a local read may show.
+    /// The greatest age of the state in a local read.
     pub stale_max: Duration,
-    /// Who decides where the leader is, while this node leads.
+    /// How the leader is chosen while this node leads.
     pub leader_placement: LeaderPlacement,
     /// The founding nodes.
     pub peers: Vec<Peer>,
 }
 
-/// Who decides which node leads.
+/// How the leader's site is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderPlacement {
-    /// The leader itself: it leaves the site of a primary when nothing is the matter.
+    /// The leader transfers leadership away from the site of a primary, while no group is in trouble.
     Auto,
-    /// Elections, and `primacy cluster transfer`.
+    /// Only by elections and by `primacy cluster transfer`.
     Manual,
 }
 
@@ -104,30 +104,27 @@ pub struct Peer {
     pub id: NodeId,
     /// Its site.
     pub site: SiteName,
-    /// What others dial, `HOST:PORT`.
+    /// The address by which others reach it, `HOST:PORT`.
     pub address: String,
 }
 
 impl NodeConfig {
-    /// Reads and checks a `node.toml`, with the files it names.
+    /// Reads and checks a `node.toml` and the files that it names.
     ///
     /// # Errors
-    /// Everything that is wrong with it, at once.
+    /// All problems of the file at once.
     pub fn load(path: &Path) -> Result<NodeConfig, Problems> {
         let table = section::read(path)?;
         let base = path.parent().unwrap_or(Path::new(""));
         NodeConfig::from_table(&table, base)
     }
 
-    /// Checks the text of a `node.toml`; relative paths are relative to `base`.
+    /// Checks the text of a `node.toml`. Relative paths are relative to `base`.
     ///
     /// # Errors
     /// As [`NodeConfig::load`].
     pub fn parse(text: &str, base: &Path) -> Result<NodeConfig, Problems> {
-        let table = section::parse(text).map_err(|reason| {
-            let remedy = section::NOT_TOML.to_owned();
-            Problems(vec![Problem { key: "node.toml".to_owned(), reason, remedy }])
-        })?;
+        let table = section::parse(text).map_err(|wrong| wrong.of("node.toml"))?;
         NodeConfig::from_table(&table, base)
     }
 
@@ -149,6 +146,26 @@ impl NodeConfig {
         let gates = gates.into_iter().flatten().collect();
         let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
         Ok(NodeConfig { node, cluster, redis, kafka, gates, warnings: warned.into_vec() })
+    }
+
+    /// The gates that would not work for clients of these groups.
+    pub fn unusable_gates(&self, groups: &[GroupSpec]) -> Vec<Problem> {
+        let leads_to_redis = |gate: &GateConfig| {
+            groups.iter().any(|group| group.name == gate.group && group.kind == GroupKind::Redis)
+        };
+        let gates = self.gates.iter().enumerate();
+        let unusable = gates.filter(|(_, gate)| gate.proxy_protocol && leads_to_redis(gate));
+        unusable
+            .map(|(n, gate)| Problem {
+                key: format!("gate[{n}].proxy_protocol"),
+                reason: format!(
+                    "it is true, and the servers of {} are Redis servers, which do not speak the PROXY protocol: \
+                     clients would wait for ever",
+                    gate.group
+                ),
+                remedy: "remove the key from node.toml; gates to endpoints may have it".to_owned(),
+            })
+            .collect()
     }
 
     /// The site of each founding node.
@@ -174,7 +191,7 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
     let witness = section.optional("witness", socket);
     section.absent("sentinel", "Sentinel listener");
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
-        let reason = format!("it is missing, and others cannot dial {listen}");
+        let reason = format!("it is missing, and others cannot connect to {listen}");
         section.wrong("advertise", Wrong::new(reason, "add the address that others reach this node by"));
         section.finish();
         return None;
@@ -207,7 +224,7 @@ fn read_gate(section: Section<'_>) -> Option<GateConfig> {
     Some(GateConfig { group: group?, listen: listen?, proxy_protocol, connections_max })
 }
 
-/// Two listeners cannot share a port, even where one of them names no host.
+/// Two listeners cannot share a port, even if one of them listens on all addresses.
 fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Option<GateConfig>]) {
     let of_node = node.into_iter().flat_map(|n| {
         [("listen", Some(n.listen)), ("witness", n.witness), ("http", n.http), ("directory", n.directory)]
@@ -281,12 +298,12 @@ fn check_peers(findings: &Findings, peers: &[(usize, Peer)]) {
     }
 }
 
-/// A founding node must be listed as it is. A node that is not listed joins later, by `cluster add`.
+/// A founding node must match its entry in the list. A node without an entry joins later, by `cluster add`.
 fn check_self(findings: &Findings, node: &NodeSection, cluster: &ClusterSection) {
     let Some((n, listed)) = cluster.peers.iter().enumerate().find(|(_, p)| p.id == node.id) else {
         if let Some(n) = cluster.peers.iter().position(|p| p.address == node.advertise) {
             let reason = format!(
-                "node {} listens there by the list, and this node has id {}",
+                "node {} has that address in the list of peers, and this node has id {}",
                 cluster.peers[n].id, node.id
             );
             let remedy = format!(
@@ -321,7 +338,7 @@ fn check_spread(warned: &Findings, cluster: &ClusterSection) {
         warned.add(
             "cluster.peer",
             reason,
-            "use an odd number: one more node bears no more losses than one less",
+            "use an odd number: one node less tolerates the loss of as many nodes",
         );
     }
 }
@@ -347,7 +364,7 @@ fn socket(value: &Value) -> Result<SocketAddr, Wrong> {
     Ok(address)
 }
 
-/// `HOST:PORT` that others can dial.
+/// Reads a `HOST:PORT` to which other nodes can connect.
 fn dialled(value: &Value) -> Result<String, Wrong> {
     const REMEDY: &str = "write HOST:PORT, such as \"10.0.0.1:7101\"";
     let text = string(value, "an address", "\"10.0.0.1:7101\"")?;
@@ -357,7 +374,7 @@ fn dialled(value: &Value) -> Result<String, Wrong> {
     let address = plain_address(text, REMEDY)?;
     let ip: Option<std::net::IpAddr> = address.host.parse().ok();
     if ip.is_some_and(|ip| ip.is_unspecified()) {
-        return Err(Wrong::new(format!("nobody can dial {text}"), REMEDY));
+        return Err(Wrong::new(format!("other nodes cannot connect to {text}"), REMEDY));
     }
     Ok(address.authority())
 }

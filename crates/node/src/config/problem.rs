@@ -1,15 +1,15 @@
-//! What is wrong with a file, so that a person can put it right: the key, why, and what to do.
+//! A problem of a configuration file: the key, the reason and the remedy.
 
 use std::fmt;
 
-/// One thing that is wrong with a configuration.
+/// One problem of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The dotted path of the key, such as `cluster.peer[1].address`.
     pub key: String,
-    /// What is wrong with it.
+    /// What is wrong with the value.
     pub reason: String,
-    /// What to do about it.
+    /// How to correct it.
     pub remedy: String,
 }
 
@@ -19,7 +19,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// All that is wrong with a configuration: at least one problem, in the order of the file's sections.
+/// All problems of a configuration, at least one, in the order of the file's sections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problems(pub Vec<Problem>);
 

@@ -1,10 +1,11 @@
-//! Reads a TOML table key by key and gathers everything that is wrong with it.
+//! Reads a TOML table key by key and collects all its problems.
 //!
-//! A deserializer stops at the first error and names a type where a person needs a remedy. The idea: each key is asked
-//! for once, with what it must be; what was asked for is what is known, so a key that nobody asked for is unknown and
-//! gets the nearest known one. This module knows nothing of what the keys mean.
+//! The problem: a deserializer stops at the first error, and names a type where an operator needs a remedy.
+//! The idea: the code asks for each key once and says what its value must be. A key in the file that the code
+//! never asks for is unknown, and the message suggests the most similar known key. This module must not know
+//! what the keys mean.
 
-use super::{Problem, Problems};
+use super::{Problem, Problems, text};
 use primacy_core::{Address, AddressError};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -12,26 +13,27 @@ use std::path::Path;
 use std::time::Duration;
 use toml::{Table, Value};
 
-/// What to do about text that is no TOML.
-pub(super) const NOT_TOML: &str = "correct the line; text stands in quotes, as in site = \"east\" (TOML 1.0)";
+/// The remedy for text that is not TOML.
+const NOT_TOML: &str = "correct the line; text stands in quotes, as in site = \"east\" (TOML 1.0)";
 
 /// Reads and parses a file.
 pub(super) fn read(path: &Path) -> Result<Table, Problems> {
-    let refuse = |reason: String, remedy: &str| {
-        Problems(vec![Problem { key: path.display().to_string(), reason, remedy: remedy.to_owned() }])
-    };
-    let text = std::fs::read_to_string(path).map_err(|e| {
-        refuse(format!("it cannot be read: {e}"), "name a file that exists and that this user may read")
-    })?;
-    parse(&text).map_err(|reason| refuse(reason, NOT_TOML))
+    let text = text::read(path, "it").map_err(|wrong| wrong.of(path.display().to_string()))?;
+    parse(&text).map_err(|wrong| wrong.of(path.display().to_string()))
 }
 
-/// Parses the text of a file; the error says where it went wrong.
-pub(super) fn parse(text: &str) -> Result<Table, String> {
+/// Parses the text of a file. The reason of an error names the line.
+pub(super) fn parse(text: &str) -> Result<Table, Wrong> {
     text.parse::<Table>().map_err(|e| {
         let before = e.span().and_then(|span| text.get(..span.start)).unwrap_or("");
-        let line = before.matches('\n').count() + 1;
-        format!("line {line}: {}", e.message().trim().replace('\n', ", "))
+        let number = before.matches('\n').count() + 1;
+        let line = text.lines().nth(number - 1).unwrap_or_default();
+        match text::lookalike(line) {
+            Some(Wrong { reason, remedy }) => Wrong::new(format!("line {number}: {reason}"), remedy),
+            None => {
+                Wrong::new(format!("line {number}: {}", e.message().trim().replace('\n', ", ")), NOT_TOML)
+            }
+        }
     })
 }
 
@@ -48,7 +50,7 @@ impl Findings {
         self.0.into_inner()
     }
 
-    /// The value when nothing is wrong and it is there. A missing value has a problem of its own already.
+    /// The value, if there are no problems. A missing value has caused a problem already.
     pub(super) fn conclude<T>(self, value: Option<T>) -> Result<T, Problems> {
         match (self.into_vec(), value) {
             (problems, Some(value)) if problems.is_empty() => Ok(value),
@@ -57,7 +59,7 @@ impl Findings {
     }
 }
 
-/// What a value should have been, for a problem.
+/// Why a value is wrong, and its remedy. The key is not part of it.
 pub(super) struct Wrong {
     pub(super) reason: String,
     pub(super) remedy: String,
@@ -66,6 +68,11 @@ pub(super) struct Wrong {
 impl Wrong {
     pub(super) fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Wrong {
         Wrong { reason: reason.into(), remedy: remedy.into() }
+    }
+
+    /// Converts this into the only problem of a file.
+    pub(super) fn of(self, key: impl Into<String>) -> Problems {
+        Problems(vec![Problem { key: key.into(), reason: self.reason, remedy: self.remedy }])
     }
 }
 
@@ -91,7 +98,7 @@ impl<'a> Section<'a> {
         &self.path
     }
 
-    /// Names the section by what it turned out to describe.
+    /// Sets the path once the name of what the section describes is known.
     pub(super) fn rename(&mut self, path: String) {
         self.path = path;
     }
@@ -104,12 +111,12 @@ impl<'a> Section<'a> {
         self.findings.add(self.key(key), wrong.reason, wrong.remedy);
     }
 
-    /// The names in a table whose keys are chosen by the operator.
+    /// The keys of a table in which the operator chooses the names.
     pub(super) fn names(&self) -> impl Iterator<Item = &'a str> {
         self.table.keys().map(String::as_str)
     }
 
-    /// A key that may be absent.
+    /// Reads a key that may be absent.
     pub(super) fn optional<T>(
         &self,
         key: &'static str,
@@ -125,7 +132,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// A key that must be there; `example` is a line that would do.
+    /// Reads a key that must be present. `example` is a valid line.
     pub(super) fn required<T>(
         &self,
         key: &'static str,
@@ -140,21 +147,21 @@ impl<'a> Section<'a> {
         None
     }
 
-    /// A key of a part that this version does not have.
+    /// Refuses a key of a feature that this version does not have. No other remedy suggests that key.
     pub(super) fn absent(&self, key: &'static str, part: &str) {
-        self.asked.borrow_mut().insert(key);
         if self.table.contains_key(key) {
+            self.asked.borrow_mut().insert(key);
             self.wrong(key, Wrong::new(format!("this version has no {part}"), "remove the key"));
         }
     }
 
-    /// A table of its own.
+    /// Reads a sub-table.
     pub(super) fn section(&self, key: &'static str) -> Option<Section<'a>> {
         self.asked.borrow_mut().insert(key);
         self.child(key)
     }
 
-    /// A table whose key was chosen by the operator.
+    /// Reads a sub-table whose name the operator chose.
     pub(super) fn child(&self, key: &str) -> Option<Section<'a>> {
         match self.table.get(key)? {
             Value::Table(table) => Some(Section::new(self.key(key), table, self.findings)),
@@ -166,7 +173,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Tables written as `[[key]]`.
+    /// Reads the tables that are written as `[[key]]`.
     pub(super) fn sections(&self, key: &'static str) -> Vec<Section<'a>> {
         self.asked.borrow_mut().insert(key);
         let header = || format!("write each as a table of its own: [[{}]]", bare(&self.key(key)));
@@ -194,7 +201,7 @@ impl<'a> Section<'a> {
         self.table.get(key).is_none_or(|value| value.as_array().is_some_and(Vec::is_empty))
     }
 
-    /// Refuses every key that nobody asked for.
+    /// Refuses every key that the code did not ask for.
     pub(super) fn finish(self) {
         let asked = self.asked.borrow();
         for key in self.table.keys().filter(|key| !asked.contains(key.as_str())) {
@@ -214,7 +221,8 @@ fn likeness(given: &str, known: &str) -> f64 {
     strsim::jaro_winkler(&given.to_lowercase(), known)
 }
 
-/// `redis[0].member` names a place, `redis.member` is what stands between the brackets.
+/// The path without indices: `redis[0].member` becomes `redis.member`, as it is written between brackets in
+/// the file.
 fn bare(path: &str) -> String {
     let mut out = String::new();
     let mut inside = false;
@@ -229,7 +237,7 @@ fn bare(path: &str) -> String {
     out
 }
 
-/// What a value is, with its article.
+/// The type of a value, with its article.
 fn kind(value: &Value) -> &'static str {
     match value {
         Value::String(_) => "a string",
@@ -242,7 +250,7 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
-/// A string; `example` is one that would do.
+/// Reads a string. `example` is a valid one.
 pub(super) fn string<'v>(value: &'v Value, what: &str, example: &str) -> Result<&'v str, Wrong> {
     let text = value.as_str();
     text.ok_or_else(|| {
@@ -250,14 +258,14 @@ pub(super) fn string<'v>(value: &'v Value, what: &str, example: &str) -> Result<
     })
 }
 
-/// A string that parses.
+/// Reads a string and parses it.
 pub(super) fn parsed<T: std::str::FromStr>(value: &Value, what: &str, example: &str) -> Result<T, Wrong>
 where
     T::Err: std::fmt::Display,
 {
     let text = string(value, what, example)?;
     text.parse::<T>().map_err(|e| {
-        // The errors of core's types carry their remedy behind the last semicolon or comma of the sentence.
+        // The errors of core's types have their remedy behind the first semicolon.
         let message = e.to_string();
         match message.split_once("; ") {
             Some((reason, remedy)) => Wrong::new(reason, remedy),
@@ -266,13 +274,13 @@ where
     })
 }
 
-/// An address where TLS is nothing that a remedy should name.
+/// Parses an address whose error must not suggest TLS.
 pub(super) fn plain_address(text: &str, remedy: &str) -> Result<Address, Wrong> {
     text.parse()
         .map_err(|e: AddressError| Wrong::new(format!("{text:?} is not an address: {}", e.reason), remedy))
 }
 
-/// A whole number in a range.
+/// Reads a whole number within a range.
 pub(super) fn integer(value: &Value, min: u64, max: u64) -> Result<u64, Wrong> {
     let remedy = || format!("write a whole number from {min} to {max}, without quotes");
     let number = value
@@ -282,7 +290,7 @@ pub(super) fn integer(value: &Value, min: u64, max: u64) -> Result<u64, Wrong> {
     fits.ok_or_else(|| Wrong::new(format!("{number} is out of range"), remedy()))
 }
 
-/// `true` or `false`.
+/// Reads `true` or `false`.
 pub(super) fn boolean(value: &Value) -> Result<bool, Wrong> {
     let wrong = || {
         Wrong::new(format!("it is {}, not true or false", kind(value)), "write true or false, without quotes")
@@ -290,7 +298,7 @@ pub(super) fn boolean(value: &Value) -> Result<bool, Wrong> {
     value.as_bool().ok_or_else(wrong)
 }
 
-/// One of a few words.
+/// Reads one of the given words.
 pub(super) fn word<T: Copy>(value: &Value, words: &[(&str, T)]) -> Result<T, Wrong> {
     let listed: Vec<String> = words.iter().map(|(word, _)| format!("{word:?}")).collect();
     let text = string(value, "a word", &listed.join(" or "))?;
@@ -301,7 +309,7 @@ pub(super) fn word<T: Copy>(value: &Value, words: &[(&str, T)]) -> Result<T, Wro
 
 const DURATION_MAX: Duration = Duration::from_hours(24);
 
-/// A duration with its unit, above zero and at most a day.
+/// Reads a duration with its unit, above zero and at most a day.
 pub(super) fn duration(value: &Value, example: &str) -> Result<Duration, Wrong> {
     let text = string(value, "a duration", example)?;
     duration_of(text.trim(), example)

@@ -41,7 +41,7 @@ fn problems_of_node(text: &str) -> String {
     }
 }
 
-/// `(what is replaced, by what, the exact message)`; every case stands alone.
+/// Each case replaces the first text by the second and expects exactly the third as the message.
 fn table(base: &str, problems: impl Fn(&str) -> String, cases: &[(&str, &str, &str)]) {
     let mut wrong = String::new();
     for (from, to, expected) in cases {
@@ -87,6 +87,26 @@ fn gates_and_the_witness_are_read() {
     assert_eq!(gates, [(6_400, false, 10_000), (6_401, true, 5)]);
     let plain = NodeConfig::parse(NODE, Path::new("")).unwrap();
     assert_eq!((plain.node.witness, plain.gates), (None, vec![]));
+}
+
+/// A Redis server does not answer a PROXY header, so the client would wait for ever.
+#[test]
+fn a_gate_to_redis_speaks_no_proxy_protocol() {
+    let gate = "[[gate]]\ngroup = \"features\"\nlisten = \"0.0.0.0:6400\"\nproxy_protocol = true\n";
+    let node = NodeConfig::parse(&format!("{NODE}{gate}"), Path::new("")).unwrap();
+    let member = |address: &str| {
+        format!(
+            "name = \"features\"\n[[KIND.member]]\nname = \"a\"\nsite = \"east\"\naddress = \"{address}\"\n\
+                 [[KIND.member]]\nname = \"b\"\nsite = \"west\"\naddress = \"{address}1\"\n"
+        )
+    };
+    let found = |kind: &str| {
+        let groups = format!("[[{kind}]]\n{}", member("10.0.0.1:637").replace("KIND", kind));
+        let found = node.unusable_gates(&super::GroupsFile::parse(&groups).unwrap());
+        found.iter().map(|problem| problem.key.clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(found("redis"), ["gate[0].proxy_protocol"]);
+    assert_eq!(found("endpoint"), Vec::<String>::new());
 }
 
 #[test]
@@ -136,18 +156,18 @@ fn every_bad_key_of_a_gate_is_named() {
 }
 
 #[test]
-fn the_arithmetic_of_leases_is_shown() {
+fn the_timings_of_leases_are_explained_in_one_line() {
     assert_eq!(
         Timings::of(Profile::Lan).arithmetic(),
-        "lease 3s, renewed every 900ms: a silent primary is waited out after at most 6.33s"
+        "lease 3s, renewed every 900ms: a silent primary refuses writes after at most 6.33s"
     );
     assert_eq!(
         Timings::of(Profile::Continent).arithmetic(),
-        "lease 2600ms, renewed every 800ms: a silent primary is waited out after at most 5.93s"
+        "lease 2600ms, renewed every 800ms: a silent primary refuses writes after at most 5.93s"
     );
     assert_eq!(
         Timings::of(Profile::Wan).arithmetic(),
-        "lease 4s, renewed every 1s: a silent primary is waited out after at most 7.34s"
+        "lease 4s, renewed every 1s: a silent primary refuses writes after at most 7.34s"
     );
 }
 
@@ -174,7 +194,7 @@ fn every_profile_is_accepted_as_it_is() {
 }
 
 #[test]
-fn a_lopsided_cluster_is_warned_about() {
+fn a_cluster_at_two_sites_causes_a_warning() {
     let text = NODE.replacen("site = \"north\"", "site = \"west\"", 1);
     let config = NodeConfig::parse(&text, Path::new("")).unwrap();
     assert_eq!(
@@ -193,7 +213,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "qqq =",
-                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, http, id, listen, sentinel, site, witness",
+                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, http, id, listen, site, witness",
             ),
             (
                 "http =",
@@ -256,7 +276,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "listen = \"10.0.0.1:7101\"",
                 "listen = \"0.0.0.0:7101\"",
-                "node.advertise: it is missing, and others cannot dial 0.0.0.0:7101; add the address that others reach this node by",
+                "node.advertise: it is missing, and others cannot connect to 0.0.0.0:7101; add the address that others reach this node by",
             ),
             (
                 "0.0.0.0:7103",
@@ -266,7 +286,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "advertise = \"0.0.0.0:1\"\nhttp =",
-                "node.advertise: nobody can dial 0.0.0.0:1; write HOST:PORT, such as \"10.0.0.1:7101\"",
+                "node.advertise: other nodes cannot connect to 0.0.0.0:1; write HOST:PORT, such as \"10.0.0.1:7101\"",
             ),
             (
                 "http =",
@@ -372,7 +392,7 @@ fn every_bad_key_of_the_cluster_is_named() {
             (
                 "id = 1\n",
                 "id = 4\n",
-                "node.advertise: node 1 listens there by the list, and this node has id 4; correct node.id or the address; where this node replaces node 1, take that one out of this list",
+                "node.advertise: node 1 has that address in the list of peers, and this node has id 4; correct node.id or the address; where this node replaces node 1, take that one out of this list",
             ),
             (
                 "[[cluster.peer]]\nid = 3\nsite = \"north\"\naddress = \"north.example:7101\"",
@@ -393,6 +413,27 @@ fn every_bad_key_of_the_cluster_is_named() {
 }
 
 #[test]
+fn a_line_with_a_lookalike_character_is_named() {
+    table(
+        NODE,
+        problems_of_node,
+        &[
+            (
+                "profile =",
+                "profile\u{a0}=",
+                "node.toml: line 11: the space before or after a word is a no-break space, U+00A0; type an ordinary space",
+            ),
+            (
+                "\"lan\"",
+                "\u{201c}lan\u{201d}",
+                "node.toml: line 11: \u{201c} (U+201C) means nothing here; type the ordinary character: text stands in \
+                 straight quotes, as in site = \"east\"",
+            ),
+        ],
+    );
+}
+
+#[test]
 fn all_problems_are_listed_at_once() {
     let text = NODE
         .replacen("id = 1", "idd = 1", 1)
@@ -402,7 +443,7 @@ fn all_problems_are_listed_at_once() {
 }
 
 #[test]
-fn credentials_come_from_files_that_must_be_there() {
+fn credentials_are_read_from_files_that_must_exist() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     std::fs::write(path("good"), " secret \n").unwrap();
@@ -421,6 +462,12 @@ fn credentials_come_from_files_that_must_be_there() {
         "{warning}"
     );
 
+    std::fs::write(path("new"), "\u{feff}fresh\r\n").unwrap();
+    std::fs::write(path("noted"), "secret\n# of Primacy\n").unwrap();
+    let both = load("[redis.default]\npassword_file = [\"new\", \"good\"]").unwrap().redis.default;
+    let passwords = [both.password, both.second_password].map(|secret| secret.unwrap().expose().to_owned());
+    assert_eq!(passwords, ["fresh", "secret"]);
+
     let shown = |section: &str| {
         load(section).unwrap_err().to_string().replace(&dir.path().display().to_string(), "DIR")
     };
@@ -436,6 +483,14 @@ fn credentials_come_from_files_that_must_be_there() {
         (
             "[redis.default]\npassword_file = \"empty\"",
             "redis.default.password_file: DIR/empty is empty; write the password into the file",
+        ),
+        (
+            "[redis.default]\npassword_file = \"noted\"",
+            "redis.default.password_file: DIR/noted has more than one line; write the password alone into the file",
+        ),
+        (
+            "[redis.default]\npassword_file = [\"new\", \"good\", \"good\"]",
+            "redis.default.password_file: it names 3 files; name one, or while the password is changed the new one and the old one",
         ),
         (
             "[redis.default]\npasword_file = \"good\"",

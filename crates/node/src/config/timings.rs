@@ -1,40 +1,41 @@
-//! The timings of a cluster: a profile, each value overridable, and the arithmetic that makes leases safe.
+//! The timings of a cluster: a profile, overrides for each value, and the conditions that make leases safe.
 
 use super::section::{Section, Wrong, duration, duration_of, string, word};
 use primacy_core::view::SafetyTimes;
 use std::time::Duration;
 use toml::Value;
 
-/// How far apart the nodes are, which sets every timing that is not given by itself.
+/// The distance between the nodes. It sets the default of every timing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
     /// One region: round trips of a few milliseconds.
     Lan,
     /// Regions of one continent: round trips up to 50 ms.
     Continent,
-    /// Regions apart: round trips up to 100 ms.
+    /// Distant regions: round trips up to 100 ms.
     Wan,
 }
 
-/// The timings of elections and leases. All nodes of a cluster have the same, but while they are being changed.
+/// The timings of elections and leases. All nodes have the same ones, except while they are being changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
-    /// The leader says at least so often that it is there.
+    /// The longest time between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// A follower that heard nothing for so long, at the earliest, stands for election.
+    /// The shortest election timeout: how long a follower without a heartbeat waits before it starts an
+    /// election.
     pub election_min: Duration,
-    /// The same, at the latest.
+    /// The longest election timeout.
     pub election_max: Duration,
-    /// How long a guard may keep a primary open after it asked.
+    /// How long a lease lasts from its request.
     pub lease_ttl: Duration,
-    /// How often a guard asks.
+    /// How often a node renews its leases.
     pub lease_renew: Duration,
     /// The longest round trip between two nodes.
     pub rtt: Duration,
 }
 
 impl Timings {
-    /// What a profile stands for.
+    /// The default timings of a profile.
     pub fn of(profile: Profile) -> Timings {
         let ms = Duration::from_millis;
         match profile {
@@ -65,12 +66,12 @@ impl Timings {
         }
     }
 
-    /// What the lease rests on, in one line for a person.
+    /// Explains the timings of leases in one line.
     pub fn arithmetic(&self) -> String {
         let safety = SafetyTimes::of(self.lease_ttl);
         let waited_out = safety.lease_ttl + safety.lease_margin + safety.passive_bound;
         format!(
-            "lease {}, renewed every {}: a silent primary is waited out after at most {}",
+            "lease {}, renewed every {}: a silent primary refuses writes after at most {}",
             show(self.lease_ttl),
             show(self.lease_renew),
             seconds(waited_out)
@@ -78,13 +79,13 @@ impl Timings {
     }
 }
 
-/// Rounded up to hundredths, because it bounds something.
+/// Rounded up to hundredths of a second, because the value is an upper bound.
 fn seconds(duration: Duration) -> String {
     let hundredths = duration.as_millis().div_ceil(10);
     format!("{}s", hundredths as f64 / 100.0)
 }
 
-/// Reads profile and timings out of `[cluster]`.
+/// Reads the profile and the timings from `[cluster]`.
 pub(super) fn read(cluster: &Section<'_>) -> (Profile, Timings) {
     let profiles = [("lan", Profile::Lan), ("continent", Profile::Continent), ("wan", Profile::Wan)];
     let profile = cluster.optional("profile", |v| word(v, &profiles));
@@ -106,7 +107,7 @@ pub(super) fn read(cluster: &Section<'_>) -> (Profile, Timings) {
     (profile, timings)
 }
 
-/// `"300ms..600ms"`.
+/// Reads a range such as `"300ms..600ms"`.
 fn election(value: &Value) -> Result<(Duration, Duration), Wrong> {
     const EXAMPLE: &str = "\"300ms..600ms\"";
     let text = string(value, "a range of durations", EXAMPLE)?;
@@ -124,7 +125,7 @@ fn election(value: &Value) -> Result<(Duration, Duration), Wrong> {
     Ok((min, max))
 }
 
-/// What must hold between the timings, whichever were given.
+/// Checks the conditions between the timings.
 fn check(cluster: &Section<'_>, t: &Timings) {
     let misses = t.heartbeat * 3;
     if misses > t.election_min {

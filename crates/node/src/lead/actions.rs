@@ -1,21 +1,22 @@
-//! Actions under way: each once at a time, with authority, with a deadline, and gone with the leadership.
+//! The running actions of the leader. Each runs once at a time, needs authority, has a deadline, and is
+//! aborted when the leadership ends.
 
 use super::fault::{self, Place};
-use crate::guard::Guards;
+use crate::services::SiteServices;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_consensus::Consensus;
 use primacy_core::{Action, ActionKind, Outcome, State, WallTime};
-use primacy_redis::{ActionError, Hand};
+use primacy_redis::{ActionError, ActionExecutor};
 use primacy_runtime::{Cancelled, now, spawn, wall};
 use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::Instrument;
 
-/// What an action that is not bounded by its own nature may take.
+/// How long an action without a bound of its own may take.
 const WITHIN: Duration = Duration::from_secs(1);
-/// What a fence may take on top of its own bound: connecting, and reading back.
+/// How much longer than its bound a fence may take: it also connects, and reads the setting back.
 const FENCE_SLACK: Duration = Duration::from_millis(250);
 
 /// An action that ended.
@@ -33,9 +34,15 @@ pub(super) struct Actions {
 }
 
 impl Actions {
-    /// Begins an action whose authority was checked; `span` is that of its transition.
-    pub(super) fn begin(&mut self, hand: &Hand, guards: &Arc<Guards>, action: Action, span: tracing::Span) {
-        let (hand, guards, asked) = (hand.clone(), guards.clone(), action.clone());
+    /// Begins an action that [`authorised`] has permitted. `span` is that of its transition.
+    pub(super) fn begin(
+        &mut self,
+        executor: &ActionExecutor,
+        services: &Arc<SiteServices>,
+        action: Action,
+        span: tracing::Span,
+    ) {
+        let (executor, services, asked) = (executor.clone(), services.clone(), action.clone());
         let (started, began) = (wall(), now());
         let perform = async move {
             let words = words(&action.kind);
@@ -44,18 +51,19 @@ impl Actions {
             }
             let within = within(&action.kind);
             let result = match &action.kind {
-                ActionKind::Rescue { .. } => guards.have_rescued(&action, within).await,
-                ActionKind::Kill { run_id, pid } => guards.have_killed(&action, run_id, *pid, within).await,
+                ActionKind::RecoverTail { .. } => services.have_rescued(&action, within).await,
+                ActionKind::Kill { run_id, pid } => services.have_killed(&action, run_id, *pid, within).await,
                 ActionKind::Fence { .. }
                 | ActionKind::Lift { .. }
                 | ActionKind::Detach { .. }
                 | ActionKind::SetFence { .. }
                 | ActionKind::Promote(_)
                 | ActionKind::Open { .. }
-                | ActionKind::Follow { .. } => hand.perform(&action, within).await,
+                | ActionKind::Mark { .. }
+                | ActionKind::Follow { .. } => executor.perform(&action, within).await,
             };
             let done = match &result {
-                Ok(Outcome::Rescued { promoted: None, .. }) => &words[..1],
+                Ok(Outcome::TailRecovered { promoted: None, .. }) => &words[..1],
                 Ok(_) => &words[..],
                 Err(_) => &[],
             };
@@ -72,7 +80,7 @@ impl Actions {
         }));
     }
 
-    /// The next action that ends; waits for ever when none runs.
+    /// The next action that ends. Never returns while none runs.
     pub(super) async fn next(&mut self) -> Done {
         match self.running.next().await {
             Some(done) => done,
@@ -81,27 +89,28 @@ impl Actions {
     }
 }
 
-/// The word of an action, and of the one that may end it.
+/// The word of an action, and `promote` if the action can end with the promotion.
 fn words(kind: &ActionKind) -> Vec<&'static str> {
-    let ends_in = matches!(kind, ActionKind::Rescue { then: Some(_), .. }).then_some("promote");
+    let ends_in = matches!(kind, ActionKind::RecoverTail { then: Some(_), .. }).then_some("promote");
     iter::once(kind.word()).chain(ends_in).collect()
 }
 
 fn within(kind: &ActionKind) -> Duration {
     match kind {
         ActionKind::Fence { within, .. } => *within + FENCE_SLACK,
-        ActionKind::Rescue { within, .. } => *within,
+        ActionKind::RecoverTail { within, .. } => *within,
         ActionKind::Lift { .. }
         | ActionKind::Detach { .. }
         | ActionKind::Kill { .. }
         | ActionKind::SetFence { .. }
         | ActionKind::Promote(_)
         | ActionKind::Open { .. }
+        | ActionKind::Mark { .. }
         | ActionKind::Follow { .. } => WITHIN,
     }
 }
 
-/// Whether this node may act at all, and on this epoch: the lease first, then what is committed.
+/// Whether this node holds the quorum lease, and the committed state still permits the action's epoch.
 pub(super) fn authorised(consensus: &Consensus, action: &Action) -> Result<(), &'static str> {
     if !consensus.has_authority() {
         return Err("the quorum's lease is not valid");

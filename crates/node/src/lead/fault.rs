@@ -1,10 +1,11 @@
-//! Fault points: a test build dies, or stops, at a named place, so that a test can kill a leader in each phase.
+//! Fault points: a test build crashes or freezes at a named point, so that a test can lose the leader in each
+//! phase.
 //!
-//! `PRIMACY_FAULT` names one: `crash_after:COMMAND` once the command is committed through this node,
-//! `crash_before_action:ACTION`, `crash_after_action:ACTION` before its outcome is proposed, and
-//! `freeze_before_action:ACTION`, which stops the process as SIGSTOP does until somebody continues it. COMMAND is a word
-//! of [`command_word`], ACTION one of `fence`, `lift`, `detach`, `rescue`, `set_fence`, `promote`, `open`, `follow`. Builds without debug assertions and
-//! without the feature `fault-points` have none of this.
+//! `PRIMACY_FAULT` names one point: `crash_after:COMMAND` once the command is committed through this node,
+//! `crash_before_action:ACTION`, `crash_after_action:ACTION` before the result is proposed, and
+//! `freeze_before_action:ACTION`, which stops the process by SIGSTOP until it gets SIGCONT. COMMAND is a word
+//! of [`command_word`]. ACTION is one of `fence`, `lift`, `detach`, `rescue`, `set_fence`, `promote`, `open`,
+//! `follow`. Builds without debug assertions and without the feature `fault-points` have no fault points.
 
 use primacy_core::Command;
 
@@ -35,7 +36,7 @@ pub(crate) fn command_word(command: &Command) -> &'static str {
 /// A place at which a fault can be injected.
 #[cfg_attr(
     not(any(test, debug_assertions, feature = "fault-points")),
-    expect(dead_code, reason = "without fault points nobody asks where it is")
+    expect(dead_code, reason = "without fault points the place is never read")
 )]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
@@ -43,11 +44,11 @@ pub(crate) enum Place {
     Committed(&'static str),
     /// The action is about to run.
     Before(&'static str),
-    /// The action worked, and nothing was proposed yet.
+    /// The action succeeded, and its result is not proposed yet.
     After(&'static str),
 }
 
-/// Does what `PRIMACY_FAULT` asks for at this place.
+/// Crashes or freezes if `PRIMACY_FAULT` names this place.
 #[cfg(any(test, debug_assertions, feature = "fault-points"))]
 pub(crate) fn reach(place: Place) {
     let Ok(asked) = std::env::var("PRIMACY_FAULT") else { return };
@@ -59,7 +60,7 @@ pub(crate) fn reach(place: Place) {
         }
         Effect::Freeze => {
             tracing::warn!(fault = asked, "PRIMACY_FAULT stops this process until it is continued");
-            // It cannot fail for one's own process.
+            // Cannot fail for this process itself.
             let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::STOP);
         }
     }

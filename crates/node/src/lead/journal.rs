@@ -1,6 +1,8 @@
-//! What happened, told once: the leader's log lines, the span of each transition, and the counters.
+//! Turns each committed event into log lines, the spans of transitions and counters, once and on the leader
+//! only.
 
 use metrics::{counter, histogram};
+use primacy_core::plan::Wait;
 use primacy_core::{Epoch, Event, EventBatch, GroupName, MemberName, Revision, State};
 use std::collections::BTreeMap;
 use tracing::{Span, info, info_span, warn};
@@ -9,12 +11,14 @@ use tracing::{Span, info, info_span, warn};
 pub(super) struct Journal {
     seen: Revision,
     spans: BTreeMap<GroupName, (Epoch, Span)>,
+    /// What each group waits for.
+    waits: BTreeMap<GroupName, String>,
 }
 
 impl Journal {
-    /// Begins after what is committed already; a transition that is under way gets its span.
+    /// Begins after the events that are committed already. A transition under way gets its span.
     pub(super) fn begin(state: &State) -> Journal {
-        let mut journal = Journal { seen: state.revision, spans: BTreeMap::new() };
+        let mut journal = Journal { seen: state.revision, spans: BTreeMap::new(), waits: BTreeMap::new() };
         for (name, group) in &state.groups {
             if let Some(t) = &group.transition {
                 let from = t.from.as_ref().map_or("none", |m| m.as_str());
@@ -24,7 +28,19 @@ impl Journal {
         journal
     }
 
-    /// Tells what was committed since.
+    /// Logs what a group waits for, once for each reason.
+    pub(super) fn wait(&mut self, group: &GroupName, wait: Option<Wait>) {
+        let Some(Wait { reason, .. }) = wait else {
+            self.waits.remove(group);
+            return;
+        };
+        if self.waits.get(group) != Some(&reason) {
+            info!(%group, reason, "the group waits");
+            self.waits.insert(group.clone(), reason);
+        }
+    }
+
+    /// Logs the events that were committed since the last call.
     pub(super) fn follow(&mut self, state: &State) {
         let after = self.seen.max(state.compacted);
         if let Ok(batches) = state.events_after(after) {
@@ -35,7 +51,7 @@ impl Journal {
         self.seen = state.revision;
     }
 
-    /// The span of the transition of that epoch, or none.
+    /// The span of the transition of that epoch, or an empty one.
     pub(super) fn span(&self, group: &GroupName, epoch: Epoch) -> Span {
         match self.spans.get(group) {
             Some((of, span)) if *of == epoch => span.clone(),
@@ -86,10 +102,10 @@ impl Journal {
                 info!(%group, epoch = epoch.0, node = node.map(|n| n.0), "witness appointed");
             }
             Event::HolderAppointed { group, epoch, node, degraded } => {
-                info!(%group, epoch = epoch.0, node = node.map(|n| n.0), degraded, "holder of the stream appointed");
+                info!(%group, epoch = epoch.0, node = node.map(|n| n.0), degraded, "node for the remote copy appointed");
             }
             Event::OrphanedFound { group, epoch, member, bytes } => {
-                warn!(%group, epoch = epoch.0, %member, bytes, "the old primary is back with data that nobody else has");
+                warn!(%group, epoch = epoch.0, %member, bytes, "the old primary is back with data that no other member has");
             }
             Event::TransitionEnded { group, epoch, outcome, lost, failure } => {
                 let span = self.span(group, *epoch);

@@ -1,21 +1,21 @@
-//! The leader's side: what it sees, what it plans, what it does.
+//! The leader's part of a node: it observes, plans and acts.
 //!
-//! The problem: decisions must be fast, and an effect must never run ahead of the decision that allows it, even when
-//! the leader dies or sleeps between the two. The idea: one loop, woken by news and never by a poll, that works out
-//! the plan of a group from scratch, proposes its commands and performs its actions; an action runs only while the
-//! leader holds its quorum's lease and the committed state still names the action's epoch.
+//! The problem: decisions must be fast, and an action must never run before the decision that permits it is
+//! committed, even if the leader dies or sleeps between the two. The idea: one loop, woken by news and never
+//! by polling. It plans each group from scratch, proposes the commands and performs the actions. An action
+//! runs only while the leader holds its quorum lease and the committed state permits the action's epoch.
 //!
-//! It must not know rules: those are `primacy_core::plan`.
+//! This module must not contain rules: those are in `primacy_core::plan`.
 
 mod actions;
-mod board;
+mod cluster_view;
 pub(crate) mod fault;
 mod journal;
 mod placement;
 mod round;
 mod verdicts;
 
-pub(crate) use board::{Board, Granted, LeaseAsk};
+pub(crate) use cluster_view::{ClusterView, Granted, LeaseAsk};
 
 pub(crate) use placement::place_leader;
 pub(crate) use round::{Lead, voters};

@@ -1,6 +1,6 @@
-//! Hands leadership to the node that had better have it.
+//! Transfers leadership to a node in a better place.
 
-use super::Board;
+use super::ClusterView;
 use primacy_consensus::Consensus;
 use primacy_core::placement::better_leader;
 use primacy_runtime::{now, sleep};
@@ -8,19 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::info;
 
-/// How often a leader asks itself whether it is in the right place.
+/// How often a leader checks whether another node is in a better place.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long the next leader may take to be known.
+/// How long the transfer may take.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
 
-/// Follows the primaries for as long as the node runs.
-pub(crate) async fn place_leader(consensus: Consensus, board: Arc<Board>) {
+/// Checks the place of the leader as long as the node runs.
+pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<ClusterView>) {
     loop {
         sleep(LOOK_EVERY).await;
-        let better = board.read(|view| consensus.read(|state| better_leader(state, view, now())));
+        let better = cluster_view.read(|view| consensus.read(|state| better_leader(state, view, now())));
         if let Some(to) = better.flatten() {
-            info!(%to, "another node had better lead: it is beside fewer primaries, or reaches one that this node misses");
-            // What comes of it is logged there. One that is refused is tried again.
+            info!(%to, "transferring leadership: that node has fewer primaries at its site, or reaches one that this node does not");
+            // The consensus logs the result. A transfer that fails is tried again.
             let _ = consensus.transfer(Some(to), HAND_OVER_WITHIN).await;
         }
     }

@@ -1,50 +1,51 @@
-//! The loop of the leader: news in, plan, commands and actions out, one leadership long.
+//! The leader's loop: from news to plans, commands and actions, for one leadership.
 //!
-//! Each group goes its own way: its plan is worked out when it is due, its first proposal holds its further steps
-//! until it is committed, and its actions run beside those of the others. Nothing on the way waits for a tick.
+//! Each group is planned separately, when it is due. The first proposal of a plan delays its further steps
+//! until it is committed. Actions of different groups run at the same time. Nothing waits for a timer tick.
 
 use super::actions::{self, Actions, Done};
-use super::board::Board;
+use super::cluster_view::ClusterView;
 use super::fault::{self, Place, command_word};
 use super::journal::Journal;
 use super::verdicts::Verdicts;
-use crate::guard::Guards;
-use crate::observe::{Nudges, until};
+use crate::observe::{ProbeRequests, until};
+use crate::services::SiteServices;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use metrics::{counter, gauge, histogram};
 use primacy_consensus::{Committed, Consensus, ProposeError};
 use primacy_core::plan::{self, Plan, StepKind};
 use primacy_core::{Action, Command, GroupName, Moment, NodeId, SiteName, Term};
-use primacy_redis::Hand;
+use primacy_redis::ActionExecutor;
 use primacy_runtime::{now, wall};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
 
-/// How long a command may take to be committed before its outcome counts as unknown.
+/// How long a command may take to be committed. After that its outcome counts as unknown.
 const PROPOSE_WITHIN: Duration = Duration::from_secs(2);
-/// How long a group rests after a command that was refused, or whose outcome is unknown.
+/// How long a group is not planned after a command was rejected, or after its outcome is unknown.
 const REST: Duration = Duration::from_millis(20);
-/// How often the set of voting nodes is read again, besides at each change.
+/// How often the set of voting nodes is read again. It is also read at each change.
 const NODES_EVERY: Duration = Duration::from_millis(200);
 
 /// The leader's part of a node.
 pub(crate) struct Lead {
     pub(crate) me: NodeId,
     pub(crate) consensus: Consensus,
-    pub(crate) hand: Hand,
-    pub(crate) board: Arc<Board>,
-    pub(crate) nudges: Arc<Nudges>,
-    pub(crate) guards: Arc<Guards>,
+    pub(crate) executor: ActionExecutor,
+    pub(crate) cluster_view: Arc<ClusterView>,
+    pub(crate) probe_requests: Arc<ProbeRequests>,
+    pub(crate) services: Arc<SiteServices>,
 }
 
 impl Lead {
     /// Leads whenever this node is the leader, until it is dropped.
     pub(crate) async fn run(mut self) {
         let consensus = self.consensus.clone();
-        self.hand = self.hand.guarded(move |action| actions::authorised(&consensus, action).is_ok());
+        self.executor =
+            self.executor.permitted_by(move |action| actions::authorised(&consensus, action).is_ok());
         let mut leadership = self.consensus.leadership();
         loop {
             let (leading, term) = {
@@ -59,7 +60,7 @@ impl Lead {
                 continue;
             }
             info!(term = term.0, "this node leads");
-            self.board.take_seat(term, now(), &self.consensus);
+            self.cluster_view.begin_leading(term, now(), &self.consensus);
             let lost = {
                 let still = |v: &primacy_consensus::LeadershipView| v.leading && v.term == term;
                 let over = leadership.wait_for(|v| !still(v));
@@ -70,8 +71,8 @@ impl Lead {
                     () = round.run() => return,
                 }
             };
-            self.board.leave_seat();
-            info!(term = term.0, "this node leads no more");
+            self.cluster_view.stop_leading();
+            info!(term = term.0, "this node no longer leads");
             if lost.is_err() {
                 return;
             }
@@ -79,9 +80,9 @@ impl Lead {
     }
 }
 
-/// What was proposed together, and what came of each.
+/// Commands that were proposed together, and the result of each.
 struct Proposed {
-    /// None: for the cluster as a whole.
+    /// `None`: the commands concern the whole cluster.
     group: Option<GroupName>,
     each: Vec<(&'static str, Duration, Result<Committed, ProposeError>)>,
 }
@@ -92,14 +93,15 @@ struct Round<'a> {
     term: Term,
     actions: Actions,
     proposals: FuturesUnordered<BoxFuture<'static, Proposed>>,
-    /// How many proposals of a group are under way: an action's that is done may stand beside that of a plan.
+    /// The pending proposals of each group: those of its plan, and those that report finished actions.
     proposing: BTreeMap<GroupName, usize>,
     assuming: bool,
-    /// Whether something was proposed that may still be committed. Nothing is planned until what is proposed after it is.
+    /// Whether a proposal with an unknown outcome may still be committed. Then nothing is planned until a
+    /// later one is.
     uncertain: bool,
-    /// When a group needs another look though nothing happened.
+    /// When a group needs a new plan even without news.
     wake_at: BTreeMap<GroupName, Moment>,
-    /// Until when a group, or with none the whole, is left alone.
+    /// Until when a group is not planned; `None`: all groups.
     rest_until: BTreeMap<Option<GroupName>, Moment>,
     nodes_at: Moment,
     journal: Journal,
@@ -142,7 +144,7 @@ impl<'a> Round<'a> {
                 }
                 Some(proposed) = self.proposals.next() => self.on_proposed(proposed),
                 done = self.actions.next() => self.on_done(done),
-                () = lead.board.woken() => {}
+                () = lead.cluster_view.woken() => {}
                 () = until(wake_at) => self.mark_woken(),
             }
         }
@@ -150,7 +152,7 @@ impl<'a> Round<'a> {
 
     fn follow_state(&mut self) {
         let consensus = &self.lead.consensus;
-        self.lead.board.follow(now(), consensus);
+        self.lead.cluster_view.follow(now(), consensus);
         consensus.read(|state| {
             self.journal.follow(state);
             self.wake_at.retain(|group, _| state.groups.contains_key(group));
@@ -158,15 +160,15 @@ impl<'a> Round<'a> {
         self.nodes_at = Moment(0);
     }
 
-    /// The voting nodes: whose word counts in a verdict.
+    /// Reads the voting nodes again: only their observations count in a verdict.
     fn refresh_nodes(&mut self) {
         let at = now();
-        self.lead.board.heard_myself(at);
+        self.lead.cluster_view.heard_myself(at);
         if at < self.nodes_at {
             return;
         }
         self.nodes_at = at.after(NODES_EVERY);
-        self.lead.board.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
+        self.lead.cluster_view.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
     }
 
     fn next_wake(&self) -> Option<Moment> {
@@ -177,13 +179,14 @@ impl<'a> Round<'a> {
 
     fn mark_woken(&mut self) {
         let (at, lead) = (now(), self.lead);
-        // Taken out: one that rests is not planned now, and a moment that is past would keep this loop turning until it is.
+        // Removed from the map: a group that rests is not planned now, and a time in the past would make this
+        // loop spin.
         for (group, _) in self.wake_at.extract_if(.., |_, wake| *wake <= at) {
-            lead.board.set_due(&group);
+            lead.cluster_view.set_due(&group);
         }
         let rested: Vec<_> = self.rest_until.extract_if(.., |_, until| *until <= at).collect();
         for group in rested.into_iter().filter_map(|(group, _)| group) {
-            self.lead.board.set_due(&group);
+            self.lead.cluster_view.set_due(&group);
         }
     }
 
@@ -197,15 +200,15 @@ impl<'a> Round<'a> {
             return;
         }
         if self.uncertain {
-            if let Some(command) = self.lead.consensus.read(|state| plan::assume_again(state, stamp)) {
+            if let Some(command) = self.lead.consensus.read(|state| plan::propose_barrier(state, stamp)) {
                 self.declare(command);
             }
             return;
         }
-        for group in self.lead.board.take_due() {
+        for group in self.lead.cluster_view.take_due() {
             let rests = self.rest_until.contains_key(&Some(group.clone()));
             if self.proposing.contains_key(&group) || rests {
-                // It is looked at again when its proposal is over, or it has rested.
+                // The group becomes due again when its proposal is done or its rest is over.
                 continue;
             }
             self.plan_group(group, at, stamp);
@@ -219,7 +222,8 @@ impl<'a> Round<'a> {
 
     fn assume(&mut self, at: Moment, stamp: primacy_core::WallTime) {
         let lead = self.lead;
-        let plan = lead.board.read(|view| lead.consensus.read(|state| plan::plan(state, view, at, stamp)));
+        let plan =
+            lead.cluster_view.read(|view| lead.consensus.read(|state| plan::plan(state, view, at, stamp)));
         let Some(Plan { steps, .. }) = plan else { return };
         if let Some(StepKind::Propose(command)) = steps.into_iter().next().map(|step| step.kind) {
             self.declare(command);
@@ -235,13 +239,14 @@ impl<'a> Round<'a> {
     fn plan_group(&mut self, group: GroupName, at: Moment, stamp: primacy_core::WallTime) {
         let lead = self.lead;
         let verdicts = &mut self.verdicts;
-        let plan = lead.board.read(|view| {
+        let plan = lead.cluster_view.read(|view| {
             lead.consensus.read(|state| {
                 verdicts.follow(state, &group, view, at);
                 plan::plan_group(state, &group, view, at, stamp)
             })
         });
         let Some(plan) = plan else { return };
+        self.journal.wait(&group, plan.wait);
         match plan.wake_at {
             Some(wake) => self.wake_at.insert(group.clone(), wake),
             None => self.wake_at.remove(&group),
@@ -267,12 +272,12 @@ impl<'a> Round<'a> {
         }
         let span = self.journal.span(group, action.epoch);
         debug!(parent: &span, %group, %member, rule, action = word, "performing");
-        self.lead.board.started(action.key());
-        self.actions.begin(&self.lead.hand, &self.lead.guards, action, span);
+        self.lead.cluster_view.started(action.key());
+        self.actions.begin(&self.lead.executor, &self.lead.services, action, span);
     }
 
-    /// Proposes commands that follow from each other, one behind the other without waiting: between sites each wait
-    /// is the way there and back.
+    /// Proposes commands that depend on each other, without waiting for each commit: between sites, each wait
+    /// is a round trip.
     fn propose(&mut self, group: Option<GroupName>, commands: Vec<Command>) {
         let one = |command: Command| {
             let consensus = self.lead.consensus.clone();
@@ -299,7 +304,7 @@ impl<'a> Round<'a> {
                 *count -= 1;
             }
             self.proposing.retain(|_, count| *count > 0);
-            self.lead.board.set_due(group);
+            self.lead.cluster_view.set_due(group);
         } else {
             self.assuming = false;
             self.uncertain |= each.iter().any(|(_, _, result)| result.is_err());
@@ -320,7 +325,7 @@ impl<'a> Round<'a> {
         let label = match result {
             Ok(_) => {
                 histogram!("primacy_commit_seconds").record(took.as_secs_f64());
-                // What was committed is in the state now, also when the watch has not told of it yet.
+                // The committed command is in the state by now, even if the watch has not fired yet.
                 self.follow_state();
                 "committed"
             }
@@ -330,7 +335,7 @@ impl<'a> Round<'a> {
                 "rejected"
             }
             Err(ProposeError::NotLeader { .. }) => {
-                debug!(group = about, command = word, "this node does not lead any more");
+                debug!(group = about, command = word, "this node no longer leads");
                 self.rest(group);
                 "not_leader"
             }
@@ -361,8 +366,8 @@ impl<'a> Round<'a> {
         let label = match result {
             Ok(outcome) => {
                 info!(parent: &span, %group, %member, action = word, ms = ms(took), "done");
-                self.lead.board.worked(&key, at);
-                self.lead.nudges.ask(group);
+                self.lead.cluster_view.worked(&key, at);
+                self.lead.probe_requests.ask(group);
                 let conclude = |state: &_| plan::conclude(state, &action, &outcome, started, wall());
                 let commands = self.lead.consensus.read(conclude);
                 if !commands.is_empty() {
@@ -371,8 +376,8 @@ impl<'a> Round<'a> {
                 "done"
             }
             Err(error) => {
-                let count = self.lead.board.failed(&key, at, error.message.clone(), error.permanent);
-                // Told once, then again each time that the number of tries has doubled.
+                let count = self.lead.cluster_view.failed(&key, at, error.message.clone(), error.permanent);
+                // Logged at the first failure, then each time that the number of tries has doubled.
                 if count.is_power_of_two() {
                     warn!(parent: &span, %group, %member, action = word, tries = count, error = error.message, "failed");
                 }

@@ -1,4 +1,4 @@
-//! Logs a verdict when it changes, with its evidence, and not again while it stays.
+//! Logs a verdict with its evidence, but only when it changes.
 
 use primacy_core::detect::{Health, verdict};
 use primacy_core::view::View;
@@ -6,14 +6,14 @@ use primacy_core::{GroupName, MemberName, Moment, State};
 use std::collections::BTreeMap;
 use tracing::{info, warn};
 
-/// What was said last of each member.
+/// The last logged health of each member.
 #[derive(Default)]
 pub(super) struct Verdicts {
     said: BTreeMap<GroupName, BTreeMap<MemberName, Health>>,
 }
 
 impl Verdicts {
-    /// Judges the members of a group anew and tells what changed.
+    /// Judges the members of a group again and logs what changed.
     pub(super) fn follow(&mut self, state: &State, name: &GroupName, view: &View, now: Moment) {
         let Some(group) = state.groups.get(name) else {
             self.said.remove(name);
@@ -31,13 +31,13 @@ impl Verdicts {
             let evidence = evidence.join("; ");
             let (member, health) = (&member.name, found.health.word());
             match (before, found.health) {
-                // What a new leader finds as it should be is no news.
+                // A new leader does not log members that are up.
                 (None, Health::Up | Health::Unseen) => {}
                 (_, Health::Up) => info!(group = %name, %member, health, "verdict"),
                 (_, Health::Unseen | Health::Suspected) => {
                     info!(group = %name, %member, health, evidence, "verdict");
                 }
-                (_, Health::Silent | Health::Dead | Health::Restarted | Health::Demoted) => {
+                (_, Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted) => {
                     warn!(group = %name, %member, health, evidence, "verdict");
                 }
             }

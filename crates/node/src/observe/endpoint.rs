@@ -1,7 +1,7 @@
-//! Probes an endpoint: does it accept a connection, or answer a health check.
+//! Probes an endpoint: whether it accepts a connection, or passes a health check.
 //!
-//! One question at a time, and one connection for each: a service that was restarted must not be asked over what is left
-//! of the one before. What a service answers beyond its status is not read.
+//! Each probe has a connection of its own, and only one probe runs at a time. A service that was restarted
+//! must not be probed over a connection to the previous process. Only the status of an HTTP answer is read.
 
 use super::looking::{Failure, GIVE_UP, Looking, Teller};
 use primacy_core::view::{ConnectFailure, MemberStatus};
@@ -24,9 +24,9 @@ pub(super) fn watch(
     probe: Probe,
     sink: mpsc::Sender<Sighting>,
 ) -> Looking {
-    let nudge = Arc::new(Notify::new());
+    let ask_now = Arc::new(Notify::new());
     let eye = Eye { address, probe, teller: Teller::new(names, sink) };
-    Looking::new(nudge.clone(), spawn(eye.run(nudge)))
+    Looking::new(ask_now.clone(), spawn(eye.run(ask_now)))
 }
 
 struct Eye {
@@ -36,7 +36,7 @@ struct Eye {
 }
 
 impl Eye {
-    async fn run(mut self, nudge: Arc<Notify>) {
+    async fn run(mut self, ask_now: Arc<Notify>) {
         let every = match self.probe {
             Probe::Http { .. } => HTTP_EVERY,
             Probe::Tcp | Probe::Native | Probe::Cluster { .. } => TCP_EVERY,
@@ -45,7 +45,7 @@ impl Eye {
             self.look().await;
             tokio::select! {
                 biased;
-                () = nudge.notified() => {}
+                () = ask_now.notified() => {}
                 () = sleep(every) => {}
             }
         }
@@ -59,7 +59,7 @@ impl Eye {
                 self.teller.up(status);
             }
             Some(Err(failure)) => self.teller.down(asked_at, failure),
-            // It was said while it was waited for.
+            // The failure was reported during the wait.
             None => {}
         }
     }
@@ -86,7 +86,7 @@ async fn connect(authority: &str) -> Result<Box<dyn Stream>, Failure> {
     })
 }
 
-/// GET, and a status from 200 to 399.
+/// Sends a GET. A status from 200 to 399 is a success.
 async fn get(stream: Box<dyn Stream>, authority: &str, path: &str) -> Result<(), Failure> {
     let failed = |detail| Failure { ended: None, connect: Some(ConnectFailure::Protocol), detail };
     let answer = status_of(stream, authority, path);
@@ -111,7 +111,7 @@ async fn status_of(
     let response = tokio::select! {
         biased;
         response = &mut answer => response?,
-        // It has ended with the answer, or without one.
+        // The connection has ended, with the answer or without one.
         ended = &mut connection => {
             ended?;
             answer.await?
@@ -129,7 +129,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// Answers each request with `answer`; with none, never.
+    /// A server that answers each request with `answer`, or never if it is `None`.
     async fn server(answer: Option<&'static str>) -> (Address, Task<()>) {
         slow_server(answer, Duration::ZERO).await
     }
@@ -191,15 +191,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_suffices_for_tcp_and_nobody_there_is_refused() {
+    async fn a_tcp_probe_needs_only_a_connection_and_a_closed_port_is_refused() {
         let (address, serving) = server(None).await;
         assert_eq!(asked(Probe::Tcp, &address).await, Ok(()));
         serving.abort();
         let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let nobody: Address = free.local_addr().unwrap().to_string().parse().unwrap();
+        let unused: Address = free.local_addr().unwrap().to_string().parse().unwrap();
         drop(free);
         for probe in [Probe::Tcp, http()] {
-            let (connect, _) = asked(probe, &nobody).await.unwrap_err();
+            let (connect, _) = asked(probe, &unused).await.unwrap_err();
             assert_eq!(connect, Some(ConnectFailure::Refused));
         }
         let (connect, _) = asked(Probe::Tcp, &"no.such.host.invalid:1".parse().unwrap()).await.unwrap_err();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_takes_too_long_is_down_and_said_so_again_and_again() {
+    async fn an_endpoint_that_never_answers_is_reported_down_repeatedly() {
         let (address, _serving) = server(None).await;
         let (sink, mut sightings) = mpsc::channel(16);
         let names = (GroupName::new("model").unwrap(), MemberName::new("east").unwrap());
@@ -221,9 +221,9 @@ mod tests {
         }
     }
 
-    /// Whoever takes in both keeps the newer one.
+    /// The leader keeps the newer of the two reports.
     #[tokio::test]
-    async fn one_that_takes_long_is_up_after_it_was_late() {
+    async fn an_endpoint_that_answers_late_is_reported_down_and_then_up() {
         let answer = "HTTP/1.1 204 No Content\r\n\r\n";
         let (address, _serving) = slow_server(Some(answer), Duration::from_millis(450)).await;
         let (sink, mut sightings) = mpsc::channel(16);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_seen_to_go_and_keeps_its_last_answer() {
+    async fn an_endpoint_that_goes_down_keeps_its_last_answer() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string().parse().unwrap();
         let (sink, mut sightings) = mpsc::channel(16);

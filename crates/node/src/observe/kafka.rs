@@ -1,7 +1,7 @@
-//! Probes a Kafka cluster: does any of its brokers answer for it.
+//! Probes a Kafka cluster: whether one of its brokers answers.
 //!
-//! One question at a time over one connection, which is kept. A broker that is silent is left for another one before the
-//! cluster counts as silent.
+//! One question at a time goes over one connection, which stays open. When a broker does not answer, the
+//! prober tries another one before the cluster counts as silent.
 
 use super::looking::{Failure, Looking, Teller};
 use futures::future::OptionFuture;
@@ -17,7 +17,8 @@ use tokio::sync::{Notify, mpsc, watch};
 
 const EVERY: Duration = Duration::from_millis(200);
 
-/// Patterns of the topics on which our rights are looked at: they change with the group, and the prober goes on.
+/// Patterns of the topics on which the prober checks this node's rights. They can change while the prober
+/// runs.
 pub(super) type Topics = watch::Sender<Vec<String>>;
 
 /// Starts the prober of one cluster.
@@ -27,10 +28,10 @@ pub(super) fn watch(
     topics: watch::Receiver<Vec<String>>,
     sink: mpsc::Sender<Sighting>,
 ) -> Looking {
-    let nudge = Arc::new(Notify::new());
+    let ask_now = Arc::new(Notify::new());
     let probe = ClusterProbe::new(access, Patterns::new(&*topics.borrow()).ok());
     let eye = Eye { probe, topics, teller: Teller::new(names, sink) };
-    Looking::new(nudge.clone(), spawn(eye.run(nudge)))
+    Looking::new(ask_now.clone(), spawn(eye.run(ask_now)))
 }
 
 struct Eye {
@@ -40,14 +41,14 @@ struct Eye {
 }
 
 impl Eye {
-    async fn run(mut self, nudge: Arc<Notify>) {
+    async fn run(mut self, ask_now: Arc<Notify>) {
         let mut more: Pin<Box<OptionFuture<_>>> = Box::pin(None.into());
         let mut asking = false;
         while !self.teller.is_done() {
             if self.topics.has_changed().unwrap_or(false) {
                 let topics = Patterns::new(&*self.topics.borrow_and_update()).ok();
                 self.probe.look_at(topics);
-                // What is being asked is of the topics before.
+                // The question under way is about the previous topics.
                 more.set(None.into());
                 asking = false;
             }
@@ -64,13 +65,13 @@ impl Eye {
                         self.probe.take_in(details);
                     }
                 }
-                () = nudge.notified() => {}
+                () = ask_now.notified() => {}
                 () = sleep(EVERY) => {}
             }
         }
     }
 
-    /// Asks once, and another broker the next time where there is no answer.
+    /// Asks once. Without an answer, the next question goes to another broker.
     async fn look(&mut self) {
         let asked_at = now();
         match self.teller.wait_for(asked_at, self.probe.ask()).await {
@@ -90,12 +91,12 @@ impl Eye {
     }
 }
 
-/// What an error says of the connection.
+/// What an error says about the connection.
 fn meaning(error: &LinkError) -> (Option<LinkEnd>, Option<ConnectFailure>) {
     match error {
         LinkError::Refused(_) => (None, Some(ConnectFailure::Refused)),
         LinkError::Unreachable { .. } => (None, Some(ConnectFailure::Unreachable)),
-        LinkError::Timeout(_) => (Some(LinkEnd::Unanswered), None),
+        LinkError::Timeout(_) | LinkError::Outdated(_) => (Some(LinkEnd::Unanswered), None),
         LinkError::Closed { .. } => (Some(LinkEnd::Reset), None),
         LinkError::Tls { .. }
         | LinkError::Authentication { .. }

@@ -1,4 +1,4 @@
-//! What the probers that ask one question at a time have in common: how they wait for an answer, and how they tell.
+//! Shared by the probers that ask one question at a time: how they wait for an answer, and how they report.
 
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus, Reach};
 use primacy_core::{GroupName, MemberName, Moment};
@@ -10,25 +10,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
-/// A question that is open for longer counts as silence.
+/// A question without an answer for this long counts as silence.
 const SILENCE: Duration = Duration::from_millis(300);
-/// And is given up after so long.
+/// A question without an answer for this long is given up.
 pub(super) const GIVE_UP: Duration = Duration::from_secs(1);
 
 /// A prober. Dropping it ends it.
 pub(super) struct Looking {
-    nudge: Arc<Notify>,
+    ask_now: Arc<Notify>,
     _task: Task<()>,
 }
 
 impl Looking {
-    pub(super) fn new(nudge: Arc<Notify>, task: Task<()>) -> Looking {
-        Looking { nudge, _task: task }
+    pub(super) fn new(ask_now: Arc<Notify>, task: Task<()>) -> Looking {
+        Looking { ask_now, _task: task }
     }
 
-    /// Asks now instead of at the next interval.
+    /// Probes now instead of at the next interval.
     pub(super) fn probe_now(&self) {
-        self.nudge.notify_one();
+        self.ask_now.notify_one();
     }
 }
 
@@ -39,13 +39,13 @@ pub(super) struct Failure {
     pub(super) detail: String,
 }
 
-/// Tells what is seen of one member.
+/// Reports the observations of one member.
 pub(super) struct Teller {
     group: GroupName,
     member: MemberName,
     sink: mpsc::Sender<Sighting>,
     last_up: Option<(Moment, Arc<MemberStatus>)>,
-    /// Set while it is down.
+    /// `Some` while the member is down.
     down_since: Option<Moment>,
 }
 
@@ -54,12 +54,13 @@ impl Teller {
         Teller { group, member, sink, last_up: None, down_since: None }
     }
 
-    /// Whether nobody listens any more.
+    /// Whether the receiver of the reports is gone.
     pub(super) fn is_done(&self) -> bool {
         self.sink.is_closed()
     }
 
-    /// Waits for the answer to a question of `asked_at`, and says so meanwhile when it is late. None when it is given up.
+    /// Waits for the answer to a question that was sent at `asked_at`, and reports the silence while the
+    /// answer is late. `None` if the question is given up.
     pub(super) async fn wait_for<T>(
         &mut self,
         asked_at: Moment,
@@ -77,7 +78,8 @@ impl Teller {
         None
     }
 
-    /// Dated now: an answer that took long is newer than the silence before it, and none takes longer than [`GIVE_UP`].
+    /// The report has the current time, so a late answer is newer than the silence before it. No answer takes
+    /// longer than [`GIVE_UP`].
     pub(super) fn up(&mut self, status: MemberStatus) {
         self.down_since = None;
         let (at, status) = (now(), Arc::new(status));
@@ -88,13 +90,16 @@ impl Teller {
     pub(super) fn down(&mut self, asked_at: Moment, failure: Failure) {
         let since = *self.down_since.get_or_insert(asked_at);
         let Failure { ended, connect, detail } = failure;
-        self.tell(now(), Reach::Down { since, ended, connect, exited_pid: None, detail });
+        self.tell(
+            now(),
+            Reach::Down { since, ended, connect, exited_pid: None, access: None, busy_since: None, detail },
+        );
     }
 
     fn tell(&self, at: Moment, reach: Reach) {
         let last_up = self.last_up.clone().filter(|_| matches!(reach, Reach::Down { .. }));
         let (group, member) = (self.group.clone(), self.member.clone());
-        // Without room it is left to the next look, which says the same and newer.
+        // Without room the report is dropped: the next probe reports the same, and newer.
         let _ = self.sink.try_send(Sighting { group, member, at, reach, last_up, rate_peak_bytes: None });
     }
 }

@@ -1,12 +1,12 @@
-//! What this node sees of the members of all groups, at once at the leader.
+//! Observes the members of all groups, and reports to the leader at once.
 //!
-//! The problem: a failover is as fast as the news of a death, and a death is certain only when several nodes say so
-//! and the standbys agree. The idea: one prober a member, started and stopped with the committed configuration; what
-//! they see goes onto the [`Board`], which is the leader's view when this node leads, and is streamed to the leader
-//! when it does not. When one connection ends the whole group is asked at once, so that the standbys' view of it is
-//! known within a round trip and not at the next probe.
+//! The problem: a failover is only as fast as the detection of a death, and a death is certain only when
+//! several nodes see it and the standbys agree. The idea: one prober for each member, started and stopped
+//! with the committed configuration. Observations go into the [`ClusterView`]. That is the leader's view if
+//! this node leads; otherwise they are streamed to the leader. When a connection ends, the whole group is
+//! probed at once, so that the standbys' view is known within a round trip and not only at the next probe.
 //!
-//! It must not judge: what a sighting means is the leader's business.
+//! This module must not judge: the leader decides what an observation means.
 
 mod endpoint;
 mod kafka;
@@ -17,9 +17,10 @@ mod report;
 pub(crate) use report::run as report_to_leader;
 
 use crate::config::KafkaAccess;
-use crate::lead::Board;
+use crate::lead::ClusterView;
 use crate::serve::cluster_access;
 use looking::Looking;
+use parking_lot::Mutex;
 use primacy_consensus::Consensus;
 use primacy_core::view::{LinkEnd, Observation, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment, Probe};
@@ -27,15 +28,15 @@ use primacy_redis::{Links, Prober, ProberHandle, Sighting};
 use primacy_runtime::{now, sleep_until};
 use recheck::Rechecks;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 
-/// How often a member is asked.
+/// How often a member is probed.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// Sightings that wait to be taken in; a prober replaces its own when there is no room.
+/// Sightings that wait to be taken in. Without room, a prober replaces its own sighting.
 const SIGHTINGS_MAX: usize = 1_024;
-/// Sightings that are taken in at one go.
+/// Sightings that are taken in at once.
 const BATCH_MAX: usize = 64;
 
 /// Watches the members of all groups.
@@ -43,34 +44,34 @@ pub(crate) struct Observer {
     pub(crate) consensus: Consensus,
     pub(crate) links: Links,
     pub(crate) kafka: KafkaAccess,
-    pub(crate) board: Arc<Board>,
-    /// Told of each sighting that says something new.
+    pub(crate) cluster_view: Arc<ClusterView>,
+    /// Notified of each sighting that has news.
     pub(crate) news: Arc<News>,
-    /// Tells which groups are to be asked now.
-    pub(crate) nudges: Arc<Nudges>,
+    /// The groups that must be probed now.
+    pub(crate) probe_requests: Arc<ProbeRequests>,
 }
 
-/// Groups whose members are to be asked now instead of at the next interval.
+/// Groups whose members are probed now instead of at the next interval.
 #[derive(Default)]
-pub(crate) struct Nudges {
+pub(crate) struct ProbeRequests {
     groups: Mutex<BTreeSet<GroupName>>,
     wake: Notify,
 }
 
-impl Nudges {
-    /// Asks all members of a group now: something was done to one of them.
+impl ProbeRequests {
+    /// Probes all members of a group now, after an action on one of them.
     pub(crate) fn ask(&self, group: &GroupName) {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner).insert(group.clone());
+        self.groups.lock().insert(group.clone());
         self.wake.notify_one();
     }
 
     async fn next(&self) -> BTreeSet<GroupName> {
         self.wake.notified().await;
-        std::mem::take(&mut *self.groups.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.groups.lock())
     }
 }
 
-/// Wakes the reporter when there is something that cannot wait for the next batch.
+/// Wakes the reporter when news cannot wait for the next batch.
 #[derive(Default)]
 pub(crate) struct News(Notify);
 
@@ -90,7 +91,7 @@ struct Watched {
     prober: Watcher,
 }
 
-/// Who looks.
+/// The prober of a member.
 enum Watcher {
     Redis(ProberHandle),
     Kafka(Looking, kafka::Topics),
@@ -107,7 +108,7 @@ impl Watcher {
 }
 
 impl Watcher {
-    /// Goes on with these topics.
+    /// Sets the topics of a Kafka prober.
     fn follow(&self, topics: &Vec<String>) {
         if let Watcher::Kafka(_, told) = self {
             told.send_if_modified(|known| {
@@ -141,7 +142,7 @@ impl Observer {
                         self.take_in(sighting, &members, &mut rechecks);
                     }
                 }
-                groups = self.nudges.next() => {
+                groups = self.probe_requests.next() => {
                     let nudged = groups.iter().filter_map(|group| members.get(group));
                     nudged.flat_map(BTreeMap::values).for_each(|watched| watched.prober.probe_now());
                 }
@@ -184,7 +185,7 @@ impl Observer {
             !watched.is_empty()
         });
         if changed {
-            self.board.keep_own(|g, m| members.get(g).is_some_and(|watched| watched.contains_key(m)));
+            self.cluster_view.keep_own(|g, m| members.get(g).is_some_and(|watched| watched.contains_key(m)));
         }
         for (group, wanted) in wanted {
             let watched = members.entry(group.clone()).or_default();
@@ -215,21 +216,25 @@ impl Observer {
         }
     }
 
-    /// The topics of a Kafka group, on which our rights are looked at; none of other groups.
+    /// The topics of a Kafka group, on which this node's rights are checked. Empty for other groups.
     fn topics(&self, group: &GroupName) -> Vec<String> {
         let topics =
             |state: &primacy_core::State| Some(state.groups.get(group)?.spec.mirror.as_ref()?.topics.clone());
         self.consensus.read(topics).unwrap_or_default()
     }
 
-    fn take_in(&self, sighting: Sighting, members: &Members, rechecks: &mut Rechecks) {
-        let Sighting { group, member, at, reach, last_up, rate_peak_bytes } = sighting;
-        // A sighting of a member that was removed meanwhile.
-        let Some(watched) = members.get(&group).filter(|watched| watched.contains_key(&member)) else {
+    fn take_in(&self, mut sighting: Sighting, members: &Members, rechecks: &mut Rechecks) {
+        // The member may have been removed meanwhile.
+        let Some(watched) = members.get(&sighting.group).filter(|all| all.contains_key(&sighting.member))
+        else {
             return;
         };
+        if let Watcher::Redis(prober) = &watched[&sighting.member].prober {
+            prober.note_if_busy(&mut sighting);
+        }
+        let Sighting { group, member, at, reach, last_up, rate_peak_bytes } = sighting;
         let observation = Observation { at, reach, last_up, rate_peak_bytes };
-        if !self.board.see(now(), &self.consensus, (&group, &member, &observation)) {
+        if !self.cluster_view.see(now(), &self.consensus, (&group, &member, &observation)) {
             return;
         }
         self.news.tell();
@@ -238,7 +243,7 @@ impl Observer {
             for (_, other) in watched.iter().filter(|(name, _)| **name != member) {
                 other.prober.probe_now();
             }
-            tracing::debug!(%group, %member, "connection ended, asking the whole group");
+            tracing::debug!(%group, %member, "a connection ended; probing the whole group");
         }
     }
 }
@@ -253,7 +258,7 @@ fn link_ended(reach: &Reach) -> bool {
     matches!(reach, Reach::Down { ended: Some(LinkEnd::Eof | LinkEnd::Reset), .. })
 }
 
-/// Waits until `at`; for ever without one.
+/// Waits until `at`, or for ever if it is `None`.
 pub(crate) async fn until(at: Option<Moment>) {
     match at {
         Some(at) => sleep_until(at).await,

@@ -1,8 +1,9 @@
-//! Asks a standby again while it still claims a link to a primary whose connection has just ended.
+//! Probes a standby again while it still claims a link to a primary whose connection has just ended.
 //!
-//! The standby's kernel hears of the end as we do, but its event loop may answer our question first, and its next
-//! regular probe is an age away. So it is asked again after 2 ms, 4 ms, 8 ms... until it has noticed, or a second is over:
-//! then the primary lives and only our own connection ended.
+//! The standby's kernel learns of the end at the same time as this node, but the standby may answer our probe
+//! before it handles that event, and the next regular probe is too late. So it is probed again after 2 ms, 4
+//! ms, 8 ms and so on, until it has noticed or a second is over. In the latter case the primary lives, and
+//! only our own connection ended.
 
 use primacy_core::view::{LinkEnd, MemberRole, Observation, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment};
@@ -13,7 +14,7 @@ const FIRST: Duration = Duration::from_millis(2);
 const LONGEST: Duration = Duration::from_millis(64);
 const FOR: Duration = Duration::from_secs(1);
 
-/// Who is to be asked again, and when.
+/// The standbys to probe again, and when.
 #[derive(Default)]
 pub(super) struct Rechecks {
     groups: BTreeMap<GroupName, Group>,
@@ -22,9 +23,9 @@ pub(super) struct Rechecks {
 
 #[derive(Default)]
 struct Group {
-    /// Members whose connection ended, where they were, since when.
+    /// Members whose connection ended, with their address and the time.
     ended: BTreeMap<MemberName, (Address, Moment)>,
-    /// Standbys that claim a link, and to where.
+    /// Standbys that claim a link, with the address of their primary.
     claims: BTreeMap<MemberName, Claim>,
 }
 
@@ -35,7 +36,7 @@ struct Claim {
 }
 
 impl Rechecks {
-    /// Takes note of something new that was seen of a member at `address`.
+    /// Notes news about a member at `address`.
     pub(super) fn note(
         &mut self,
         group: &GroupName,
@@ -64,7 +65,7 @@ impl Rechecks {
         self.find_next();
     }
 
-    /// When somebody is to be asked again.
+    /// When the next standby is due.
     pub(super) fn next_at(&self) -> Option<Moment> {
         self.next
     }
@@ -74,7 +75,7 @@ impl Rechecks {
         self.next = claims.filter_map(|c| c.next.map(|(at, _)| at)).min();
     }
 
-    /// Who is to be asked now; each is put off by twice as long.
+    /// The standbys that are due. The pause before the next probe of each is doubled.
     pub(super) fn take_due(&mut self, now: Moment) -> Vec<(GroupName, MemberName)> {
         let mut due = Vec::new();
         for (name, group) in &mut self.groups {
@@ -134,7 +135,7 @@ impl Group {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use primacy_core::view::{BootFence, MemberStatus};
+    use primacy_core::view::{BootFence, Condition, MemberStatus};
 
     fn names() -> (GroupName, MemberName, MemberName) {
         (GroupName::new("g").unwrap(), MemberName::new("a").unwrap(), MemberName::new("b").unwrap())
@@ -164,6 +165,7 @@ mod tests {
             clients: 0,
             sentinels: 0,
             boot: BootFence::Fenced,
+            condition: Condition::default(),
             rtt_us: 0,
         };
         Observation {
@@ -180,6 +182,8 @@ mod tests {
             ended: Some(LinkEnd::Eof),
             connect: None,
             exited_pid: None,
+            access: None,
+            busy_since: None,
             detail: String::new(),
         };
         Observation { at: Moment(moment), reach, last_up: None, rate_peak_bytes: Some(0) }
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_given_up_when_the_primary_seems_to_live() {
+    fn rechecks_stop_after_a_second_if_the_standby_keeps_its_link() {
         let (group, a, b) = names();
         let mut rechecks = Rechecks::default();
         rechecks.note(&group, &b, &at("h:2"), &replica(1_000, true));
@@ -215,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_of_somebody_else_is_left_alone() {
+    fn a_standby_that_follows_another_server_is_not_rechecked() {
         let (group, a, b) = names();
         let mut rechecks = Rechecks::default();
         rechecks.note(&group, &b, &at("h:2"), &replica(1_000, true));

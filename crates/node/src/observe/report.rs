@@ -1,33 +1,34 @@
-//! A follower's side of the way to the leader: one stream, each change at once, everything every 100 ms.
+//! Reports from a follower to the leader: one stream, with news at once and everything every 100 ms.
 //!
-//! What is on its way is never queued for long: a batch that finds no room is dropped, because the next one says it
-//! all again, and newer. A new leader begins with an empty view, so a new stream begins with everything.
+//! Nothing is queued for long. A batch without room is dropped, because the next one has the same
+//! information, and newer. A new leader has no reports of other nodes yet, so a new stream begins with
+//! everything.
 
 use super::News;
-use crate::lead::Board;
+use crate::lead::ClusterView;
 use crate::peers::Peers;
 use primacy_consensus::{Consensus, LeadershipView};
 use primacy_core::{Moment, NodeId};
 use primacy_runtime::{interval, now, sleep, watch};
 use primacy_wire::v1::site_client::SiteClient;
-use primacy_wire::{gate, holder, mirror, sighting, v1, witness};
+use primacy_wire::{gate, mirror, remote_copy, sighting, v1, witness};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 const BATCH_EVERY: Duration = Duration::from_millis(100);
-/// Batches on their way; more would only be old.
+/// Batches that wait to be sent. More of them would only be outdated.
 const BATCHES_MAX: usize = 4;
-/// A time of the leader that came quickly is kept so long; after that, clocks may have drifted apart.
+/// How long a quickly received time of the leader is used. After that, the clocks may have drifted apart.
 const LEADER_TIME_KEPT: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Streams to whoever leads, until it is dropped.
+/// Reports to the current leader, until it is dropped.
 pub(crate) async fn run(
     consensus: Consensus,
     me: NodeId,
-    board: Arc<Board>,
+    cluster_view: Arc<ClusterView>,
     news: Arc<News>,
     peers: Arc<Peers>,
 ) {
@@ -41,14 +42,14 @@ pub(crate) async fn run(
             continue;
         };
         if let Some(channel) = peers.channel(&address) {
-            let reporter = Reporter { me, board: &board, news: &news };
+            let reporter = Reporter { me, cluster_view: &cluster_view, news: &news };
             match reporter.stream(SiteClient::new(channel), &address, &mut leadership).await {
                 Ended::AnotherLeader => continue,
                 Ended::ByLeader => {}
                 Ended::Stopped => return,
             }
         }
-        // A leader that refuses, or cannot be reached, is asked again soon; a change of leader ends the wait.
+        // A leader that refuses or cannot be reached is tried again soon. A change of leader ends the wait.
         tokio::select! {
             biased;
             changed = leadership.changed() => if changed.is_err() { return },
@@ -64,13 +65,13 @@ fn leader_to_report_to(view: &LeadershipView) -> Option<String> {
 enum Ended {
     AnotherLeader,
     ByLeader,
-    /// Consensus is over on this node.
+    /// Consensus has stopped on this node.
     Stopped,
 }
 
 struct Reporter<'a> {
     me: NodeId,
-    board: &'a Board,
+    cluster_view: &'a ClusterView,
     news: &'a News,
 }
 
@@ -115,7 +116,7 @@ impl Reporter<'_> {
         }
     }
 
-    /// Returns when another node leads, or none.
+    /// Returns when another node leads, or when there is no leader.
     async fn leads_no_more(&self, address: &str, leadership: &mut watch::Receiver<LeadershipView>) -> Ended {
         loop {
             if leadership.changed().await.is_err() {
@@ -127,24 +128,25 @@ impl Reporter<'_> {
         }
     }
 
-    /// Sends what is new, or all that is known. Without room it is left to the next batch of all.
+    /// Sends the news, or everything. Without room, the next full batch has it.
     fn send(&self, batches: &mpsc::Sender<v1::SightingBatch>, time: LeaderTime, everything: bool) {
         let Ok(room) = batches.try_reserve() else { return };
         let at = now();
         let sightings = self
-            .board
+            .cluster_view
             .take_unsent(everything, |group, member, seen| sighting::to_wire(group, member, seen, at));
-        let witnesses = self.board.own_witnesses(|group, report| witness::to_wire(group, report, at));
-        let gates = self.board.own_gates(|group, report| gate::to_wire(group, report, at));
-        let holders = self.board.own_holders(|group, report| holder::to_wire(group, report, at));
+        let witnesses = self.cluster_view.own_witnesses(|group, report| witness::to_wire(group, report, at));
+        let gates = self.cluster_view.own_gates(|group, report| gate::to_wire(group, report, at));
+        let remote_copies =
+            self.cluster_view.own_remote_copies(|group, report| remote_copy::to_wire(group, report, at));
         let mirrors =
-            self.board.own_mirrors(|group, member, report| mirror::to_wire(group, member, report, at));
+            self.cluster_view.own_mirrors(|group, member, report| mirror::to_wire(group, member, report, at));
         room.send(v1::SightingBatch {
             node_id: self.me.0,
             sightings,
             witnesses,
             gates,
-            holders,
+            holders: remote_copies,
             mirrors,
             leader_time: Some(v1::LeaderTime { at_us: time.theirs.0 }),
             leader_time_age_us: at.since(time.ours).as_micros() as u64,
@@ -153,7 +155,7 @@ impl Reporter<'_> {
     }
 }
 
-/// A moment of the leader's clock, and when it came.
+/// A time by the leader's clock, and when it arrived.
 #[derive(Clone, Copy)]
 struct LeaderTime {
     theirs: Moment,
@@ -165,7 +167,7 @@ impl LeaderTime {
         LeaderTime { theirs: Moment(time.at_us), ours: now() }
     }
 
-    /// The one that says more: that came quicker, unless it is old.
+    /// Keeps the time that was transmitted faster, unless it is old.
     fn or(self, time: v1::LeaderTime) -> LeaderTime {
         let newer = LeaderTime::new(time);
         let between = newer.ours.since(self.ours);

@@ -1,21 +1,21 @@
-//! From the configured credentials to what the crates that speak to members take.
+//! Converts configured credentials into the types of the crates that connect to members.
 
 use crate::config::{KafkaAccess, RedisAccess};
 use primacy_core::{Address, GroupName, MemberName};
 use primacy_kafka::ClusterAccess;
 use primacy_redis::{Access, TailAccess};
 
-/// As whom the members of a group are reached.
+/// The credentials for the members of a group.
 pub(crate) fn access_for(redis: &RedisAccess, group: &GroupName) -> Access {
     let credentials = redis.of(group);
     Access {
         username: credentials.username.clone(),
-        password: credentials.password.as_ref().map(|secret| secret.expose().to_owned()),
+        password: credentials.passwords(),
         tls: credentials.tls.as_ref().map(|tls| tls.client.clone()),
     }
 }
 
-/// Who may read the stream of a lost primary of the group from a node, as replicas of `address` do.
+/// Who may read the tail of a lost primary of the group from a node. Replicas log in as they do at `address`.
 pub(crate) fn tail_access<'a>(
     redis: &RedisAccess,
     group: &GroupName,
@@ -23,9 +23,9 @@ pub(crate) fn tail_access<'a>(
     address: &Address,
 ) -> TailAccess {
     let credentials = redis.of(group);
-    let access = match &credentials.password {
-        Some(password) => TailAccess::members(group, members, password.expose()),
-        None => TailAccess::anybody(),
+    let access = match credentials.passwords() {
+        Some(passwords) => TailAccess::members(group, members, passwords),
+        None => TailAccess::any_client(),
     };
     match credentials.tls.as_ref().and_then(|tls| tls.server.clone()).filter(|_| address.tls) {
         Some(tls) => access.over_tls(tls),
@@ -33,7 +33,7 @@ pub(crate) fn tail_access<'a>(
     }
 }
 
-/// How a Kafka cluster of a group is reached, and as whom.
+/// The addresses and credentials of a Kafka cluster of a group.
 pub(crate) fn cluster_access(kafka: &KafkaAccess, group: &GroupName, bootstrap: &[Address]) -> ClusterAccess {
     ClusterAccess {
         bootstrap: bootstrap.iter().map(Address::authority).collect(),

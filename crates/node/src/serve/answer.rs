@@ -1,11 +1,11 @@
-//! The replicated state in the words of the wire.
+//! Converts the replicated state into messages of the API.
 
-use primacy_core::detect;
 use primacy_core::view::View;
-use primacy_core::{Group, GroupKind, GroupName, GroupState, Moment, Revision};
+use primacy_core::{BlockReason, Group, GroupKind, GroupName, GroupState, Moment, Revision};
+use primacy_core::{detect, hindered};
 use primacy_wire::v1;
 
-/// How fresh an answer is, and how old.
+/// The consistency of an answer, and its age.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Fresh {
     pub(crate) consistency: v1::Consistency,
@@ -31,27 +31,41 @@ pub(crate) fn primary(group: &Group, revision: Revision, fresh: Fresh) -> v1::Pr
     }
 }
 
-/// A group in one line; `view` says which standbys are ready.
+/// A group in one line. With `seen`, includes the number of standbys that are ready.
 pub(crate) fn summary(
     group: &Group,
     revision: Revision,
     fresh: Fresh,
     seen: Option<(&View, Moment)>,
 ) -> v1::GroupSummary {
-    let ready = seen.map(|(view, at)| detect::candidates(group, view, at).len() as u32);
+    let ready = seen.map(|(view, at)| {
+        let candidates = detect::candidates(group, view, at);
+        let accepts =
+            |c: &&detect::Candidate<'_>| hindered::would_refuse(group, &c.member.name, view).is_none();
+        candidates.iter().filter(accepts).count() as u32
+    });
     let standbys =
         group.spec.members.iter().filter(|m| group.primary.as_ref().is_none_or(|p| p.member != m.name));
+    let hindered = seen.and_then(|(view, at)| hindrance(group, view, at));
     v1::GroupSummary {
         group: group.spec.name.to_string(),
         kind: kind(group.spec.kind).into(),
         primary: group.primary.as_ref().map(|_| primary(group, revision, fresh)),
-        state: state(group.state()).into(),
-        reason: reason(group),
-        remedy: remedy(group),
+        state: state(if hindered.is_some() { GroupState::Blocked } else { group.state() }).into(),
+        reason: hindered.as_ref().map(ToString::to_string).or_else(|| reason(group)),
+        remedy: hindered.as_ref().map(|why| why.remedy(&group.spec.name)).or_else(|| remedy(group)),
         standbys_ready: ready,
         standbys_total: standbys.count() as u32,
         last_transition: group.history.back().map(Into::into),
     }
+}
+
+/// Why the primary does not serve although the committed state says so, as this node sees it. An operator
+/// must act.
+pub(crate) fn hindrance(group: &Group, view: &View, at: Moment) -> Option<BlockReason> {
+    let primary = group.primary.as_ref().filter(|_| group.state() == GroupState::Serving)?;
+    let hindrance = hindered::hindrance(group, view, at)?;
+    Some(BlockReason::PrimaryHindered { member: primary.member.clone(), hindrance })
 }
 
 /// Why a group does not serve as it should, in words.
@@ -67,7 +81,7 @@ pub(crate) fn reason(group: &Group) -> Option<String> {
     }
 }
 
-/// Who paused a group, and why.
+/// The operator who paused a group, and the reason.
 pub(crate) fn paused(group: &Group) -> Option<String> {
     group.paused.as_ref().map(|p| match &p.reason {
         Some(why) => format!("paused by {}: {why}", p.by),
@@ -75,7 +89,7 @@ pub(crate) fn paused(group: &Group) -> Option<String> {
     })
 }
 
-/// What an operator can do about it.
+/// What an operator can do to have the group serve again.
 pub(crate) fn remedy(group: &Group) -> Option<String> {
     let name: &GroupName = &group.spec.name;
     match group.state() {

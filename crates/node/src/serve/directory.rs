@@ -1,4 +1,4 @@
-//! `primacy.v1.Directory`: who is primary, at the freshness that was asked for.
+//! `primacy.v1.Directory`: names the primary, with the consistency that the client asked for.
 
 use super::answer::{self, Fresh};
 use super::forward::{Route, UNARY_WITHIN};
@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 /// The service.
 pub(crate) struct DirectoryService(pub(crate) Arc<Shared>);
 
-/// A read is answered here, or at the leader.
+/// Where a read is answered.
 enum Read {
     Here(Fresh),
     Leader(crate::peers::Channel),
@@ -41,7 +41,7 @@ impl Shared {
         }
     }
 
-    /// How old the local copy is, while it is within the bound.
+    /// The age of the local copy, if that is within the bound.
     pub(crate) fn local(&self) -> Result<Fresh, Refusal> {
         let bound_ms = self.config.cluster.stale_max.as_millis() as u64;
         let age_ms = self.consensus.staleness().map(|age| age.as_millis() as u64);
@@ -61,7 +61,7 @@ impl Shared {
             .ok_or_else(|| refuse::unknown_group(group))
     }
 
-    /// All groups, with the standbys as this node sees them.
+    /// All groups, with their standbys as this node sees them.
     pub(crate) fn summaries(&self, fresh: Fresh, at: Moment) -> v1::ListGroupsResponse {
         self.with_view(at, |view| {
             self.consensus.read(|state| {

@@ -1,4 +1,5 @@
-//! What only the leader can answer is asked of it, once: a request that was forwarded is never forwarded again.
+//! Forwards a request to the leader if only the leader can answer it. A forwarded request is never forwarded
+//! again.
 
 use crate::peers::Channel;
 use crate::serve::{Shared, refuse};
@@ -13,27 +14,28 @@ use tonic::{Code, Request, Response, Status};
 
 /// Names the node that forwarded a request.
 const FORWARDED: &str = "primacy-forwarded-by";
-/// What the leader may take on top of what the client gave, so that its own answer arrives first.
+/// How much longer than the client's deadline this node waits, so that the leader's own answer arrives first.
 const SLACK: Duration = Duration::from_millis(250);
 /// The deadline of a unary call whose client gave none.
 pub(crate) const UNARY_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long the old leader may still answer once another leads: a change that it has begun, and a read.
+/// How long the old leader may still answer once there is a new one: to a change that it has begun, and to a
+/// read.
 const MOVED_CHANGE: Duration = Duration::from_secs(1);
 const MOVED_READ: Duration = Duration::from_millis(50);
-/// How long the leader is waited for where this node can answer instead.
+/// How long to wait for the leader if this node can answer instead.
 const FIRST_WITHIN: Duration = Duration::from_secs(2);
 
 /// Where a request is answered.
 pub(crate) enum Route {
-    /// Here.
+    /// By this node.
     Here,
-    /// At the leader.
+    /// By the leader.
     Leader(Channel),
 }
 
 impl Shared {
-    /// Where a request for the leader goes.
+    /// Where a request for the leader is answered.
     pub(crate) fn route(&self, metadata: &MetadataMap) -> Result<Route, Status> {
         let leader = {
             let leadership = self.consensus.leadership();
@@ -60,7 +62,7 @@ impl Shared {
         request
     }
 
-    /// Asks the leader for a change. `call` is the method; an answer that does not come leaves the outcome open.
+    /// Asks the leader for a change by the method `call`. Without an answer the outcome is unknown.
     pub(crate) async fn ask_leader<Q, A, F>(
         &self,
         channel: Channel,
@@ -77,7 +79,8 @@ impl Shared {
         answer.await.unwrap_or_else(|why| Err(lost(why))).map_err(named)
     }
 
-    /// Asks the leader for what this node could say itself, if not as well. None when it cannot be asked.
+    /// Asks the leader for something that this node can answer less well itself. `None` if the leader does
+    /// not answer.
     pub(crate) async fn ask_leader_first<Q, A, F>(
         &self,
         metadata: &MetadataMap,
@@ -97,7 +100,7 @@ impl Shared {
         }
     }
 
-    /// The same as [`Shared::ask_leader`] for reads, which may be asked again.
+    /// [`Shared::ask_leader`] for reads, which may be repeated.
     pub(crate) async fn read_at_leader<Q, A, F>(
         &self,
         channel: Channel,
@@ -121,7 +124,7 @@ impl Shared {
         }
     }
 
-    /// Asks the leader for leases of a node that does not reach it.
+    /// Requests leases from the leader for a node that cannot reach it.
     pub(crate) async fn renew_at_leader(
         &self,
         channel: Channel,
@@ -135,8 +138,8 @@ impl Shared {
         answer.await.unwrap_or_else(|why| Err(Status::unavailable(why)))
     }
 
-    /// Waits for an answer of the leader, and not for one that is frozen or cut off: when another has led for `grace`
-    /// meanwhile, the old one is left.
+    /// Waits for the leader's answer, but not for a leader that is frozen or cut off: gives up when another
+    /// node has led for `grace`.
     async fn answered<T>(
         &self,
         within: Duration,
@@ -158,14 +161,14 @@ impl Shared {
         let id = |view: &LeadershipView| view.leader.as_ref().map(|leader| leader.id);
         let before = id(&leadership.borrow());
         if leadership.wait_for(|view| id(view).is_some_and(|now| Some(now) != before)).await.is_err() {
-            // This node stops; whoever waits is ended by that.
+            // This node is stopping, which also ends the callers.
             std::future::pending::<()>().await;
         }
         primacy_runtime::sleep(grace).await;
     }
 }
 
-/// The leader could not be asked, or is none any more.
+/// Whether the leader could not be asked, or no longer leads.
 fn out_of_reach(status: &Status) -> bool {
     match Refusal::from_status(status) {
         None => true,
@@ -173,7 +176,7 @@ fn out_of_reach(status: &Status) -> bool {
     }
 }
 
-/// A status that is none of ours came from the way, not from the leader.
+/// A status without a refusal of ours comes from the network, not from the leader: the outcome is unknown.
 pub(crate) fn named(status: Status) -> Status {
     if Refusal::from_status(&status).is_some() || status.code() == Code::InvalidArgument {
         return status;
@@ -183,8 +186,8 @@ pub(crate) fn named(status: Status) -> Status {
 
 fn lost(why: &str) -> Status {
     let message = format!(
-        "the connection to the leader broke before it answered ({why}); `primacy status` and `primacy history` show what \
-         came of it"
+        "the connection to the leader broke before it answered ({why}); `primacy status` and `primacy history` show the \
+         result"
     );
     Refusal::OutcomeUnknown { message }.into()
 }

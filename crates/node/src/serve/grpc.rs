@@ -1,4 +1,4 @@
-//! All gRPC services on one port, and those that change nothing on another.
+//! All gRPC services on one port, and the read-only ones on another.
 
 use super::Shared;
 use super::admin::AdminService;
@@ -21,25 +21,25 @@ use tonic_reflection::server::Builder;
 
 /// The largest request that a client may send.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// What other nodes send: the sightings of every member.
+/// The largest message of another node: it reports the state of every member.
 const REPORT_BYTES_MAX: usize = 16 << 20;
 /// Requests at once on one connection.
 const STREAMS_MAX: u32 = 1_024;
-/// Who connects speaks first.
+/// How long a new connection may send nothing.
 const FIRST_WORD_WITHIN: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_WITHIN: Duration = Duration::from_secs(5);
 
-/// For whom a port is.
+/// The users of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum For {
     /// Nodes and operators.
     Nodes,
-    /// Whoever asks where a primary is.
+    /// Clients that ask for the address of a primary.
     Clients,
 }
 
-/// What nodes and operators are answered, whatever carries the question.
+/// The services for nodes and operators, independent of the transport.
 pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
     Routes::new(shared.consensus.raft_service())
         .add_service(directory(shared))
@@ -53,7 +53,7 @@ fn directory(shared: &Arc<Shared>) -> DirectoryServer<DirectoryService> {
     DirectoryServer::new(DirectoryService(shared.clone())).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
-/// Serves until `stop` is done and the requests under way have ended.
+/// Serves until `stop` is done and the current requests have ended.
 pub(crate) async fn serve<H: Health>(
     shared: Arc<Shared>,
     whom: For,
@@ -80,7 +80,7 @@ pub(crate) async fn serve<H: Health>(
     let router = match reflection.build_v1() {
         Ok(service) => router.add_service(service),
         Err(error) => {
-            tracing::warn!(%error, "no reflection");
+            tracing::warn!(%error, "the gRPC reflection service cannot be offered");
             router
         }
     };

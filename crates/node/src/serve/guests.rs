@@ -1,42 +1,44 @@
-//! Who may be connected at a time, and for how long without a word.
+//! Limits how many connections a port accepts, and how long they may be silent.
 //!
-//! The problem: each connection costs a file and memory before it has said anything, and the same port serves the other
-//! nodes. The idea: a port takes so many connections in all, and fewer from one address, so that nobody who holds
-//! connections keeps others out; one that is silent for too long is closed. What comes beyond is closed at once.
+//! The problem: each connection costs a file and memory before it has sent anything, and the other nodes use
+//! the same port. The idea: a port has a limit for all connections and a lower one for each address, so that
+//! one host cannot keep the others out. A connection that is silent for too long is closed. Connections
+//! beyond a limit are closed at once.
 //!
-//! It must not know what is spoken.
+//! This module must not know the protocol.
 
 use metrics::counter;
+use parking_lot::Mutex;
 use primacy_runtime::{Sleep, sleep};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// Connections that a port takes in all.
+/// The most connections of a port.
 const ALL_MAX: usize = 4_096;
-/// Those of one address; a site's clients may share one.
+/// The most connections of one address. All clients of a site may share one.
 const ONE_MAX: usize = 1_024;
-/// The pause after the system refuses to accept, which it does at once again while file descriptors are short.
+/// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// When silence ends a connection.
+/// When silence closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Silence {
-    /// Before the first byte only: what is spoken has signs of life of its own.
+    /// Only before the first byte: the protocol has keep-alive messages of its own.
     BeforeFirst(Duration),
     /// At any time.
     Between(Duration),
 }
 
-/// How many there are at a time.
+/// The limits of a port, and its open connections by address.
 #[derive(Debug)]
 pub(crate) struct Limits {
     all_max: usize,
@@ -46,7 +48,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Those of a node's ports.
+    /// The limits of the ports of a node.
     pub(crate) fn new(silence: Silence) -> Arc<Self> {
         Self::of(ALL_MAX, ONE_MAX, silence)
     }
@@ -55,27 +57,27 @@ impl Limits {
         Arc::new(Self { all_max, one_max, silence, seated: Mutex::default() })
     }
 
-    fn seat(self: &Arc<Self>, address: IpAddr) -> Option<Seat> {
-        let mut seated = self.seated.lock().unwrap_or_else(PoisonError::into_inner);
+    fn slot(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
+        let mut seated = self.seated.lock();
         let all: usize = seated.values().sum();
         let one = seated.get(&address).copied().unwrap_or(0);
         if all >= self.all_max || one >= self.one_max {
             return None;
         }
         seated.insert(address, one + 1);
-        Some(Seat { limits: self.clone(), address })
+        Some(ConnectionSlot { limits: self.clone(), address })
     }
 }
 
-/// Held as long as a connection is open.
-struct Seat {
+/// Counts as one connection until it is dropped.
+struct ConnectionSlot {
     limits: Arc<Limits>,
     address: IpAddr,
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut seated = self.limits.seated.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seated = self.limits.seated.lock();
         if let Some(count) = seated.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
@@ -85,7 +87,7 @@ impl Drop for Seat {
     }
 }
 
-/// A listener that lets in no more than its limits say.
+/// A listener that accepts only as many connections as its limits permit.
 pub(crate) struct Guests {
     listener: TcpListener,
     limits: Arc<Limits>,
@@ -93,17 +95,17 @@ pub(crate) struct Guests {
 }
 
 impl Guests {
-    /// `port` is what metrics call it.
+    /// `port` is the label in the metrics.
     pub(crate) fn new(listener: TcpListener, limits: Arc<Limits>, port: &'static str) -> Self {
         Self { listener, limits, port }
     }
 
-    /// The next that is let in.
+    /// The next accepted connection.
     pub(crate) async fn next(&mut self) -> (Guest, SocketAddr) {
         loop {
             match self.listener.accept().await {
-                Ok((stream, address)) => match self.limits.seat(address.ip()) {
-                    Some(seat) => return (Guest::new(stream, seat), address),
+                Ok((stream, address)) => match self.limits.slot(address.ip()) {
+                    Some(slot) => return (Guest::new(stream, slot), address),
                     None => counter!("primacy_connections_refused_total", "port" => self.port).increment(1),
                 },
                 Err(error) if is_the_peers(&error) => {}
@@ -116,7 +118,7 @@ impl Guests {
     }
 }
 
-/// Whether the connection went away before it was accepted, which concerns nobody else.
+/// Whether the client closed the connection before it was accepted. That is no fault of this node.
 fn is_the_peers(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)
 }
@@ -134,24 +136,24 @@ impl axum::serve::Listener for Guests {
     }
 }
 
-/// A connection that was let in.
+/// An accepted connection.
 pub(crate) struct Guest {
     stream: TcpStream,
-    /// When it has been silent for too long; none when it may be.
+    /// Ends when the connection has been silent for too long; `None` if it may be silent.
     patience: Option<Pin<Box<Sleep>>>,
-    seat: Seat,
+    slot: ConnectionSlot,
 }
 
 impl Guest {
-    fn new(stream: TcpStream, seat: Seat) -> Self {
-        // Small messages of the protocol must not wait; where it cannot be set they only do.
+    fn new(stream: TcpStream, slot: ConnectionSlot) -> Self {
+        // Small messages must not wait. If the option cannot be set, they only take longer.
         let _ = stream.set_nodelay(true);
-        let (Silence::BeforeFirst(limit) | Silence::Between(limit)) = seat.limits.silence;
-        Self { stream, patience: Some(Box::pin(sleep(limit))), seat }
+        let (Silence::BeforeFirst(limit) | Silence::Between(limit)) = slot.limits.silence;
+        Self { stream, patience: Some(Box::pin(sleep(limit))), slot }
     }
 
     fn heard(&mut self) {
-        self.patience = match self.seat.limits.silence {
+        self.patience = match self.slot.limits.silence {
             Silence::BeforeFirst(_) => None,
             Silence::Between(limit) => Some(Box::pin(sleep(limit))),
         };
@@ -227,13 +229,13 @@ mod tests {
         (Guests::new(listener, Limits::of(all_max, one_max, silence), "test"), address)
     }
 
-    /// Whether the other side closes a connection, rather than being silent.
+    /// Whether the other side closes the connection instead of being silent.
     async fn is_closed(stream: &mut TcpStream) -> bool {
         matches!(stream.read(&mut [0; 1]).await, Ok(0) | Err(_))
     }
 
     #[tokio::test]
-    async fn those_beyond_the_limit_of_an_address_are_closed_and_leave_room_when_others_go() {
+    async fn connections_beyond_the_limit_of_an_address_are_refused_until_one_closes() {
         let (mut guests, address) = guests(9, 2, Silence::BeforeFirst(LONG)).await;
         let _first = TcpStream::connect(address).await.unwrap();
         let _second = TcpStream::connect(address).await.unwrap();
@@ -250,20 +252,20 @@ mod tests {
     }
 
     #[test]
-    fn one_address_keeps_no_other_out_and_all_together_have_a_limit() {
+    fn limits_apply_to_each_address_and_to_all_together() {
         let limits = Limits::of(3, 2, Silence::Between(LONG));
         let address = |n: u8| IpAddr::from([10, 0, 0, n]);
-        let _one = limits.seat(address(1)).unwrap();
-        let _two = limits.seat(address(1)).unwrap();
-        assert!(limits.seat(address(1)).is_none());
-        let other = limits.seat(address(2)).unwrap();
-        assert!(limits.seat(address(3)).is_none());
+        let _one = limits.slot(address(1)).unwrap();
+        let _two = limits.slot(address(1)).unwrap();
+        assert!(limits.slot(address(1)).is_none());
+        let other = limits.slot(address(2)).unwrap();
+        assert!(limits.slot(address(3)).is_none());
         drop(other);
-        assert!(limits.seat(address(3)).is_some());
+        assert!(limits.slot(address(3)).is_some());
     }
 
     #[tokio::test]
-    async fn who_says_nothing_is_let_go() {
+    async fn a_silent_connection_is_closed() {
         let limit = Duration::from_millis(20);
         for silence in [Silence::BeforeFirst(limit), Silence::Between(limit)] {
             let (mut guests, address) = guests(1, 1, silence).await;
@@ -277,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silence_counts_again_after_a_word_where_it_is_limited_between_words() {
+    async fn silence_after_the_first_byte_closes_a_connection_only_under_between() {
         let limit = Duration::from_millis(50);
         for (silence, lives) in [(Silence::BeforeFirst(limit), true), (Silence::Between(limit), false)] {
             let (mut guests, address) = guests(1, 1, silence).await;

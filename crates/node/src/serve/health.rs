@@ -1,5 +1,5 @@
-//! Ready means: a leader is known, and what it had committed is applied here. `grpc.health.v1`, `/readyz` and the
-//! metrics say the same.
+//! Readiness: a node is ready when it knows a leader and has applied what that leader had committed.
+//! `grpc.health.v1`, `/readyz` and the metrics agree on it.
 
 use super::Shared;
 use metrics::gauge;
@@ -10,7 +10,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The services that are only as good as the node's touch with the cluster.
+/// The services that need a connection to the cluster.
 const SERVICES: [&str; 3] = ["", "primacy.v1.Directory", "primacy.v1.Admin"];
 
 impl Shared {
@@ -23,7 +23,7 @@ impl Shared {
     }
 }
 
-/// Follows readiness until it is dropped.
+/// Publishes the readiness until it is dropped.
 pub(crate) async fn run(shared: Arc<Shared>, reporter: HealthReporter) {
     let mut leadership = shared.consensus.leadership();
     let mut look = interval(LOOK_EVERY);

@@ -1,9 +1,10 @@
-//! HTTP for load balancers, probes, Prometheus and scripts. Answers come from this node's copy of the state, within the
-//! staleness bound, with their age.
+//! HTTP for load balancers, probes, Prometheus and scripts. The answers come from this node's copy of the
+//! state and include its age, which stays within the configured bound.
 
 use super::Shared;
 use super::answer;
 use super::guests::{Guests, Limits, Silence};
+use super::refusals;
 use crate::telemetry;
 use axum::extract::{Path, Query, State};
 use axum::http::{StatusCode, header};
@@ -12,7 +13,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use metrics::gauge;
 use primacy_core::detect::{self, Health};
-use primacy_core::{Group, GroupName, GroupState};
+use primacy_core::{BlockReason, Blocked, Group, GroupName, GroupState, Hindrance};
 use primacy_runtime::now;
 use primacy_wire::v1;
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,8 @@ use tokio::net::TcpListener;
 
 type Node = State<Arc<Shared>>;
 
-/// Requests are short, and whoever keeps a connection for the next one asks again soon.
+/// How long a connection may be silent. Requests are short, and clients that keep a connection use it again
+/// soon.
 const SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// Serves until `stop` is done.
@@ -46,7 +48,7 @@ pub(crate) async fn serve(
     axum::serve(guests, router).with_graceful_shutdown(stop).await
 }
 
-/// `?member=`: answers for one member, as a load balancer asks each of its servers.
+/// `?member=` asks about one member, as a load balancer does for each of its servers.
 #[derive(Deserialize)]
 struct Asked {
     member: Option<String>,
@@ -72,7 +74,8 @@ fn refuse(code: StatusCode, reason: impl Into<String>) -> Response {
     (code, Json(json!({ "reason": reason.into() }))).into_response()
 }
 
-/// 200 when the group has a primary that should accept writes, and with `member`, when it is that one; else 503.
+/// 200 if the group has a primary that should accept writes, and with `member`, if that member is the
+/// primary; else 503.
 async fn primary(State(shared): Node, Path(group): Path<String>, Query(asked): Query<Asked>) -> Response {
     let group = match GroupName::new(group) {
         Ok(group) => group,
@@ -94,12 +97,27 @@ async fn primary(State(shared): Node, Path(group): Path<String>, Query(asked): Q
     (code, Json(body(primary))).into_response()
 }
 
-/// A primary whose door is open by the committed state.
+/// Whether the committed state has a primary that serves. A primary that refuses the nodes may still serve
+/// its clients. One that refuses writes still answers reads and deletes keys, and no other member can do
+/// more.
 fn open(group: &Group) -> bool {
     let has_primary = group.primary.is_some();
+    let answers = |blocked: &Blocked| match &blocked.reason {
+        BlockReason::PrimaryHindered { hindrance, .. } => match hindrance {
+            Hindrance::RefusesWrites(_) | Hindrance::RefusesNodes(_) => true,
+            Hindrance::Busy { .. } => false,
+        },
+        BlockReason::FenceUnproven { .. }
+        | BlockReason::LossOverBudget { .. }
+        | BlockReason::NoCandidate { .. }
+        | BlockReason::ManualFailover { .. }
+        | BlockReason::NoFirstPrimary { .. }
+        | BlockReason::ClusterDown { .. } => false,
+    };
     match group.state() {
         GroupState::Serving | GroupState::Paused => has_primary,
-        GroupState::Unassigned | GroupState::Switching | GroupState::Blocked => false,
+        GroupState::Blocked => has_primary && group.blocked.as_ref().is_some_and(answers),
+        GroupState::Unassigned | GroupState::Switching => false,
     }
 }
 
@@ -119,7 +137,7 @@ fn body(p: v1::Primary) -> PrimaryBody {
     }
 }
 
-/// 200 when a standby follows with its link up, and with `member`, when that one does; else 503.
+/// 200 if a standby follows with its link up, and with `member`, if that member does; else 503.
 async fn standby(State(shared): Node, Path(group): Path<String>, Query(asked): Query<Asked>) -> Response {
     let group = match GroupName::new(group) {
         Ok(group) => group,
@@ -161,14 +179,20 @@ async fn metrics(State(shared): Node) -> Response {
     let Some(handle) = telemetry::metrics() else {
         return refuse(StatusCode::NOT_FOUND, "this process records its metrics elsewhere");
     };
-    shared.guards.record();
-    let states = shared.consensus.read(|state| {
-        let mut states: BTreeMap<&'static str, u32> = BTreeMap::new();
-        for group in state.groups.values() {
-            *states.entry(group.state().word()).or_default() += 1;
-        }
-        gauge!("primacy_revision").set(state.revision.0 as f64);
-        states
+    shared.services.record();
+    refusals::record(&shared);
+    let at = now();
+    let states = shared.with_view(at, |view| {
+        shared.consensus.read(|state| {
+            let mut states: BTreeMap<&'static str, u32> = BTreeMap::new();
+            for group in state.groups.values() {
+                let hindered = answer::hindrance(group, view, at).is_some();
+                let state = if hindered { GroupState::Blocked } else { group.state() };
+                *states.entry(state.word()).or_default() += 1;
+            }
+            gauge!("primacy_revision").set(state.revision.0 as f64);
+            states
+        })
     });
     for state in [
         GroupState::Unassigned,
@@ -184,7 +208,7 @@ async fn metrics(State(shared): Node) -> Response {
     (kind, handle.render()).into_response()
 }
 
-/// What this node knows and sees; the leader's view when it leads.
+/// What this node knows and sees. On the leader that includes the reports of all nodes.
 async fn status(State(shared): Node) -> Response {
     match shared.status(None) {
         Ok(status) => Json(status_json(status)).into_response(),
@@ -215,6 +239,7 @@ fn group_json(group: v1::GroupStatus) -> Value {
     let summary = group.summary.unwrap_or_default();
     let blocked = group.blocked.map(|b| json!({ "code": b.code, "reason": b.reason, "remedy": b.remedy }));
     let paused = group.paused.map(|p| json!({ "by": p.by, "reason": p.reason }));
+    let wait = group.wait.map(|w| json!({ "reason": w.reason, "for_ms": w.for_ms, "left_ms": w.left_ms }));
     json!({
         "group": summary.group,
         "kind": kind_word(summary.kind()),
@@ -229,6 +254,7 @@ fn group_json(group: v1::GroupStatus) -> Value {
         "fence": group.fence.as_ref().map(fence_json),
         "blocked": blocked,
         "paused": paused,
+        "wait": wait,
         "notes": group.notes,
     })
 }

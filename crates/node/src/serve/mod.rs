@@ -1,7 +1,8 @@
 //! The services of a node: gRPC on `listen`, HTTP on `http`.
 //!
-//! Each is a translation between the wire and the committed state, the view or a proposal; none decides anything. Every
-//! request is bounded: in size, in time, and in how many there are at once.
+//! Each service only translates between the API and the committed state, the view or a proposal. None of them
+//! decides anything. Every request is limited in size and in time, and the number of concurrent requests is
+//! limited, too.
 
 mod access;
 mod admin;
@@ -12,6 +13,7 @@ mod grpc;
 mod guests;
 mod health;
 mod http;
+mod refusals;
 mod refuse;
 mod site;
 mod watch;
@@ -22,9 +24,9 @@ pub(crate) use health::run as follow_health;
 pub(crate) use http::serve as serve_http;
 
 use crate::config::NodeConfig;
-use crate::guard::Guards;
-use crate::lead::{Board, voters};
+use crate::lead::{ClusterView, voters};
 use crate::peers::Peers;
+use crate::services::SiteServices;
 use primacy_consensus::Consensus;
 use primacy_core::view::View;
 use primacy_core::{Moment, NodeId};
@@ -32,7 +34,7 @@ use primacy_runtime::watch::Receiver;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Watch streams that a node serves at once.
+/// The most watch streams of a node.
 pub(crate) const WATCHERS_MAX: usize = 1_024;
 
 /// What the services share.
@@ -40,20 +42,20 @@ pub(crate) struct Shared {
     pub(crate) me: NodeId,
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) consensus: Consensus,
-    pub(crate) board: Arc<Board>,
+    pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) guards: Arc<Guards>,
+    pub(crate) services: Arc<SiteServices>,
     pub(crate) watchers: Arc<Semaphore>,
-    /// Turns true when the node stops: streams end then.
+    /// Becomes true when the node stops, which ends the streams.
     pub(crate) stopping: Receiver<bool>,
 }
 
 impl Shared {
-    /// Reads the leader's view; elsewhere, what this node sees by itself.
+    /// Reads the leader's view. On other nodes, reads a view of what this node sees itself.
     pub(crate) fn with_view<R>(&self, at: Moment, f: impl Fn(&View) -> R) -> R {
-        match self.board.read(&f) {
+        match self.cluster_view.read(&f) {
             Some(answer) => answer,
-            None => f(&self.board.own_view(voters(&self.consensus), at, &self.consensus)),
+            None => f(&self.cluster_view.own_view(voters(&self.consensus), at, &self.consensus)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What went wrong below, as the refusal that a client can act on.
+//! Converts errors of consensus into refusals that a client can act on.
 
 use crate::serve::Shared;
 use primacy_consensus::{ChangeError, LeaderHint, ProposeError, ReadError};
@@ -18,7 +18,7 @@ pub(crate) fn propose(error: ProposeError) -> Refusal {
         ProposeError::NotLeader { leader } => not_leader(leader.as_ref()),
         ProposeError::Rejected(rejected) => Refusal::from(&rejected),
         ProposeError::OutcomeUnknown { reason } => Refusal::OutcomeUnknown {
-            message: format!("not known to be committed ({reason}); `primacy status` shows what is true"),
+            message: format!("unknown if it was committed ({reason}); `primacy status` shows the state"),
         },
         ProposeError::Unavailable { reason } => Refusal::Unavailable { message: reason },
     }
@@ -37,7 +37,7 @@ pub(crate) fn change(error: ChangeError) -> Refusal {
         ChangeError::Refused { code, message } => Refusal::Rule { code: code.to_owned(), message },
         ChangeError::Unavailable { reason } => Refusal::Unavailable { message: reason },
         ChangeError::OutcomeUnknown { reason } => Refusal::OutcomeUnknown {
-            message: format!("not known to be done ({reason}); `primacy cluster status` shows what is true"),
+            message: format!("unknown if it was done ({reason}); `primacy cluster status` shows the state"),
         },
     }
 }
@@ -47,7 +47,7 @@ pub(crate) fn unknown_group(group: &GroupName) -> Refusal {
     Refusal::NotFound { code: "unknown_group".to_owned(), message }
 }
 
-/// A name out of a request.
+/// Parses a name in a request.
 pub(crate) fn name<T>(value: &str, field: &str) -> Result<T, Status>
 where
     T: std::str::FromStr,
@@ -57,14 +57,15 @@ where
 }
 
 impl Shared {
-    /// Who leads, as the refusal that names it.
+    /// The refusal that names the leader.
     pub(crate) fn refuse_as_follower(&self) -> Refusal {
         let leadership = self.consensus.leadership();
         let view = leadership.borrow();
         self.refuse_for(view.leader.as_ref())
     }
 
-    /// The same where `leader` is known to lead. While the cluster is not founded yet, it says what is waited for.
+    /// The refusal that names `leader`. While the cluster is not founded yet, it says what the founding waits
+    /// for.
     pub(crate) fn refuse_for(&self, leader: Option<&LeaderHint>) -> Refusal {
         match (leader.filter(|l| l.id != self.me), self.consensus.waiting()) {
             (None, Some(message)) => Refusal::Unavailable { message },
@@ -79,7 +80,7 @@ pub(crate) fn deadline(metadata: &MetadataMap, default: Duration) -> Duration {
     given.unwrap_or(default).min(Duration::from_mins(1))
 }
 
-/// `8S`, `250m`: at most eight digits and a unit, as gRPC over HTTP/2 defines it.
+/// Parses a timeout such as `8S` or `250m`: at most eight digits and a unit, as gRPC over HTTP/2 defines it.
 fn timeout_of(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let number: u64 = digits.parse().ok().filter(|_| digits.len() <= 8)?;

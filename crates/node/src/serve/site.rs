@@ -1,9 +1,10 @@
-//! `primacy.v1.Site`: what nodes tell the leader, what they ask of it, and what it asks of them at their sites.
+//! `primacy.v1.Site`: the reports and requests of nodes to the leader, and the leader's requests to nodes at
+//! their sites.
 
 use super::forward::Route;
 use super::{Shared, refuse};
-use crate::guard::{self, Asked, TailError};
 use crate::lead::LeaseAsk;
+use crate::services::{self, Asked, TailError};
 use futures::{StreamExt, stream};
 use primacy_core::lease;
 use primacy_core::{Action, ActionKind, Epoch, GroupName, Loss, MemberName, Moment, NodeId, Position};
@@ -11,7 +12,7 @@ use primacy_redis::Tail;
 use primacy_runtime::{now, spawn, timeout};
 use primacy_wire::v1::seal_tail_response::Part;
 use primacy_wire::v1::site_server::Site;
-use primacy_wire::{Refusal, WireError, gate, holder, mirror, rescue, sighting, v1, witness};
+use primacy_wire::{Refusal, WireError, gate, mirror, remote_copy, rescue, sighting, v1, witness};
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,20 +22,21 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Times on their way to a node that reports.
+/// Leader times that wait to be sent to a reporting node.
 const TIMES_MAX: usize = 2;
-/// Chunks of a tail on their way.
+/// Chunks of a tail that wait to be sent.
 const CHUNKS_MAX: usize = 8;
-/// What a rescue may be given at most.
+/// The longest deadline of a rescue.
 const RESCUE_WITHIN_MAX: Duration = Duration::from_secs(10);
-/// What one who asks for leases ahead may be kept waiting at most.
+/// How long the leader keeps an early request for leases at most.
 const RENEW_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The service.
 pub(crate) struct SiteService(pub(crate) Arc<Shared>);
 
 impl SiteService {
-    /// What a tail holds after `from_bytes`. It ends with its receiver, its tail or this node.
+    /// Streams the bytes of a tail after `from_bytes`. The stream ends with its receiver, its tail or this
+    /// node.
     fn send_tail(
         &self,
         tail: Tail,
@@ -48,15 +50,15 @@ impl SiteService {
                 biased;
                 _ = stopping.wait_for(|stop| *stop) => {}
                 () = chunks.closed() => {}
-                () = guard::send(tail, from_bytes, follow, &chunks) => {}
+                () = services::send(tail, from_bytes, follow, &chunks) => {}
             }
         };
         spawn(sending).detach();
         ReceiverStream::new(outgoing)
     }
 
-    /// Waits until one of the primaries that are asked for and still to be made is made, or is not to be any more; at most
-    /// so long, and only while this node leads and goes on.
+    /// Waits until one of the requested primaries is promoted or its transition is rolled back, at most for
+    /// `wait`, and only while this node leads and does not stop.
     async fn promoted_within(&self, mut asks: Vec<LeaseAsk>, wait: Duration) {
         let consensus = &self.0.consensus;
         let to_come = |asks: &mut Vec<LeaseAsk>| {
@@ -79,7 +81,7 @@ impl SiteService {
             biased;
             _ = stopping.wait_for(|stop| *stop) => {}
             _ = leadership.wait_for(|view| !view.leading) => {}
-            // Whoever waited in vain is told so by the grants that are missing.
+            // On a timeout, the answer has no grants, and the requesting node learns from that.
             _ = timeout(wait, made) => {}
         }
     }
@@ -89,7 +91,7 @@ impl SiteService {
         if self.0.consensus.membership().nodes.contains_key(&from) {
             return Ok(from);
         }
-        Err(WireError::new("node_id", format!("node {from} is not of this cluster")).into())
+        Err(WireError::new("node_id", format!("node {from} is not in this cluster")).into())
     }
 
     fn take_in(&self, batch: v1::SightingBatch, received: Moment) -> Result<(), Status> {
@@ -105,21 +107,21 @@ impl SiteService {
         }
         let gates = batch.gates.iter().map(|report| gate::from_wire(report, sent));
         let gates = gates.collect::<Result<Vec<_>, _>>()?;
-        let mut holders = Vec::with_capacity(batch.holders.len());
+        let mut remote_copies = Vec::with_capacity(batch.holders.len());
         for report in batch.holders {
-            holders.push(holder::from_wire(report, sent)?);
+            remote_copies.push(remote_copy::from_wire(report, sent)?);
         }
         let mut mirrors = Vec::with_capacity(batch.mirrors.len());
         for report in batch.mirrors {
             mirrors.push(mirror::from_wire(report, sent)?);
         }
-        if !self.0.board.report(from, sent, &self.0.consensus, seen, witnesses) {
+        if !self.0.cluster_view.report(from, sent, &self.0.consensus, seen, witnesses) {
             return Err(self.0.refuse_as_follower().into());
         }
-        self.0.board.report_gates(from, gates);
-        self.0.board.report_holders(from, holders);
-        self.0.board.report_mirrors(from, mirrors);
-        self.0.board.report_version(from, batch.version);
+        self.0.cluster_view.report_gates(from, gates);
+        self.0.cluster_view.report_remote_copies(from, remote_copies);
+        self.0.cluster_view.report_mirrors(from, mirrors);
+        self.0.cluster_view.report_version(from, batch.version);
         Ok(())
     }
 }
@@ -137,7 +139,7 @@ impl Site for SiteService {
         let (mut stopping, service) = (self.0.stopping.clone(), SiteService(Arc::clone(&self.0)));
         let receiving = async move {
             loop {
-                // Without room the sender has times enough.
+                // Fails if enough times wait to be sent already.
                 let _ = times.try_send(Ok(v1::LeaderTime { at_us: now().0 }));
                 let next = tokio::select! {
                     biased;
@@ -155,7 +157,7 @@ impl Site for SiteService {
                 }
             }
         };
-        // It ends with its sender, with its leadership or with this node.
+        // Ends with its sender, with this node's leadership or with this node.
         spawn(receiving).detach();
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }
@@ -182,9 +184,11 @@ impl Site for SiteService {
         }
         self.promoted_within(asks.clone(), wait).await;
         let consensus = &self.0.consensus;
-        // A grant rests on the quorum's lease: without it another leader may be at work already.
-        let granted =
-            consensus.has_authority().then(|| self.0.board.grant(to, &asks, now(), consensus)).flatten();
+        // A grant needs the quorum lease: without it, another leader may act already.
+        let granted = consensus
+            .has_authority()
+            .then(|| self.0.cluster_view.grant(to, &asks, now(), consensus))
+            .flatten();
         let Some(granted) = granted else { return Err(self.0.refuse_as_follower().into()) };
         let ttl_us = granted.ttl.as_micros() as u64;
         let grants = granted.leases.into_iter().map(|grant| v1::LeaseGrant {
@@ -211,8 +215,8 @@ impl Site for SiteService {
             epoch: Epoch(request.epoch),
             member: refuse::name::<MemberName>(&request.member, "member")?,
             address,
-            kind: ActionKind::Rescue {
-                holder: NodeId(request.holder_node),
+            kind: ActionKind::RecoverTail {
+                tail_node: NodeId(request.holder_node),
                 by: None,
                 of,
                 within,
@@ -221,9 +225,10 @@ impl Site for SiteService {
                 then: then.clone(),
             },
         };
-        let holder = Some(request.holder_address).filter(|_| NodeId(request.holder_node) != self.0.me);
+        let tail_node = Some(request.holder_address).filter(|_| NodeId(request.holder_node) != self.0.me);
         let asked = Asked { of, then: then.as_ref(), leads: false };
-        let rescued = self.0.guards.rescue(&action, &asked, holder, within).await.map_err(|e| status(&e))?;
+        let rescued =
+            self.0.services.rescue(&action, &asked, tail_node, within).await.map_err(|e| status(&e))?;
         Ok(Response::new(v1::RescueResponse {
             end_bytes: rescued.end.offset_bytes,
             fetched_bytes: rescued.fetched_bytes,
@@ -243,7 +248,7 @@ impl Site for SiteService {
         let group = group_of(&request.group)?;
         let of = Epoch(request.of_epoch);
         let reach = Position { replid: request.replid, offset_bytes: request.from_bytes };
-        let sealed = self.0.guards.seal(&group, Epoch(request.epoch), of, &reach);
+        let sealed = self.0.services.seal(&group, Epoch(request.epoch), of, &reach);
         let (sealed, tail) = sealed.map_err(|e| status(&e))?;
         let joins = sealed.replid == reach.replid
             && (sealed.start_bytes..sealed.end_bytes).contains(&reach.offset_bytes);
@@ -269,7 +274,7 @@ impl Site for SiteService {
         let request = request.into_inner();
         let group = group_of(&request.group)?;
         let of = Epoch(request.of_epoch);
-        let tail = self.0.guards.tail(&group, of);
+        let tail = self.0.services.tail(&group, of);
         let Some(tail) = tail else { return Err(status(&TailError::Unknown { group, epoch: of })) };
         if !request.replid.is_empty() && tail.replid() != request.replid {
             let reason = format!("the tail is of history {}", tail.replid());
@@ -287,20 +292,20 @@ impl Site for SiteService {
         let request = request.into_inner();
         let group = group_of(&request.group)?;
         let of = Epoch(request.of_epoch);
-        if self.0.guards.acknowledged(&group, of).is_none() {
+        if self.0.services.acknowledged(&group, of).is_none() {
             return Err(status(&TailError::Unknown { group, epoch: of }));
         }
         let (ends, outgoing) = mpsc::channel(1);
-        let (mut stopping, guards) = (self.0.stopping.clone(), self.0.guards.clone());
+        let (mut stopping, services) = (self.0.stopping.clone(), self.0.services.clone());
         let sending = async move {
             tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stop| *stop) => {}
                 () = ends.closed() => {}
-                () = guard::watch_holder(&guards, &group, of, &ends) => {}
+                () = services::watch_remote_copy(&services, &group, of, &ends) => {}
             }
         };
-        // It ends with its receiver, the holder's task or this node.
+        // Ends with its receiver, the remote copy or this node.
         spawn(sending).detach();
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }
@@ -310,13 +315,14 @@ impl Site for SiteService {
         let group = group_of(&request.group)?;
         let member = refuse::name::<MemberName>(&request.member, "member")?;
         let killed =
-            self.0.guards.kill(&group, Epoch(request.epoch), &member, &request.run_id, request.pid).await;
+            self.0.services.kill(&group, Epoch(request.epoch), &member, &request.run_id, request.pid).await;
         killed.map_err(Status::failed_precondition)?;
         Ok(Response::new(v1::KillResponse {}))
     }
 }
 
-/// The earliest moment at which a batch can have been sent: it gives back a time of ours that it had received then.
+/// The earliest time at which a batch can have been sent: the node returns the last time that this leader
+/// sent it, with its age.
 fn sent_at_earliest(batch: &v1::SightingBatch) -> Result<Moment, WireError> {
     let given = batch.leader_time.ok_or_else(|| WireError::missing("leader_time"))?;
     Ok(Moment(given.at_us.saturating_add(batch.leader_time_age_us)))

@@ -1,9 +1,10 @@
-//! Events as they are committed: from a revision on, without a gap, each revision once.
+//! Streams events as they are committed: from a revision on, without a gap, each revision once.
 //!
-//! A stream reads the ring of committed events that every node keeps, so it begins anywhere and goes on at any other
-//! node. Nothing is queued for a slow reader but a few responses: it reads the ring at its own pace, and when the ring
-//! has overtaken it, it is told so. A node that lost the leader sends no sign of life, so a reader notices and goes
-//! elsewhere.
+//! Every node keeps the last committed events in a ring, and a stream reads from that. So a client can begin
+//! at any revision in the ring, and continue at another node. Only a few responses are queued for a slow
+//! reader. It reads the ring at its own pace, and gets an error when the ring no longer has its next
+//! revision. A node without contact to the leader sends no sign of life, so that its readers notice and
+//! change to another node.
 
 use super::{Shared, refuse};
 use metrics::gauge;
@@ -24,9 +25,9 @@ const WAITING_MAX: usize = 16;
 /// Batches that are copied out of the ring at once.
 const BATCHES_MAX: usize = 64;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
-/// A node that was out of touch with the leader for longer gives no sign of life.
+/// A node without contact to the leader for longer sends no sign of life.
 const IN_TOUCH_WITHIN: Duration = Duration::from_secs(5);
-/// A reader that takes nothing for so long is let go.
+/// A reader that takes nothing for this long loses its stream.
 const READER_WITHIN: Duration = Duration::from_mins(1);
 
 type Answer = Result<v1::WatchResponse, Status>;
@@ -45,12 +46,12 @@ impl tokio_stream::Stream for Stream {
     }
 }
 
-/// Opens a stream, or says at once why not.
+/// Opens a stream, or refuses at once with a reason.
 pub(crate) fn open(shared: &Arc<Shared>, request: &v1::WatchRequest) -> Result<Stream, Status> {
     let groups: Result<BTreeSet<GroupName>, Status> =
         request.groups.iter().map(|g| refuse::name(g, "groups")).collect();
     let Ok(permit) = shared.watchers.clone().try_acquire_owned() else {
-        let message = "this node serves as many watchers as it may; ask another node".to_owned();
+        let message = "this node has reached its limit of watchers; ask another node".to_owned();
         return Err(Refusal::Unavailable { message }.into());
     };
     let last = shared.consensus.read(|state| {
@@ -119,7 +120,7 @@ impl Watcher {
         }
     }
 
-    /// Sends what was committed since.
+    /// Sends the events that were committed since the last call.
     async fn send_new(&mut self) -> Result<(), Over> {
         loop {
             let read = self.shared.consensus.read(|state| {
@@ -144,7 +145,7 @@ impl Watcher {
         }
     }
 
-    /// A batch whole, but for the groups that were not asked for.
+    /// The batch without the events of other groups; `None` if it has no other events.
     fn response(&self, batch: &EventBatch) -> Option<v1::WatchResponse> {
         let wanted = |event: &&primacy_core::Event| {
             self.groups.is_empty() || event.group().is_none_or(|group| self.groups.contains(group))

@@ -1,20 +1,20 @@
-//! Gauges of what may be gone the next time.
+//! Gauges of things that may disappear.
 //!
-//! The problem: a witness that moved to another node, or a topic that was deleted, would stand in the metrics for ever
-//! as it was last. The idea: all that there is says its figures in one round, and who said something in the round
-//! before, and nothing in this one, is 0.
+//! The problem: when a witness moves to another node, or a topic is deleted, its gauge would keep the last
+//! value for ever. The idea: all gauges are set in rounds. A gauge that was set in the previous round but not
+//! in this one becomes 0.
 
 use metrics::gauge;
 use std::collections::BTreeSet;
 
-/// What said something in this round and in the one before.
+/// The gauges that were set in this round and in the previous one.
 #[derive(Default)]
 pub(crate) struct Gauges {
     said: BTreeSet<Gauge>,
     before: BTreeSet<Gauge>,
 }
 
-/// Its name and its labels.
+/// The name and the labels of a gauge.
 type Gauge = (&'static str, Vec<(&'static str, String)>);
 
 impl Gauges {
@@ -23,7 +23,7 @@ impl Gauges {
         self.said.insert((name, labels.to_vec()));
     }
 
-    /// All is said.
+    /// Ends the round.
     pub(crate) fn end(&mut self) {
         for (name, labels) in self.before.difference(&self.said) {
             gauge!(*name, labels).set(0.0);

@@ -1,4 +1,4 @@
-//! What a node tells about itself: log lines and metrics. Nothing secret comes through here: passwords have no text form.
+//! Log lines and metrics of a node. They contain no secrets: passwords have no text form.
 
 mod gauges;
 
@@ -11,13 +11,13 @@ use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Text for people.
     #[default]
     Text,
-    /// One object a line, for programs.
+    /// One JSON object in each line, for programs.
     Json,
 }
 
@@ -26,22 +26,22 @@ pub enum LogFormat {
 #[error("cannot set up logging: {0}")]
 pub struct LogError(String);
 
-/// What is logged when nothing else is asked for: our own lines, and what is wrong elsewhere.
+/// The default filter: all lines of our own crates, and only problems of others.
 const FILTER: &str = "info,openraft=error,sled=warn,h2=warn,hyper=warn,tower=warn,tonic=warn,redis=warn";
 
-/// Log lines are written while this is held; dropping it writes what is still waiting.
+/// Log lines are written as long as this exists. Dropping it writes the lines that still wait.
 #[must_use = "dropping it ends the log"]
 #[derive(Debug)]
 pub struct Logging {
     _writer: WorkerGuard,
 }
 
-/// Sends log lines to stderr, by a thread of their own: a reader that does not read, such as a log service that hangs,
-/// costs lines and stops nobody. `filter` is a `tracing` filter such as `debug` or `info,primacy_node=debug`; none takes
+/// Writes log lines to stderr in a separate thread. If the reader of stderr hangs, lines are lost, but no
+/// task has to wait. `filter` is a `tracing` filter such as `debug` or `info,primacy_node=debug`. `None` uses
 /// `PRIMACY_LOG` from the environment, or else `info`.
 ///
 /// # Errors
-/// When the filter is not valid, or logging was set up already.
+/// If the filter is invalid, or logging was set up already.
 pub fn init_logging(format: LogFormat, filter: Option<&str>) -> Result<Logging, LogError> {
     let asked = filter.map(str::to_owned).or_else(|| std::env::var("PRIMACY_LOG").ok());
     let filter = match asked {
@@ -63,7 +63,7 @@ pub fn init_logging(format: LogFormat, filter: Option<&str>) -> Result<Logging, 
 
 const SECONDS: [f64; 13] = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 30.0];
 
-/// The metrics of this process, recorded from the first call on. None when another recorder is installed.
+/// The metrics of this process, recorded from the first call on; `None` if another recorder is installed.
 pub(crate) fn metrics() -> Option<PrometheusHandle> {
     static HANDLE: OnceLock<Option<PrometheusHandle>> = OnceLock::new();
     HANDLE
@@ -87,7 +87,16 @@ fn describe() {
     describe_gauge!("primacy_node_ready", "1 while this node knows a leader and has caught up.");
     describe_gauge!("primacy_revision", "Log index of the last applied change.");
     describe_gauge!("primacy_groups", "Groups by state, as this node knows them.");
+    describe_gauge!(
+        "primacy_member_refuses_writes",
+        "1 while a member refuses writes, or would refuse them as the primary."
+    );
+    describe_gauge!("primacy_member_refuses_nodes", "How many nodes a member refuses although it runs.");
     describe_gauge!("primacy_watchers", "Open Watch streams.");
+    describe_counter!(
+        "primacy_connections_refused_total",
+        "Connections refused by a port that has too many."
+    );
     describe_counter!("primacy_events_total", "Committed events, counted by the leader.");
     describe_counter!("primacy_transitions_total", "Finished transitions, counted by the leader.");
     describe_counter!(
@@ -106,10 +115,7 @@ fn describe() {
         Unit::Seconds,
         "From proposing to having applied a command."
     );
-    describe_gauge!(
-        "primacy_witness_attached",
-        "1 while the witness of this node holds the primary's door open."
-    );
+    describe_gauge!("primacy_witness_attached", "1 while the primary streams to the witness of this node.");
     describe_gauge!("primacy_witness_tail_bytes", Unit::Bytes, "How much of the stream the witness keeps.");
     describe_gauge!(
         "primacy_holder_covers",
@@ -126,15 +132,43 @@ fn describe() {
     describe_counter!("primacy_gate_accepted_total", "Connections that a gate let through.");
     describe_counter!("primacy_gate_refused_total", "Connections that a gate refused.");
     describe_counter!("primacy_gate_unreachable_total", "Connections whose target could not be reached.");
-    describe_counter!("primacy_gate_cut_total", "Connections that a gate cut because its door closed.");
+    describe_counter!("primacy_gate_cut_total", "Connections closed because the primary changed.");
     describe_counter!("primacy_gate_sent_bytes_total", Unit::Bytes, "Bytes towards the primary.");
     describe_counter!("primacy_gate_received_bytes_total", Unit::Bytes, "Bytes towards clients.");
     describe_counter!("primacy_gate_barriers_total", "How often a primary was asked for its offset.");
     describe_counter!("primacy_gate_barriers_failed_total", "How often it did not say.");
-    describe_counter!("primacy_requests_total", "Requests by method and result.");
+    describe_mirrors();
 }
 
-/// Keeps the recorder's memory bounded when nobody scrapes it.
+fn describe_mirrors() {
+    describe_gauge!("primacy_mirror_running", "1 while the mirror runs.");
+    describe_gauge!("primacy_mirror_mode", "1 for the kind of work that the mirror does.");
+    describe_gauge!("primacy_mirror_done_ratio", "How much of the copy is done, from 0 to 1.");
+    describe_gauge!("primacy_mirror_bytes_per_second", "Bytes that the mirror copies a second.");
+    describe_gauge!("primacy_mirror_lag_records", "Records that the standby lacks.");
+    describe_gauge!("primacy_mirror_lag_bytes", Unit::Bytes, "Bytes that the standby lacks, as estimated.");
+    describe_gauge!("primacy_mirror_lag_seconds", Unit::Seconds, "How long the standby has lacked them.");
+    describe_gauge!("primacy_mirror_sample_age_seconds", Unit::Seconds, "How old the lag is.");
+    describe_gauge!(
+        "primacy_mirror_source_unreachable_seconds",
+        Unit::Seconds,
+        "How long the active cluster has not answered."
+    );
+    describe_gauge!(
+        "primacy_mirror_target_unreachable_seconds",
+        Unit::Seconds,
+        "How long the standby has not answered."
+    );
+    describe_gauge!("primacy_mirror_unaligned_topics", "Topics that are not copied.");
+    describe_gauge!("primacy_mirror_translated_topics", "Topics whose consumer offsets are translated.");
+    describe_gauge!("primacy_mirror_partition_lag_records", "Records that a partition of the standby lacks.");
+    describe_gauge!(
+        "primacy_mirror_group_behind_records",
+        "Records that a consumer group would read again on the standby."
+    );
+}
+
+/// Keeps the recorder's memory bounded even if no scraper reads the metrics.
 pub(crate) async fn upkeep() {
     let Some(handle) = metrics() else { return };
     loop {

@@ -1,4 +1,4 @@
-//! Three nodes at three sites in this process, and a group of three real servers.
+//! Three nodes at three sites in this process, and a group of three real Redis servers.
 
 use futures::StreamExt;
 use primacy_core::{GroupName, MemberName};
@@ -41,7 +41,7 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) async fn start() -> Deployment {
-        // For as long as this process runs; another test may have done it already.
+        // Stays as long as this process runs. Another test may have started it already.
         let logging = primacy_node::telemetry::init_logging(primacy_node::telemetry::LogFormat::Text, None);
         std::mem::forget(logging);
         let dir = tempfile::tempdir().unwrap();
@@ -102,7 +102,7 @@ impl Deployment {
         DirectoryClient::new(self.channel(n).await)
     }
 
-    /// Asks for a lease of node 2, under an epoch that may be to come.
+    /// Requests a lease for node 2, under an epoch that may not be committed yet.
     pub(crate) async fn renew(&self, epoch: u64, wait: Duration) -> Vec<v1::LeaseGrant> {
         let ask = v1::LeaseAsk { group: GROUP.into(), epoch, witness: false, ..v1::LeaseAsk::default() };
         let request = v1::RenewRequest { node_id: 2, asks: vec![ask], wait_us: wait.as_micros() as u64 };
@@ -131,7 +131,7 @@ impl Deployment {
             dry_run,
             requested_by: "test".into(),
         };
-        // A follower takes it as well.
+        // Sent to a follower, which forwards it.
         self.admin(1).await.apply_groups(request).await.map(tonic::Response::into_inner)
     }
 
@@ -243,7 +243,7 @@ impl Deployment {
         }
     }
 
-    /// One GET; code and body.
+    /// Sends one GET and returns code and body.
     pub(crate) async fn http(&self, n: usize, path: &str) -> (u16, String) {
         let address = &self.live(n).http;
         let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
@@ -305,7 +305,7 @@ pub(crate) fn consistency_of(answer: &v1::Primary) -> v1::Consistency {
     answer.consistency()
 }
 
-/// What a watcher saw.
+/// What a watch has received.
 #[derive(Default)]
 pub(crate) struct Watched {
     pub(crate) revisions: Vec<u64>,
@@ -324,7 +324,7 @@ pub(crate) async fn watch_from(d: &Deployment, revision: u64) -> Watch {
 }
 
 impl Watch {
-    /// Reads until the primary of that epoch was announced.
+    /// Reads until the stream announces the primary of that epoch.
     pub(crate) async fn until(&mut self, epoch: u64, within: Duration) -> Watched {
         let reading = async {
             while let Some(response) = self.stream.next().await {

@@ -1,25 +1,29 @@
-//! Opening a connection and introducing ourselves, and naming what went wrong so that an operator knows what to do.
+//! Opens a connection and logs in. Each error names what went wrong, so that an operator knows what to do.
 
 use super::record::{Ending, Recording};
 use crate::{Access, reply};
-use primacy_core::Address;
 use primacy_core::view::ConnectFailure;
+use primacy_core::{AccessFailure, Address};
 use primacy_runtime::{Inbox, Unsent};
-use redis::{ErrorKind, RedisError, Value};
+use redis::{RedisError, Value};
 use rustls_pki_types::ServerName;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 
-/// An order that was given up must open nothing later, and a witness that was taken away must not count again.
+/// Bytes that are still unsent when a connection is closed are discarded: an action that was given up must
+/// not run later, and a witness that was closed must not count again.
 const UNSENT: Unsent = Unsent::Forgotten;
+/// The answers to a [`greeting`] are a few short lines.
+const GREETED_MAX_BYTES: usize = 4096;
 
 /// Why there is no usable connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DialError {
-    /// Nobody listens.
+    /// No server listens at the address.
     Refused,
     /// No answer, or no route.
     Unreachable(String),
@@ -31,11 +35,13 @@ pub(crate) enum DialError {
     NoPassword,
     /// The server does not accept the password.
     WrongPassword(String),
-    /// The user may not do what every connection does.
+    /// The user lacks a right that every connection needs.
     NoPermission(String),
-    /// The server turned the connection away for now: too many clients, protected mode.
+    /// The server has reached its `maxclients`.
+    TooManyClients(String),
+    /// The server accepts no clients from other hosts: protected mode.
     TurnedAway(String),
-    /// What answers is not Redis.
+    /// The server does not speak the protocol of Redis.
     NotRedis(String),
 }
 
@@ -49,8 +55,24 @@ impl DialError {
             | DialError::NoPassword
             | DialError::WrongPassword(_)
             | DialError::NoPermission(_)
+            | DialError::TooManyClients(_)
             | DialError::TurnedAway(_)
             | DialError::NotRedis(_) => ConnectFailure::Protocol,
+        }
+    }
+
+    /// Which access rule refuses this node, if the server runs and refuses it.
+    pub(crate) fn access(&self) -> Option<AccessFailure> {
+        match self {
+            DialError::Tls(_) => Some(AccessFailure::Tls),
+            DialError::NoPassword | DialError::WrongPassword(_) => Some(AccessFailure::Login),
+            DialError::NoPermission(_) => Some(AccessFailure::Permission),
+            DialError::TooManyClients(_) => Some(AccessFailure::TooManyClients),
+            DialError::TurnedAway(_) => Some(AccessFailure::ProtectedMode),
+            DialError::Refused
+            | DialError::Unreachable(_)
+            | DialError::NameUnknown(_)
+            | DialError::NotRedis(_) => None,
         }
     }
 
@@ -60,6 +82,7 @@ impl DialError {
             DialError::Refused
             | DialError::Unreachable(_)
             | DialError::NameUnknown(_)
+            | DialError::TooManyClients(_)
             | DialError::TurnedAway(_) => false,
             DialError::Tls(_)
             | DialError::NoPassword
@@ -86,9 +109,8 @@ impl DialError {
                  password_file in node.toml"
             }
             DialError::NoPermission(_) => "give the user the rights that `primacy redis-conf` prints",
-            DialError::TurnedAway(_) => {
-                "raise maxclients, or bind the server to an address that nodes may reach"
-            }
+            DialError::TooManyClients(_) => "raise maxclients, or close clients there",
+            DialError::TurnedAway(_) => "give the user default a password, or set protected-mode no",
             DialError::NotRedis(_) => "correct the address: it must be that of a Redis or Valkey server",
         }
     }
@@ -104,13 +126,15 @@ impl fmt::Display for DialError {
             DialError::NoPassword => f.write_str("it needs a password and none is configured"),
             DialError::WrongPassword(line) => write!(f, "it does not accept our user and password: {line}"),
             DialError::NoPermission(line) => write!(f, "our user lacks a right: {line}"),
-            DialError::TurnedAway(line) => write!(f, "it turns us away: {line}"),
+            DialError::TooManyClients(line) | DialError::TurnedAway(line) => {
+                write!(f, "it refuses this connection: {line}")
+            }
             DialError::NotRedis(why) => write!(f, "it does not answer as Redis does: {why}"),
         }
     }
 }
 
-/// The raw stream with TLS where the address asks for it.
+/// Connects, with TLS where the address asks for it.
 pub(super) async fn open_stream(
     address: &Address,
     access: &Access,
@@ -129,7 +153,8 @@ pub(super) async fn open_stream(
         ));
     };
     let name = ServerName::try_from(address.host.clone()).map_err(|e| DialError::Tls(e.to_string()))?;
-    // A plain server takes the handshake for the beginning of a command and waits for the rest, like a frozen one.
+    // A server without TLS takes the handshake for the beginning of a command, and waits for the rest. That
+    // looks like a frozen server.
     let handshake = TlsConnector::from(config.clone()).connect(name, recording);
     let Ok(stream) = primacy_runtime::timeout(within * 9 / 10, handshake).await else {
         return Err(DialError::Unreachable(
@@ -139,7 +164,7 @@ pub(super) async fn open_stream(
     stream.map(|s| Box::new(s) as _).map_err(|e| DialError::Tls(describe_tls(&e)))
 }
 
-/// [`open_stream`] for an address without TLS, and the inbox where there is one.
+/// [`open_stream`] for an address without TLS. Also returns the inbox, where there is one.
 pub(super) async fn open_plain(
     address: &Address,
     ending: &Arc<Ending>,
@@ -170,7 +195,7 @@ fn describe_tls(error: &io::Error) -> String {
     }
 }
 
-/// The first commands of each connection: who we are, and whether anybody answers.
+/// The first commands of each connection: login, name, and a PING.
 pub(crate) fn greeting(access: &Access, name: &str) -> redis::Pipeline {
     let mut pipeline = redis::pipe();
     if let Some(auth) = auth(access) {
@@ -181,8 +206,8 @@ pub(crate) fn greeting(access: &Access, name: &str) -> redis::Pipeline {
     pipeline
 }
 
-/// What a replica says that wants a full copy, one command each. With `capa eof` it goes over the connection alone,
-/// and ends with it.
+/// The commands with which a replica requests a full copy. With `capa eof` the server can send the copy
+/// without writing a file first, and stops when the connection closes.
 pub(super) fn replica_greeting(access: &Access) -> Vec<Vec<u8>> {
     let mut commands = vec![redis::cmd("REPLCONF").arg("capa").arg("eof").get_packed_command()];
     commands.push(redis::cmd("PSYNC").arg("?").arg("-1").get_packed_command());
@@ -202,7 +227,7 @@ fn auth(access: &Access) -> Option<redis::Cmd> {
     Some(auth)
 }
 
-/// Judges the answers to the [`greeting`].
+/// Checks the answers to the [`greeting`].
 pub(crate) fn accept_greeting(replies: &[Value]) -> Result<(), DialError> {
     for refused in replies.iter().filter_map(reply::refusal) {
         match refused.code.as_str() {
@@ -211,12 +236,13 @@ pub(crate) fn accept_greeting(replies: &[Value]) -> Result<(), DialError> {
             "NOPERM" => return Err(DialError::NoPermission(refused.line)),
             "DENIED" => return Err(DialError::TurnedAway(refused.line)),
             _ if refused.line.contains("max number of clients") => {
-                return Err(DialError::TurnedAway(refused.line));
+                return Err(DialError::TooManyClients(refused.line));
             }
             _ if refused.line.contains("without any password configured") => {
                 return Err(DialError::WrongPassword(refused.line));
             }
-            // Busy with a script, loading, without its primary: a server, and it answers.
+            // Such as busy with a script, loading, or without its primary: it is a Redis server, and it
+            // answers.
             _ => {}
         }
     }
@@ -225,13 +251,60 @@ pub(crate) fn accept_greeting(replies: &[Value]) -> Result<(), DialError> {
     if alive { Ok(()) } else { Err(DialError::NotRedis(format!("PING is answered by {last:?}"))) }
 }
 
-/// Names an error of the first exchange.
-pub(super) fn of_greeting(error: &RedisError) -> DialError {
+/// Sends the greeting on a new connection and waits for the answers.
+///
+/// This function reads them, not the client library. A server with too many clients says so in one line and
+/// closes the connection, and the library would report only the close.
+/// connection, and the library would tell of the end alone.
+pub(super) async fn greet(
+    stream: &mut dyn primacy_runtime::Stream,
+    access: &Access,
+    name: &str,
+) -> Result<(), DialError> {
+    let hello = greeting(access, name);
+    // A server that has closed the connection may have sent the reason first.
+    let sent = match stream.write_all(&hello.get_packed_pipeline()).await {
+        Ok(()) => stream.flush().await,
+        failed => failed,
+    };
+    let mut bytes = Vec::new();
+    let mut ended = None;
+    while ended.is_none() && whole_lines(&bytes).count() < hello.len() && bytes.len() < GREETED_MAX_BYTES {
+        ended = match stream.read_buf(&mut bytes).await {
+            Ok(0) => Some(io::Error::from(io::ErrorKind::UnexpectedEof)),
+            Ok(_) => None,
+            Err(error) => Some(error),
+        };
+    }
+    let parse = |line| redis::parse_redis_value(line).map_err(|e| DialError::NotRedis(e.to_string()));
+    let replies = whole_lines(&bytes).take(hello.len()).map(parse).collect::<Result<Vec<Value>, _>>()?;
+    let refused = accept_greeting(&replies);
+    match ended.or(sent.err()) {
+        Some(error) if replies.len() < hello.len() => match refused {
+            Err(known) if known.access().is_some() => Err(known),
+            Ok(()) | Err(_) => Err(of_greeting(&error)),
+        },
+        Some(_) | None => refused,
+    }
+}
+
+fn whole_lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"))
+}
+
+/// Maps an error during the greeting.
+fn of_greeting(error: &io::Error) -> DialError {
     match error.kind() {
-        ErrorKind::Parse | ErrorKind::UnexpectedReturnType => DialError::NotRedis(error.to_string()),
-        _ if error.is_connection_dropped() => DialError::NotRedis(
-            "it closed the connection instead of answering; does it speak TLS there (rediss://)?".into(),
-        ),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
+            DialError::NotRedis(
+                "it closed the connection instead of answering; does it speak TLS there (rediss://)?".into(),
+            )
+        }
         _ => DialError::Unreachable(error.to_string()),
     }
+}
+
+/// Maps an error of the client library during its setup.
+pub(super) fn of_library(error: &RedisError) -> DialError {
+    DialError::Unreachable(error.to_string())
 }

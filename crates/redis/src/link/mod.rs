@@ -1,10 +1,12 @@
-//! The control connection to a member: one, warm, shared by the prober and the hand.
+//! The control connection to a member. There is one, it stays open, and the prober and the actions share it.
 //!
-//! The problem: a failover in milliseconds has no time to connect, log in and look around, and whoever connects anew
-//! for each action cannot tell a dead server from a slow one. The idea: a [`Link`] holds the present session; the
-//! prober keeps it open, actions go over it.
+//! The problem: a failover in milliseconds has no time to connect and log in. And a node that connects anew
+//! for each action cannot tell a dead server from a slow one. The idea: a [`Link`] holds the present session.
+//! The prober keeps it open, and actions use it.
 //!
-//! Our connections are named `primacy-...`, so that an eviction of clients spares them.
+//! The names of Primacy's connections begin with `primacy-`, so that they are not closed with the clients of
+//! an old primary. The name of a control connection ends with the store id of its node, so that a second
+//! cluster notices that another one controls the server.
 
 mod dial;
 mod record;
@@ -17,37 +19,77 @@ pub(crate) use record::Recording;
 pub(crate) use session::{AskError, Quiet, Resync, Session};
 
 use crate::Access;
+use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{Address, GroupName, MemberName};
 use primacy_runtime::{Inbox, Stream};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Names of connections that are ours begin with this.
+/// The names of Primacy's connections begin with this.
 pub(crate) const NAME_PREFIX: &str = "primacy-";
 const NAME_CONTROL: &str = "primacy-control";
+/// A node sends several commands a second. After this many seconds without one, the node is gone.
+const CONTROLLER_SILENT_S: u64 = 10;
 const NAME_QUIET: &str = "primacy-quiet";
+
+/// A node that controls a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Controller {
+    /// The store id of its data directory.
+    pub store_id: u64,
+    /// The address that it connects from.
+    pub address: String,
+}
+
+impl Controller {
+    /// Parses a line of `CLIENT LIST`. A silent connection belongs to a node that is gone, and gives none.
+    pub(crate) fn read(line: &str) -> Option<Self> {
+        let value = |key: &str| line.split(' ').find_map(|part| part.strip_prefix(key));
+        let id = value("name=")?.strip_prefix(NAME_CONTROL)?.strip_prefix('@')?;
+        let idle_s: u64 = value("idle=")?.parse().ok()?;
+        let store_id = u64::from_str_radix(id, 16).ok().filter(|_| idle_s < CONTROLLER_SILENT_S)?;
+        Some(Controller { store_id, address: value("addr=")?.to_owned() })
+    }
+}
+
+/// Opens a session. If the server refuses the password, tries the other one.
+pub(crate) async fn log_in(
+    address: &Address,
+    access: &Access,
+    name: &str,
+    within: Duration,
+) -> Result<Session, DialError> {
+    match Session::open(address, access, name, within).await {
+        Err(DialError::WrongPassword(_)) if access.turn_to_other_password() => {
+            Session::open(address, access, name, within).await
+        }
+        opened => opened,
+    }
+}
 
 /// The control connection to one member.
 #[derive(Debug)]
 pub struct Link {
     address: Address,
     access: Access,
+    store_id: StoreId,
     session: Mutex<Option<Arc<Session>>>,
-    /// Held while a session is being opened, so that there is one attempt at a time.
+    /// Locked while a session is being opened, so that there is one attempt at a time.
     opening: tokio::sync::Mutex<()>,
-    /// Held while an action is checked and put in the queue.
+    /// Locked while an action is checked and put into the send queue.
     turn: Mutex<()>,
     installed: Notify,
 }
 
 impl Link {
-    fn new(address: Address, access: Access) -> Self {
+    fn new(address: Address, access: Access, store_id: StoreId) -> Self {
         Link {
             address,
             access,
+            store_id,
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             turn: Mutex::default(),
@@ -55,7 +97,7 @@ impl Link {
         }
     }
 
-    /// Where the member is.
+    /// The member's address.
     pub fn address(&self) -> &Address {
         &self.address
     }
@@ -64,9 +106,9 @@ impl Link {
         &self.access
     }
 
-    /// Nobody else's action is checked or put in the queue meanwhile.
+    /// While the guard lives, no other action on this member is checked or put into the send queue.
     pub(crate) fn turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner)
+        self.turn.lock()
     }
 
     /// The present session, while its connection is open.
@@ -74,7 +116,7 @@ impl Link {
         self.held().as_ref().filter(|s| s.ended().is_none()).cloned()
     }
 
-    /// The present session, or a new one. What comes back was open a moment ago.
+    /// The present session, or a new one. The returned session was open a moment ago.
     pub(crate) async fn session(&self, within: Duration) -> Result<Arc<Session>, DialError> {
         if let Some(session) = self.live() {
             return Ok(session);
@@ -90,12 +132,12 @@ impl Link {
         primacy_runtime::timeout(within, opening).await.unwrap_or_else(|_| Err(late()))
     }
 
-    /// A new session in place of the present one, which stays until the new one has answered.
+    /// Opens a new session in place of the present one. The present one stays until the new one has answered.
     pub(crate) async fn reopen(&self, within: Duration) -> Result<Arc<Session>, DialError> {
         let before = self.live();
         let _one_at_a_time = self.opening.lock().await;
         match (self.live(), before) {
-            // Somebody else opened one while we waited.
+            // Another caller opened a session meanwhile.
             (Some(now), None) => Ok(now),
             (Some(now), Some(before)) if !Arc::ptr_eq(&now, &before) => Ok(now),
             _ => self.open_and_install(within).await,
@@ -103,23 +145,27 @@ impl Link {
     }
 
     async fn open_and_install(&self, within: Duration) -> Result<Arc<Session>, DialError> {
-        let session = Arc::new(Session::open(&self.address, &self.access, NAME_CONTROL, within).await?);
+        let name = match self.store_id.get() {
+            Some(id) => format!("{NAME_CONTROL}@{id:016x}"),
+            None => NAME_CONTROL.to_owned(),
+        };
+        let session = Arc::new(log_in(&self.address, &self.access, &name, within).await?);
         *self.held() = Some(session.clone());
         self.installed.notify_one();
         Ok(session)
     }
 
-    /// Waits until somebody has opened a session.
+    /// Waits until a caller has opened a session.
     pub(crate) async fn wait_installed(&self) {
         self.installed.notified().await;
     }
 
-    /// A connection beside the session that is only there to see how it ends.
+    /// Opens a second connection that only shows how it ends.
     pub(crate) fn open_quiet(&self, within: Duration) -> Quiet {
         Quiet::open(self.address.clone(), self.access.clone(), NAME_QUIET, within)
     }
 
-    /// A connection beside the session whose bytes the caller reads and writes: nothing was said on it yet.
+    /// Opens a second connection whose bytes the caller reads and writes. Nothing has been sent on it.
     pub(crate) async fn open_raw(&self, within: Duration) -> Result<Raw, DialError> {
         let ending = Arc::new(Ending::of_reader());
         let (stream, inbox) = if self.address.tls {
@@ -131,44 +177,52 @@ impl Link {
     }
 
     fn held(&self) -> MutexGuard<'_, Option<Arc<Session>>> {
-        self.session.lock().unwrap_or_else(PoisonError::into_inner)
+        self.session.lock()
     }
 }
 
-/// A connection on which nothing was said yet.
+/// A connection on which nothing has been sent.
 pub(crate) struct Raw {
     pub(crate) stream: Box<dyn Stream>,
-    /// Where the bytes lie in the kernel as they are in the stream: without TLS.
+    /// Gives access to the received bytes in the kernel. None with TLS, where they are encrypted.
     pub(crate) inbox: Option<Inbox>,
     pub(crate) ending: Arc<Ending>,
 }
 
 /// Weak: a link lives as long as its prober, or the action that uses it.
 type Registry = BTreeMap<(GroupName, MemberName), Weak<Link>>;
+/// The store id of this node's data directory, once it is known.
+type StoreId = Arc<OnceLock<u64>>;
 type AccessFor = dyn Fn(&GroupName) -> Access + Send + Sync;
 
-/// The links of a node, one a member, shared by probers and the hand. Cheap to clone.
+/// The links of a node, one for each member, shared by probers and actions. Cheap to clone.
 #[derive(Clone)]
 pub struct Links {
     access_for: Arc<AccessFor>,
-    links: Arc<Mutex<Registry>>,
+    store_id: StoreId,
+    registry: Arc<Mutex<Registry>>,
 }
 
 impl Links {
-    /// `access_for` says as whom the members of a group are reached; it is asked once for each link.
+    /// `access_for` returns the access to the members of a group. It is called once for each link.
     pub fn new(access_for: impl Fn(&GroupName) -> Access + Send + Sync + 'static) -> Self {
-        Links { access_for: Arc::new(access_for), links: Arc::default() }
+        Links { access_for: Arc::new(access_for), store_id: Arc::default(), registry: Arc::default() }
     }
 
-    /// The link to a member. A member that has moved to another address gets a new one.
+    /// Shows the store id of this node's data directory on each server that it controls.
+    pub fn show_store(&self, store_id: u64) {
+        self.store_id.get_or_init(|| store_id);
+    }
+
+    /// The link to a member. After a change of its address the member gets a new link.
     pub fn link(&self, group: &GroupName, member: &MemberName, address: &Address) -> Arc<Link> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.registry.lock();
         let key = (group.clone(), member.clone());
         if let Some(link) = links.get(&key).and_then(Weak::upgrade).filter(|l| l.address == *address) {
             return link;
         }
         links.retain(|_, link| link.strong_count() > 0);
-        let link = Arc::new(Link::new(address.clone(), (self.access_for)(group)));
+        let link = Arc::new(Link::new(address.clone(), (self.access_for)(group), self.store_id.clone()));
         links.insert(key, Arc::downgrade(&link));
         link
     }
@@ -177,5 +231,22 @@ impl Links {
 impl fmt::Debug for Links {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Links").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_known_by_the_name_of_its_connection() {
+        let read = |name: &str, idle: u64| {
+            Controller::read(&format!("id=9 addr=10.0.0.1:388 fd=8 name={name} age=70 idle={idle} flags=N"))
+        };
+        let node = Controller { store_id: 0x2a, address: "10.0.0.1:388".to_owned() };
+        assert_eq!(read("primacy-control@000000000000002a", 0), Some(node));
+        assert_eq!(read("primacy-control@000000000000002a", 60), None, "its host is gone");
+        assert_eq!(read("primacy-control", 0), None, "an earlier version does not say");
+        assert_eq!(read("app@2a", 0), None);
     }
 }

@@ -1,8 +1,8 @@
-//! A stream that remembers how it ended.
+//! A stream that records how it ended.
 //!
-//! The problem: the client library above says "closed" for everything, and a dead process, a firewall and a lost
-//! route are different news. The idea: wrap the stream below it. The library always has a read pending, so the end
-//! is seen here the moment the kernel knows it, also on an idle connection.
+//! The problem: the client library reports "closed" for every end, but a dead process, a firewall and a lost
+//! route mean different things. The idea: wrap the stream that the library uses. The library always has a
+//! read pending, so the wrapper sees the end as soon as the kernel does, also on an idle connection.
 
 use futures::future::BoxFuture;
 use primacy_core::view::LinkEnd;
@@ -13,12 +13,13 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
-/// How a connection ended, once it has.
+/// How a connection ended, once it has ended.
 #[derive(Debug, Default)]
 pub(crate) struct Ending {
     end: OnceLock<LinkEnd>,
     told: Notify,
-    /// What arrived before a failed write is still wanted: it is left to the reader, who then finds the end.
+    /// Whether bytes that arrived before a failed write are still wanted. Then the reader reads them and
+    /// finds the end.
     reads_on: bool,
 }
 
@@ -28,19 +29,19 @@ impl Ending {
         Ending { reads_on: true, ..Self::default() }
     }
 
-    /// How it ended; none while it is open.
+    /// How the connection ended; none while it is open.
     pub(crate) fn get(&self) -> Option<LinkEnd> {
         self.end.get().copied()
     }
 
-    /// The first end that is recorded stays.
+    /// Records the end. Later calls change nothing.
     pub(crate) fn record(&self, end: LinkEnd) {
         if self.end.set(end).is_ok() {
             self.told.notify_waiters();
         }
     }
 
-    /// Waits for the end. To be kept: the prober waits for it all the time.
+    /// A future that waits for the end. The prober keeps it for as long as it watches the connection.
     pub(crate) fn wait_owned(self: &Arc<Self>) -> BoxFuture<'static, LinkEnd> {
         let ending = self.clone();
         Box::pin(async move { ending.wait().await })
@@ -58,7 +59,7 @@ impl Ending {
     }
 }
 
-/// Passes everything through and records the end.
+/// Passes all bytes through and records the end.
 #[derive(Debug)]
 pub(crate) struct Recording<S> {
     stream: S,
@@ -71,7 +72,7 @@ impl<S> Recording<S> {
     }
 }
 
-/// Whoever drops the stream before it ended gave it up.
+/// A stream that is dropped while it is open was given up.
 impl<S> Drop for Recording<S> {
     fn drop(&mut self) {
         self.ending.record(LinkEnd::Unanswered);
@@ -99,14 +100,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Recording<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Recording<S> {
-    /// A write fails on a connection that the peer closed as well as on one that was reset. What it was, the read
-    /// side knows: the kernel keeps an EOF that came first.
+    /// Finds out why a write failed: a write fails both on a connection that the peer closed and on one that
+    /// was reset. The read side tells them apart, because the kernel keeps an EOF that came first.
     fn ask_the_read_side(&mut self, cx: &mut Context<'_>) {
         let mut bytes = [0; 256];
         loop {
             let mut buffer = ReadBuf::new(&mut bytes);
             match Pin::new(&mut self.stream).poll_read(cx, &mut buffer) {
-                // Answers that still lie there are of no use: nothing can be sent any more.
+                // Unread answers are useless: nothing more can be sent.
                 Poll::Ready(Ok(())) if !buffer.filled().is_empty() => {}
                 Poll::Ready(Ok(())) => return self.ending.record(LinkEnd::Eof),
                 Poll::Ready(Err(_)) | Poll::Pending => return self.ending.record(LinkEnd::Reset),
@@ -122,7 +123,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Recording<S> {
             if !self.ending.reads_on {
                 self.ask_the_read_side(cx);
             } else if error.kind() == io::ErrorKind::ConnectionReset {
-                // The kernel says so once, and EOF to whoever reads after that; a reset after an EOF is another error.
+                // The kernel reports a reset once, and EOF to later reads. A reset after an EOF has another
+                // error code.
                 self.ending.record(LinkEnd::Reset);
             }
         }
@@ -145,7 +147,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
-    async fn a_closed_peer_is_an_eof() {
+    async fn a_peer_that_closes_gives_an_eof() {
         let (ours, theirs) = tokio::io::duplex(64);
         let ending = Arc::new(Ending::default());
         let mut recording = Recording::new(ours, ending.clone());
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_write_leaves_what_arrived_to_the_reader() {
+    async fn after_a_failed_write_the_reader_still_gets_what_arrived() {
         let (ours, mut theirs) = tokio::io::duplex(64);
         let ending = Arc::new(Ending::of_reader());
         let mut recording = Recording::new(ours, ending.clone());
@@ -171,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_is_dropped_was_given_up() {
+    async fn a_dropped_stream_ends_unanswered() {
         let (ours, _theirs) = tokio::io::duplex(64);
         let ending = Arc::new(Ending::default());
         drop(Recording::new(ours, ending.clone()));

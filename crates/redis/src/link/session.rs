@@ -1,4 +1,4 @@
-//! One established connection, and the quiet one beside it.
+//! One established connection, and the quiet connection beside it.
 
 use super::dial::{self, DialError};
 use super::record::Ending;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// A connection that was greeted and answered. Requests of several callers share it.
+/// A connection whose greeting was answered. Several callers share it.
 #[derive(Debug)]
 pub(crate) struct Session {
     connection: MultiplexedConnection,
@@ -21,7 +21,7 @@ pub(crate) struct Session {
     driver: Task<()>,
 }
 
-/// Why a request has no answer. Whether it was carried out is unknown.
+/// Why a request has no answer. It is unknown whether the server executed it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AskError {
     #[error("no answer in time")]
@@ -51,25 +51,24 @@ impl Session {
         within: Duration,
     ) -> Result<Self, DialError> {
         let ending = Arc::new(Ending::default());
-        let stream = dial::open_stream(address, access, &ending, within).await?;
-        // Time limits are ours, on the seam's clock; the library sends nothing of its own.
+        let mut stream = dial::open_stream(address, access, &ending, within).await?;
+        dial::greet(&mut *stream, access, name).await?;
+        // Timeouts are set by the callers, with the clock of `primacy_runtime`. The library sends nothing by
+        // itself.
         let config = AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
         let settings = RedisConnectionInfo::default().set_skip_set_lib_name();
         let (connection, driver) = MultiplexedConnection::new_with_config(&settings, stream, config)
             .await
-            .map_err(|e| dial::of_greeting(&e))?;
-        let session = Session { connection, ending, driver: primacy_runtime::spawn(driver) };
-        let replies = session.send(&dial::greeting(access, name)).await.map_err(|e| dial::of_greeting(&e))?;
-        dial::accept_greeting(&replies)?;
-        Ok(session)
+            .map_err(|e| dial::of_library(&e))?;
+        Ok(Session { connection, ending, driver: primacy_runtime::spawn(driver) })
     }
 
-    /// Sends the commands in one write and waits for all answers; refusals are among them.
+    /// Sends the commands in one write and waits for all answers, refusals included.
     pub(crate) async fn ask(&self, pipeline: &redis::Pipeline) -> Result<Vec<Value>, AskError> {
         self.send(pipeline).await.map_err(|e| AskError::Ended(e.to_string()))
     }
 
-    /// [`Session::ask`] until `deadline`. What was not written by then never is.
+    /// [`Session::ask`] until `deadline`. Commands that were not written by then are never sent.
     pub(crate) async fn ask_until(
         &self,
         pipeline: &redis::Pipeline,
@@ -84,7 +83,7 @@ impl Session {
         connection.send_packed_commands(pipeline, 0, pipeline.len()).await
     }
 
-    /// How it ended; none while it is open.
+    /// How the session ended; none while it is open.
     pub(crate) fn ended(&self) -> Option<LinkEnd> {
         self.ending.get()
     }
@@ -94,19 +93,19 @@ impl Session {
         self.ending.wait_owned()
     }
 
-    /// Gives it up: what still lies in our buffers is not sent.
+    /// Gives the session up: bytes in this process's buffers are not sent.
     pub(crate) fn abandon(&self) {
         self.driver.abort();
     }
 }
 
-/// A connection that has asked for a full resync. Dropping it hangs up.
+/// A connection on which a full resync was requested. Dropping it closes the connection.
 pub(crate) struct Resync {
     stream: Box<dyn primacy_runtime::Stream>,
 }
 
 impl Resync {
-    /// Connects and asks.
+    /// Connects and requests the resync.
     pub(crate) async fn ask(address: &Address, access: &Access, within: Duration) -> Result<Self, DialError> {
         let asking = async {
             let ending = Arc::new(Ending::default());
@@ -116,7 +115,7 @@ impl Resync {
             while let Some(command) = commands.next() {
                 resync.stream.write_all(&command).await.map_err(unreachable)?;
                 resync.stream.flush().await.map_err(unreachable)?;
-                // One after the other: PSYNC is refused while answers to other commands wait to be sent.
+                // One command at a time: the server refuses PSYNC while it has other answers to send.
                 if commands.peek().is_some() {
                     resync.line().await.map_err(unreachable)?;
                 }
@@ -127,7 +126,8 @@ impl Resync {
         primacy_runtime::timeout(within, asking).await.unwrap_or_else(|_| Err(late()))
     }
 
-    /// The next line that is not empty: empty ones keep a replica's connection alive while it waits.
+    /// The next line that is not empty. A server sends empty lines to keep a waiting replica's connection
+    /// alive.
     pub(crate) async fn line(&mut self) -> std::io::Result<String> {
         let mut line = Vec::new();
         loop {
@@ -140,14 +140,14 @@ impl Resync {
     }
 }
 
-/// A connection on which nothing is ever sent once it is introduced.
+/// A connection on which nothing is sent after the greeting.
 ///
-/// The kernel of a killed process resets every connection with unread requests and closes the others by EOF. Probes
-/// are often unread at that moment, always when the process was frozen before; here nothing is, so that its end says
-/// EOF whenever that is the truth.
+/// When a process is killed, the kernel resets every connection with unread requests, and closes the others
+/// with an EOF. Probes are often unread at that moment, and always if the process was frozen before. This
+/// connection has no unread requests, so it ends with an EOF if the process died.
 ///
-/// It is nobody's where we have a user of our own: leaders close what is logged in as that one, and such an end must
-/// not look like a death.
+/// Where Primacy has a user of its own, this connection does not log in. Leaders close the connections of
+/// that user, and such an end must not look like a death.
 #[derive(Debug)]
 pub(crate) struct Quiet {
     ending: Arc<Ending>,
@@ -155,14 +155,14 @@ pub(crate) struct Quiet {
 }
 
 impl Quiet {
-    /// Connects in the background; a failure ends it.
+    /// Connects in the background; a failure to connect ends the connection.
     pub(crate) fn open(address: Address, access: Access, name: &'static str, within: Duration) -> Self {
         let ending = Arc::new(Ending::default());
         let recorded = ending.clone();
         let reader = primacy_runtime::spawn(async move {
-            // The answers are of no interest: logged in or not, it ends when the process does.
-            let nobody = Access { username: None, password: None, tls: access.tls.clone() };
-            let user = if access.own_user().is_some() { &nobody } else { &access };
+            // The answers do not matter: the connection ends with the process, logged in or not.
+            let anonymous = Access { username: None, password: None, tls: access.tls.clone() };
+            let user = if access.own_user().is_some() { &anonymous } else { &access };
             let hello = dial::greeting(user, name).get_packed_pipeline();
             match dial::open_stream(&address, &access, &recorded, within).await {
                 Ok(mut stream) => {
@@ -177,7 +177,7 @@ impl Quiet {
         Quiet { ending, _reader: reader }
     }
 
-    /// How it ended; none while it is open.
+    /// How the connection ended; none while it is open.
     pub(crate) fn ended(&self) -> Option<LinkEnd> {
         self.ending.get()
     }

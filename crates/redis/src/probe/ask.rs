@@ -1,20 +1,29 @@
-//! The questions of a probe and what becomes of the answers.
+//! The questions of a probe, and how the answers are read.
 //!
-//! Each probe asks what changes: whether it is loading (`PING`), `INFO replication`, `min-replicas-*`. What is
-//! fixed for the life of a process, or only counts things, is asked first on a connection and then once a second.
-//! One section an `INFO`: several in one are understood from Redis 7.0 on.
+//! Each probe asks for what changes: whether the server is loading (`PING`), `INFO replication`, and
+//! `min-replicas-*`. Values that are fixed for the life of a process, and counters, are asked first on a
+//! connection and then once a second. Each `INFO` names one section: only Redis 7.0 and later accept several.
 
+use super::condition;
 use crate::{boot, info, reply};
-use primacy_core::view::{ConnectFailure, MemberStatus};
+use primacy_core::AccessFailure;
+use primacy_core::view::{Condition, ConnectFailure, MemberStatus};
 use redis::{Pipeline, Value};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-/// Where Redis Sentinels tell each other of a server that they watch, by that server.
+/// The channel on which Redis Sentinels find each other. They publish to it on the server that they watch.
 const SENTINELS: &str = "__sentinel__:hello";
 
 static BRIEF: LazyLock<Pipeline> = LazyLock::new(brief);
-static FULL: LazyLock<Pipeline> = LazyLock::new(|| {
+static FULL: LazyLock<Pipeline> = LazyLock::new(full);
+static FULL_AND_MARK: LazyLock<Pipeline> = LazyLock::new(|| {
+    let mut pipeline = full();
+    condition::ask_mark(&mut pipeline);
+    pipeline
+});
+
+fn full() -> Pipeline {
     let mut pipeline = brief();
     pipeline.cmd("INFO").arg("server");
     pipeline.cmd("INFO").arg("clients");
@@ -22,8 +31,9 @@ static FULL: LazyLock<Pipeline> = LazyLock::new(|| {
     pipeline.cmd("CONFIG").arg("GET").arg("repl-timeout");
     pipeline.cmd("CONFIG").arg("GET").arg("timeout");
     pipeline.cmd("PUBSUB").arg("NUMSUB").arg(SENTINELS);
+    condition::ask(&mut pipeline);
     pipeline
-});
+}
 
 fn brief() -> Pipeline {
     let mut pipeline = redis::pipe();
@@ -33,33 +43,55 @@ fn brief() -> Pipeline {
     pipeline
 }
 
-/// The questions: all of them, or those of every time.
-pub(super) fn questions(full: bool) -> &'static Pipeline {
-    if full { &FULL } else { &BRIEF }
+/// How much a probe asks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Only what changes quickly.
+    Brief,
+    /// Everything except the mark in the data, which the server or the user's rights refuse.
+    Full,
+    /// Everything.
+    FullAndMark,
 }
 
-/// What only a full probe learns.
+/// The questions.
+pub(super) fn questions(scope: Scope) -> &'static Pipeline {
+    match scope {
+        Scope::Brief => &BRIEF,
+        Scope::Full => &FULL,
+        Scope::FullAndMark => &FULL_AND_MARK,
+    }
+}
+
+/// The values that only a full probe gets.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known {
     pub(super) server: info::Server,
     pub(super) clients: u64,
     pub(super) keys: u64,
-    pub(super) repl_timeout_s: u64,
-    /// After how long without a command it closes a client's connection; 0 for never.
+    /// Whether a primary closes silent links in time. True for a replica: it gets the shorter `repl-timeout`
+    /// before it accepts writes.
+    pub(super) closes_silent_links: bool,
+    /// Seconds without a command after which the server closes a client's connection; 0 for never.
     pub(super) idle_timeout_s: u64,
     pub(super) sentinels: u64,
+    pub(super) condition: Condition,
+    /// Whether the server refused to return the mark in its data.
+    pub(super) refuses_mark: bool,
 }
 
-/// An answer that is none.
+/// Answers that give no status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unusable {
-    /// Set when it will not pass by itself.
+    /// Set when the failure will not pass by itself.
     pub(super) failure: Option<ConnectFailure>,
-    /// In words.
+    /// Which access rule refuses this node, where that is known.
+    pub(super) access: Option<AccessFailure>,
+    /// The reason, for operators.
     pub(super) detail: String,
 }
 
-/// Reads the answers; `known` is brought up to date by those of a full probe.
+/// Reads the answers. Those of a full probe replace `known`.
 pub(super) fn status(
     replies: &[Value],
     known: &mut Option<Known>,
@@ -68,25 +100,29 @@ pub(super) fn status(
     let [ping, replication, min_replicas, rest @ ..] = replies else {
         return Err(not_redis("answers are missing"));
     };
-    // A server that loads its data refuses PING and answers the rest.
+    // A server that loads its data refuses PING and answers the other commands.
     let loading = reply::refusal(ping).is_some_and(|r| r.code == "LOADING");
     if let Some(refused) = [replication, min_replicas].into_iter().find_map(reply::refusal) {
         return Err(refused_us(&refused));
     }
-    if let [server, clients, keyspace, repl_timeout, idle_timeout, sentinels] = rest {
+    let replication = reply::text(replication).and_then(info::Replication::parse);
+    let replication = replication.ok_or_else(|| not_redis("INFO replication has no role or no history"))?;
+    if let [server, clients, keyspace, repl_timeout, idle_timeout, sentinels, condition @ ..] = rest {
+        let keyspace = reply::text(keyspace).unwrap_or_default();
+        let timeout_s = reply::setting_number(repl_timeout).unwrap_or_default();
         *known = Some(Known {
             server: info::Server::parse(reply::text(server).unwrap_or_default()),
             clients: info::number(reply::text(clients).unwrap_or_default(), "connected_clients"),
-            keys: info::keys(reply::text(keyspace).unwrap_or_default()),
-            repl_timeout_s: reply::setting_number(repl_timeout).unwrap_or_default(),
+            keys: info::of_databases(keyspace, "keys"),
+            closes_silent_links: !replication.is_primary() || (1..=2).contains(&timeout_s),
             idle_timeout_s: reply::setting_number(idle_timeout).unwrap_or_default(),
-            // A user without the right to ask does not see them.
+            // 0 if the user may not ask.
             sentinels: reply::listeners(sentinels).unwrap_or_default(),
+            condition: condition::read(condition, info::of_databases(keyspace, "expires")),
+            refuses_mark: condition::refuses_mark(condition),
         });
     }
     let known = known.as_ref().ok_or_else(|| not_redis("INFO server is missing"))?;
-    let replication = reply::text(replication).and_then(info::Replication::parse);
-    let replication = replication.ok_or_else(|| not_redis("INFO replication has no role or no history"))?;
     let setting = |name: &str| reply::setting_named(min_replicas, name).and_then(|n| n.parse::<u64>().ok());
     let max_lag_s = setting("min-replicas-max-lag");
     let min_replicas =
@@ -102,12 +138,17 @@ pub(super) fn status(
         second_offset_bytes: replication.second_offset_bytes,
         offset_bytes: replication.offset_bytes,
         min_replicas,
-        notices_silence: max_lag_s == Some(1) && (1..=2).contains(&known.repl_timeout_s),
+        notices_silence: max_lag_s == Some(1) && known.closes_silent_links,
         loading,
         keys: known.keys,
         clients: known.clients,
         sentinels: known.sentinels,
         boot: boot::unread(),
+        condition: Condition {
+            syncing: replication.syncing,
+            from_disk: replication.from_disk,
+            ..known.condition.clone()
+        },
         rtt_us: round_trip.as_micros() as u64,
     })
 }
@@ -115,18 +156,23 @@ pub(super) fn status(
 fn not_redis(why: &str) -> Unusable {
     Unusable {
         failure: Some(ConnectFailure::Protocol),
+        access: None,
         detail: format!("it does not answer as Redis does: {why}"),
     }
 }
 
 fn refused_us(refused: &reply::Refusal) -> Unusable {
+    let denied = |access| Unusable {
+        failure: Some(ConnectFailure::Protocol),
+        access: Some(access),
+        detail: format!("it refuses our user: {}", refused.line),
+    };
+    let passing = |detail| Unusable { failure: None, access: None, detail };
     match refused.code.as_str() {
-        "NOAUTH" | "NOPERM" | "WRONGPASS" => Unusable {
-            failure: Some(ConnectFailure::Protocol),
-            detail: format!("it refuses our user: {}", refused.line),
-        },
-        "BUSY" => Unusable { failure: None, detail: format!("a script holds it up: {}", refused.line) },
-        _ => Unusable { failure: None, detail: format!("it refuses to say how it is: {}", refused.line) },
+        "NOAUTH" | "WRONGPASS" => denied(AccessFailure::Login),
+        "NOPERM" => denied(AccessFailure::Permission),
+        "BUSY" => passing(format!("a script blocks it: {}", refused.line)),
+        _ => passing(format!("it refuses to report its state: {}", refused.line)),
     }
 }
 
@@ -155,7 +201,7 @@ mod tests {
     const PRIMARY: &str = "# Replication\r\nrole:master\r\nmaster_replid:aa\r\nmaster_repl_offset:7\r\n";
 
     #[test]
-    fn a_brief_answer_is_completed_by_what_is_known() {
+    fn a_brief_answer_is_completed_from_the_last_full_one() {
         let mut known = None;
         let full = [
             Value::SimpleString("PONG".into()),
@@ -178,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_says_why() {
+    fn unusable_answers_say_why() {
         let pong = || Value::SimpleString("PONG".into());
         let busy = status(&[pong(), error("BUSY script"), setting("0")], &mut None, Duration::ZERO);
         assert_eq!(busy.unwrap_err().failure, None);

@@ -1,26 +1,27 @@
-//! Watching the process itself, where it runs on this host.
+//! Watches the process of a server that runs on this host.
 //!
-//! The problem: a killed process resets connections with unread requests, and a child that saves to disk holds the
-//! others open for a second; neither looks like death from outside. The idea: a pidfd becomes readable when the
-//! process has exited, whoever holds its sockets.
+//! The problem: a killed process resets connections with unread requests, and a child process that saves to
+//! disk keeps the others open for a second. From outside neither looks like a death. The idea: a pidfd
+//! becomes readable when the process has exited, even if another process still has its sockets.
 //!
-//! That the process is the server is checked first: its name and its start time must agree with what the server says
-//! of itself, because the id may belong to another host's or another container's process.
+//! The process must first be proved to be that server: its name and start time must agree with what the
+//! server reports. The same process id may exist on another host or in another container.
 
 use primacy_core::Address;
 use primacy_runtime::Task;
 use rustix::fd::OwnedFd;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
+use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// The kernel's unit of process times, 1/100 s to user space on every architecture that Redis is built for.
-const TICKS_A_SECOND: u64 = 100;
+/// The kernel's unit of process times: 1/100 s on every architecture that Redis is built for.
+const TICKS_A_SECOND: u32 = 100;
 const START_TOLERANCE_S: u64 = 2;
 
-/// What a server says of its process.
+/// What a server reports about its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) address: Address,
@@ -29,21 +30,21 @@ pub(crate) struct Claim {
     pub(crate) executable: String,
 }
 
-/// A server's process on this host, as far as it is known from its answers.
+/// A server's process on this host, according to the server's answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerProcess {
-    /// Where it serves.
+    /// The server's address.
     pub address: Address,
     /// Its process id.
     pub pid: u32,
-    /// Seconds since it started, by now.
+    /// Present uptime in seconds.
     pub uptime_s: u64,
 }
 
 /// Kills the process.
 ///
 /// # Errors
-/// When it is not that server on this host, or may not be killed.
+/// When the process is not that server on this host, or this node may not kill it.
 pub async fn end_process(process: ServerProcess) -> Result<(), String> {
     let ServerProcess { address, pid, uptime_s } = process;
     let claim = Claim { address, pid, uptime_s, executable: String::new() };
@@ -55,18 +56,48 @@ pub async fn end_process(process: ServerProcess) -> Result<(), String> {
     killed.await.unwrap_or_else(|cancelled| Err(cancelled.to_string()))
 }
 
-/// Whether the process is that server, and on this host.
+/// Whether the process runs on this host and is that server.
 pub(crate) fn runs_here(claim: &Claim) -> bool {
     open(claim).is_some()
 }
 
-/// Waits until the process has exited: true then. False at once when it is not a process of this host, or cannot be
-/// watched.
+/// The process of a local server that never answered this node. Redis titles its process
+/// `redis-server 127.0.0.1:6379`, and every user may read that. None if several servers have that port.
+pub(super) fn find(address: &Address) -> Option<u32> {
+    if !is_here(address) {
+        return None;
+    }
+    let pids =
+        std::fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let mut servers = pids.filter(|pid| is_title(&title(*pid), address.port) && !is_contained(*pid));
+    servers.next().filter(|_| servers.next().is_none())
+}
+
+/// Whether the process runs in a container, whose ports may be others on this host.
+fn is_contained(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+    ids.is_some_and(|ids| ids.split_whitespace().count() > 1)
+}
+
+fn title(pid: u32) -> String {
+    std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default()
+}
+
+/// Whether that is the title of a server at the port, and not of a child process that saves its data.
+fn is_title(title: &str, port: u16) -> bool {
+    let mut words = title.split(['\0', ' ']);
+    let is_server = words.next().is_some_and(|program| program.ends_with("-server"));
+    is_server && words.next().and_then(|at| at.rsplit_once(':')).is_some_and(|(_, of)| of.parse() == Ok(port))
+}
+
+/// Waits until the process has exited, and returns true. Returns false at once if it is not a process of this
+/// host or cannot be watched.
 pub(super) fn watch(claim: Claim) -> Task<bool> {
     primacy_runtime::spawn(async move {
         let opened = primacy_runtime::blocking(move || open(&claim)).await;
         let Ok(Some(pidfd)) = opened else { return false };
-        // Without a reactor, as in a simulation, there are no processes either.
+        // A simulation has no tokio reactor, and no processes either.
         if tokio::runtime::Handle::try_current().is_err() {
             return false;
         }
@@ -84,44 +115,52 @@ fn open(claim: &Claim) -> Option<OwnedFd> {
         return None;
     }
     let pid = Pid::from_raw(i32::try_from(claim.pid).ok()?)?;
-    // Opened before the check: what was checked is then what is watched.
+    // Opened before the check, so that the watched process is the checked one.
     let pidfd =
         pidfd_open(pid, PidfdFlags::NONBLOCK).or_else(|_| pidfd_open(pid, PidfdFlags::empty())).ok()?;
     is_that_server(claim).then_some(pidfd)
 }
 
-/// Whether the address is one of this host's own: exactly those can be bound.
+/// Whether the address belongs to this host: only local addresses can be bound.
 fn is_here(address: &Address) -> bool {
-    let literal = address.host.parse::<IpAddr>().map(|ip| vec![ip]);
-    let ips = literal.unwrap_or_else(|_| {
-        let resolved = (address.host.as_str(), address.port).to_socket_addrs();
-        resolved.map(|addresses| addresses.map(|a| a.ip()).collect()).unwrap_or_default()
-    });
+    let ips = primacy_runtime::addresses_of(&address.host, address.port);
     !ips.is_empty() && ips.into_iter().all(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }
 
 fn is_that_server(claim: &Claim) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", claim.pid)).unwrap_or_default();
-    let since_boot = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
-    let (Some(age_s), Some(names)) = (age_s(&stat, &since_boot), names(claim.pid, &stat)) else {
+    let stat = stat(claim.pid);
+    let (Some(age), Some(names)) = (age(&stat, &since_boot()), names(claim.pid, &stat)) else {
         return false;
     };
-    age_s.abs_diff(claim.uptime_s) <= START_TOLERANCE_S && names.iter().any(|name| is_name(claim, name))
+    age.as_secs().abs_diff(claim.uptime_s) <= START_TOLERANCE_S
+        && names.iter().any(|name| is_name(claim, name))
 }
 
-/// Seconds since the process started.
-fn age_s(stat: &str, since_boot: &str) -> Option<u64> {
+/// How long ago a process of this host started.
+pub(crate) fn age_of(pid: u32) -> Option<Duration> {
+    age(&stat(pid), &since_boot())
+}
+
+fn stat(pid: u32) -> String {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default()
+}
+
+fn since_boot() -> String {
+    std::fs::read_to_string("/proc/uptime").unwrap_or_default()
+}
+
+fn age(stat: &str, since_boot: &str) -> Option<Duration> {
     // The second field is the name in brackets, which may itself contain brackets and spaces.
     let (_, after_name) = stat.rsplit_once(") ")?;
     let started: u64 = after_name.split(' ').nth(19)?.parse().ok()?;
-    let now_s: f64 = since_boot.split(' ').next()?.parse().ok()?;
-    Some((now_s as u64).saturating_sub(started / TICKS_A_SECOND))
+    let since_boot = Duration::try_from_secs_f64(since_boot.split(' ').next()?.parse().ok()?).ok()?;
+    Some(since_boot.saturating_sub(Duration::from_secs(started) / TICKS_A_SECOND))
 }
 
 fn names(pid: u32, stat: &str) -> Option<Vec<String>> {
     let comm = stat.split_once('(')?.1.rsplit_once(')')?.0.to_owned();
-    let command_line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let program = command_line.split(['\0', ' ']).next().unwrap_or_default();
+    let title = title(pid);
+    let program = title.split(['\0', ' ']).next().unwrap_or_default();
     Some(vec![comm, base(program).to_owned()])
 }
 
@@ -139,28 +178,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_age_of_a_process_survives_odd_names() {
+    fn the_age_of_a_process_is_read_after_a_name_with_brackets() {
         let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 6 0 1000 1 1 1";
-        assert_eq!(age_s(stat, "25.50 12.0\n"), Some(15));
-        assert_eq!(age_s("", "25.5"), None);
+        assert_eq!(age(stat, "25.50 12.0\n"), Some(Duration::from_millis(15_500)));
+        assert_eq!(age("", "25.5"), None);
     }
 
     #[test]
-    fn only_own_addresses_are_here() {
+    fn a_server_is_found_by_the_title_of_its_process() {
+        let titles = ["/usr/bin/redis-server 127.0.0.1:6379", "valkey-server *:6379 [cluster]\0\0"];
+        assert!(titles.iter().all(|title| is_title(title, 6379) && !is_title(title, 6380)));
+        for other in ["redis-rdb-bgsave *:6379", "redis-cli -p 6379", "redis-server /etc/redis.conf", ""] {
+            assert!(!is_title(other, 6379), "{other}");
+        }
+    }
+
+    #[test]
+    fn only_addresses_of_this_host_are_local() {
         let at = |host: &str| Address { host: host.to_owned(), port: 6379, tls: false };
         assert!(is_here(&at("127.0.0.1")) && is_here(&at("::1")) && is_here(&at("localhost")));
         assert!(!is_here(&at("192.0.2.1")));
     }
 
     #[test]
-    fn this_test_is_not_redis() {
+    fn a_process_that_is_not_redis_is_not_watched() {
         let claim = Claim {
             address: Address { host: "127.0.0.1".into(), port: 1, tls: false },
             pid: std::process::id(),
             uptime_s: 0,
             executable: "/usr/bin/redis-server".into(),
         };
-        // Its path has the name of this crate in it, its own name may not.
+        // The path of this test contains `redis`, the name of its crate. So another name is tested.
         assert!(!is_name(&claim, "primacy-node") && is_name(&claim, "redis-server"));
         assert!(open(&Claim { uptime_s: 1_000_000, ..claim }).is_none());
     }

@@ -1,21 +1,24 @@
-//! What a member says of itself, ten times a second, and how it stops saying it.
+//! Probes a member ten times a second, and reports how it stops answering.
 //!
-//! The problem: a dead primary must be known to be dead within milliseconds, a silent one must never be taken for a
-//! dead one, and a node that watches hundreds of members must not notice the cost. The idea: one request in flight a
-//! member, on a connection whose end is reported at once; a refused reconnect a moment later makes death certain. A
-//! silent member keeps its connection while another is tried beside it.
+//! The problem: a dead primary must be known to be dead within milliseconds. A silent primary must never be
+//! taken for a dead one. And watching hundreds of members must cost a node little. The idea: one request at a
+//! time for each member, on a connection whose end is reported at once. A refused reconnect a moment later
+//! proves the death. A silent member keeps its connection while the prober tries another one.
 //!
-//! This must not know what the sightings mean for the group.
+//! This module must not know what the sightings mean for the group.
 
 mod ask;
+mod busy;
+mod condition;
 mod exit;
 mod rate;
 mod watcher;
 
-pub(crate) use exit::{Claim, runs_here};
+pub(crate) use exit::{Claim, age_of, runs_here};
 pub use exit::{ServerProcess, end_process};
 
 use crate::Links;
+use busy::BusyCheck;
 use primacy_core::view::{MemberStatus, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment};
 use primacy_runtime::Task;
@@ -23,21 +26,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
-/// What this node saw of a member.
+/// What this node observed of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sighting {
-    /// In which group.
+    /// The member's group.
     pub group: GroupName,
-    /// Which member.
+    /// The member.
     pub member: MemberName,
-    /// When, by this node's monotonic clock.
+    /// The time of the observation, by this node's monotonic clock.
     pub at: Moment,
-    /// What was seen.
+    /// Whether the member answers, and what it answered.
     pub reach: Reach,
-    /// While it does not answer: the last time it did, and what it said.
+    /// While the member does not answer: the time and the content of its last answer.
     pub last_up: Option<(Moment, Arc<MemberStatus>)>,
-    /// The highest rate at which its offset grew over the last ten seconds, bytes a second; none while the process was
-    /// watched for less than a second of them.
+    /// The highest rate at which its offset grew over the last ten seconds, in bytes a second; none if the
+    /// process was watched for less than one of these seconds.
     pub rate_peak_bytes: Option<u64>,
 }
 
@@ -46,9 +49,10 @@ pub struct Sighting {
 pub struct Prober;
 
 impl Prober {
-    /// Starts to watch: a probe each `every` (at least 1 ms), a sighting for each answer, at once for each change, and
-    /// each `every` while there is no answer. A probe that is unanswered for three intervals, at least 300 ms, is
-    /// silence. Sightings that find `sink` full are replaced by newer ones; a closed sink ends the prober.
+    /// Starts to probe the member, once each `every` (at least 1 ms). Sends a sighting for each answer, at
+    /// once for each change, and each `every` while there is no answer. A probe that is unanswered for three
+    /// intervals, at least 300 ms, counts as silence. If `sink` is full, a newer sighting replaces the one
+    /// that waits. The prober ends when `sink` is closed.
     pub fn spawn(
         links: &Links,
         group: GroupName,
@@ -57,24 +61,32 @@ impl Prober {
         every: Duration,
         sink: mpsc::Sender<Sighting>,
     ) -> ProberHandle {
-        let nudge = Arc::new(Notify::new());
+        let ask_now = Arc::new(Notify::new());
         let link = links.link(&group, &member, address);
         let every = every.max(Duration::from_millis(1));
-        let watcher = watcher::Watcher::new(link, group, member, every, sink, nudge.clone());
-        ProberHandle { nudge, _task: primacy_runtime::spawn(watcher.run()) }
+        let watcher = watcher::Watcher::new(link, group, member, every, sink, ask_now.clone());
+        let busy_check = BusyCheck::of(address.clone());
+        ProberHandle { ask_now, busy_check, _task: primacy_runtime::spawn(watcher.run()) }
     }
 }
 
 /// Dropping it stops the prober and, unless an action uses it, closes the connection.
 #[derive(Debug)]
 pub struct ProberHandle {
-    nudge: Arc<Notify>,
+    ask_now: Arc<Notify>,
+    busy_check: BusyCheck,
     _task: Task<()>,
 }
 
 impl ProberHandle {
+    /// Completes a sighting of a member that does not answer: whether it is busy with one command, as far as
+    /// that can be seen on this host.
+    pub fn note_if_busy(&self, sighting: &mut Sighting) {
+        self.busy_check.look(sighting);
+    }
+
     /// Asks the member now instead of at the next interval.
     pub fn probe_now(&self) {
-        self.nudge.notify_one();
+        self.ask_now.notify_one();
     }
 }

@@ -1,22 +1,23 @@
-//! How fast the stream grew: the peak of the last ten seconds bounds what a silent primary may have written since it
-//! last answered.
+//! How fast a primary's stream grew. The peak of the last ten seconds bounds what a silent primary may have
+//! written since its last answer.
 //!
-//! A process that was watched for a moment only may have written nothing in just that moment. So there is no peak until
-//! it was watched for a second, and none either when nothing but answers far apart is known of it. Only the time in which
-//! it accepted writes says anything: a standby, or a primary that is shut, stands still because nobody can write.
+//! A process that was watched only briefly may have written nothing in just that time. So there is no peak
+//! until it was watched for a second, and none while all its answers are more than a second apart. Only the
+//! time in which it accepted writes counts: the offset of a standby or of a fenced primary does not grow,
+//! because clients cannot write.
 
 use primacy_core::Moment;
 use std::time::Duration;
 
 const SECONDS: usize = 10;
-/// Two answers closer than this say little about a rate.
+/// Two answers that are closer together say little about a rate.
 const APART_MIN: Duration = Duration::from_millis(20);
-/// Two answers further apart tell an average, and no peak.
+/// Two answers that are further apart give an average, not a peak.
 const APART_MAX: Duration = Duration::from_secs(1);
-/// So much of the last seconds must have been watched for a peak to be known.
+/// The peak is known only if the member was watched for this much of the last ten seconds.
 const WATCHED_MIN: Duration = Duration::from_secs(1);
 
-/// One of the last seconds.
+/// The figures of one second.
 #[derive(Clone, Copy, Debug, Default)]
 struct Second {
     number: u64,
@@ -24,7 +25,7 @@ struct Second {
     watched: Duration,
 }
 
-/// The highest growth between two answers of one process, kept by second.
+/// The highest growth between two answers of one process, by second.
 #[derive(Debug, Default)]
 pub(super) struct RatePeak {
     run_id: String,
@@ -33,8 +34,8 @@ pub(super) struct RatePeak {
 }
 
 impl RatePeak {
-    /// Takes an offset in bytes into account. One that fell belongs to another history. Of another process nothing is
-    /// known by what was seen of the one before.
+    /// Records an offset in bytes. An offset that fell belongs to another history, and counts as no growth.
+    /// What was recorded of an earlier process is deleted.
     pub(super) fn record(&mut self, at: Moment, run_id: &str, offset_bytes: u64) {
         if self.run_id != run_id {
             *self = RatePeak { run_id: run_id.to_owned(), ..RatePeak::default() };
@@ -61,12 +62,14 @@ impl RatePeak {
         }
     }
 
-    /// The next answer comes over another connection: what was between is not known.
+    /// Forgets the last offset: the next answer comes over another connection, and the time between is
+    /// unknown.
     pub(super) fn forget_offset(&mut self) {
         self.last = None;
     }
 
-    /// Bytes a second, of the ten seconds before `now`; none where less than a second of them was watched.
+    /// The peak in bytes a second over the ten seconds before `now`; none if less than a second of them was
+    /// watched.
     pub(super) fn peak(&self, now: Moment) -> Option<u64> {
         let oldest = second_of(now).saturating_sub(SECONDS as u64 - 1);
         let recent = || self.seconds.iter().filter(|second| second.number >= oldest);
@@ -87,7 +90,7 @@ mod tests {
         Moment(ms * 1_000)
     }
 
-    /// Answers every 100 ms, that long, with so much more each.
+    /// Records an answer every 100 ms, each with `bytes` more than the one before.
     fn watch(rate: &mut RatePeak, from_ms: u64, to_ms: u64, run_id: &str, bytes: u64) {
         for (i, at) in (from_ms..=to_ms).step_by(100).enumerate() {
             rate.record(ms(at), run_id, 1_000 + i as u64 * bytes);
@@ -106,13 +109,13 @@ mod tests {
     }
 
     #[test]
-    fn who_was_not_watched_for_a_second_has_no_peak() {
+    fn a_process_watched_for_less_than_a_second_has_no_peak() {
         let mut rate = RatePeak::default();
         watch(&mut rate, 0, 900, "a", 0);
         assert_eq!(rate.peak(ms(900)), None);
         rate.record(ms(1_000), "a", 1_000);
         assert_eq!(rate.peak(ms(1_000)), Some(0));
-        // The seconds that were watched are long past.
+        // The seconds that were watched are more than ten seconds ago.
         assert_eq!(rate.peak(ms(12_000)), None);
         rate.record(ms(12_000), "a", 900_000);
         assert_eq!(rate.peak(ms(12_000)), None);
@@ -123,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_falls_and_a_probe_too_soon_count_for_nothing() {
+    fn an_offset_that_falls_and_a_probe_too_soon_are_ignored() {
         let mut rate = RatePeak::default();
         watch(&mut rate, 0, 1_000, "a", 0);
         rate.record(ms(1_001), "a", 900_000);

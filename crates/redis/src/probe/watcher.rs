@@ -1,7 +1,7 @@
-//! The loop of a prober: one closed set of events, one state.
+//! The event loop of a prober: one closed set of events, one state.
 
 use super::Sighting;
-use super::ask::{self, Known};
+use super::ask::{self, Known, Scope, Unusable};
 use super::exit::{self, Claim};
 use super::rate::RatePeak;
 use crate::Link;
@@ -9,18 +9,21 @@ use crate::boot::{self, BootWatch};
 use crate::link::{AskError, DialError, Quiet, Session};
 use futures::future::{BoxFuture, OptionFuture};
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus, Reach};
-use primacy_core::{GroupName, MemberName, Moment};
+use primacy_core::{AccessFailure, GroupName, MemberName, Moment};
 use primacy_runtime::{Sleep, Task, now, sleep_until};
 use redis::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
-/// A connection attempt that got no answer for so long is given up.
+/// A connection attempt without an answer is given up after this time.
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
 const SILENCE_MIN: Duration = Duration::from_millis(300);
 const FULL_EVERY: Duration = Duration::from_secs(1);
-/// A quiet connection that ended by itself is not opened again sooner.
+/// How long after a refused question for the mark it is asked again. Each refusal adds an entry to the
+/// server's `ACL LOG`.
+const MARK_AGAIN: Duration = Duration::from_mins(10);
+/// The shortest time between two quiet connections.
 const QUIET_AGAIN: Duration = Duration::from_secs(1);
 
 enum Event {
@@ -31,35 +34,37 @@ enum Event {
     Installed,
     Answered(Result<Vec<Value>, AskError>),
     Delivered,
-    Nudged,
+    AskedNow,
     Woken,
     SinkClosed,
 }
 
-/// A question under way.
+/// A question that waits for its answer.
 struct Question {
     asked_at: Moment,
-    /// It counts as silence by now; an answer is welcome all the same.
+    /// Whether the question already counts as silence. A late answer is still used.
     given_up: bool,
     answer: BoxFuture<'static, Result<Vec<Value>, AskError>>,
 }
 
-/// Why it does not answer, as far as that is known.
+/// Why the member does not answer, as far as that is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Down {
     ended: Option<LinkEnd>,
     connect: Option<ConnectFailure>,
     exited_pid: Option<u32>,
+    access: Option<AccessFailure>,
+    busy_since: Option<Moment>,
     detail: String,
 }
 
-/// What is waited for all the time. Each is kept until it comes: a new one for each turn of the loop would be most of
-/// the cost of a probe.
+/// Futures that the loop always waits for. Each is kept until it completes: creating them anew in each turn
+/// would be most of the cost of a probe.
 struct Waits {
     ended: Option<BoxFuture<'static, LinkEnd>>,
     quiet_ended: Option<BoxFuture<'static, LinkEnd>>,
     installed: BoxFuture<'static, ()>,
-    nudged: BoxFuture<'static, ()>,
+    asked_now: BoxFuture<'static, ()>,
     woken: Option<(Moment, Sleep)>,
 }
 
@@ -67,8 +72,8 @@ fn installed(link: Arc<Link>) -> BoxFuture<'static, ()> {
     Box::pin(async move { link.wait_installed().await })
 }
 
-fn nudged(nudge: Arc<Notify>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { nudge.notified().await })
+fn asked_now(ask_now: Arc<Notify>) -> BoxFuture<'static, ()> {
+    Box::pin(async move { ask_now.notified().await })
 }
 
 pub(super) struct Watcher {
@@ -77,7 +82,7 @@ pub(super) struct Watcher {
     member: MemberName,
     every: Duration,
     sink: mpsc::Sender<Sighting>,
-    nudge: Arc<Notify>,
+    ask_now: Arc<Notify>,
     waits: Waits,
 
     session: Option<Arc<Session>>,
@@ -85,25 +90,26 @@ pub(super) struct Watcher {
     quiet_since: Moment,
     quiet_again_at: Moment,
     quiet_ended_at: Option<Moment>,
-    /// After so long the server closes connections that are quiet.
+    /// The time after which the server closes idle connections.
     idle_timeout: Option<Duration>,
-    /// The process that is watched on this host, until it is known whether that is possible.
+    /// The id of the server's process. The task watches it on this host, until it ends or proves impossible.
     process: Option<(u32, Option<Task<bool>>)>,
-    /// The process whose configuration is looked at, by its run id.
+    /// The run id of the process whose configuration is watched.
     boot: Option<(String, BootWatch)>,
     question: Option<Question>,
     known: Option<Known>,
     full_at: Moment,
+    mark_at: Moment,
     dialing: Option<BoxFuture<'static, Result<Arc<Session>, DialError>>>,
     dial_at: Option<Moment>,
     pause: Duration,
     tick_at: Moment,
-    /// Asked to probe while a question was under way.
+    /// Whether another probe was requested while a question was open.
     again: bool,
 
     down: Down,
     up: bool,
-    /// Since when it is down, while it is.
+    /// Since when the member is down; only valid while it is.
     down_since: Moment,
     /// Whether a connection was refused since the last one was open.
     refused: bool,
@@ -119,18 +125,18 @@ impl Watcher {
         member: MemberName,
         every: Duration,
         sink: mpsc::Sender<Sighting>,
-        nudge: Arc<Notify>,
+        ask_now: Arc<Notify>,
     ) -> Self {
         let at = now();
-        let (installed, nudged) = (installed(link.clone()), nudged(nudge.clone()));
+        let (installed, asked_now) = (installed(link.clone()), asked_now(ask_now.clone()));
         Watcher {
-            waits: Waits { ended: None, quiet_ended: None, installed, nudged, woken: None },
+            waits: Waits { ended: None, quiet_ended: None, installed, asked_now, woken: None },
             link,
             group,
             member,
             every,
             sink,
-            nudge,
+            ask_now,
             session: None,
             quiet: None,
             quiet_since: at,
@@ -142,6 +148,7 @@ impl Watcher {
             question: None,
             known: None,
             full_at: at,
+            mark_at: at,
             dialing: None,
             dial_at: Some(at),
             pause: Duration::ZERO,
@@ -167,7 +174,7 @@ impl Watcher {
                 Event::Installed => self.on_installed(),
                 Event::Answered(answer) => self.on_answered(answer),
                 Event::Delivered => {}
-                Event::Nudged => self.on_nudged(),
+                Event::AskedNow => self.on_asked_now(),
                 Event::Woken => self.on_woken(),
                 Event::SinkClosed => return,
             }
@@ -204,7 +211,7 @@ impl Watcher {
                 (Err(_), _) => Event::SinkClosed,
             },
             () = &mut waits.installed => Event::Installed,
-            () = &mut waits.nudged => Event::Nudged,
+            () = &mut waits.asked_now => Event::AskedNow,
             () = woken => Event::Woken,
         }
     }
@@ -218,13 +225,13 @@ impl Watcher {
         wake_at
     }
 
-    /// When the question under way becomes silence.
+    /// When the open question becomes silence.
     fn silence_at(&self) -> Option<Moment> {
         let waiting = self.question.as_ref().filter(|q| !q.given_up);
         waiting.map(|q| q.asked_at.after(self.silence()))
     }
 
-    /// How long an unanswered question is no silence yet.
+    /// How long a question may stay unanswered before it counts as silence.
     fn silence(&self) -> Duration {
         (self.every * 3).max(SILENCE_MIN)
     }
@@ -247,13 +254,14 @@ impl Watcher {
         }
     }
 
-    /// The connection stays: its end is still news, and so is a late answer. Another one is tried beside it.
+    /// Reports silence. The connection stays, because its end and a late answer still matter. Another
+    /// connection is tried meanwhile.
     fn give_up_waiting(&mut self, at: Moment) {
         let Some(question) = &mut self.question else { return };
         question.given_up = true;
         let asked_at = question.asked_at;
         self.down.ended = Some(self.judged(LinkEnd::Unanswered));
-        self.down.connect = None;
+        (self.down.connect, self.down.access) = (None, None);
         self.down.detail = format!("no answer for {} ms", self.silence().as_millis());
         self.go_down(asked_at);
         self.tell(at);
@@ -266,8 +274,8 @@ impl Watcher {
         self.session = None;
         self.question = None;
         self.down.ended = Some(self.judged(end));
-        self.down.connect = None;
-        // A firewall may have refused us before: the next refusal says since when it is gone.
+        (self.down.connect, self.down.access) = (None, None);
+        // A firewall may have refused this node before. The next refusal dates the death.
         self.refused = false;
         self.down.detail = match end {
             LinkEnd::Eof => "it closed the connection".to_owned(),
@@ -286,17 +294,19 @@ impl Watcher {
         self.quiet_ended_at = Some(at);
         let waiting = matches!(self.down.ended, Some(LinkEnd::Reset | LinkEnd::Unanswered));
         if !self.up && waiting && self.judged(end) == LinkEnd::Eof {
-            // It may have served others until now, behind a firewall that refuses us: it must be refused once more.
+            // The member may have served others until now, behind a firewall that refuses this node. So only
+            // a new refusal proves the death.
             self.down.ended = Some(LinkEnd::Eof);
-            (self.down.connect, self.refused, self.down_since) = (None, false, at);
+            (self.down.connect, self.down.access) = (None, None);
+            (self.refused, self.down_since) = (false, at);
             self.tell(at);
             self.dial_soon(at);
             self.dial();
         }
     }
 
-    /// The process ended when the quiet connection did, by EOF. An EOF of the session alone says nothing: leaders
-    /// close those of all other nodes.
+    /// How the process ended. It died if the quiet connection ended with an EOF. An EOF of the session alone
+    /// proves nothing: leaders close the sessions of all other nodes.
     fn judged(&self, end: LinkEnd) -> LinkEnd {
         match (self.quiet.as_ref().and_then(Quiet::ended), end) {
             (Some(LinkEnd::Eof), _) if !self.was_idle_for_too_long() => LinkEnd::Eof,
@@ -305,7 +315,7 @@ impl Watcher {
         }
     }
 
-    /// Whether the server may have closed the quiet connection because nothing is ever sent on it.
+    /// Whether the server may have closed the quiet connection because it was idle.
     fn was_idle_for_too_long(&self) -> bool {
         let open_for = self.quiet_ended_at.unwrap_or_else(now).since(self.quiet_since);
         self.idle_timeout.is_some_and(|timeout| open_for >= timeout)
@@ -322,7 +332,7 @@ impl Watcher {
         self.down.detail = format!("its process {pid} has exited");
         self.question = None;
         self.go_down(at);
-        // It may have served others until now, however long it had been silent here.
+        // The process may have served others until now, however long this node had no answer.
         self.down_since = at;
         self.tell(at);
         self.dial_soon(at);
@@ -357,9 +367,9 @@ impl Watcher {
                 if first_refusal && !self.up {
                     self.down_since = at;
                 }
-                let connect = Some(error.failure());
-                let changed = self.down.connect != connect;
-                self.down.connect = connect;
+                let (connect, access) = (Some(error.failure()), error.access());
+                let changed = (self.down.connect, self.down.access) != (connect, access);
+                (self.down.connect, self.down.access) = (connect, access);
                 self.down.detail = error.to_string();
                 if changed && !self.up {
                     self.tell(at);
@@ -385,13 +395,14 @@ impl Watcher {
         self.dial_at = None;
         self.dialing = None;
         self.known = None;
+        self.mark_at = at;
         self.question = None;
         self.rate.forget_offset();
         self.ask(at);
     }
 
-    fn on_nudged(&mut self) {
-        self.waits.nudged = nudged(self.nudge.clone());
+    fn on_asked_now(&mut self) {
+        self.waits.asked_now = asked_now(self.ask_now.clone());
         match self.question {
             Some(_) => self.again = true,
             None => self.ask(now()),
@@ -400,12 +411,16 @@ impl Watcher {
 
     fn ask(&mut self, at: Moment) {
         let (Some(session), None) = (&self.session, &self.question) else { return };
-        let full = self.known.is_none() || at >= self.full_at;
-        if full {
+        let scope = match self.known.is_none() || at >= self.full_at {
+            true if at >= self.mark_at => Scope::FullAndMark,
+            true => Scope::Full,
+            false => Scope::Brief,
+        };
+        if scope != Scope::Brief {
             self.full_at = at.after(FULL_EVERY);
         }
         let session = session.clone();
-        let answer = Box::pin(async move { session.ask(ask::questions(full)).await });
+        let answer = Box::pin(async move { session.ask(ask::questions(scope)).await });
         self.again = false;
         self.question = Some(Question { asked_at: at, given_up: false, answer });
     }
@@ -416,13 +431,14 @@ impl Watcher {
         // The end of the connection comes as an event of its own.
         let Ok(replies) = answer else { return };
         match ask::status(&replies, &mut self.known, at.since(question.asked_at)) {
-            // It says how the server was when it answered, and the network may have kept the answer since.
+            // The status is dated by the question: the network may have delayed the answer.
             Ok(status) => {
                 let status = self.with_boot(status);
                 self.on_status(status, question.asked_at);
             }
             Err(unusable) => {
-                self.down = Down { connect: unusable.failure, detail: unusable.detail, ..Down::default() };
+                let Unusable { failure, access, detail } = unusable;
+                self.down = Down { connect: failure, access, detail, ..Down::default() };
                 self.go_down(question.asked_at);
                 self.tell(at);
             }
@@ -444,6 +460,9 @@ impl Watcher {
         self.up = true;
         self.watch_process(&status);
         if let Some(known) = &self.known {
+            if known.refuses_mark && at >= self.mark_at {
+                self.mark_at = at.after(MARK_AGAIN);
+            }
             self.idle_timeout = Some(Duration::from_secs(known.idle_timeout_s)).filter(|t| !t.is_zero());
         }
         self.watch_end(at);
@@ -451,7 +470,7 @@ impl Watcher {
         self.tell(at);
     }
 
-    /// Completed by what its configuration says; each process may have been started with another one.
+    /// Adds the verdict on the configuration. Each process may have been started with another one.
     fn with_boot(&mut self, status: MemberStatus) -> MemberStatus {
         let Some(known) = &self.known else { return status };
         if self.boot.as_ref().is_none_or(|(run_id, _)| *run_id != status.run_id) {
@@ -462,7 +481,7 @@ impl Watcher {
         MemberStatus { boot: verdict.unwrap_or_else(boot::unread), ..status }
     }
 
-    /// Once for each process.
+    /// Starts to watch the process, once for each process.
     fn watch_process(&mut self, status: &MemberStatus) {
         let Some(known) = &self.known else { return };
         if self.process.as_ref().is_none_or(|(pid, _)| *pid != status.pid) {
@@ -476,8 +495,8 @@ impl Watcher {
         }
     }
 
-    /// Keeps a quiet connection. One that ended before the server was asked for the last time says nothing of its end, and one
-    /// that the server will soon close for being quiet is replaced.
+    /// Keeps a quiet connection open. It is replaced in two cases: it ended before the last question was
+    /// asked, so its end says nothing about the process; or the server will soon close it for being idle.
     fn watch_end(&mut self, asked_at: Moment) {
         let at = now();
         let ended = self.quiet_ended_at.is_some_and(|ended| ended <= asked_at);
@@ -501,17 +520,19 @@ impl Watcher {
         }
     }
 
-    /// Hands out what is known now; a sighting that was not taken yet is replaced.
+    /// Sends a sighting of the present state. It replaces a sighting that still waits for room in the
+    /// channel.
     fn tell(&mut self, at: Moment) {
         let (reach, last_up) = match (&self.last_up, self.up) {
             (Some((_, status)), true) => (Reach::Up(status.clone()), None),
             (last_up, _) => {
-                let Down { ended, connect, exited_pid, detail } = self.down.clone();
+                let Down { ended, connect, exited_pid, access, busy_since, detail } = self.down.clone();
                 let since = self.down_since;
-                (Reach::Down { since, ended, connect, exited_pid, detail }, last_up.clone())
+                let reach = Reach::Down { since, ended, connect, exited_pid, access, busy_since, detail };
+                (reach, last_up.clone())
             }
         };
-        // While it is silent its last seconds are those before its last answer.
+        // While the member is silent, the peak covers the seconds before its last answer.
         let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
         let sighting = Sighting {
             group: self.group.clone(),

@@ -1,7 +1,8 @@
-//! Becoming a replica: one look at who the server is, then a partial resync from where we are.
+//! Attaching to a primary as a replica: check the server, then request a partial resync from the end of the
+//! tail.
 //!
-//! Asked from an offset that the primary's backlog holds it answers with the stream at once, and counts us from then
-//! on. Only a primary without a backlog answers with a full copy.
+//! If the primary's backlog has the requested offset, the primary sends the stream at once, and counts the
+//! witness from then on. Only a primary without a backlog answers with a full copy.
 
 use super::options::WitnessOptions;
 use super::tail::Tail;
@@ -14,13 +15,13 @@ use std::io;
 use std::time::Duration;
 
 const NAME: &str = "primacy-witness";
-/// A promotion that is no further back than this is still being followed by members that must catch up from it.
+/// If the promotion is at most this many bytes back, some members may still be catching up from it.
 const RECENT_BYTES: u64 = 1024 * 1024;
-/// This part of the backlog may be overwritten between the question how far it reaches and the next.
+/// The oldest 1/16 of the backlog may be overwritten before the primary reads the request for it.
 const BACKLOG_MARGIN: u64 = 16;
 const PING_PERIOD_DEFAULT_S: u64 = 10;
 
-/// What the server says of itself, before anything is asked of it.
+/// What the server reports before it is asked for its stream.
 pub(super) struct Found {
     run_id: String,
     replication: Replication,
@@ -28,16 +29,17 @@ pub(super) struct Found {
     ping_period_s: u64,
 }
 
-/// What the primary answers.
+/// The answer of the primary to PSYNC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Begin {
-    /// The stream goes on after `from` of the history `asked`, which is called `replid` from there on.
+    /// The stream continues after `from` of the history `asked`. From there on the history is called
+    /// `replid`.
     Continue { asked: String, replid: String, from: u64 },
-    /// A full copy comes first; the stream goes on after `from`.
+    /// A full copy comes first; then the stream continues after `from`.
     Copy { replid: String, from: u64 },
 }
 
-/// Logs in and looks.
+/// Logs in and asks the server for its state.
 pub(super) async fn look(wire: &mut Wire, link: &Link, options: &WitnessOptions) -> Result<Found, String> {
     let mut hello = link::greeting(link.access(), NAME);
     let greetings = hello.len();
@@ -72,7 +74,7 @@ pub(super) async fn look(wire: &mut Wire, link: &Link, options: &WitnessOptions)
 }
 
 impl Found {
-    /// Refuses every server but the primary that was promoted.
+    /// Refuses every server except the primary that was promoted.
     pub(super) fn check(&self, options: &WitnessOptions) -> Result<(), String> {
         if self.run_id != options.lineage.run_id {
             let (is, was) = (&self.run_id, &options.lineage.run_id);
@@ -84,7 +86,7 @@ impl Found {
         Ok(())
     }
 
-    /// After so long without a byte the connection is dead: a primary pings its replicas.
+    /// The longest silence of a working connection: a primary pings its replicas.
     pub(super) fn silence_max(&self) -> Duration {
         Duration::from_secs(self.ping_period_s.clamp(1, 60) * 2 + 1)
     }
@@ -93,7 +95,8 @@ impl Found {
         &self.run_id
     }
 
-    /// The history and the offset to go on from: the tail's, where the primary still has what follows.
+    /// The history and the offset to continue from: the end of the tail, if the primary still has what
+    /// follows.
     fn wanted(&self, tail: Option<&Tail>, options: &WitnessOptions) -> (String, u64) {
         let replication = &self.replication;
         if let Some((replid, end)) = tail.map(|t| (t.replid(), t.end())) {
@@ -110,9 +113,10 @@ impl Found {
         self.backlog_start <= offset + 1 && offset <= self.replication.offset_bytes
     }
 
-    /// Where a new tail begins: at what the slowest standby lacks, so that what both hold joins from the beginning. While
-    /// one is away nobody knows what it lacks, and the tail begins with about the oldest that the primary has: the very
-    /// oldest may be gone before it is asked for, and the answer would be a full copy.
+    /// The start of a new tail: the offset of the slowest standby, so that the tail has everything that the
+    /// standby lacks. While a standby is not attached, its offset is unknown, and the tail begins with almost
+    /// the oldest byte of the backlog. The very oldest byte may be gone before the primary reads the request,
+    /// and the answer would be a full copy.
     fn first(&self, options: &WitnessOptions) -> u64 {
         let now = self.replication.offset_bytes;
         let standbys: Vec<_> = match &self.replication.role {
@@ -125,7 +129,7 @@ impl Found {
         let recent =
             start.replid == self.replication.replid && now.saturating_sub(start.offset_bytes) < RECENT_BYTES;
         let promoted = Some(start.offset_bytes).filter(|_| recent);
-        // Right after a promotion nobody is attached yet, and nobody lacks more than what came since.
+        // Right after a promotion no standby is attached yet, and each lacks at most what was written since.
         let away = standbys.len() < options.standbys && !recent;
         let oldest = self.backlog_start + now.saturating_sub(self.backlog_start) / BACKLOG_MARGIN;
         let behind = if away { Some(oldest) } else { standbys.into_iter().min() };
@@ -134,7 +138,7 @@ impl Found {
         wanted.max(kept).min(now)
     }
 
-    /// Asks for the stream. The answer to a full copy comes when the primary has begun to save.
+    /// Requests the stream. The answer before a full copy comes when the primary has begun to save.
     pub(super) async fn ask(
         &self,
         wire: &mut Wire,
@@ -168,7 +172,7 @@ fn ended(error: &io::Error) -> String {
     format!("the connection ended before the stream began: {error}")
 }
 
-/// Streams a full copy past us, up to where the stream begins.
+/// Reads a full copy and discards it, up to where the stream begins.
 pub(super) async fn discard_copy(wire: &mut Wire) -> io::Result<()> {
     let header = wire.line().await?;
     if let Some(mark) = header.strip_prefix("$EOF:").filter(|mark| mark.len() == 40) {

@@ -1,11 +1,13 @@
-//! How much of a stream may wait in the kernel, by what others wait for.
+//! How many bytes of a stream may wait in the kernel before the witness reads them. It depends on the offsets
+//! that others wait for.
 
 use std::collections::BTreeSet;
 
-/// While nobody waits: far below what the kernel has room for, and above what a turn of a primary's event loop sends.
+/// The limit while no reader waits: far less than the kernel can buffer, and more than a primary sends in one
+/// turn of its event loop.
 const RESTING_BYTES: u64 = 64 * 1024;
 
-/// Offsets that somebody waits for the tail to reach.
+/// The offsets that readers wait for.
 #[derive(Debug, Default)]
 pub(super) struct Awaited(BTreeSet<u64>);
 
@@ -14,7 +16,8 @@ impl Awaited {
         self.0.insert(offset);
     }
 
-    /// How many bytes after `end` are worth a wake-up. What has been reached is forgotten.
+    /// How many bytes after `end` must arrive before the reader is woken. Removes the offsets that were
+    /// reached.
     pub(super) fn worth_waking(&mut self, end: u64) -> u64 {
         while self.0.first().is_some_and(|offset| *offset <= end) {
             self.0.pop_first();

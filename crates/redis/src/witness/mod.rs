@@ -1,17 +1,20 @@
-//! The witness: a replication connection to the primary that holds its door open, and keeps what it sent.
+//! The witness: a replication connection to the primary that keeps the primary open, and stores what the
+//! primary sent.
 //!
-//! The problem: a primary counts replicas before it accepts a write, and only a connection of ours can be closed the
-//! moment a lease ends; and what a primary had sent when it died lies in nobody's hands but its replicas', which may be
-//! an ocean behind. The idea: [`Witness`] attaches as a replica would, acknowledges nothing but that it lives, and
-//! keeps the stream in a [`Tail`]. [`TailServer`] serves tails to the replicas that are to be promoted.
+//! The problem: a primary accepts writes only while enough replicas are attached, and a node can close only a
+//! connection of its own at the moment when its lease ends. And the last bytes that a dead primary sent are
+//! only at its replicas, which may be far behind. The idea: a [`Witness`] attaches as a replica does,
+//! acknowledges only that it is alive, and keeps the stream in a [`Tail`]. A [`TailServer`] sends tails to
+//! the replicas that are to be promoted.
 //!
-//! The tail is all that the primary sent when the stream ended by EOF *because the process died*; a connection that the
-//! primary closed ends by EOF too. It must not know leases, epochs or commands.
+//! The tail has everything that the primary sent if the stream ended with an EOF *because the process died*.
+//! A connection that the primary closed ends with an EOF too. The witness must not know leases, epochs or
+//! commands.
 
 mod attach;
 mod awaited;
-mod keep;
 mod options;
+mod reconnect;
 mod serve;
 mod socket;
 mod tail;
@@ -30,8 +33,8 @@ use std::fmt;
 use std::sync::Arc;
 use tracing::{debug, info, warn};
 
-/// One replication connection to the primary of one epoch. It reconnects by itself, by partial resync from where its
-/// tail ends, until it is closed. Dropping it closes it.
+/// One replication connection to the primary of one epoch. It reconnects by itself, with a partial resync
+/// from the end of its tail, until it is closed. Dropping it closes it.
 pub struct Witness {
     shared: Arc<Shared>,
     task: Task<()>,
@@ -44,10 +47,10 @@ struct Shared {
 }
 
 impl Witness {
-    /// Begins to attach, in the background.
+    /// Starts to attach, in the background.
     ///
-    /// It acknowledges until [`WitnessOptions::until`], by this node's clock, and then closes itself. Nothing is sent
-    /// after that moment, also when this process was frozen over it.
+    /// The witness acknowledges until [`WitnessOptions::until`], by this node's clock, and then closes
+    /// itself. It sends nothing after that moment, even if this process was frozen meanwhile.
     pub fn attach(links: &Links, mut options: WitnessOptions) -> Self {
         let link = links.link(&options.group, &options.member, &options.address);
         let (status, _) =
@@ -55,18 +58,18 @@ impl Witness {
         let kept = options.kept.take().map(|tail| tail.continued_as(tail.replid()));
         let socket = Socket::open_until(options.until, kept);
         let shared = Arc::new(Shared { options, socket, status });
-        let task = primacy_runtime::spawn(keep::keep_attached(shared.clone(), link));
+        let task = primacy_runtime::spawn(reconnect::keep_attached(shared.clone(), link));
         Witness { shared, task }
     }
 
-    /// It may go on until then, if that is later. What is over stays over.
+    /// Extends the time of the witness, if `until` is later. A witness whose time is over stays closed.
     pub fn keep_until(&self, until: Moment) {
         if !self.shared.socket.keep_until(until) {
-            self.shared.close(keep::OVER);
+            self.shared.close(reconnect::OVER);
         }
     }
 
-    /// What it has at this moment.
+    /// The present state.
     pub fn status(&self) -> WitnessStatus {
         self.shared.socket.look();
         let mut status = self.shared.status.borrow().clone();
@@ -76,24 +79,24 @@ impl Witness {
         status
     }
 
-    /// Changes of the status: at once, but for the offsets, which follow every 100 ms.
+    /// Reports changes of the status: changes of offsets every 100 ms, all others at once.
     pub fn changes(&self) -> watch::Receiver<WitnessStatus> {
         self.shared.status.subscribe()
     }
 
-    /// The tail of the present history, once attached.
+    /// The tail of the present history; none before the witness was attached.
     pub fn tail(&self) -> Option<Tail> {
         self.shared.socket.tail()
     }
 
-    /// Closes the connection for good. When this returns it is closed and nothing will be sent on it; what had arrived
-    /// is in the tail, which stays.
+    /// Closes the connection for good. When this returns, the connection is closed and nothing more is sent
+    /// on it. All that had arrived is in the tail, which stays.
     pub fn close(&self) {
         self.task.abort();
-        self.shared.close("closed by us");
+        self.shared.close("closed by this node");
     }
 
-    /// [`Witness::close`]; then the tail takes nothing more, and its end is final.
+    /// [`Witness::close`]; also seals the tail, so that its end is final.
     pub fn seal(&self) -> WitnessStatus {
         self.close();
         let tail = self.tail();
@@ -146,7 +149,7 @@ impl Shared {
         });
     }
 
-    /// Once closed, nothing changes any more.
+    /// Changes the status, unless the witness is closed.
     fn change(&self, change: impl FnOnce(&mut WitnessStatus)) {
         self.status.send_if_modified(|status| {
             if status.closed_at.is_some() {
@@ -164,14 +167,14 @@ impl Shared {
 
     fn copying(&self) {
         let WitnessOptions { group, member, .. } = &self.options;
-        warn!(%group, %member, "the primary sends a full copy to its witness, which is thrown away");
+        warn!(%group, %member, "the primary sends a full copy to its witness, which discards it");
         self.change(|status| {
             status.copies += 1;
-            "a full copy is thrown away".clone_into(&mut status.detail);
+            "discarding a full copy".clone_into(&mut status.detail);
         });
     }
 
-    fn attached(&self, tail: &Tail) {
+    fn attached(&self, tail: &Tail, silent: bool) {
         if !self.status.borrow().attached {
             let WitnessOptions { group, member, .. } = &self.options;
             info!(%group, %member, replid = tail.replid(), offset = tail.end(), "the witness is attached");
@@ -179,7 +182,8 @@ impl Shared {
         self.change(|status| {
             status.attached = true;
             status.ended = None;
-            "attached".clone_into(&mut status.detail);
+            let detail = if silent { "attached, and the primary is silent" } else { "attached" };
+            detail.clone_into(&mut status.detail);
             status.show(tail);
         });
     }

@@ -1,52 +1,54 @@
-//! The witness's connection, which can be taken away in one step.
+//! The witness's connection, which can be closed in one step.
 //!
-//! The problem: a witness whose lease ended must not acknowledge once more, and what it received counts up to the last
-//! byte; but the task that reads and acknowledges runs on a thread of its own. The idea: the connection and the tail it
-//! fills lie behind one lock, held for one read or one write at a time. Whoever takes the connection out knows that
-//! nothing is sent after, and that all that was read is in the tail. Each write looks at the clock first: timers of a
-//! process that was frozen may come late.
+//! The problem: a witness whose lease ended must not send another acknowledgement, and every byte that it
+//! received counts. But the task that reads and acknowledges runs on another thread. The idea: one lock
+//! protects the connection and the tail that it fills, and is held for one read or one write at a time. After
+//! a caller has removed the connection, nothing more is sent, and all bytes that were read are in the tail.
+//! Each write checks the clock first, because the timers of a process that was frozen may fire late.
 //!
-//! What the primary sent is safe from its death once our kernel has it, so it lies there until much has come, somebody
-//! waits for it, it is time for a look, or the connection ends (ADR 0031).
+//! Bytes that have reached this node's kernel survive the death of the primary. So they stay there until
+//! there are many, a reader waits for them, the next regular look is due, or the connection ends (ADR 0031).
 
 use super::awaited::Awaited;
 use super::tail::Tail;
 use crate::link::{Ending, Raw};
+use parking_lot::{Mutex, MutexGuard};
 use primacy_core::Moment;
 use primacy_core::view::LinkEnd;
 use primacy_runtime::{Inbox, Stream, now};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Reads of what had arrived when the connection is taken away: at most this many.
+/// The largest number of reads of arrived bytes when the connection is closed.
 const DRAIN_READS_MAX: u32 = 64;
 
-/// The connection, its present one if any, and the tail. A cheap handle.
+/// The present connection, if there is one, and the tail. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Socket(Arc<Mutex<Slot>>);
 
 struct Slot {
-    /// Nothing is sent from then on.
+    /// Nothing is sent after this moment.
     until: Moment,
     stream: Option<Box<dyn Stream>>,
-    /// Of the same connection.
+    /// Gives access to the bytes that this connection has received.
     inbox: Option<Inbox>,
     awaited: Awaited,
-    /// What the inbox was told last.
+    /// The last wake-up threshold that the inbox was given.
     wakes_at: u64,
     /// How the last connection ended.
     ending: Arc<Ending>,
     tail: Option<Tail>,
-    /// What arrives belongs to the tail.
+    /// Whether arriving bytes belong to the tail.
     pouring: bool,
     shut: bool,
 }
 
 impl Socket {
-    /// Without a connection yet; one may be used until then. The first goes on after `tail` if it can.
+    /// A socket without a connection. Its connections may send until `until`. The first one continues `tail`
+    /// if it can.
     pub(super) fn open_until(until: Moment, tail: Option<Tail>) -> Self {
         Socket(Arc::new(Mutex::new(Slot {
             until,
@@ -61,7 +63,7 @@ impl Socket {
         })))
     }
 
-    /// It may be used until then, if that is later; false when its time is over.
+    /// Extends the time of the socket, if `until` is later. Returns false if its time is over.
     pub(super) fn keep_until(&self, until: Moment) -> bool {
         let mut slot = self.slot();
         let over = slot.is_over();
@@ -71,12 +73,12 @@ impl Socket {
         !over
     }
 
-    /// When its time is over.
+    /// When the socket's time is over.
     pub(super) fn until(&self) -> Moment {
         self.slot().until
     }
 
-    /// Makes `opened` the connection; false once the socket was shut.
+    /// Makes `opened` the connection. Returns false if the socket was shut.
     pub(super) fn install(&self, opened: Raw) -> bool {
         let mut slot = self.slot();
         if !slot.shut {
@@ -88,7 +90,8 @@ impl Socket {
         !slot.shut
     }
 
-    /// What arrives from here on belongs to `tail`, which is the present one; false once the socket was shut.
+    /// Makes `tail` the present tail: bytes that arrive from now on belong to it. Returns false if the socket
+    /// was shut.
     pub(super) fn pour_into(&self, tail: Tail) -> bool {
         let mut slot = self.slot();
         if !slot.shut {
@@ -110,7 +113,7 @@ impl Socket {
         self.slot().tail.clone()
     }
 
-    /// Reads once into the tail; 0 is the end.
+    /// Reads once into the tail; 0 means the end of the stream.
     pub(super) fn poll_fill(&self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut slot = self.slot();
         let polled = slot.poll_fill(cx);
@@ -118,14 +121,14 @@ impl Socket {
         polled
     }
 
-    /// Takes into the tail what nobody was woken for yet.
+    /// Moves arrived bytes into the tail, also if there were too few to wake the reader.
     pub(super) fn look(&self) {
         let mut slot = self.slot();
         slot.take_in();
         slot.set_wake_up();
     }
 
-    /// Has the tail reach `offset` as soon as the primary has sent so much.
+    /// Fills the tail up to `offset` as soon as the primary has sent that byte.
     fn want(&self, offset: u64) {
         let mut slot = self.slot();
         slot.awaited.add(offset);
@@ -133,12 +136,13 @@ impl Socket {
         slot.set_wake_up();
     }
 
-    /// How the last connection ended, once it has.
+    /// How the last connection ended; none while it is open.
     pub(super) fn ended(&self) -> Option<LinkEnd> {
         self.slot().ending.get()
     }
 
-    /// Drops the connection; what had arrived is in the tail. The next may be installed.
+    /// Drops the connection, after moving all arrived bytes into the tail. Another connection may be
+    /// installed.
     pub(super) fn hang_up(&self) {
         let mut slot = self.slot();
         slot.drain();
@@ -147,12 +151,13 @@ impl Socket {
         drop(gone);
     }
 
-    /// Takes the connection away for good: when this returns it is closed, nothing will be sent, and what had arrived
-    /// is in the tail. Returns how the connection had ended, if it had.
+    /// Closes the connection for good. When this returns, the connection is closed, nothing more is sent, and
+    /// all arrived bytes are in the tail. Returns how the connection had ended, if it had.
     pub(super) fn shut(&self) -> Option<LinkEnd> {
         let mut slot = self.slot();
         slot.shut = true;
-        // While it is still open: an end that we cause would look like the primary's.
+        // Before the connection is dropped: otherwise the end that this node causes would look like the
+        // primary's.
         slot.drain();
         let ended = slot.ending.get();
         (slot.stream, slot.inbox) = (None, None);
@@ -161,7 +166,7 @@ impl Socket {
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -177,12 +182,12 @@ impl Slot {
         }
     }
 
-    /// Reads what has arrived.
+    /// Reads everything that has arrived.
     fn drain(&mut self) {
         for _ in 0..DRAIN_READS_MAX {
             let more = match self.inbox {
                 Some(_) => self.take_in(),
-                None => matches!(self.poll_fill(&mut nobody()), Poll::Ready(Ok(1..))),
+                None => matches!(self.poll_fill(&mut noop_context()), Poll::Ready(Ok(1..))),
             };
             if !more {
                 break;
@@ -190,34 +195,34 @@ impl Slot {
         }
     }
 
-    /// Reads once from the inbox into the tail, past the stream, whose reader goes on waiting. Says whether there was
-    /// anything.
+    /// Reads once from the inbox into the tail. The task that reads the stream keeps waiting. Returns whether
+    /// there was anything to read.
     fn take_in(&mut self) -> bool {
         let (Some(inbox), Some(tail), true) = (&self.inbox, &self.tail, self.pouring) else { return false };
         match tail.fill(|room| inbox.read(room)) {
             Ok(1..) => return true,
             Ok(0) => self.ending.record(LinkEnd::Eof),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock || tail.sealed() => {}
-            // The kernel says so once, and EOF to whoever reads after that.
+            // The kernel reports a reset once, and EOF to later reads.
             Err(_) => self.ending.record(LinkEnd::Reset),
         }
         false
     }
 
-    /// Has the reader of the stream woken when it is worth it. A primary at full speed would wake it thousands of times a
-    /// second otherwise.
+    /// Sets how many bytes must arrive before the reader of the stream is woken. Otherwise a primary at full
+    /// speed would wake it thousands of times a second.
     fn set_wake_up(&mut self) {
         let (Some(inbox), Some(tail), true) = (&self.inbox, &self.tail, self.pouring) else { return };
         let wake_at = self.awaited.worth_waking(tail.end());
-        // It fails on a connection that is gone, which wakes the reader by itself.
+        // This fails on a closed connection, which wakes the reader anyway.
         if wake_at != self.wakes_at && inbox.wake_at(wake_at as usize).is_ok() {
             self.wakes_at = wake_at;
         }
     }
 }
 
-/// There is nobody to wake: what is not ready is not waited for.
-fn nobody() -> Context<'static> {
+/// A context without a task to wake: the caller does not wait for bytes.
+fn noop_context() -> Context<'static> {
     Context::from_waker(Waker::noop())
 }
 

@@ -1,27 +1,29 @@
-//! The bytes of a replication stream, as they came.
+//! The bytes of a replication stream, as they arrived.
 //!
-//! The problem: when a primary dies, what it had sent and no standby has received is here or nowhere; under full load
-//! that is a hundred megabytes a second that must cost next to nothing. The idea: blocks of memory into which the
-//! socket is read directly. A full block is never touched again, so that readers share it without a copy.
+//! The problem: when a primary dies, the bytes that no standby has received exist only here. Under full load
+//! this is a hundred megabytes a second, and storing them must cost next to nothing. The idea: read the
+//! socket directly into blocks of memory. A full block never changes, so readers share it without a copy.
 //!
-//! It must not know commands: the stream is bytes at offsets.
+//! This module must not know commands: the stream is bytes at offsets.
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use primacy_runtime::watch;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// One allocation. Memory in use is at most this much above what a tail may keep.
+/// The size of one allocation. A tail uses at most this much memory above its limit.
 const BLOCK_BYTES: usize = 256 * 1024;
-/// A read from the socket is offered at least this much room; a block with less left is done.
+/// Each read from the socket gets at least this much room. A block with less room left is full.
 const READ_BYTES_MIN: usize = 16 * 1024;
 
-/// Bytes of a replication stream, contiguous, bounded: the oldest are dropped. A cheap handle; clones share the bytes.
+/// Contiguous bytes of a replication stream, up to a limit: the oldest are dropped. Cheap to clone; clones
+/// share the bytes.
 #[derive(Clone)]
 pub struct Tail {
     shared: Arc<Shared>,
@@ -32,14 +34,14 @@ struct Shared {
     bytes_max: u64,
     kept: Mutex<Kept>,
     progress: watch::Sender<u64>,
-    /// Whoever fills it, where that waits to be asked.
+    /// Called when a reader waits for an offset. None if the tail is filled without being asked.
     feeder: OnceLock<Feeder>,
 }
 
-/// Is told the offset that is waited for.
+/// Gets the offset that a reader waits for.
 type Feeder = Box<dyn Fn(u64) + Send + Sync>;
 
-/// Offsets count as Redis does: the byte at offset n is the n-th of the history.
+/// Offsets count as in Redis: the byte at offset n is the n-th byte of the history.
 struct Kept {
     /// Full blocks, each with the offset before its first byte.
     blocks: VecDeque<(u64, Bytes)>,
@@ -51,16 +53,16 @@ struct Kept {
     sealed: bool,
 }
 
-/// What a reader finds at an offset.
+/// The result of a read at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
     /// The bytes after the offset, at least one.
     Bytes(Bytes),
-    /// Nothing more yet.
+    /// No more bytes yet.
     AtEnd,
-    /// Nothing more, ever.
+    /// The tail is sealed: no more bytes will come.
     Sealed,
-    /// They were dropped; what is kept begins after `start`.
+    /// The bytes were dropped. The tail begins after `start`.
     Gone {
         /// The offset before the first byte that is kept.
         start: u64,
@@ -72,18 +74,18 @@ pub enum Read {
     },
 }
 
-/// Why bytes were not taken.
+/// Why a tail refuses bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TailGap {
-    /// They do not follow what is there.
+    /// The bytes do not continue the tail.
     #[error("bytes after offset {at} do not follow a tail that ends at {end}")]
     Elsewhere {
-        /// Where they belong.
+        /// The offset before them.
         at: u64,
         /// Where the tail ends.
         end: u64,
     },
-    /// It takes nothing more.
+    /// The tail is sealed.
     #[error("the tail is sealed at offset {end}")]
     Sealed {
         /// Where the tail ends.
@@ -92,7 +94,8 @@ pub enum TailGap {
 }
 
 impl Tail {
-    /// An empty tail of the history `replid` after the offset `start_bytes`, which keeps the last `bytes_max` bytes.
+    /// An empty tail of the history `replid` after the offset `start_bytes`, which keeps the last `bytes_max`
+    /// bytes.
     pub fn new(replid: String, start_bytes: u64, bytes_max: u64) -> Self {
         let kept = Kept {
             blocks: VecDeque::new(),
@@ -126,13 +129,13 @@ impl Tail {
         self.kept().end
     }
 
-    /// Changes with each arrival, and when the tail is sealed: the offset of the last byte.
+    /// The offset of the last byte. Changes with each arrival, and when the tail is sealed.
     pub fn progress(&self) -> watch::Receiver<u64> {
         self.shared.progress.subscribe()
     }
 
-    /// Says that somebody waits for the byte at `offset`. What fills the tail may be in no hurry otherwise, so whoever
-    /// waits for [`Tail::progress`] says so first, and holds no borrow of it meanwhile: it may move at once.
+    /// Says that the caller waits for the byte at `offset`. Otherwise the tail may be filled late. Call it
+    /// before waiting for [`Tail::progress`], and without a borrow of that value: it may change at once.
     pub fn want(&self, offset: u64) {
         if let Some(feeder) = self.shared.feeder.get()
             && self.end() < offset
@@ -141,15 +144,15 @@ impl Tail {
         }
     }
 
-    /// `feeder` is told what is waited for, from the first one that is given.
+    /// Sets the `feeder` that [`Tail::want`] calls. Only the first call has an effect.
     pub(super) fn fed_by(&self, feeder: impl Fn(u64) + Send + Sync + 'static) {
         self.shared.feeder.get_or_init(|| Box::new(feeder));
     }
 
-    /// Adds bytes at its end, which must be `at`.
+    /// Appends bytes. `at` must be the end of the tail.
     ///
     /// # Errors
-    /// When they belong elsewhere, or the tail is sealed.
+    /// When `at` is not the end, or the tail is sealed.
     pub fn append(&self, at: u64, bytes: &[u8]) -> Result<(), TailGap> {
         let mut kept = self.kept();
         if kept.sealed {
@@ -170,8 +173,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Reads from the socket once, into the tail: as many bytes as there are, up to a block. 0 is the end of the
-    /// stream.
+    /// Reads from the socket into the tail, once and at most one block. 0 means the end of the stream.
     pub(super) fn poll_fill(
         &self,
         cx: &mut Context<'_>,
@@ -190,7 +192,8 @@ impl Tail {
         }
     }
 
-    /// Has `read` fill the room after its end with what follows, once.
+    /// Calls `read` once with the free room after the end of the tail. It returns how many bytes it wrote
+    /// there.
     pub(super) fn fill(&self, read: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<usize> {
         let mut kept = self.kept();
         if kept.sealed {
@@ -206,7 +209,7 @@ impl Tail {
 
     fn arrived(&self, mut kept: MutexGuard<'_, Kept>) {
         kept.drop_oldest(self.shared.bytes_max);
-        // Under the lock, so that what receivers see never falls.
+        // Under the lock, so that receivers never see the offset fall.
         self.shared.progress.send(kept.end);
     }
 
@@ -224,7 +227,7 @@ impl Tail {
         }
     }
 
-    /// Takes nothing more from here on; returns its end. Done before, it changes nothing.
+    /// Seals the tail: it takes no more bytes. Returns its end. Sealing it again changes nothing.
     pub fn seal(&self) -> u64 {
         let mut kept = self.kept();
         if !kept.sealed {
@@ -234,13 +237,13 @@ impl Tail {
         kept.end
     }
 
-    /// Whether it takes nothing more.
+    /// Whether the tail is sealed.
     pub fn sealed(&self) -> bool {
         self.kept().sealed
     }
 
-    /// Seals it; returns a tail of the history `replid`, which shares its bytes and goes on from its end. That history
-    /// must continue this one there.
+    /// Seals the tail, and returns a tail of the history `replid` that shares its bytes and continues at its
+    /// end. That history must continue this one there.
     pub(super) fn continued_as(&self, replid: String) -> Tail {
         let mut kept = self.kept();
         kept.roll();
@@ -259,12 +262,12 @@ impl Tail {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.shared.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.kept.lock()
     }
 }
 
 impl Kept {
-    /// Room for at least `bytes_min` after the end.
+    /// Free room of at least `bytes_min` after the end.
     fn room(&mut self, bytes_min: usize) -> &mut [u8] {
         if self.open.len() - self.filled < bytes_min {
             self.roll();
@@ -273,7 +276,7 @@ impl Kept {
         &mut self.open[self.filled..]
     }
 
-    /// The open block is done.
+    /// Moves the open block to the full ones.
     fn roll(&mut self) {
         let mut block = std::mem::take(&mut self.open);
         block.truncate(self.filled);
@@ -300,7 +303,7 @@ impl Kept {
         }
     }
 
-    /// `from` is in it.
+    /// The bytes after `from`, which must be in the tail.
     fn after(&self, from: u64, bytes_max: usize) -> Bytes {
         if from >= self.open_start() {
             let skip = (from - self.open_start()) as usize;

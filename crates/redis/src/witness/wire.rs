@@ -1,4 +1,5 @@
-//! What a replica reads before the stream begins: lines and counted bytes, each bounded.
+//! Reads what a primary sends before the stream begins: lines and counted bytes, with an upper bound for
+//! each.
 
 use super::socket::Socket;
 use bytes::{Buf, BytesMut};
@@ -13,7 +14,7 @@ const BULK_BYTES_MAX: usize = 4 * 1024 * 1024;
 const ITEMS_MAX: usize = 64;
 const READ_BYTES: usize = 64 * 1024;
 
-/// A connection with what was read ahead.
+/// A connection, and the bytes that were read ahead.
 pub(super) struct Wire {
     socket: Socket,
     buffer: BytesMut,
@@ -21,7 +22,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    /// Gives up when nothing comes for as long as `patience`.
+    /// Reads fail when no byte arrives for `patience`.
     pub(super) fn new(socket: Socket, patience: Duration) -> Self {
         Wire { socket, buffer: BytesMut::new(), patience }
     }
@@ -35,7 +36,8 @@ impl Wire {
         self.socket.flush().await
     }
 
-    /// The next line that is not empty, without its end: empty ones keep a replica's connection alive while it waits.
+    /// The next line that is not empty, without its end. A server sends empty lines to keep a waiting
+    /// replica's connection alive.
     pub(super) async fn line(&mut self) -> io::Result<String> {
         loop {
             if let Some(n) = self.buffer.iter().position(|b| *b == b'\n') {
@@ -91,7 +93,7 @@ impl Wire {
         Ok(self.buffer.split_to(n))
     }
 
-    /// Throws away `n` bytes.
+    /// Discards `n` bytes.
     pub(super) async fn skip(&mut self, n: u64) -> io::Result<()> {
         let mut left = n;
         loop {
@@ -105,7 +107,7 @@ impl Wire {
         }
     }
 
-    /// Throws away everything up to and with `mark`, after which the peer sends nothing before it is answered.
+    /// Discards everything up to the end of `mark`. The peer sends nothing after it until it gets an answer.
     pub(super) async fn skip_past(&mut self, mark: &[u8]) -> io::Result<()> {
         while !self.buffer.ends_with(mark) {
             let keep = self.buffer.len().min(mark.len());
@@ -125,7 +127,7 @@ impl Wire {
         }
     }
 
-    /// What was read ahead.
+    /// The bytes that were read ahead.
     pub(super) fn rest(self) -> BytesMut {
         self.buffer
     }
@@ -145,7 +147,7 @@ mod tests {
     use proptest::prelude::*;
     use std::sync::Arc;
 
-    /// Reads replies from these bytes until they end or are no answers.
+    /// Reads replies from these bytes until the end or the first invalid one.
     fn replies(bytes: &[u8]) -> (Vec<Value>, io::ErrorKind) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -167,7 +169,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_replies_until_they_end_or_are_none(
+        fn any_bytes_end_in_an_eof_or_an_invalid_reply(
             bytes in prop_oneof![
                 vec(any::<u8>(), 0..2_000),
                 "([*$+:-][0-9a-zA-Z -]{0,12}\r\n|[a-z]{0,8}\r\n){0,60}".prop_map(String::into_bytes),
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_of_what_is_too_long() {
+    fn replies_above_the_limits_are_refused() {
         assert_eq!(replies(&b"+".repeat(1 << 20)).1, io::ErrorKind::InvalidData);
         assert_eq!(replies(b"$99999999999\r\n").1, io::ErrorKind::InvalidData);
         assert_eq!(replies(b"*65\r\n").1, io::ErrorKind::InvalidData);

@@ -1,9 +1,9 @@
-//! Real servers and the parts around them.
+//! Helpers for tests with real Redis servers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, dead_code)]
 
 use primacy_core::view::{MemberStatus, Reach};
 use primacy_core::{Action, ActionKind, Address, Epoch, GroupName, MemberName, Outcome, Promotion};
-use primacy_redis::{Access, ActionError, Hand, Links, Prober, ProberHandle, Sighting};
+use primacy_redis::{Access, ActionError, ActionExecutor, Links, Prober, ProberHandle, Sighting};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,21 +59,21 @@ pub(crate) fn action(server: &RedisServer, kind: ActionKind) -> Action {
 }
 
 pub(crate) async fn perform(
-    hand: &Hand,
+    executor: &ActionExecutor,
     server: &RedisServer,
     kind: ActionKind,
 ) -> Result<Outcome, ActionError> {
-    hand.perform(&action(server, kind), Duration::from_secs(2)).await
+    executor.perform(&action(server, kind), Duration::from_secs(2)).await
 }
 
-/// A promotion that admits nobody and refuses nobody.
+/// A promotion that changes no replication user.
 pub(crate) fn promote(expected: Option<String>) -> ActionKind {
     ActionKind::Promote(Promotion { expected, run_id: None, admit: vec![], refuse: vec![], witness: None })
 }
 
-/// Opens it for writes, whoever is attached.
+/// Makes the member accept writes, without a fence quorum.
 pub(crate) const OPEN: ActionKind = ActionKind::Open { min_replicas: 0 };
-/// Lifts a fence, whoever is attached.
+/// Lifts a fence, without a fence quorum.
 pub(crate) const LIFT: ActionKind = ActionKind::Lift { min_replicas: 0 };
 
 pub(crate) fn fence(drain: Option<&RedisServer>) -> ActionKind {
@@ -81,7 +81,7 @@ pub(crate) fn fence(drain: Option<&RedisServer>) -> ActionKind {
     ActionKind::Fence { drain, within: Duration::from_secs(1) }
 }
 
-/// A prober and what it sees.
+/// A prober and its sightings.
 pub(crate) struct Watch {
     pub(crate) handle: ProberHandle,
     seen: mpsc::Receiver<Sighting>,

@@ -1,11 +1,11 @@
-//! A full copy that the primary insists on is streamed past the witness.
+//! A primary may insist on a full copy. The witness reads it and discards it.
 
 use crate::common;
 use crate::parts::*;
 use primacy_redis::{Access, Links, Witness};
 use primacy_testbed::Workdir;
 
-/// A primary without a backlog can only begin with a copy.
+/// A primary without a backlog can only begin with a full copy.
 async fn forced(lines: &[&str]) {
     let dir = Workdir::create().unwrap();
     let server = common::server(&dir, "primary", &[&["min-replicas-max-lag 1"], lines].concat()).await;
@@ -29,12 +29,12 @@ async fn forced(lines: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_unknown_length_is_thrown_away() {
+async fn a_copy_of_unknown_length_is_discarded() {
     forced(&["repl-diskless-sync yes"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_known_length_is_thrown_away() {
+async fn a_copy_of_known_length_is_discarded() {
     forced(&["repl-diskless-sync no"]).await;
 }
 

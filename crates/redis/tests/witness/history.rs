@@ -1,4 +1,4 @@
-//! What the tail holds, over interruptions and changes of history.
+//! The bytes in a tail, after interruptions and changes of history.
 
 use crate::parts::*;
 use primacy_core::view::LinkEnd;
@@ -7,7 +7,7 @@ use primacy_testbed::{RedisServer, Workdir};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tail_is_the_stream_and_keeps_the_newest() {
+async fn a_tail_equals_the_stream_and_keeps_the_newest_bytes() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &["repl-backlog-size 64mb"]).await;
     let links = Links::new(|_| Access::default());
@@ -31,7 +31,7 @@ async fn the_tail_is_the_stream_and_keeps_the_newest() {
     assert!(kept[..known.len()] == *known);
 }
 
-/// Which connection the primary has to a replica: its id there.
+/// The id of the replica's connection in the primary's `CLIENT LIST`.
 async fn listed(server: &RedisServer) -> String {
     let list = tell(server, &["CLIENT", "LIST", "TYPE", "replica"]).await.unwrap();
     list.split(' ').next().unwrap_or_default().to_owned()
@@ -46,7 +46,7 @@ async fn a_cut_connection_leaves_no_gap() {
     let from = tail.start();
     let mut ends = Vec::new();
     for round in 0..5 {
-        wait("an open door", async || Ok(tell(&server, &["SET", "k", "v"]).await?)).await;
+        wait("a write to be accepted", async || Ok(tell(&server, &["SET", "k", "v"]).await?)).await;
         fill(&server, &format!("{round}-"), 400, 100).await;
         let before = listed(&server).await;
         tell(&server, &["CLIENT", "KILL", "TYPE", "replica"]).await.ok();
@@ -61,7 +61,7 @@ async fn a_cut_connection_leaves_no_gap() {
         ends.push(killed.elapsed());
     }
     assert!(ends[0] < Duration::from_millis(200), "attached again after {ends:?}");
-    wait("an open door", async || Ok(tell(&server, &["SET", "k", "v"]).await?)).await;
+    wait("a write to be accepted", async || Ok(tell(&server, &["SET", "k", "v"]).await?)).await;
     caught_up(&server, &tail).await;
     let to = tail.end();
     assert!(
@@ -72,14 +72,14 @@ async fn a_cut_connection_leaves_no_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_history_that_goes_on_under_another_id_is_another_tail_with_the_same_bytes() {
+async fn a_history_with_a_new_id_gets_a_new_tail_with_the_same_bytes() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &[]).await;
     let witness = witness(&server).await;
     fill(&server, "k", 100, 100).await;
     let old = witness.tail().unwrap();
     caught_up(&server, &old).await;
-    // Demoted to nobody's replica and promoted again: the same data under another id.
+    // Made a replica without a source and promoted again: the same data under another id.
     let port = primacy_testbed::ports::free().unwrap().to_string();
     let mut client = server.connection().await.unwrap();
     command(&mut client, &["REPLICAOF", "127.0.0.1", &port]).await.unwrap();
@@ -98,7 +98,7 @@ async fn a_history_that_goes_on_under_another_id_is_another_tail_with_the_same_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tail_that_the_backlog_no_longer_joins_begins_anew_without_a_copy() {
+async fn a_new_tail_begins_without_a_copy_when_the_backlog_has_a_gap() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &["repl-backlog-size 16kb"]).await;
     let witness = witness(&server).await;
@@ -117,26 +117,44 @@ async fn a_tail_that_the_backlog_no_longer_joins_begins_anew_without_a_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_primary_is_given_up_and_found_again() {
+async fn a_silent_stream_is_given_up_while_the_primary_answers() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &[]).await;
     let witness = witness(&server).await;
     let tail = witness.tail().unwrap();
-    server.freeze().unwrap();
-    let frozen = until(&witness, "the end by silence", |s| s.ended == Some(LinkEnd::Unanswered)).await;
-    assert!(!frozen.attached);
-    server.thaw().unwrap();
+    tell(&server, &["CONFIG", "SET", "repl-ping-replica-period", "3600"]).await.unwrap();
+    until(&witness, "the end by silence", |s| s.ended == Some(LinkEnd::Unanswered)).await;
     let back = until(&witness, "attached again", |s| s.attached).await;
     assert_eq!((back.copies, back.ended, back.start_bytes), (0, None, tail.start()));
     assert!(!tail.sealed());
 }
 
+/// A server that is told to exit first saves its data, which takes seconds. It answers no client meanwhile.
 #[tokio::test(flavor = "multi_thread")]
-async fn it_begins_at_what_the_slowest_replica_lacks() {
+async fn a_silent_primary_keeps_its_witness_until_the_connection_ends() {
+    let dir = Workdir::create().unwrap();
+    let server = primary(&dir, &[]).await;
+    let witness = witness(&server).await;
+    let tail = witness.tail().unwrap();
+    server.freeze().unwrap();
+    let silent = until(&witness, "its silence", |s| s.detail.contains("silent")).await;
+    assert!(silent.attached && silent.ended.is_none(), "{silent:?}");
+    server.thaw().unwrap();
+    tell(&server, &["SET", "k", "v"]).await.unwrap();
+    caught_up(&server, &tail).await;
+    until(&witness, "its next bytes", |s| s.attached && !s.detail.contains("silent")).await;
+    server.freeze().unwrap();
+    until(&witness, "its silence", |s| s.detail.contains("silent")).await;
+    server.kill().unwrap();
+    until(&witness, "the end of the process", |s| s.ended == Some(LinkEnd::Eof)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tail_begins_at_the_offset_of_the_slowest_replica() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &["repl-timeout 60"]).await;
     let standby = replica(&dir, "standby", &server).await;
-    // Far enough from the promotion for that not to matter.
+    // More than 1 MiB after the promotion, which therefore does not matter.
     fill(&server, "a", 2_000, 1_000).await;
     let held = wait("the standby's acknowledgement", async || {
         let info = server.info().await?;
@@ -150,14 +168,14 @@ async fn it_begins_at_what_the_slowest_replica_lacks() {
     let witness = witness(&server).await;
     let tail = witness.tail().unwrap();
     caught_up(&server, &tail).await;
-    // A ping may have been acknowledged in between.
+    // The standby may have acknowledged a ping in between.
     assert!((held..held + 100).contains(&tail.start()) && tail.end() > held + 10_000, "{held}: {tail:?}");
     standby.thaw().unwrap();
 }
 
-/// It comes back when the primary is dead, and lacks what was written since it went.
+/// Such a replica may come back when the primary is dead, and lacks everything since it left.
 #[tokio::test(flavor = "multi_thread")]
-async fn it_begins_as_far_back_as_it_can_while_a_replica_is_away() {
+async fn a_tail_begins_as_early_as_possible_while_a_replica_is_detached() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &[]).await;
     let standby = replica(&dir, "standby", &server).await;
@@ -172,9 +190,10 @@ async fn it_begins_as_far_back_as_it_can_while_a_replica_is_away() {
     assert!(status.start_bytes <= went, "{went}: {status:?}");
 }
 
-/// Its lease ends, the primary dies before it has another, and nobody else has what it kept.
+/// The lease of a witness ends, and the primary dies before the node has another lease. Only this node has
+/// the bytes of the tail.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_witness_has_what_the_one_before_it_kept() {
+async fn a_new_witness_continues_the_tail_of_the_one_before() {
     let dir = Workdir::create().unwrap();
     let server = primary(&dir, &[]).await;
     let before = witness(&server).await;

@@ -1,4 +1,4 @@
-//! Primaries, witnesses, writers, and a replica made of a socket.
+//! Primaries, witnesses, writers, and a replica that is only a socket.
 
 use crate::common;
 use primacy_core::{Lineage, Moment, Position};
@@ -13,14 +13,15 @@ pub(crate) const TAIL_MAX: u64 = 64 << 20;
 pub(crate) const ANNOUNCED: (&str, u16) = ("192.0.2.9", 7777);
 const QUICK: [&str; 3] = ["min-replicas-max-lag 1", "repl-ping-replica-period 1", "repl-timeout 2"];
 
-/// A primary with a backlog, as a promotion leaves it, and these lines.
+/// A primary with a backlog, as a promotion leaves it, and with these configuration lines.
 pub(crate) async fn primary(dir: &Workdir, config: &[&str]) -> RedisServer {
     let server = common::server(dir, "primary", &[&QUICK[..], config].concat()).await;
     begin_backlog(&server).await;
     server
 }
 
-/// Asks for a resync and hangs up, so that later ones are partial.
+/// Requests a full resync and closes the connection. The server then has a backlog, and later resyncs are
+/// partial.
 pub(crate) async fn begin_backlog(server: &RedisServer) {
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
     stream.write_all(b"PSYNC ? -1\r\n").await.unwrap();
@@ -96,7 +97,7 @@ pub(crate) async fn until(
     witness.status()
 }
 
-/// Asks `probe` until it is content.
+/// Calls `probe` until it succeeds.
 pub(crate) async fn wait<T>(what: &str, mut probe: impl AsyncFnMut() -> anyhow::Result<T>) -> T {
     let end = Instant::now() + common::DEADLINE;
     loop {
@@ -112,7 +113,7 @@ pub(crate) async fn offset(server: &RedisServer) -> u64 {
     server.info_field("master_repl_offset").await.unwrap().parse().unwrap()
 }
 
-/// The tail has reached what the primary has sent by now.
+/// Waits until the tail has everything that the primary has written by now.
 pub(crate) async fn caught_up(server: &RedisServer, tail: &Tail) {
     let wanted = offset(server).await;
     wait("the tail to catch up", async || {
@@ -150,7 +151,7 @@ pub(crate) async fn fill(server: &RedisServer, prefix: &str, keys: usize, bytes:
     }
 }
 
-/// How long the server has gone on accepting writes by the time it refuses one.
+/// How long the server accepted writes before it refused one.
 pub(crate) async fn refused_after(connection: &mut MultiplexedConnection) -> Duration {
     let began = Instant::now();
     loop {
@@ -174,7 +175,7 @@ pub(crate) fn bytes_after(tail: &Tail, mut from: u64) -> Vec<u8> {
     bytes
 }
 
-/// A replica that is nothing but a socket: reads the stream after `from` up to `to`.
+/// Reads the stream after `from` up to `to`, as a replica that is only a socket.
 pub(crate) async fn raw_stream(server: &RedisServer, replid: &str, from: u64, to: u64) -> Vec<u8> {
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
     stream.write_all(format!("PSYNC {replid} {}\r\n", from + 1).as_bytes()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Replicas are served from a tail: they get the rest of the stream, or keep what they have.
+//! A tail server sends replicas the rest of a stream, or lets them keep what they have.
 
 use crate::common;
 use crate::parts::*;
@@ -50,7 +50,7 @@ async fn keys(server: &RedisServer) -> u64 {
     redis::cmd("DBSIZE").query_async(&mut server.connection().await.unwrap()).await.unwrap()
 }
 
-/// A primary that is killed while its standby, frozen, is megabytes behind; and the sealed tail.
+/// Kills a primary while its frozen standby is megabytes behind. Returns both, and the sealed tail.
 async fn killed(
     dir: &Workdir,
     primary_lines: &[&str],
@@ -81,12 +81,12 @@ async fn killed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_was_behind_is_promoted_with_everything() {
+async fn a_standby_that_was_behind_reads_the_whole_tail() {
     let dir = Workdir::create().unwrap();
     let (_dead, standby, tail) = killed(&dir, &[], &[]).await;
     let behind = keys(&standby).await;
     let served = serve(TailServer::new()).await;
-    let _offered = served.server.offer(&common::group(), tail.clone(), TailAccess::anybody());
+    let _offered = served.server.offer(&common::group(), tail.clone(), TailAccess::any_client());
     let copies = standby.info_field("sync_full").await.unwrap();
     follow(&standby, served.port).await;
     has_read(&standby, tail.end()).await;
@@ -99,7 +99,7 @@ async fn a_standby_that_was_behind_is_promoted_with_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replication_user_is_asked_for_its_password() {
+async fn a_tail_is_sent_only_with_the_right_password() {
     let spec = spec();
     let secrets = ConfSecrets { username: "primacy".into(), password: Some("s3cret".into()) };
     let conf = redis_conf(&spec, &spec.members[1].name, &secrets).unwrap();
@@ -145,6 +145,7 @@ fn spec() -> GroupSpec {
         fence: FencePolicy::Witness,
         tail_max_bytes: TAIL_MAX,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: Durability::Local,
         on_no_site: OnNoSite::Refuse,
         mirror: None,
@@ -153,18 +154,18 @@ fn spec() -> GroupSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tail_that_still_arrives_is_followed_and_idleness_shifts_nothing() {
+async fn a_replica_follows_a_growing_tail_over_pauses() {
     let dir = Workdir::create().unwrap();
     let (_dead, standby, tail) = killed(&dir, &[], &[]).await;
     let served = serve(TailServer::new()).await;
-    // What another node would forward: nothing yet at the standby's offset.
+    // Like a tail that another node forwards: it has nothing at the standby's offset yet.
     let forwarded = Tail::new(tail.replid(), tail.start(), TAIL_MAX);
-    let _offered = served.server.offer(&common::group(), forwarded.clone(), TailAccess::anybody());
+    let _offered = served.server.offer(&common::group(), forwarded.clone(), TailAccess::any_client());
     follow(&standby, served.port).await;
     let half = tail.start() + (tail.end() - tail.start()) / 2;
     forward(&tail, &forwarded, half);
     has_read_or_more(&standby, half).await;
-    // Longer than the standby's repl-timeout, after which it asks again.
+    // Longer than the standby's `repl-timeout`, after which the standby reconnects.
     tokio::time::sleep(Duration::from_secs(4)).await;
     forward(&tail, &forwarded, tail.end());
     forwarded.seal();
@@ -192,17 +193,17 @@ async fn has_read_or_more(replica: &RedisServer, end: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_cannot_be_continued_keeps_its_data() {
+async fn a_replica_that_no_tail_continues_keeps_its_data() {
     let dir = Workdir::create().unwrap();
     let (_dead, standby, tail) = killed(&dir, &[], &[]).await;
     let before = keys(&standby).await;
     assert!(before > 0);
     let served = serve(TailServer::new()).await;
-    // Another history, then one that begins after what the standby has.
+    // A tail of another history, then one that begins after the standby's offset.
     let stranger = Tail::new("0123456789abcdef0123456789abcdef01234567".into(), 0, TAIL_MAX);
     let late = Tail::new(tail.replid(), tail.end(), TAIL_MAX);
     for (round, offered) in [stranger, late].into_iter().enumerate() {
-        let _offered = served.server.offer(&common::group(), offered, TailAccess::anybody());
+        let _offered = served.server.offer(&common::group(), offered, TailAccess::any_client());
         follow(&standby, served.port).await;
         wait("a refusal", async || {
             let log = std::fs::read_to_string(standby.log())?;
@@ -212,23 +213,23 @@ async fn who_cannot_be_continued_keeps_its_data() {
         })
         .await;
     }
-    // It may have read on from its dead primary's connection in the meantime.
+    // The standby may have read more from the dead primary's connection meanwhile.
     assert!(keys(&standby).await >= before);
-    // And it has lost nothing of its place: the right tail still continues it.
-    let _offered = served.server.offer(&common::group(), tail.clone(), TailAccess::anybody());
+    // The standby has kept its offset too: the right tail still continues it.
+    let _offered = served.server.offer(&common::group(), tail.clone(), TailAccess::any_client());
     follow(&standby, served.port).await;
     has_read(&standby, tail.end()).await;
     assert_eq!(keys(&standby).await, 2_100);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn others_are_bounded_and_a_withdrawn_tail_ends_connections() {
+async fn bad_clients_are_disconnected_and_a_withdrawn_tail_ends_connections() {
     let served = serve(TailServer::new()).await;
     let tail = Tail::new("a".repeat(40), 0, TAIL_MAX);
     tail.append(0, b"hello").unwrap();
-    let earlier = served.server.offer(&common::group(), tail.clone(), TailAccess::anybody());
-    let offered = served.server.offer(&common::group(), tail.clone(), TailAccess::anybody());
-    // Whoever made it withdraws no other.
+    let earlier = served.server.offer(&common::group(), tail.clone(), TailAccess::any_client());
+    let offered = served.server.offer(&common::group(), tail.clone(), TailAccess::any_client());
+    // Dropping an earlier offer does not withdraw a later one.
     drop(earlier);
     let connect = async || TcpStream::connect(("127.0.0.1", served.port)).await.unwrap();
 
@@ -257,7 +258,7 @@ async fn others_are_bounded_and_a_withdrawn_tail_ends_connections() {
     drop(offered);
     assert_eq!(replica.read(&mut [0; 9]).await.unwrap(), 0);
 
-    // One that says nothing.
+    // A connection that sends nothing.
     let mut silent = connect().await;
     let closed = tokio::time::timeout(Duration::from_secs(15), silent.read(&mut [0; 9])).await;
     assert!(matches!(closed, Ok(Ok(0))), "{closed:?}");

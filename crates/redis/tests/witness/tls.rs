@@ -26,7 +26,8 @@ fn party() -> Party {
     let issuer = Issuer::new(params, authority_key);
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-    // Of another name than the authority, or OpenSSL takes it for one that signed itself.
+    // The name must differ from the authority's. Otherwise OpenSSL takes the certificate for a self-signed
+    // one.
     params.distinguished_name.push(DnType::CommonName, "a server");
     let certificate = params.signed_by(&key, &issuer).unwrap();
     Party {
@@ -74,7 +75,7 @@ impl Party {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_is_kept_and_served_over_tls() {
+async fn a_witness_and_a_tail_server_work_over_tls() {
     let dir = Workdir::create().unwrap();
     let party = party();
     let [port, standby_port] = ports::free_many::<2>().unwrap();
@@ -102,7 +103,7 @@ async fn a_stream_is_kept_and_served_over_tls() {
     witness.seal();
 
     let served = serve(TailServer::new()).await;
-    let access = TailAccess::anybody().over_tls(party.server());
+    let access = TailAccess::any_client().over_tls(party.server());
     let _offered = served.server.offer(&common::group(), tail.clone(), access);
     follow(&standby, served.port).await;
     has_read(&standby, tail.end()).await;

@@ -1,11 +1,13 @@
-//! The model of Redis says what real servers say.
+//! Compares the model of Redis with real servers.
 //!
-//! The problem: every history that is simulated stands on what the model of a Redis does, and a model is believed long
-//! after it was written. The idea: scripts in `tests/conformance/*.txt`, each run twice, on servers of the model in
-//! virtual time and on real ones in real time; both must say what stands in the file. `PRIMACY_REWRITE=1` writes down
-//! what the real ones say; review it as a diff.
+//! The problem: every simulated history rests on the behaviour of the Redis model, and a model can drift from
+//! the real server without notice. The idea: run each script in `tests/conformance/*.txt` twice, on modelled
+//! servers in virtual time and on real servers in real time. Both must produce the output that the file
+//! contains. `PRIMACY_REWRITE=1` writes the output of the real servers into the files; review the change as a
+//! diff.
 //!
-//! Times are compared by their bounds, ids of histories by when they were first met, offsets by which is larger.
+//! The scripts compare times by their bounds, replication ids by the order in which they first appear, and
+//! offsets by their order.
 
 mod model;
 mod real;
@@ -15,34 +17,34 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-/// What is done to a server.
+/// One operation on a server.
 #[derive(Clone, Copy, Debug)]
 enum Order {
-    /// `REPLICAOF NO ONE`; a server without a backlog is given one, as a promotion does.
+    /// `REPLICAOF NO ONE`. As in a promotion, a server without a backlog gets one first.
     Promote,
-    /// `REPLICAOF`, to another one or to where nobody listens.
+    /// `REPLICAOF` another server, or an address without a server.
     Follow(Option<usize>),
     MinReplicas(u64),
-    /// `repl-timeout`, in seconds.
+    /// `repl-timeout` in seconds.
     Patience(u64),
-    /// `CLIENT PAUSE .. WRITE`, until it is ended.
+    /// `CLIENT PAUSE .. WRITE`, until `Unpause`.
     Pause,
     Unpause,
-    /// Whether another one may replicate from it.
+    /// Whether another server may replicate from this one.
     Admit(usize, bool),
     Save,
     Kill,
     Start,
     Freeze,
     Thaw,
-    /// Somebody attaches as a replica who acknowledges 0, as a witness does, and a stranger may.
+    /// Attaches a replica that acknowledges offset 0, like a witness or a replica that is not a member.
     Attach,
-    /// That one falls silent, or is heard again.
+    /// That replica stops acknowledging, or starts again.
     Silence(bool),
     Detach,
 }
 
-/// What became of a write.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Written {
     Accepted,
@@ -52,36 +54,36 @@ enum Written {
     NoConnection,
 }
 
-/// What a server says of itself.
+/// The state that a server reports.
 #[derive(Clone, Debug)]
 struct Look {
     primary: bool,
-    /// Whom it follows, where that is one of the others.
+    /// The server that it follows, if that is one of the script's servers.
     follows: Option<usize>,
     linked: bool,
     history: String,
     before: Option<String>,
     offset: u64,
-    /// Replicas that are attached and online.
+    /// The number of attached replicas that are online.
     replicas: u64,
 }
 
-/// Servers that boot from a file that fences them, modelled or real.
+/// Modelled or real servers that start fenced by their configuration file.
 trait Servers {
     fn wait(&mut self, ms: u64);
     fn now_ms(&self) -> u64;
     fn order(&mut self, server: usize, order: Order);
     fn write(&mut self, server: usize, bytes: usize) -> Written;
-    /// What became of a write that had no answer.
+    /// The result of a write that had no answer at first.
     fn answer(&mut self, server: usize) -> Written;
-    /// None when it does not answer.
+    /// None if the server does not answer.
     fn look(&mut self, server: usize) -> Option<Look>;
-    /// How many full and partial resyncs there were.
+    /// The number of full and of partial resyncs so far.
     fn resyncs(&mut self) -> (u64, u64);
 }
 
 #[test]
-fn the_model_says_what_real_servers_say() {
+fn the_model_behaves_like_real_servers() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance");
     let mut files: Vec<PathBuf> = fs::read_dir(&folder).unwrap().map(|e| e.unwrap().path()).collect();
     files.sort();

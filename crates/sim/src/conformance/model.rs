@@ -1,4 +1,4 @@
-//! Servers of the model, alone in a world without nodes and faults.
+//! Modelled servers in a world without nodes and without faults.
 
 use super::{Look, Order, Servers, Written};
 use crate::message::Payload;
@@ -11,12 +11,12 @@ use primacy_core::GroupKind;
 use primacy_core::view::MemberRole;
 
 const HOUR_US: u64 = 3_600_000_000;
-/// Longer than any way within a site.
+/// Longer than any delay within a site.
 const TURN_MS: u64 = 10;
 
 pub(super) struct Model {
     world: World,
-    /// The last write to each server, and whoever is attached to it.
+    /// The last write to each server, and the replica that the script attached to it.
     writes: Vec<u32>,
     attached: Vec<Option<ConnId>>,
 }
@@ -27,7 +27,7 @@ impl Model {
         setup.members = vec![0; count];
         setup.spec.kind = GroupKind::Redis;
         (setup.nodes, setup.gates, setup.same_host, setup.faults) = (vec![], vec![], vec![], vec![]);
-        // Who writes here is asked for each write.
+        // The client writes only when the script says so.
         setup.clients = vec![ClientSetup { site: 0, gate: None, every: HOUR_US }];
         setup.backlog_bytes = backlog_bytes;
         (setup.calm_at, setup.end_at) = (HOUR_US, HOUR_US);
@@ -50,11 +50,11 @@ impl Model {
 impl Servers for Model {
     fn wait(&mut self, ms: u64) {
         let until = self.world.now + ms * 1_000;
-        // An event that changes nothing ends the wait.
+        // An event without effect ends the wait.
         self.world.schedule(until, Event::SocketsClosed { server: 0, run: 0 });
         while self.world.now < until {
             self.world.step();
-            // Scripts may have two writers; no server may ever mix two histories.
+            // A script may have two writers, but no server may mix two histories.
             let violation = self.world.violation.take();
             assert!(violation.as_ref().is_none_or(|v| v.invariant != "one_history"), "{violation:?}");
         }

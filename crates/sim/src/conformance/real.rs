@@ -1,4 +1,4 @@
-//! Real servers on this machine, asked over plain connections.
+//! Real servers on this machine, reached over plain connections.
 
 use super::{Look, Order, Servers, Written};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
@@ -8,11 +8,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// Whoever runs answers within this, on a busy machine too.
+/// A running server answers within this time, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(1);
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(100);
 
-/// The lines of `primacy redis-conf` that the model has too.
+/// Those lines of `primacy redis-conf` that the model also implements.
 const FENCED: &[&str] = &[
     "replicaof 127.0.0.1 1",
     "min-replicas-to-write 1000000",
@@ -28,16 +28,16 @@ pub(super) struct Real {
     runtime: Runtime,
     begun: Instant,
     servers: Vec<RedisServer>,
-    /// Where the answer to the last write to each server comes, if it does.
+    /// The connection on which the answer to the last write to each server arrives, if it arrives.
     writes: Vec<Option<BufReader<TcpStream>>>,
     attached: Option<Attached>,
-    /// Resyncs of processes that are gone, and those that were none.
+    /// Resyncs of ended processes, and the resyncs that `Attach` caused, which do not count.
     before: (u64, u64),
     uncounted: u64,
     _dir: Workdir,
 }
 
-/// Somebody who replicates and acknowledges nothing.
+/// A replica that acknowledges offset 0.
 struct Attached {
     stream: TcpStream,
     silent: bool,
@@ -114,7 +114,7 @@ impl Attached {
         while self.stream.read(&mut unread).is_ok_and(|n| n > 0) {}
         if !self.silent && self.acknowledged.elapsed() >= ACKNOWLEDGE_EVERY {
             self.acknowledged = Instant::now();
-            // The server may have closed it: scripts look at what the server says.
+            // The server may have closed the connection. The scripts check the state of the server instead.
             let _ = self.stream.write_all(b"REPLCONF ACK 0\r\n");
         }
     }
@@ -203,13 +203,14 @@ impl Servers for Real {
     }
 }
 
-/// As whom a server replicates.
+/// The user name under which a server replicates.
 fn user(at: usize) -> String {
     format!("server-{at}")
 }
 
-/// Becomes a replica without data. Without the capability the copy is written to the disk first, and the server finds it there when it is
-/// started again. PSYNC is refused while another answer waits to be sent.
+/// Becomes a replica without data. Without the capability `eof` the server writes the copy to its disk first,
+/// and would find it there after a restart. The server refuses PSYNC while another answer to this client is
+/// still queued.
 fn ask_for_all(conn: &mut BufReader<TcpStream>) {
     for (command, answer) in [("REPLCONF capa eof", "+OK"), ("PSYNC ? -1", "+FULLRESYNC")] {
         conn.get_mut().write_all(format!("{command}\r\n").as_bytes()).unwrap();
@@ -218,7 +219,7 @@ fn ask_for_all(conn: &mut BufReader<TcpStream>) {
     }
 }
 
-/// One answer: a line, or the text that it announces. None when none comes.
+/// Reads one answer: a line, or the bulk string that the line announces. None if no answer arrives.
 fn reply(conn: &mut BufReader<TcpStream>) -> Option<String> {
     let mut line = String::new();
     conn.read_line(&mut line).ok().filter(|n| *n > 0)?;

@@ -1,12 +1,12 @@
-//! The words of a script: the same for both kinds of servers.
+//! The commands of a script, the same for modelled and for real servers.
 
 use super::{Look, Order, Servers, Written};
 
 const POLL_MS: u64 = 20;
-/// For what takes as long as it takes.
+/// The deadline for steps without a bound of their own.
 const PATIENCE_MS: u64 = 15_000;
 
-/// Runs a script on servers that `start` starts, given their number and the size of their backlog.
+/// Runs a script. `start` starts the servers, given their number and the size of their backlog.
 pub(super) fn run<S: Servers>(text: &str, start: impl Fn(usize, u64) -> S) -> String {
     let mut stage: Option<Stage<S>> = None;
     let mut out = String::new();
@@ -31,7 +31,7 @@ pub(super) fn run<S: Servers>(text: &str, start: impl Fn(usize, u64) -> S) -> St
 struct Stage<S> {
     servers: S,
     names: Vec<String>,
-    /// Ids of histories in the order in which they were met.
+    /// Replication ids in the order in which they first appeared.
     histories: Vec<String>,
     resyncs: (u64, u64),
 }
@@ -66,7 +66,7 @@ impl<S: Servers> Stage<S> {
             ["silence", _] => Order::Silence(true),
             ["speak", _] => Order::Silence(false),
             ["detach", _] => Order::Detach,
-            _ => panic!("no such words: {words:?}"),
+            _ => panic!("unknown command: {words:?}"),
         };
         self.servers.order(at?, order);
         None
@@ -93,12 +93,12 @@ impl<S: Servers> Stage<S> {
             None => "replica of nobody".to_owned(),
             Some(whom) => format!("replica of {}{}", self.names[whom], if linked { "" } else { ", cut off" }),
         };
-        // What came before is met before what follows.
+        // Number the previous history before the current one.
         let before = before.map(|id| format!(" after {}", self.history(&id))).unwrap_or_default();
         format!("{role}, {}{before}, {replicas} replicas", self.history(&history))
     }
 
-    /// Waits until all replicas hold what their source holds; says by which resyncs.
+    /// Waits until every replica has the data of its source. Reports the resyncs that this took.
     fn settle(&mut self) -> String {
         let end = self.servers.now_ms() + PATIENCE_MS;
         while !self.is_settled() {
@@ -115,7 +115,7 @@ impl<S: Servers> Stage<S> {
 
     fn is_settled(&mut self) -> bool {
         let looks: Vec<Option<Look>> = (0..self.names.len()).map(|at| self.servers.look(at)).collect();
-        // Who follows somebody that does not answer has nobody to be equal to.
+        // A replica whose source does not answer has no state to compare with.
         let pairs = looks.iter().flatten().filter_map(|look| Some((look, look.follows?)));
         let pairs: Vec<_> = pairs.filter_map(|(look, at)| Some((look, at, looks[at].as_ref()?))).collect();
         pairs.iter().all(|(look, at, source)| {
@@ -156,7 +156,7 @@ impl<S: Servers> Stage<S> {
             "refuses" => matches!(self.servers.write(at, 1), Written::NoReplicas | Written::ReadOnly),
             "alone" => self.servers.look(at).is_some_and(|look| look.replicas == 0),
             "joined" => self.servers.look(at).is_some_and(|look| look.replicas > 0),
-            other => panic!("nothing is ever {other}"),
+            other => panic!("unknown condition: {other}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What must hold in every state.
+//! The invariants that must hold in every state.
 
 use super::world::World;
 use crate::setup::member_number;
@@ -19,7 +19,7 @@ impl World {
         }
     }
 
-    /// A promotion was committed: what did it cost?
+    /// Compares the data that a committed promotion lost with the loss that was reported.
     pub(super) fn promoted(&mut self) {
         let Some(group) = self.group() else { return };
         let (Some(primary), Some(t)) = (&group.primary, &group.transition) else { return };

@@ -1,14 +1,14 @@
-//! What an action does to a server: the same in the same order as the node's own hand does it.
+//! The effect of an action on a server, in the same order of steps as the actions in `crates/redis`.
 
 use super::Mistake;
 use super::world::{Flight, Link, Source, World, history};
 use crate::setup::member_number;
 use primacy_core::plan::conclude;
-use primacy_core::view::{Failure, SHUT_MIN_REPLICAS};
+use primacy_core::view::{FENCED_MIN_REPLICAS, Failure};
 use primacy_core::{Action, ActionKind, Lineage, MemberName, Outcome, Position, Promoted, Promotion};
 
 impl World {
-    /// An action reaches its member, or its leader learns that it does not.
+    /// An action reaches its member, or the leader learns that it did not.
     pub(super) fn arrive(&mut self, i: usize) {
         if !self.reaches(i) || (self.flights[i].waited_for && !self.may(i)) {
             self.fail(i);
@@ -39,7 +39,8 @@ impl World {
         self.think();
     }
 
-    /// The leader asks itself again before each write; what an earlier one has written can only be closed.
+    /// The leader checks its authority before each write. An action of an earlier leader can only be stopped
+    /// by closing its connection.
     fn may(&self, i: usize) -> bool {
         let epoch = self.flights[i].action.epoch;
         self.bounds.mistake == Some(Mistake::AsksOnce)
@@ -50,7 +51,7 @@ impl World {
         let flight = &self.flights[i];
         let m = member_number(&flight.action.member);
         let server = &self.servers[m];
-        // A rescue is done by nodes; whether they have anything is known when it begins.
+        // Nodes perform a rescue. Whether they keep a tail is checked when the rescue begins.
         server.up && !server.frozen && !self.apart(flight.from, m)
     }
 
@@ -70,7 +71,7 @@ impl World {
         self.see().failures.insert(key, failure);
     }
 
-    /// What was sent to a member over connections of earlier leaders, and did not arrive yet, never will.
+    /// Closes the connections of earlier leaders, so that their actions still under way never arrive.
     fn close_others(&mut self, m: usize) {
         self.flights.retain(|f| f.waited_for || member_number(&f.action.member) != m);
     }
@@ -81,14 +82,14 @@ impl World {
             ActionKind::Fence { drain, .. } => {
                 self.close_others(m);
                 if self.bounds.mistake != Some(Mistake::LostFence) {
-                    self.servers[m].min_replicas = SHUT_MIN_REPLICAS;
+                    self.servers[m].min_replicas = FENCED_MIN_REPLICAS;
                 }
                 self.settle_links();
                 Ok(self.fenced(m, drain.as_ref().map(|(to, _)| to)))
             }
             ActionKind::Lift { min_replicas } | ActionKind::Open { min_replicas } => {
                 if !self.servers[m].is_primary() {
-                    self.servers[m].min_replicas = SHUT_MIN_REPLICAS;
+                    self.servers[m].min_replicas = FENCED_MIN_REPLICAS;
                     return Err("it is no primary");
                 }
                 self.servers[m].min_replicas = *min_replicas;
@@ -101,7 +102,7 @@ impl World {
                     return Err("it is no primary");
                 }
                 if *promoted {
-                    self.servers[m].min_replicas = SHUT_MIN_REPLICAS;
+                    self.servers[m].min_replicas = FENCED_MIN_REPLICAS;
                 } else {
                     self.point(m, Source::Nowhere);
                 }
@@ -131,7 +132,8 @@ impl World {
                 let epoch = action.epoch.0;
                 self.promote(m, epoch, expected.as_deref(), admit, refuse)
             }
-            ActionKind::Rescue { .. } => self.rescue(m),
+            ActionKind::Mark { .. } => Ok(Outcome::Marked),
+            ActionKind::RecoverTail { .. } => self.rescue(m),
             ActionKind::Kill { .. } => Err("no node is on its host"),
         }
     }
@@ -149,10 +151,10 @@ impl World {
         Outcome::Fenced { code: code.to_owned(), run_id: server.run_id(m), end, drained_us }
     }
 
-    /// Shuts it and points it somewhere else.
+    /// Fences the server and points it at another source.
     fn point(&mut self, m: usize, source: Source) {
         let server = &mut self.servers[m];
-        server.min_replicas = SHUT_MIN_REPLICAS;
+        server.min_replicas = FENCED_MIN_REPLICAS;
         if server.source != Some(source) {
             (server.source, server.link_up) = (Some(source), false);
             server.links = [Link::No; super::world::NODES];
@@ -185,7 +187,7 @@ impl World {
         }
         let fresh = self.histories;
         let server = &mut self.servers[m];
-        server.min_replicas = SHUT_MIN_REPLICAS;
+        server.min_replicas = FENCED_MIN_REPLICAS;
         server.promoted = server.promoted.max(epoch);
         if !server.is_primary() {
             server.source = None;
@@ -201,7 +203,7 @@ impl World {
         Ok(Outcome::Promoted(Promoted { lineage, refused: refuse.to_vec() }))
     }
 
-    /// The candidate reads what the witness kept.
+    /// The candidate reads the tail that the witness kept.
     fn rescue(&mut self, m: usize) -> Result<Outcome, &'static str> {
         let Some(w) = self.witness.clone() else { return Err("nobody kept a tail") };
         let server = &mut self.servers[m];
@@ -216,7 +218,7 @@ impl World {
             server.data.clone_from(&w.tail);
         }
         let end = Position { replid: history(w.history), offset_bytes: w.tail.len() as u64 };
-        // The leader asks for the promotion by itself, as where the one at the end of the tail failed.
-        Ok(Outcome::Rescued { end, fetched_bytes, complete: w.ended, promoted: None })
+        // The leader proposes the promotion itself, as after a failed promotion at the end of a tail.
+        Ok(Outcome::TailRecovered { end, fetched_bytes, complete: w.ended, promoted: None })
     }
 }

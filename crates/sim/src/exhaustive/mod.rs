@@ -1,12 +1,12 @@
-//! Every order of events of a small world.
+//! Every order of events in a small world.
 //!
-//! The problem: seeds meet what is likely, and what breaks a cluster may need three unlikely things in a row. The idea:
-//! a world so small that nothing is left to chance. From a group that serves, every move that is possible is made, in
-//! every order, until the bounds are reached: time in steps, faults, writes. Worlds that differ in nothing that a rule
-//! or a server could notice are one state, told apart by a hash.
+//! The problem: random seeds find likely sequences, but breaking a cluster may take three unlikely events in
+//! a row. The idea: a world small enough to visit completely. Starting from a group that serves clients, the
+//! search makes every possible move in every order, within bounds on time steps, faults and writes. Worlds
+//! that no rule and no server can tell apart are one state, identified by a hash.
 //!
-//! The rules are those that ship. What is around them is less than in the seeded runs: a commit is one move, nodes look
-//! all at once, and an action is one move at the server.
+//! The rules are those that ship. Their environment is simpler than in the seeded runs: a commit is one move,
+//! all nodes probe at the same time, and an action is one move at the server.
 
 mod check;
 mod effect;
@@ -18,38 +18,38 @@ mod world;
 pub use moves::Move;
 pub use search::{Found, Report, search};
 
-/// How small the world is, and how far it is followed.
+/// The size of the world and the depth of the search.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Two or three, each at a site of its own; there are always three nodes at three sites.
+    /// Two or three members, each at its own site. There are always three nodes at three sites.
     pub members: usize,
-    /// Deaths, freezes, restarts, cuts, changes of leader and wishes of operators.
+    /// Deaths, freezes, restarts, cuts, changes of leader and requests of operators.
     pub faults: u8,
-    /// Writes of clients, accepted by whoever is open.
+    /// Client writes that a member may accept.
     pub writes: u8,
-    /// Half seconds.
+    /// Half seconds of simulated time.
     pub steps: u8,
-    /// The search is given up after so many states.
+    /// The search stops after this number of states.
     pub states_max: u64,
-    /// A mistake that is to be found.
+    /// A deliberate mistake that the search must find.
     pub mistake: Option<Mistake>,
 }
 
-/// What can be wrong around the rules.
+/// Deliberate mistakes around the rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mistake {
-    /// A fence is reported that was not set.
+    /// A fence is reported although it was not set.
     LostFence,
-    /// Neither leases are waited for, nor a primary that has to notice who is silent.
+    /// The leader waits neither for leases to expire nor for a primary to drop silent replicas.
     NoWaiting,
-    /// What a leader has begun is written without asking again whether it may.
+    /// The leader checks its authority only before the first write of an action.
     AsksOnce,
-    /// A switchover does not wait for the candidate.
+    /// A switchover does not wait until the candidate has caught up.
     NoDrain,
 }
 
 impl Mistake {
-    /// All of them.
+    /// All mistakes.
     pub const ALL: [Mistake; 4] =
         [Mistake::LostFence, Mistake::NoWaiting, Mistake::AsksOnce, Mistake::NoDrain];
 }

@@ -1,61 +1,61 @@
-//! What can happen next.
+//! The moves that are possible in a state.
 
 use super::world::{Flight, Link, NODES, Source, World};
 use crate::setup::{group, member, member_number};
 use primacy_core::check::{self, Request};
 use primacy_core::plan::{StepKind, plan};
-use primacy_core::view::SHUT_MIN_REPLICAS;
+use primacy_core::view::FENCED_MIN_REPLICAS;
 use primacy_core::{Cause, Command, Moment};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How much time passes at once.
+/// The time that one step takes.
 pub(super) const STEP: Duration = Duration::from_millis(500);
-/// So many actions of one leader are under way at once.
+/// The number of actions that one leader performs at the same time.
 const FLIGHTS_MAX: usize = 3;
 
-/// One thing that happens.
+/// One move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// Half a second passes, and everybody looks.
+    /// Half a second passes, and all nodes probe.
     Pass,
-    /// Everybody looks.
+    /// All nodes probe.
     Look,
-    /// What the leader proposed is committed.
+    /// The leader's proposal is committed.
     Commit,
-    /// An action reaches its member, by number.
+    /// The action with this number reaches its member.
     Arrive(usize),
-    /// A client writes to a member that is open.
+    /// A client writes to a member that accepts writes.
     Write(usize),
-    /// A process dies.
+    /// A server process dies.
     Kill(usize),
-    /// It is started again, with its data and the name of its history, or without.
+    /// A dead server process starts, with its data and its replication id or without them.
     Restart(usize, bool),
-    /// A process stops for a while.
+    /// A server process freezes.
     Freeze(usize),
-    /// It goes on.
+    /// A frozen server process resumes.
     Thaw(usize),
-    /// A site is cut off.
+    /// A site is cut off from the others.
     Cut(usize),
-    /// No site is.
+    /// The cut ends.
     Heal,
-    /// Another node leads.
+    /// Another node becomes leader.
     Lead(usize),
-    /// An operator asks for a switchover to a member.
+    /// An operator requests a switchover to a member.
     Switchover(usize),
-    /// An operator asks for a failover and accepts a loss.
+    /// An operator requests a failover and accepts a loss.
     Failover,
 }
 
 impl World {
-    /// All that can happen now.
+    /// All possible moves.
     pub(super) fn moves(&self) -> Vec<Move> {
         let mut moves = Vec::with_capacity(16);
         if self.pending.is_some() && self.has_quorum() {
             moves.push(Move::Commit);
         }
         for (i, flight) in self.flights.iter().enumerate() {
-            // That it cannot be reached is found out by time.
+            // The leader learns from a timeout that it cannot reach a member.
             if self.reaches(i)
                 || (flight.waited_for && !self.servers[member_number(&flight.action.member)].up)
             {
@@ -80,7 +80,7 @@ impl World {
         moves
     }
 
-    /// Whether something must happen before time goes on: what can be done is done within a step.
+    /// Whether another move must come before time passes: what can happen within a step happens within it.
     fn is_due(&self) -> bool {
         let old = |at: Moment| self.now.since(at) >= STEP;
         let proposed = self.pending.as_ref().is_some_and(|(_, at)| old(*at)) && self.has_quorum();
@@ -174,7 +174,7 @@ impl World {
         server.up = true;
         server.run += 1;
         server.source = Some(Source::Nowhere);
-        server.min_replicas = SHUT_MIN_REPLICAS;
+        server.min_replicas = FENCED_MIN_REPLICAS;
         server.refuses = [false; NODES];
         server.history_before = None;
         if !keeps {
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    /// It goes on, and learns first of the ends that its kernel has for it.
+    /// The server resumes, and first learns from its kernel which connections have ended.
     fn thaw(&mut self, m: usize) {
         self.servers[m].frozen = false;
         for r in 0..self.servers.len() {
@@ -269,7 +269,7 @@ impl World {
         if state.apply(self.index, command).is_err() {
             return;
         }
-        // Whoever watches is not here.
+        // No client watches events here.
         state.events.clear();
         let now = self.now;
         let after = known(self);

@@ -1,7 +1,7 @@
-//! A state as one number: what rules and servers can notice, and nothing else.
+//! The hash of a state: only what rules and servers can notice.
 //!
-//! Times count as ages, and only up to where no rule looks any more. Epochs count by their order. Records of what is over
-//! do not count.
+//! Times count as ages, up to the oldest age that a rule checks. Epochs count by their order. Records of
+//! finished transitions do not count.
 
 use super::world::{Link, World};
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberRole, MemberStatus, Reach};
@@ -9,7 +9,7 @@ use primacy_core::{ActionKey, Epoch, Moment};
 use std::fmt::Write;
 use std::hash::{Hash, Hasher};
 
-/// No rule asks whether something is older, in microseconds.
+/// In microseconds. No rule distinguishes ages above this one.
 const AGE_MAX_US: u64 = 12_000_000;
 
 struct Print {
@@ -153,7 +153,7 @@ impl World {
             }
         }
         if let Some((command, at)) = &self.pending {
-            // What a proposal says besides its kind follows from what was looked at, but for times.
+            // The content of a proposal follows from the view and the state, except for its times.
             std::mem::discriminant(command).hash(p);
             p.age(*at);
         }
@@ -213,7 +213,7 @@ impl World {
         for at in v.primary_since.values().chain(v.phase_since.values()) {
             p.age(*at);
         }
-        // A new leader goes by the record of when the primary was opened.
+        // A new leader takes the time at which the primary was opened from this record.
         let group = self.group();
         let epoch = group.and_then(|g| g.primary.as_ref()).map(|primary| primary.epoch);
         let records = group.into_iter().flat_map(|g| g.history.iter().chain(&g.transition));

@@ -1,4 +1,4 @@
-//! Depth first through all that can happen.
+//! A depth-first search through all possible moves.
 
 use super::world::World;
 use super::{Bounds, Move};
@@ -7,31 +7,31 @@ use std::fmt;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::time::{Duration, Instant};
 
-/// What came of a search.
+/// The result of a search.
 #[derive(Debug)]
 pub struct Report {
-    /// How far it went.
+    /// The bounds of the search.
     pub bounds: Bounds,
-    /// States that differ in something that can be noticed.
+    /// The number of different states.
     pub states: u64,
-    /// Moves that were made from them.
+    /// The number of moves made from them.
     pub moves: u64,
-    /// The longest way from the start.
+    /// The length of the longest path from the start.
     pub depth: usize,
-    /// Whether everything within the bounds was visited.
+    /// Whether the search visited every state within the bounds.
     pub complete: bool,
-    /// What must not be and is.
+    /// The violation that the search found.
     pub found: Option<Found>,
-    /// How long it took.
+    /// The duration of the search.
     pub took: Duration,
 }
 
-/// A state in which something does not hold.
+/// A state that violates an invariant.
 #[derive(Debug)]
 pub struct Found {
-    /// What.
+    /// The violated invariant and its details.
     pub text: String,
-    /// The way there: each move, and what the world was like after it.
+    /// The path to the state: each move, and the state of the world after it.
     pub way: Vec<(Move, String)>,
 }
 
@@ -61,7 +61,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// The states are hashes already.
+/// A hasher that returns the state's own hash.
 #[derive(Default)]
 struct AsIs(u64);
 
@@ -81,7 +81,7 @@ impl Hasher for AsIs {
     }
 }
 
-/// Visits everything within the bounds, or ends at the first state in which something does not hold.
+/// Visits every state within the bounds, or stops at the first state that violates an invariant.
 pub fn search(bounds: &Bounds) -> Report {
     let began = Instant::now();
     let start = World::serving(*bounds);
@@ -131,7 +131,7 @@ pub fn search(bounds: &Bounds) -> Report {
     report
 }
 
-/// The same way again, with words.
+/// Repeats a path and describes the world after each move.
 fn told(bounds: &Bounds, way: &[Move]) -> Vec<(Move, String)> {
     let mut world = World::serving(*bounds);
     let step = |one: &Move| {

@@ -1,10 +1,10 @@
-//! The servers, the nodes and what lies between them, as little of each as safety rests on.
+//! Servers, nodes and the network between them, reduced to what safety rests on.
 
 use super::{Bounds, Mistake};
 use crate::setup::{group, member, node_id, node_number, site};
 use primacy_core::view::{
-    AttachedReplica, BootFence, ConnectFailure, LinkEnd, MemberRole, MemberStatus, Observation, Reach,
-    SHUT_MIN_REPLICAS, View, WitnessGrant, WitnessReport,
+    AttachedReplica, BootFence, Condition, ConnectFailure, FENCED_MIN_REPLICAS, LinkEnd, MemberRole,
+    MemberStatus, Observation, Reach, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
     Action, Address, Command, Durability, Epoch, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec,
@@ -14,19 +14,19 @@ use std::rc::Rc;
 use std::time::Duration;
 
 pub(super) const NODES: usize = 3;
-/// After so long a primary has noticed that a replica is silent, at the latest.
+/// A primary drops a silent replica after this time at the latest.
 const NOTICED_AFTER: Duration = Duration::from_millis(3_200);
-/// How long a lease holds.
+/// The duration of a lease.
 const LEASE: Duration = Duration::from_secs(3);
-/// Bytes a second: more than is ever written here, so that every estimate of a loss must hold.
+/// Bytes a second. Clients write less than that here, so every estimate of a loss must hold.
 const RATE: u64 = 1_000;
 
-/// A replica as its source knows it.
+/// The link of a replica, as its source sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Link {
     No,
     Up,
-    /// Nothing has come from it since, and nothing says that it is gone.
+    /// The replica has been silent since then, and its source has seen no end of the connection.
     Lost(Moment),
 }
 
@@ -41,19 +41,19 @@ pub(super) struct Server {
     pub(super) up: bool,
     pub(super) frozen: bool,
     pub(super) run: u32,
-    /// None: it is a primary.
+    /// None for a primary.
     pub(super) source: Option<Source>,
     pub(super) link_up: bool,
     pub(super) history: u32,
     pub(super) history_before: Option<u32>,
-    /// The writes that it holds, in order: a byte of the stream each.
+    /// The writes that it has, in order. Each write is one byte of the stream.
     pub(super) data: Vec<u8>,
     pub(super) min_replicas: u64,
     pub(super) links: [Link; NODES],
     pub(super) refuses: [bool; NODES],
-    /// It counts a witness.
+    /// Whether it counts a witness.
     pub(super) witnessed: bool,
-    /// Under which epoch it was promoted.
+    /// The epoch under which it was promoted.
     pub(super) promoted: u64,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct Witness {
     pub(super) heard_at: Moment,
 }
 
-/// An action that was begun and has not reached its member yet.
+/// An action that has begun and has not reached its member yet.
 #[derive(Clone, Debug)]
 pub(super) struct Flight {
     pub(super) action: Action,
@@ -99,14 +99,14 @@ pub(super) struct World {
     pub(super) faults_left: u8,
     pub(super) writes_left: u8,
     pub(super) steps_left: u8,
-    /// Writes that clients have an answer to and that nothing is known to have lost.
+    /// Writes that clients have an answer for and that no reported loss includes.
     pub(super) answered: Vec<u8>,
     pub(super) open_epoch: u64,
     pub(super) violation: Option<String>,
 }
 
 impl World {
-    /// A group that serves, with all its members attached.
+    /// A group that serves clients, with all members attached.
     pub(super) fn serving(bounds: Bounds) -> World {
         let server = |_| Server {
             up: true,
@@ -117,7 +117,7 @@ impl World {
             history: 0,
             history_before: None,
             data: vec![],
-            min_replicas: SHUT_MIN_REPLICAS,
+            min_replicas: FENCED_MIN_REPLICAS,
             links: [Link::No; NODES],
             refuses: [false; NODES],
             witnessed: false,
@@ -158,7 +158,7 @@ impl World {
         world
     }
 
-    /// Time passes with nothing in its way.
+    /// Time passes without faults.
     fn calmly(&mut self) {
         for _ in 0..20 {
             if self.pending.is_some() {
@@ -178,7 +178,7 @@ impl World {
         self.state.groups.values().next()
     }
 
-    /// What the leader sees, to be changed.
+    /// The leader's view, for changes.
     pub(super) fn see(&mut self) -> &mut View {
         Rc::make_mut(&mut self.view)
     }
@@ -196,7 +196,7 @@ impl World {
         self.cut != Some(self.leader())
     }
 
-    /// Another node leads, with nothing but the state.
+    /// Another node becomes leader and starts with the replicated state alone.
     pub(super) fn lead(&mut self, node: usize) {
         let (term, times, nodes) = (self.view.term.0 + 1, self.view.times, self.view.nodes.clone());
         let (since, wall) = (self.now, self.wall());
@@ -221,7 +221,7 @@ impl World {
         self.think();
     }
 
-    /// Half a second passes; then everybody looks.
+    /// Half a second passes; then all nodes probe.
     pub(super) fn pass(&mut self) {
         self.now = self.now.after(super::moves::STEP);
         self.steps_left = self.steps_left.saturating_sub(1);
@@ -236,7 +236,7 @@ impl World {
         self.think();
     }
 
-    /// Who is attached to whom, as far as each can know.
+    /// Updates which replicas are attached to which source, as far as each server can know.
     pub(super) fn settle_links(&mut self) {
         let (now, count) = (self.now, self.servers.len());
         for r in 0..count {
@@ -285,7 +285,7 @@ impl World {
         }
     }
 
-    /// The witness renews its lease, attaches, and lets go when the lease is over.
+    /// The witness renews its lease, attaches, and detaches when the lease has expired.
     pub(super) fn guard(&mut self) {
         self.renew();
         let now = self.now;
@@ -360,7 +360,7 @@ impl World {
         }
     }
 
-    /// Every node looks at every member, and the leader hears of it.
+    /// Every node probes every member, and the leader receives the observations.
     pub(super) fn look(&mut self) {
         let leader = self.leader();
         let cut = self.cut;
@@ -379,7 +379,7 @@ impl World {
                     _ => self.now,
                 };
                 let reach = self.reach(n, m, since);
-                // While it answers, that is its last answer.
+                // For a member that answers, the observation itself is the last answer.
                 let last_up = last_up.filter(|_| matches!(reach, Reach::Down { .. }));
                 let observation = Observation { at: self.now, reach, last_up, rate_peak_bytes: Some(RATE) };
                 let state = Rc::clone(&self.state);
@@ -401,7 +401,15 @@ impl World {
         } else {
             (Some(LinkEnd::Eof), Some(ConnectFailure::Refused))
         };
-        Reach::Down { since, ended, connect, exited_pid: None, detail: String::new() }
+        Reach::Down {
+            since,
+            ended,
+            connect,
+            exited_pid: None,
+            access: None,
+            busy_since: None,
+            detail: String::new(),
+        }
     }
 
     fn status(&self, m: usize) -> MemberStatus {
@@ -452,6 +460,7 @@ impl World {
             rtt_us: 0,
             sentinels: 0,
             boot: BootFence::Fenced,
+            condition: Condition::default(),
         }
     }
 
@@ -464,14 +473,14 @@ impl World {
         }
     }
 
-    /// What it is like, on one line.
+    /// The state of the world on one line.
     pub(super) fn words(&self) -> String {
         let phase =
             self.group().and_then(|g| g.transition.as_ref()).map(|t| format!("{} to {}", t.phase, t.to));
         let server = |m: usize| {
             let s = &self.servers[m];
             let role = if s.is_primary() { "primary" } else { "replica" };
-            let door = if self.is_open(m) { "open" } else { "shut" };
+            let access = if self.is_open(m) { "open" } else { "shut" };
             let state = if !s.up {
                 "dead"
             } else if s.frozen {
@@ -479,7 +488,7 @@ impl World {
             } else {
                 role
             };
-            format!("m{m} {state} {door} {}/{}", s.min_replicas, s.data.len())
+            format!("m{m} {state} {access} {}/{}", s.min_replicas, s.data.len())
         };
         let servers: Vec<_> = (0..self.servers.len()).map(server).collect();
         let flights: Vec<_> =
@@ -495,7 +504,7 @@ impl World {
         )
     }
 
-    /// Whether it accepts a write now.
+    /// Whether a server would accept a write now.
     pub(super) fn is_open(&self, m: usize) -> bool {
         let server = &self.servers[m];
         let counted = (0..self.servers.len()).filter(|r| self.counts(m, *r)).count() as u64;
@@ -539,6 +548,7 @@ fn spec(members: usize) -> GroupSpec {
         fence: FencePolicy::Witness,
         tail_max_bytes: 1 << 20,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: Durability::Local,
         on_no_site: OnNoSite::Refuse,
         mirror: None,

@@ -1,17 +1,17 @@
-//! What strikes at a moment that nobody can name before: between a decision and its effect.
+//! Faults that strike between a decision and its effect, at a time that cannot be drawn beforehand.
 
 use super::{Act, Fault};
 use crate::world::{Event, World};
 
-/// An owner of a mirror that has just begun writes for the first time after about so long.
+/// A new owner of a mirror writes for the first time after about this time.
 const BEFORE_A_BATCH_US: u64 = 4_000;
 
 impl World {
-    /// A candidate is to be promoted: now or never.
+    /// A candidate is about to be promoted: restarts it around that moment.
     pub(crate) fn strike_candidate(&mut self, m: usize) {
         self.truth.candidate_is_doomed = false;
         let at = self.now + self.dice.below(60_000);
-        // Some are back before anybody's next connection is refused.
+        // Some candidates are back before any node's next connection is refused.
         let lasts =
             if self.dice.chance(40) { self.dice.range(50, 300) } else { self.dice.range(10_000, 100_000) };
         let fault = Fault::new(at, lasts, Act::KillServer { m });
@@ -21,7 +21,7 @@ impl World {
         self.setup.faults.push(fault);
     }
 
-    /// A node is about to write into the cluster `m`, and sleeps until somebody else is about to.
+    /// A node is about to write into the cluster `m`. It freezes until another node is about to write there.
     pub(crate) fn owner_sleeps(&mut self, n: usize, m: usize) {
         self.truth.owner_is_doomed = false;
         let mut fault = Fault::new(self.now, 12_000_000, Act::FreezeNode { n });
@@ -35,7 +35,7 @@ impl World {
         self.say(None, || format!("n{} sleeps before it writes into m{m}", n + 1));
     }
 
-    /// Another owner has begun, and has not written yet.
+    /// Another owner of the mirror has begun and has not written yet: the frozen owner resumes.
     pub(crate) fn owner_wakes(&mut self, m: usize) {
         if let Some((_, fault)) = self.truth.sleeping_owner.take_if(|(of, _)| *of == m) {
             let at = self.now + self.dice.below(BEFORE_A_BATCH_US);

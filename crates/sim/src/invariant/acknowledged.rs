@@ -1,15 +1,15 @@
-//! `acknowledged_survives` and `site_loss_survives`: what was acknowledged is there after a switchover, and after a
-//! failover where a gate promised it; whatever else is gone was reported, and not as less than it is.
+//! `acknowledged_survives`: acknowledged writes survive every switchover. They survive a failover if a gate
+//! promised that. The reported loss covers all other lost writes.
 
 use crate::coverage::Mark;
 use crate::world::World;
 use crate::world::truth::{Promise, Promotion, Write};
 use primacy_core::{Cause, Loss, Proof, Transition};
 
-/// How long before a promotion everything that a promise rests on must have been well for it to bind.
+/// A promise binds only if everything that it rests on was healthy for this time before the promotion.
 const QUIET_US: u64 = 8_000_000;
 
-/// A transition has ended, or the run has: what did each promotion cost?
+/// Runs when a transition or the whole run has ended: finds the writes that each promotion lost.
 pub(crate) fn settle(world: &mut World) {
     if !world.is_redis() || super::residue::no_fence(world) {
         return;
@@ -57,7 +57,7 @@ fn lost(world: &mut World, id: usize, i: usize) {
     let promotion = world.truth.promotions[i].clone();
     let Some(t) = t else { return };
     let adopted = world.setup.running == 1 && t.cause == Cause::Initial;
-    // Whoever takes the server with the data out of the group gives the data up.
+    // An operator who takes the server with the data out of the group gives up the data.
     let ours = |m: &usize| world.servers[*m].run == 1 && !world.truth.once_out.contains(m);
     if let Some((m, 0, ..)) = write.accepted.filter(|(m, ..)| adopted && ours(m)) {
         let text = format!(
@@ -65,7 +65,7 @@ fn lost(world: &mut World, id: usize, i: usize) {
         );
         world.violate("acknowledged_survives", text);
     }
-    // A gate promises what survives the first that goes wrong after it.
+    // A gate promises that a write survives the first failover after it, not a second one.
     let first = write.accepted.is_none_or(|(_, epoch, ..)| {
         world.truth.promotions.iter().position(|p| p.epoch > epoch).is_none_or(|next| next == i)
     });
@@ -80,10 +80,10 @@ fn lost(world: &mut World, id: usize, i: usize) {
     }
 }
 
-/// Whether a promise binds: nothing that it does not promise to survive went wrong meanwhile.
+/// Whether a promise binds: no fault happened that the promise does not cover.
 fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition) -> bool {
     let Some((n, boot)) = write.relied_on else { return false };
-    // Whoever takes over must have been able to use what was kept for it.
+    // The new primary must have been able to use the copy that was kept for it.
     let to = crate::setup::member_number(&t.to);
     if !write.joined.contains(&(to, world.servers[to].run)) {
         return false;
@@ -93,7 +93,7 @@ fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition)
     let thawed = world.truth.frozen_at.get(&n).is_none_or(|at| *at < quiet);
     let there = node.boot == boot && node.alive && thawed && promotion.quiet_since < quiet;
     let by_itself = matches!(t.cause, Cause::Death | Cause::Silence);
-    let dead = matches!(t.proof, Some(Proof::Detached { .. }));
+    let dead = matches!(t.proof, Some(Proof::ProcessDead { .. }));
     match write.promise {
         Promise::Nothing => false,
         Promise::Local => there && by_itself && dead,
@@ -101,7 +101,7 @@ fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition)
     }
 }
 
-/// Each promotion's report against what it cost.
+/// Compares the loss that each promotion reported with what it really lost.
 fn compare(world: &mut World) {
     for i in 0..world.truth.promotions.len() {
         let Promotion { epoch, lost_bytes, .. } = world.truth.promotions[i].clone();

@@ -1,10 +1,10 @@
-//! `agreement`: what one node has applied at an index every other applies there.
+//! `agreement`: all nodes apply the same entry at the same index.
 
 use crate::message::Entry;
 use crate::world::World;
 use std::rc::Rc;
 
-/// A node applies an entry that another has applied before.
+/// A node applies an entry that another node has applied before.
 pub(crate) fn check(world: &mut World, n: usize, index: usize, entry: &Entry) {
     let truth = &world.truth.log[index - 1];
     let same = match (&truth.command, &entry.command) {

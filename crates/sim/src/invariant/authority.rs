@@ -1,15 +1,17 @@
-//! `no_minority_promotion` and `linearizable_directory`: at most one node believes in its quorum at any instant, and it
-//! has all that was ever answered. Whoever acts, grants or answers asks for that belief first: nothing is done to a member in
-//! the name of a term after the leader of a later one has taken over.
+//! `no_minority_promotion` and `linearizable_directory`: at most one node has a valid quorum lease at
+//! any instant, and that node has applied every state that was ever returned to a client. Nodes check
+//! this lease before they act, grant a lease or answer. No leader acts on a member after the leader of a
+//! later term has taken over.
 
 use crate::world::World;
 use primacy_core::Action;
 
-/// Looked at when a quorum has answered, or something was applied: time alone only ends such a belief.
+/// Runs when a quorum has answered or an entry was applied. The passing of time can only end a quorum lease.
 pub(crate) fn check(world: &mut World) {
-    let sits = |n: usize| world.nodes[n].alive && !world.nodes[n].frozen && world.nodes[n].seat.is_some();
+    let sits =
+        |n: usize| world.nodes[n].alive && !world.nodes[n].frozen && world.nodes[n].leader_state.is_some();
     let mut sitting = (0..world.nodes.len()).filter(|n| sits(*n));
-    // One alone, that has what was answered and no more, breaks nothing whatever it believes.
+    // A single leader that has applied exactly what was answered violates nothing.
     if let (first, None) = (sitting.next(), sitting.next())
         && first.is_none_or(|n| world.nodes[n].raft.commit == world.truth.commit_answered)
     {
@@ -18,7 +20,7 @@ pub(crate) fn check(world: &mut World) {
     let mut acting = None;
     for n in 0..world.nodes.len() {
         let node = &world.nodes[n];
-        if !node.alive || node.frozen || node.seat.is_none() || !world.has_authority(n) {
+        if !node.alive || node.frozen || node.leader_state.is_none() || !world.has_authority(n) {
             continue;
         }
         if let Some(other) = acting {
@@ -39,7 +41,7 @@ pub(crate) fn check(world: &mut World) {
     }
 }
 
-/// A leader is about to do something to a member.
+/// A leader is about to act on a member.
 pub(crate) fn acts(world: &mut World, n: usize, action: &Action) {
     let term = world.nodes[n].raft.term;
     let assumed = world.truth.state.leadership.filter(|l| l.term.0 > term);

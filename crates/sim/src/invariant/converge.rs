@@ -1,21 +1,22 @@
-//! `resumes` and `converges`: once faults stop every group has one primary, all others follow it, all nodes agree.
+//! `resumes` and `converges`: after the last fault every group has one primary, all other members follow
+//! it, and all nodes agree.
 
 use crate::coverage::Mark;
-use crate::fault::Wish;
+use crate::fault::OperatorRequest;
 use crate::setup::member_number;
 use crate::world::World;
 use primacy_core::{BlockReason, Phase};
 use std::time::Duration;
 
-/// Once faults are over an operator is asked at most so often.
+/// After the last fault an operator helps at most this often.
 const HELP_EVERY_US: u64 = 1_000_000;
-/// How long the rules have before an operator looks.
+/// The rules have this time before an operator helps.
 const HELP_AFTER_US: u64 = 6_000_000;
 
-/// Once all members have run for so long, a fence must be proven without an operator.
+/// Once all members have run for this time, the rules must have proven a fence without an operator.
 const FENCED_WITHIN_US: u64 = 5_000_000;
 
-/// What an operator does about a group that needs one.
+/// The operator unblocks a group that waits for one.
 pub(crate) fn help(world: &mut World) {
     let now = world.now;
     if now < world.truth.calm_since + HELP_AFTER_US || now < world.truth.helped_at + HELP_EVERY_US {
@@ -25,20 +26,20 @@ pub(crate) fn help(world: &mut World) {
     if !world.servers.iter().all(crate::redis::Server::runs) {
         world.truth.all_run_since = now;
     }
-    // One that the rules had killed is started again, as by systemd.
+    // A supervisor such as systemd restarts servers that the rules have killed.
     for m in 0..world.servers.len() {
         world.start_server(m);
     }
     let Some(group) = world.truth.group() else { return };
     if group.paused.is_some() {
-        world.wish(Wish::Resume);
+        world.request(OperatorRequest::Resume);
         return;
     }
-    if !world.truth.taken_out.is_empty() && world.wish(Wish::Configure) {
+    if !world.truth.taken_out.is_empty() && world.request(OperatorRequest::Configure) {
         return;
     }
     let Some(blocked) = world.truth.group().and_then(|g| g.blocked.as_ref()) else { return };
-    // Whoever answers can be asked to refuse writes.
+    // A member that answers can be fenced.
     let all_answer = now >= world.truth.all_run_since + FENCED_WITHIN_US;
     if all_answer && leads_for_long(world) && matches!(blocked.reason, BlockReason::FenceUnproven { .. }) {
         let why = format!("an operator is asked though every member answers: {}", blocked.reason);
@@ -49,31 +50,32 @@ pub(crate) fn help(world: &mut World) {
         BlockReason::NoFirstPrimary { .. } | BlockReason::NoCandidate { .. } => best(world),
         BlockReason::FenceUnproven { .. }
         | BlockReason::LossOverBudget { .. }
+        | BlockReason::PrimaryHindered { .. }
         | BlockReason::ClusterDown { .. }
         | BlockReason::ManualFailover { .. } => None,
     };
-    let failover = |to| Wish::Failover { to, allow_data_loss: true };
-    // Where nobody of the primary's history is left, somebody has to be named.
-    if world.wish(failover(to)) || world.wish(failover(best(world))) {
+    let failover = |to| OperatorRequest::Failover { to, allow_data_loss: true };
+    // If no member of the primary's lineage is left, the operator has to name a member.
+    if world.request(failover(to)) || world.request(failover(best(world))) {
         world.mark(Mark::Helped);
     }
 }
 
-/// Whether the one who leads has had the time to prove a fence.
+/// Whether the current leader has had the time to prove a fence.
 fn leads_for_long(world: &World) -> bool {
     let Some(leader) = world.acting_leader() else { return false };
-    let since = world.nodes[leader].seat.as_ref().map(|seat| seat.view.leading_since);
+    let since = world.nodes[leader].leader_state.as_ref().map(|leader_state| leader_state.view.leading_since);
     since.is_some_and(|since| world.clock(leader).since(since) >= Duration::from_micros(FENCED_WITHIN_US))
 }
 
-/// The member that holds most, for whoever has to choose.
+/// The running member with the most data.
 fn best(world: &World) -> Option<usize> {
     let up =
         (0..world.servers.len()).filter(|m| world.servers[*m].runs() && !world.truth.taken_out.contains(m));
     up.max_by_key(|m| (world.servers[*m].keys > 0, world.servers[*m].place.offset))
 }
 
-/// The run is over.
+/// Runs at the end of a run.
 pub(crate) fn at_the_end(world: &mut World) {
     if let Some(why) = unsettled(world) {
         world.violate("converges", why);
@@ -108,7 +110,7 @@ fn unsettled(world: &World) -> Option<String> {
     let shut =
         (0..world.nodes.len()).find(|n| world.nodes[*n].gate.is_some() && world.nodes[*n].gate_is_shut());
     if let Some(n) = shut {
-        return Some(format!("the gate of n{} leads nowhere", n + 1));
+        return Some(format!("the gate of n{} has no upstream", n + 1));
     }
     if world.is_kafka() {
         return super::mirrored::unsettled(world);
@@ -126,7 +128,7 @@ fn unsettled(world: &World) -> Option<String> {
     }
     let stray = (0..world.servers.len()).find(|o| {
         let s = &world.servers[*o];
-        // One that we killed just now is not started again yet.
+        // A member that a node killed just now has not restarted yet.
         *o != m && s.runs() && !(s.link_up() && s.source == Some(crate::redis::Source::Member(m)))
     });
     stray.map(|o| {

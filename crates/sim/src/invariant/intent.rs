@@ -1,14 +1,14 @@
-//! `intent_precedes_effect`: whatever reaches a member matches a committed phase and epoch, and no gate lets anything
-//! through to a primary that its node knows to be given up.
+//! `intent_precedes_effect`: every request to a member matches a committed phase and epoch, and no gate
+//! passes traffic to a primary after its node has applied a transition away from that primary.
 
 use crate::message::Control;
 use crate::world::World;
 use primacy_core::{Epoch, Phase};
 
-/// A gate leads something to the primary of an epoch.
+/// A gate passes traffic to the primary of an epoch.
 pub(crate) fn passes(world: &mut World, n: usize, epoch: Epoch) {
     let transition = world.nodes[n].group().and_then(|g| g.transition.as_ref());
-    let given_up = transition.filter(|t| t.epoch > epoch && t.phase.closes_the_door());
+    let given_up = transition.filter(|t| t.epoch > epoch && t.phase.refuses_writes());
     if let Some(intent) = given_up.map(|t| t.epoch) {
         let text =
             format!("n{} lets a write through to the primary of {epoch} after the intent of {intent}", n + 1);
@@ -16,19 +16,19 @@ pub(crate) fn passes(world: &mut World, n: usize, epoch: Epoch) {
     }
 }
 
-/// Something that carries an epoch reaches a server.
+/// A request that carries an epoch reaches a server.
 pub(crate) fn effect(world: &mut World, m: usize, epoch: Option<Epoch>, control: &Control) {
     let Some(Epoch(epoch)) = epoch else { return };
     let word = control.word();
     if !world.truth.epochs.contains(&epoch) {
         world.violate(
             "intent_precedes_effect",
-            format!("{word} reaches m{m} under epoch {epoch}, which is none"),
+            format!("{word} reaches m{m} under the unknown epoch {epoch}"),
         );
         return;
     }
     let needed = match control {
-        // At the end of a tail it is promoted before its rescue is committed.
+        // A candidate at the end of a tail is promoted before its rescue is committed.
         Control::Promote { .. } | Control::Look | Control::ReadTail { .. } => Some(Phase::Rescue),
         Control::Open { .. } | Control::SetFence { .. } | Control::Follow { .. } => Some(Phase::Redirect),
         Control::Lift { .. } => Some(Phase::RollBack),

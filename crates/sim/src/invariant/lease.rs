@@ -1,5 +1,5 @@
-//! `lease_exclusivity`: a fence that rests on leases being over is not proven while one holds; and none is granted past an
-//! intent that the plan would not wait for.
+//! `lease_exclusivity`: a fence that rests on expired leases is not proven while a lease is valid. After an
+//! intent the leader grants no lease that the plan does not wait for.
 
 use crate::node::Node;
 use crate::redis::{STRANGER, member_address};
@@ -11,11 +11,11 @@ use primacy_core::{Epoch, Group, GroupKind, Proof};
 /// A leader has granted a lease.
 pub(crate) fn granted(world: &mut World, n: usize, to: usize, epoch: Epoch) {
     let (now, node) = (world.clock(n), &world.nodes[n]);
-    let (Some(seat), Some(group)) = (&node.seat, node.group()) else { return };
+    let (Some(leader_state), Some(group)) = (&node.leader_state, node.group()) else { return };
     let Some(intent) = group.transition.as_ref().map(|t| t.epoch).filter(|intent| *intent > epoch) else {
         return;
     };
-    let known = seat.view.granted.get(&(group.spec.name.clone(), node_id(to)));
+    let known = leader_state.view.granted.get(&(group.spec.name.clone(), node_id(to)));
     if known.is_none_or(|at| *at < now) {
         let text = format!(
             "n{} grants n{} a lease of epoch {epoch} after the intent of {intent}, which does not wait for it",
@@ -32,17 +32,18 @@ pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
     let rests_on_leases = match proof {
         Proof::Expired { .. } => true,
         Proof::Acknowledged { .. } => endpoint,
-        Proof::Detached { .. } | Proof::Vacant | Proof::Waived => false,
+        Proof::ProcessDead { .. } | Proof::Vacant | Proof::Waived => false,
     };
     let Some(epoch) = before.and_then(|g| g.primary.as_ref()).map(|p| p.epoch).filter(|_| rests_on_leases)
     else {
         return;
     };
-    // An older leader, cut off beside the primary, may know of one: it is not the one that waited.
-    let leader = world.nodes.iter().filter(|n| n.seat.is_some()).max_by_key(|n| n.raft.term);
+    // An older leader that is cut off at the site of the primary may know of a replica that is not a member.
+    // That leader did not wait for the passive bound.
+    let leader = world.nodes.iter().filter(|n| n.leader_state.is_some()).max_by_key(|n| n.raft.term);
     let taken_out: Vec<String> = world.truth.taken_out.iter().map(|m| member_address(*m).0).collect();
     let known = |n: &Node| {
-        let (_, last) = n.seat.as_ref()?.view.last_of_primary.values().next()?;
+        let (_, last) = n.leader_state.as_ref()?.view.last_of_primary.values().next()?;
         match &last.role {
             MemberRole::Primary { replicas } => {
                 Some(replicas.iter().filter(|r| r.host == STRANGER || taken_out.contains(&r.host)).count()
@@ -58,8 +59,8 @@ pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
         if !node.alive || node.leases.until(epoch, at).is_none() {
             continue;
         }
-        // One that knows of the intent has shut its gates, whatever its lease says. That its witness may still be attached
-        // is counted by the proof.
+        // A node that knows the intent has closed its gates, whatever its lease says. Its witness may still
+        // be attached; the proof takes that into account.
         let knows = node.group().is_some_and(|g| g.epoch_last() > epoch);
         if !(knows && node.gate_is_shut()) {
             let text = format!(

@@ -1,17 +1,17 @@
-//! `one_mirror` and `mirror_in_order`: at most one node may write into a standby cluster, and what is there is a beginning of
-//! what the active one has.
+//! `one_mirror` and `mirror_in_order`: at most one node may write into a standby cluster, and the records
+//! there are a prefix of the active cluster's records.
 
 use crate::setup::{group, member};
 use crate::world::World;
 use primacy_core::view::MirrorReport;
 use std::time::Duration;
 
-/// How far a standby may be behind when nothing has gone wrong for long.
+/// The lag that a standby may have when there were no faults for a long time.
 const BEHIND_US: u64 = 3_000_000;
-/// So old may be what the leader knows of a mirror.
+/// The leader's reports of a mirror may be this old.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);
 
-/// A node has taken in a lease to run the mirror into a member.
+/// A node has received a lease to run the mirror into a member.
 pub(crate) fn leased(world: &mut World, n: usize, m: usize) {
     let holds = |o: usize| {
         let node = &world.nodes[o];
@@ -26,7 +26,8 @@ pub(crate) fn leased(world: &mut World, n: usize, m: usize) {
     }
 }
 
-/// Somebody has written into a cluster. Without an authorizer an older owner may still do so, which is found and put right.
+/// A mirror has written into a cluster. Without an authorizer an older owner may still write; a mirror
+/// detects that, and an operator repairs it.
 pub(crate) fn appended(world: &mut World, m: usize) {
     if world.setup.authorizer
         && let Some(why) = differs(world, m)
@@ -35,7 +36,7 @@ pub(crate) fn appended(world: &mut World, m: usize) {
     }
 }
 
-/// A mirror finds that a standby is no beginning of the active cluster.
+/// A mirror finds that the records of a standby are not a prefix of the active cluster's records.
 pub(crate) fn unaligned(world: &mut World, m: usize) {
     if world.setup.authorizer {
         world.violate("mirror_in_order", format!("m{m} is not aligned though brokers refuse older owners"));
@@ -52,16 +53,18 @@ fn differs(world: &World, m: usize) -> Option<String> {
     (to.committed > to.records.len()).then(|| format!("m{m} has an offset behind its end"))
 }
 
-/// The run is over: each standby has what was produced up to a moment ago, and somebody says so.
+/// Checks at the end of a run that each standby has all records but the newest, and that a mirror reports
+/// this.
 pub(crate) fn unsettled(world: &World) -> Option<String> {
     let source = world.truth.primary()?;
     let old = world.truth.produced.iter().filter(|at| **at + BEHIND_US < world.now).count();
-    let leads = |n: &usize| world.nodes[*n].alive && world.nodes[*n].seat.is_some();
+    let leads = |n: &usize| world.nodes[*n].alive && world.nodes[*n].leader_state.is_some();
     let Some(leader) = (0..world.nodes.len()).filter(leads).max_by_key(|n| world.nodes[*n].raft.term) else {
-        return Some("nobody leads".to_owned());
+        return Some("there is no leader".to_owned());
     };
-    let (now, view) = (world.clock(leader), &world.nodes[leader].seat.as_ref()?.view);
-    // A new leader waits for the leases of the one before it, and an election may outlast the one on a mirror.
+    let (now, view) = (world.clock(leader), &world.nodes[leader].leader_state.as_ref()?.view);
+    // A new leader waits for the leases of the previous leader, and an election may
+    // outlast the lease on a mirror.
     if now < view.times.lease_over(view.leading_since).after(TOLD_WITHIN * 3) {
         return None;
     }
@@ -78,7 +81,7 @@ pub(crate) fn unsettled(world: &World) -> Option<String> {
             return Some(format!("m{m} has an older offset of the consumer group"));
         }
         if !told {
-            return Some(format!("nobody says that it mirrors to m{m}"));
+            return Some(format!("no node reports a mirror into m{m}"));
         }
         differs(world, m)
     })

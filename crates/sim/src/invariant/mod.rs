@@ -20,14 +20,14 @@ pub(crate) mod witness;
 use crate::world::World;
 use std::fmt;
 
-/// What must never be, and was.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The name of the invariant.
     pub invariant: &'static str,
     /// What was found.
     pub text: String,
-    /// In microseconds of the run.
+    /// The time of the run in microseconds.
     pub at: u64,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for Violation {
 }
 
 impl World {
-    /// Notes the first violation; the run ends with it.
+    /// Records the first violation, which ends the run.
     pub(crate) fn violate(&mut self, invariant: &'static str, text: String) {
         let named = self.defect.is_some_and(|made| made.is_named_by(invariant));
         if self.violation.is_none() && !named {
@@ -50,18 +50,19 @@ impl World {
     }
 }
 
-/// What an event may have changed that is looked at when it is over, and not where it happens.
+/// What an event may have changed. The invariants on it are checked after the event.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Touched {
-    /// Who runs, and what the network is like: faults, and a look a second.
+    /// Which processes run and the state of the network. Set by faults, and by events
+    /// that come once a second.
     pub(crate) surroundings: bool,
-    /// Who believes in a quorum, and what it has applied.
+    /// Which node has a quorum lease, and what it has applied.
     pub(crate) authority: bool,
-    /// Who is attached as a witness, and under which lease.
+    /// Which node is attached as a witness, and under which lease.
     pub(crate) witness: bool,
 }
 
-/// Looked at after every event, as far as it could have changed.
+/// Runs after every event, and checks only what the event may have changed.
 pub(crate) fn after_step(world: &mut World) {
     let touched = std::mem::take(&mut world.touched);
     if touched.surroundings {

@@ -1,4 +1,5 @@
-//! `one_writer`: at most one member of a group accepts writes at any instant, and never an earlier one again.
+//! `one_writer`: at most one member of a group accepts writes at any instant, and no member of an
+//! earlier epoch does so again.
 
 use super::residue;
 use crate::coverage::Mark;
@@ -12,7 +13,7 @@ pub(crate) fn accepted(world: &mut World, m: usize, exempt: bool) {
     let now = world.now;
     let epoch = world.servers[m].promoted;
     if (epoch == 0 && world.truth.last_epoch_written == 0) || residue::never_ours(world, m) {
-        // Whatever serves clients before the group has a primary is not ours yet.
+        // A server that serves clients before the group has a primary is not managed yet.
         world.mark(Mark::WriteBeforeUs);
         return;
     }
@@ -32,7 +33,8 @@ pub(crate) fn accepted(world: &mut World, m: usize, exempt: bool) {
     rises(world, m, epoch);
 }
 
-/// A server has changed: two must not be open, whether or not a client finds them both.
+/// A server has changed. Two members must not accept writes at the same time, even if no client writes to
+/// both.
 pub(crate) fn alone(world: &mut World) {
     if !world.is_redis() || residue::no_fence(world) {
         return;
@@ -40,7 +42,7 @@ pub(crate) fn alone(world: &mut World) {
     let now = world.now;
     let open = |m: &usize| world.servers[*m].is_open(now) && !residue::may_be_open(world, *m);
     let open: Vec<usize> = (0..world.servers.len()).filter(open).collect();
-    // Before one of them was made primary none is ours yet.
+    // Before the first promotion no server is managed yet.
     if open.len() > 1 && open.iter().any(|m| world.servers[*m].promoted > 0) {
         let each = open.iter().map(|m| format!("m{m} {}", world.servers[*m].kept_open_by()));
         let each = each.collect::<Vec<_>>().join(", ");
@@ -48,7 +50,7 @@ pub(crate) fn alone(world: &mut World) {
     }
 }
 
-/// A gate has led something to an endpoint.
+/// A gate has passed traffic to an endpoint.
 pub(crate) fn passed(world: &mut World, m: usize, epoch: u64) {
     rises(world, m, epoch);
 }

@@ -1,13 +1,14 @@
-//! `coordinator_outage_is_harmless`: with no coordinator running a healthy primary goes on accepting writes.
+//! `coordinator_outage_is_harmless`: a healthy primary accepts writes while no coordinator runs.
 
 use crate::coverage::Mark;
 use crate::world::World;
 use primacy_core::{FencePolicy, Phase};
 
-/// Long enough that whatever happened before has worked itself out.
+/// After this time earlier faults have no effect any more.
 const ALONE_US: u64 = 6_000_000;
 
-/// Remembers since when nothing else is wrong; with every node down for long, looks at the primary.
+/// Records since when there is no other fault. Checks the primary once all nodes have
+/// been down for long enough.
 pub(crate) fn note(world: &mut World) {
     let now = world.now;
     let lame = !world.net.slow.is_empty() || !world.net.loss.is_empty();
@@ -27,13 +28,14 @@ pub(crate) fn note(world: &mut World) {
         }
     }
     let all_down = world.nodes.iter().all(|n| !n.alive);
-    // What the servers are does not change with the last node: it is enough to look then.
+    // The state of the servers does not change when the last node stops, so one check at that moment is
+    // enough.
     if all_down && !world.truth.all_down {
         world.truth.settled = settled(world);
     }
     world.truth.all_down = all_down;
     let well = world.truth.faults_now <= 1 && world.servers.iter().all(crate::redis::Server::runs);
-    // What happens to a server while nobody looks after it is not the nodes' being down.
+    // If a server fails during the outage, the outage alone is not to blame.
     world.truth.settled &= well;
     if !all_down || !well || world.truth.network_bad_at == now {
         world.truth.outage_alone_since = now;
@@ -47,13 +49,13 @@ pub(crate) fn note(world: &mut World) {
         } else if now >= world.truth.outage_alone_since + ALONE_US + 2_000_000 {
             world.violate(
                 "coordinator_outage_is_harmless",
-                format!("m{m} is shut though nothing but the nodes is down"),
+                format!("m{m} refuses writes though only the nodes are down"),
             );
         }
     }
 }
 
-/// Whether the group serves and is guarded as it should be, with enough replicas to do without a witness.
+/// Whether the group serves clients, and has enough replicas to accept writes without a witness.
 fn settled(world: &World) -> bool {
     let Some(group) = world.truth.group() else { return false };
     let Some(primary) = &group.primary else { return false };
@@ -64,6 +66,7 @@ fn settled(world: &World) -> bool {
     over && group.spec.fence == FencePolicy::Witness
         && world.is_redis()
         && world.servers[m].door_is_open()
-        // The number in force is higher than the committed one until a member that was dropped is not needed any more.
+        // The number in force is higher than the committed one until the fence quorum no
+        // longer needs a removed member.
         && members.count() as u64 >= primary.fence.min_replicas.max(world.servers[m].min_replicas)
 }

@@ -1,4 +1,4 @@
-//! `paused_is_still`: nothing automatic happens to a paused group, but that its primary is kept open.
+//! `paused_is_still`: the rules do nothing to a paused group, except that they keep its primary open.
 
 use crate::world::World;
 use primacy_core::{Action, ActionKind, Command, Group};
@@ -16,11 +16,10 @@ pub(crate) fn started(world: &mut World, command: &Command, before: Option<&Grou
     }
 }
 
-/// A leader begins to act.
+/// A leader begins an action.
 pub(crate) fn acts(world: &mut World, n: usize, action: &Action) {
     let Some(group) = world.nodes[n].group() else { return };
-    let goes_on =
-        group.transition.as_ref().is_some_and(|t| t.phase.closes_the_door() || !t.cause.automatic());
+    let goes_on = group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes() || !t.cause.automatic());
     let keeps_open = matches!(action.kind, ActionKind::SetFence { .. });
     if group.paused.is_some() && !goes_on && !keeps_open {
         let text = format!("n{} acts on a paused group: {} {}", n + 1, action.kind.word(), action.member);

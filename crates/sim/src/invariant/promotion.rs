@@ -1,9 +1,11 @@
-//! `epoch_rises`, `fenced_before_promoted` and `budget_kept`: a primary is committed under a later epoch than the one before, with
-//! committed proof that that one is shut, and by the rules alone only where no more is lost than the group may lose.
+//! `epoch_rises`, `fenced_before_promoted` and `budget_kept`: a primary is committed under a later epoch than
+//! the previous primary, and with committed proof that the previous primary is fenced. Without an operator's
+//! request the loss stays within the budget of the group.
 
 use primacy_core::{Cause, Epoch, LossBudget, Transition};
 
-/// The name of what a promotion under `epoch` breaks, and how: `last` is the epoch before, `by` its transition.
+/// The name of the invariant that a promotion under `epoch` violates, and the details. `last` is the previous
+/// epoch and `by` the transition of the promotion.
 pub fn broken_by_promotion(
     (last, epoch): (Epoch, Epoch),
     by: Option<&Transition>,

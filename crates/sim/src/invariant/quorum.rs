@@ -1,12 +1,13 @@
-//! `committed_is_in_force`: the committed number is never above the one in force, and nobody counts for an open primary
-//! who is not committed to be in its fence quorum; but one that was attached when it became a member.
+//! `committed_is_in_force`: the committed `min-replicas-to-write` is never above the one in force, and only
+//! members of the committed fence quorum count for an open primary. The exception is a server that was
+//! attached already when it became a member.
 
 use super::residue;
 use crate::message::Who;
 use crate::setup::member_number;
 use crate::world::World;
 
-/// Looked at when the primary or the state changed.
+/// Runs when the primary or the state has changed.
 pub(crate) fn check(world: &mut World) {
     if !world.is_redis() || residue::no_fence(world) {
         return;
@@ -14,7 +15,7 @@ pub(crate) fn check(world: &mut World) {
     let Some(primary) = world.truth.group().and_then(|g| g.primary.as_ref()) else { return };
     let m = member_number(&primary.member);
     let server = &world.servers[m];
-    // A process that was restarted was never promoted.
+    // A restarted process has not been promoted.
     if !server.up || !server.is_primary() || server.promoted != primary.epoch.0 {
         return;
     }

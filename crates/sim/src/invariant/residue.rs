@@ -1,22 +1,25 @@
-//! What the design exempts, by rule and in this one place: the residue of a Redis that clients reach directly.
+//! The exemptions from the invariants: what the design cannot prevent on a Redis that clients reach directly.
+//! All of them are in this file.
 //!
-//! - A process that was frozen runs, when it goes on, the commands that its kernel had taken in before it counts anew
-//!   who keeps its door open.
-//!   An acknowledgement among them counts as if it came now: where the end of that replica's connection cannot reach it,
-//!   it stays open until it has counted whole seconds without another, at most two. Where a cut is over within that time, what
-//!   that replica had said into it counts until its end arrives behind it.
-//! - A killed process may have answered one turn of its event loop that nobody received. That is no exemption from
-//!   being reported: the estimate of a loss has it in it.
-//! - A replica that is none of ours counts for whoever admits it. Our lines of the configuration forbid that; where
-//!   somebody attached one all the same, and the leader that waited a primary out could not have seen it, that primary
-//!   stays open.
-//! - The same for a member that was taken out of the group and goes on replicating: it is none of ours any more.
-//! - So is a server that served clients before the group had a primary, and was taken out before anybody shut it.
-//! - A replica that lost its connection while its primary does not know, and has another, counts twice until the primary
-//!   notices: two seconds at most.
-//! - A clock that is stepped back at a primary that no node beside it reaches, or has reached for three seconds, has it count
-//!   the silent for as much longer.
-//! - A group with `fence = "none"` asks for two writers.
+//! - After a freeze a process first runs the commands that its kernel received meanwhile, and only then
+//!   counts its replicas again. An acknowledgement among those commands counts as new. If the end of that
+//!   replica's connection cannot reach the process, the process accepts writes until it has counted whole
+//!   seconds without another acknowledgement, at most two. If a cut ends within that time, acknowledgements
+//!   that the replica sent into the cut count until the end of its connection arrives behind them.
+//! - A killed process may have answered the writes of one turn of its event loop without sending them to any
+//!   replica. They must still be reported: the estimate of a loss includes them.
+//! - A replica that is not a member counts for a primary that admits it. The lines of `primacy redis-conf`
+//!   forbid such replicas. If one is attached all the same, and the leader that waited for the passive bound
+//!   could not know of it, the old primary keeps accepting writes.
+//! - The same holds for a member that was taken out of the group and still replicates.
+//! - It also holds for a server that served clients before the group had a primary, and that was taken out
+//!   before any node fenced it.
+//! - A replica may lose its connection without its primary noticing, and connect again. It then counts twice
+//!   until the primary notices, for two seconds at most.
+//! - If the clock of a primary steps back, the primary counts silent replicas for longer, by the
+//!   size of the step. Nodes at its site correct that, but only once one of them has reached the
+//!   primary for three seconds.
+//! - A group with `fence = "none"` permits two writers.
 
 use crate::fault::unfenced;
 use crate::message::Who;
@@ -27,19 +30,19 @@ use crate::world::truth::Write;
 use primacy_core::Proof;
 use std::collections::BTreeSet;
 
-/// By a clock that is right a replica does not count any more after it was silent for so long.
+/// With a correct clock a replica no longer counts after this time of silence.
 const SILENCE_MAX_US: u64 = 3_000_000;
 
-/// Whether what a server accepts now is owed to its having been frozen: in its first turn, or by what its replicas had
-/// said before.
+/// Whether a server accepts writes only because it was frozen: it is in its first turn, or it counts
+/// acknowledgements that arrived while it was frozen.
 pub(crate) fn frozen_turn(world: &World, m: usize) -> bool {
     let server = &world.servers[m];
     let late = server.replicas.values().filter(|r| r.online && r.heard_late).count() as u64;
     server.first_turn || (late > 0 && server.good < server.min_replicas + late)
 }
 
-/// Of the replicas that are none of ours, how many a server needs to be open.
-pub(crate) fn strangers(world: &World, m: usize) -> u64 {
+/// The number of replicas that are not members and that a server needs to accept writes.
+pub(crate) fn unmanaged_replicas(world: &World, m: usize) -> u64 {
     let server = &world.servers[m];
     let strange = server.replicas.values().filter(|r| r.online && is_strange(world, r.who)).count() as u64;
     strange.saturating_sub(server.good.saturating_sub(server.min_replicas))
@@ -53,13 +56,13 @@ fn is_strange(world: &World, who: Who) -> bool {
     }
 }
 
-/// Whether it may be open by any of these rules, and by no fault of ours.
+/// Whether one of these exemptions lets a server accept writes.
 pub(crate) fn may_be_open(world: &World, m: usize) -> bool {
     stranger(world, m) || frozen_turn(world, m) || never_ours(world, m) || miscounts(world, m)
 }
 
-/// Whether a server is open because it counts somebody twice, or by a clock that was stepped back and that nobody
-/// makes up for.
+/// Whether a server accepts writes because it counts a replica twice, or because its clock stepped back and
+/// no node corrects the effect.
 pub(crate) fn miscounts(world: &World, m: usize) -> bool {
     let server = &world.servers[m];
     let listed = || server.replicas.iter().filter(|(_, r)| r.online);
@@ -75,7 +78,7 @@ pub(crate) fn miscounts(world: &World, m: usize) -> bool {
     wrong > 0 && server.good.saturating_sub(wrong) < server.min_replicas
 }
 
-/// Whether a node beside a server reaches it.
+/// Whether a node at the site of a server reaches it.
 pub(crate) fn is_watched(world: &World, m: usize) -> bool {
     (0..world.nodes.len()).any(|n| watches(world, n, m))
 }
@@ -87,22 +90,23 @@ fn watches(world: &World, n: usize, m: usize) -> bool {
     site == world.setup.members[m] && node.alive && !node.frozen && reached
 }
 
-/// Whether it was taken out of the group before anything was done to it.
+/// Whether a server was taken out of the group before any node changed it.
 pub(crate) fn never_ours(world: &World, m: usize) -> bool {
     world.truth.never_ours.contains(&m) && world.servers[m].min_replicas == 0
 }
 
-/// Whether a server is open because of a replica that is none of ours and that nobody could know of.
+/// Whether a server accepts writes because of a replica that is not a member and that the
+/// leader could not know of.
 pub(crate) fn stranger(world: &World, m: usize) -> bool {
-    world.truth.strangers_known < strangers(world, m)
+    world.truth.strangers_known < unmanaged_replicas(world, m)
 }
 
-/// Whether a write was taken in by a primary that was waited out and that such a replica kept open.
+/// Whether an old primary accepted a write after the passive bound, because such a replica kept it open.
 pub(crate) fn after_its_time(world: &World, write: &Write, proof: Option<&Proof>) -> bool {
-    matches!(proof, Some(Proof::Expired { .. })) && world.truth.strangers_known < write.strangers
+    matches!(proof, Some(Proof::Expired { .. })) && world.truth.strangers_known < write.unmanaged_replicas
 }
 
-/// Whether the group asks for Sentinel's kind of safety.
+/// Whether the group has no fence, and so only the safety of Redis Sentinel.
 pub(crate) fn no_fence(world: &World) -> bool {
     unfenced(&world.setup)
 }

@@ -1,9 +1,9 @@
-//! `watch_is_whole`: whoever watches, at whichever node, sees every revision once and in order.
+//! `watch_is_whole`: a client that watches events sees every revision once and in order, at whichever node.
 
 use crate::world::World;
 use primacy_core::Revision;
 
-/// A watcher asks some node for what came after the last that it saw.
+/// The client asks a random node for the events after the last one that it saw.
 pub(crate) fn look(world: &mut World) {
     let n = world.dice.index(world.nodes.len());
     if !world.nodes[n].alive || world.nodes[n].frozen {

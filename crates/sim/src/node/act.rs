@@ -1,4 +1,5 @@
-//! Actions under way: each once at a time, with authority before each write, with a deadline, gone with the leadership.
+//! The leader's actions under way. Each runs once at a time, needs authority before each write, has a
+//! deadline and ends with the leadership.
 
 use crate::coverage::Mark;
 use crate::defect::Defect;
@@ -11,13 +12,13 @@ use primacy_core::{Action, ActionKind, Lineage, Moment, Outcome, Position, Promo
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(1);
-/// How long a pause of writes outlives the time given for a fence.
+/// A pause of writes lasts this much longer than the time limit of a fence.
 const PAUSE_BEYOND: Duration = Duration::from_millis(500);
 
-/// Where an action is.
+/// The progress of an action.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Waits for a session, then says this.
+    /// Waits for a session, and then sends this request.
     Say(Control),
     Asked {
         id: u32,
@@ -28,7 +29,7 @@ enum Step {
         id: Option<u32>,
         again_at: Moment,
     },
-    /// Another node does it.
+    /// Another node performs the action.
     Elsewhere {
         id: u32,
         left: Vec<usize>,
@@ -41,16 +42,16 @@ pub(crate) struct Run {
     action: Action,
     started: WallTime,
     deadline: Moment,
-    /// Who is asked.
+    /// The member that the action changes.
     m: usize,
     step: Step,
     fenced: Option<(Fenced, Moment)>,
 }
 
-/// How long an action may take; where nodes are asked one after the other, how long each of them may.
+/// The time limit of an action. If nodes are asked one after the other, each of them has this time.
 fn within(kind: &ActionKind) -> Duration {
     match kind {
-        ActionKind::Fence { within, .. } | ActionKind::Rescue { within, .. } => *within,
+        ActionKind::Fence { within, .. } | ActionKind::RecoverTail { within, .. } => *within,
         _ => WITHIN,
     }
 }
@@ -106,20 +107,22 @@ impl World {
             ActionKind::Follow { primary, evict } => {
                 Control::Follow { primary: number_of(&primary.host), evict: *evict }
             }
-            ActionKind::Kill { .. } | ActionKind::Rescue { .. } => return None,
+            // The modelled servers have no functions, so the mark is not written.
+            ActionKind::Mark { .. } => Control::Reach,
+            ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => return None,
         })
     }
 
     fn put_run(&mut self, n: usize, run: Run) {
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            seat.runs.push(run);
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            leader_state.runs.push(run);
         }
     }
 
-    /// Says what waits to be said, where there is a session.
+    /// Sends the waiting requests for which there is a session.
     fn push_runs(&mut self, n: usize) {
         let mut i = 0;
-        while let Some(run) = self.nodes[n].seat.as_ref().and_then(|s| s.runs.get(i)).cloned() {
+        while let Some(run) = self.nodes[n].leader_state.as_ref().and_then(|s| s.runs.get(i)).cloned() {
             if let Step::Say(control) = &run.step {
                 match self.say_it(n, &run, control) {
                     Ok(Some(step)) => self.set_step(n, i, step),
@@ -154,7 +157,7 @@ impl World {
     }
 
     fn set_step(&mut self, n: usize, i: usize, step: Step) {
-        if let Some(run) = self.nodes[n].seat.as_mut().and_then(|s| s.runs.get_mut(i)) {
+        if let Some(run) = self.nodes[n].leader_state.as_mut().and_then(|s| s.runs.get_mut(i)) {
             run.step = step;
         }
     }
@@ -164,10 +167,10 @@ impl World {
         self.push_runs(n);
     }
 
-    /// What shuts is said again over another connection; what opens is not.
+    /// A request that fences a server is repeated over another connection. A request that opens one is not.
     pub(crate) fn conn_gone(&mut self, n: usize, m: usize, gone: ConnId) {
         let mut i = 0;
-        while let Some(run) = self.nodes[n].seat.as_ref().and_then(|s| s.runs.get(i)).cloned() {
+        while let Some(run) = self.nodes[n].leader_state.as_ref().and_then(|s| s.runs.get(i)).cloned() {
             match &run.step {
                 Step::Asked { conn, control, .. } if run.m == m && *conn == gone => match control {
                     Control::Fence { .. } | Control::Follow { .. } | Control::Detach { .. } => {
@@ -189,9 +192,9 @@ impl World {
         self.job_conn_gone(n, m);
     }
 
-    /// A member has answered something that is no probe.
+    /// A member has answered a request that was no probe.
     pub(crate) fn answered(&mut self, n: usize, m: usize, id: u32, answer: Answer) {
-        let runs = self.nodes[n].seat.as_ref().map_or(&[][..], |s| &s.runs);
+        let runs = self.nodes[n].leader_state.as_ref().map_or(&[][..], |s| &s.runs);
         let mine = runs.iter().position(|r| match &r.step {
             Step::Asked { id: asked, .. } | Step::Drain { id: Some(asked), .. } => *asked == id,
             _ => false,
@@ -203,7 +206,9 @@ impl World {
     }
 
     fn run_answered(&mut self, n: usize, i: usize, answer: Answer) {
-        let Some(run) = self.nodes[n].seat.as_ref().and_then(|s| s.runs.get(i)).cloned() else { return };
+        let Some(run) = self.nodes[n].leader_state.as_ref().and_then(|s| s.runs.get(i)).cloned() else {
+            return;
+        };
         let at = self.clock(n);
         if let Answer::Refused(why, permanent) = answer {
             self.end_run(n, i, Err((why, permanent)));
@@ -214,7 +219,7 @@ impl World {
                 let Some(fenced) = fenced(answer) else { return };
                 match drain {
                     Some(_) => {
-                        if let Some(r) = self.nodes[n].seat.as_mut().and_then(|s| s.runs.get_mut(i)) {
+                        if let Some(r) = self.nodes[n].leader_state.as_mut().and_then(|s| s.runs.get_mut(i)) {
                             r.fenced = Some((fenced, at));
                             r.step = Step::Drain { id: None, again_at: at };
                         }
@@ -261,7 +266,8 @@ impl World {
         }
     }
 
-    /// What is said to a candidate that was looked at; none where it is another process than the one that was chosen.
+    /// The promotion to send after a candidate was checked. None if the process is not
+    /// the one that was chosen.
     pub(crate) fn after_look(&self, promotion: &Promotion, run_id: &str) -> Option<Control> {
         let checked = !self.has(Defect::HistoryNotChecked);
         if checked && promotion.run_id.as_ref().is_some_and(|chosen| chosen != run_id) {
@@ -288,13 +294,16 @@ impl World {
                 Outcome::FenceSet { min_replicas: *min_replicas, refused: refuse.clone() }
             }
             (ActionKind::Open { .. }, _) => Outcome::Opened,
+            (ActionKind::Mark { .. }, _) => Outcome::Marked,
             (ActionKind::Follow { .. }, _) => Outcome::Following,
             _ => return Err(("an answer to another question".to_owned(), false)),
         })
     }
 
     fn drain(&mut self, n: usize, i: usize) {
-        let Some(run) = self.nodes[n].seat.as_ref().and_then(|s| s.runs.get(i)).cloned() else { return };
+        let Some(run) = self.nodes[n].leader_state.as_ref().and_then(|s| s.runs.get(i)).cloned() else {
+            return;
+        };
         let (ActionKind::Fence { drain: Some((to, _)), .. }, Step::Drain { id: None, again_at }) =
             (&run.action.kind, &run.step)
         else {
@@ -310,7 +319,7 @@ impl World {
         let at = self.clock(n);
         self.push_runs(n);
         let mut i = 0;
-        while let Some(run) = self.nodes[n].seat.as_ref().and_then(|s| s.runs.get(i)).cloned() {
+        while let Some(run) = self.nodes[n].leader_state.as_ref().and_then(|s| s.runs.get(i)).cloned() {
             if at >= run.deadline {
                 self.run_is_late(n, i, &run);
                 continue;
@@ -348,15 +357,15 @@ impl World {
 
     fn end_run(&mut self, n: usize, i: usize, result: Result<Outcome, (String, bool)>) {
         let at = self.clock(n);
-        let Some(seat) = self.nodes[n].seat.as_mut() else { return };
-        if i >= seat.runs.len() {
+        let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
+        if i >= leader_state.runs.len() {
             return;
         }
-        let run = seat.runs.remove(i);
+        let run = leader_state.runs.remove(i);
         let key = run.action.key();
         match result {
             Ok(outcome) => {
-                seat.worked(&key, at);
+                leader_state.worked(&key, at);
                 self.ask_all(n);
                 let outcome = crate::defect::bend_outcome(self.defect, outcome);
                 let wall = self.wall();
@@ -370,22 +379,23 @@ impl World {
                 let word = run.action.kind.word();
                 let told = why.clone();
                 self.say(Some(lane), || format!("n{} {word} {} fails: {told}", n + 1, run.action.member));
-                if let Some(seat) = self.nodes[n].seat.as_mut() {
-                    seat.failed(&key, at, why, permanent);
+                if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+                    leader_state.failed(&key, at, why, permanent);
                 }
             }
         }
     }
 
-    /// A rescue is asked of the node that the plan names, then of this one; a kill of each node at the member's site.
+    /// The node that the plan names performs a rescue; if that fails, this node does. A kill is asked of each
+    /// node at the member's site.
     fn ask_elsewhere(&mut self, n: usize, run: &Run) -> Step {
         let at = self.setup.members.get(run.m).copied().unwrap_or(0);
         let mut left: Vec<usize> = match &run.action.kind {
-            ActionKind::Rescue { by, .. } => by.iter().map(|node| node_number(*node)).collect(),
+            ActionKind::RecoverTail { by, .. } => by.iter().map(|node| node_number(*node)).collect(),
             _ => (0..self.nodes.len()).filter(|i| self.setup.nodes[*i] == at).collect(),
         };
         left.sort_by_key(|i| *i != n);
-        if matches!(run.action.kind, ActionKind::Rescue { .. }) && !left.contains(&n) {
+        if matches!(run.action.kind, ActionKind::RecoverTail { .. }) && !left.contains(&n) {
             left.push(n);
         }
         self.ask_next(n, run, left)
@@ -409,21 +419,23 @@ impl World {
     }
 
     fn elsewhere(&self, n: usize, id: u32) -> Option<usize> {
-        let runs = &self.nodes[n].seat.as_ref()?.runs;
+        let runs = &self.nodes[n].leader_state.as_ref()?.runs;
         runs.iter().position(|r| matches!(&r.step, Step::Elsewhere { id: asked, .. } if *asked == id))
     }
 
     fn elsewhere_failed(&mut self, n: usize, i: usize, why: String) {
-        let Some(run) = self.nodes[n].seat.as_ref().and_then(|s| s.runs.get(i)).cloned() else { return };
+        let Some(run) = self.nodes[n].leader_state.as_ref().and_then(|s| s.runs.get(i)).cloned() else {
+            return;
+        };
         let Step::Elsewhere { left, .. } = &run.step else { return };
         if left.is_empty() || !self.has_authority(n) {
             self.end_run(n, i, Err((why, false)));
         } else {
-            // Each has as long as the first.
+            // Each node has as much time as the first.
             let deadline = self.clock(n).after(within(&run.action.kind));
             let run = Run { deadline, ..run.clone() };
             let step = self.ask_next(n, &run, left.clone());
-            if let Some(under_way) = self.nodes[n].seat.as_mut().and_then(|s| s.runs.get_mut(i)) {
+            if let Some(under_way) = self.nodes[n].leader_state.as_mut().and_then(|s| s.runs.get_mut(i)) {
                 *under_way = Run { step, ..run };
             }
         }
@@ -443,7 +455,7 @@ impl World {
                 let end = Position { replid: sealed.replid, offset_bytes: sealed.end.offset };
                 let complete = sealed.complete;
                 let promoted = promoted.map(|promoted| (promoted, Duration::ZERO));
-                self.end_run(n, i, Ok(Outcome::Rescued { end, fetched_bytes, complete, promoted }));
+                self.end_run(n, i, Ok(Outcome::TailRecovered { end, fetched_bytes, complete, promoted }));
             }
             Err(why) => self.elsewhere_failed(n, i, why),
         }
@@ -457,7 +469,8 @@ impl World {
         }
     }
 
-    /// Ends a primary on this host that does not answer, where its group allows it and a transition has given it up.
+    /// Kills an unresponsive primary on this host, if its group allows it and a
+    /// transition replaces that primary.
     pub(crate) fn kill_here(
         &mut self,
         n: usize,
@@ -478,7 +491,7 @@ impl World {
     }
 }
 
-/// What a member said when it was fenced.
+/// The answer of a member that was fenced.
 #[derive(Clone, Debug)]
 struct Fenced {
     code: &'static str,
@@ -502,7 +515,7 @@ fn fenced(answer: Answer) -> Option<Fenced> {
     Some(Fenced { code, run_id, end: Position { replid, offset_bytes } })
 }
 
-/// What a member says once it has become primary.
+/// Converts the answer of a member that has become primary.
 pub(crate) fn promoted(answer: Answer) -> Option<Promoted> {
     let Answer::Promoted { run_id, replid, start, previous, refused } = answer else { return None };
     let previous = previous.filter(|id| *id != replid);
@@ -517,10 +530,10 @@ fn number_of(host: &str) -> usize {
     last.unwrap_or(1).saturating_sub(1)
 }
 
-/// The node that is to hold a tail.
-pub(crate) fn holder_of(action: &Action) -> Option<usize> {
+/// The node that has the tail.
+pub(crate) fn tail_node_of(action: &Action) -> Option<usize> {
     match &action.kind {
-        ActionKind::Rescue { holder, .. } => Some(node_number(*holder)),
+        ActionKind::RecoverTail { tail_node, .. } => Some(node_number(*tail_node)),
         _ => None,
     }
 }

@@ -1,7 +1,7 @@
-//! A gate: the door that is open only while the group serves, under a lease where it must be, and holds replies until
-//! somebody else has the stream that covers them.
+//! A gate. It is open only while the group serves clients, and only under a lease if the group needs one. It
+//! holds replies until another node has the stream that covers them.
 
-use super::post::{Intent, intent};
+use super::witness::{Intent, intent};
 use crate::coverage::Mark;
 use crate::defect::Defect;
 use crate::message::{Answer, Chunk, Control, Message, Payload};
@@ -14,29 +14,29 @@ use primacy_core::{Durability, Epoch, GroupKind, Moment, Phase, RepliesOn};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// A primary that does not say within this time how far its stream is loses its clients at this gate. That of a node asks for
-/// longer; clients that are cut come back, and make more of a history.
+/// If the primary does not report its offset within this time, the gate closes its clients' connections. The
+/// gate that ships waits longer; here clients reconnect sooner, which makes a run more varied.
 const OFFSET_WITHIN: Duration = Duration::from_secs(2);
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Door {
+struct Upstream {
     epoch: Epoch,
     m: usize,
     held: bool,
 }
 
-/// A reply that waits: to whom, for which write, and what it promises.
+/// A held reply: the client's connection, the number of the write, and whether the write succeeded.
 type Held = (ConnId, u32, bool);
 
 #[derive(Default)]
 pub(crate) struct Gate {
-    door: Option<Door>,
+    upstream: Option<Upstream>,
     until: Option<Moment>,
     on: Option<(Epoch, RepliesOn, Moment)>,
     covered: u64,
     follow_at: Moment,
-    /// The connection to the primary of each client's.
+    /// For each client's connection, the gate's connection to the primary.
     up: BTreeMap<ConnId, (ConnId, Vec<Payload>, bool)>,
     present: Vec<Held>,
     asked: Option<(u32, Moment, Vec<Held>)>,
@@ -44,16 +44,16 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// How long it may go on with replies that rely on nobody.
+    /// Until when the gate may release replies that rely on no other node.
     pub(super) fn alone_until(&self) -> Option<Moment> {
         let (_, on, since) = self.on?;
-        (on == RepliesOn::Nobody).then(|| since.after(RepliesOn::NOBODY_MAX))
+        (on == RepliesOn::NoNode).then(|| since.after(RepliesOn::NOBODY_MAX))
     }
 }
 
 impl super::Node {
     pub(crate) fn gate_is_shut(&self) -> bool {
-        self.gate.as_ref().is_none_or(|gate| gate.door.is_none())
+        self.gate.as_ref().is_none_or(|gate| gate.upstream.is_none())
     }
 }
 
@@ -67,19 +67,19 @@ impl World {
             return;
         }
         let last = group.epoch_last();
-        let door = self.door(n, at);
-        let door_before = self.nodes[n].gate.as_ref().and_then(|g| g.door);
-        if door_before != door.map(|(d, _)| d) {
+        let upstream = self.upstream(n, at);
+        let door_before = self.nodes[n].gate.as_ref().and_then(|g| g.upstream);
+        if door_before != upstream.map(|(d, _)| d) {
             self.cut_gate(n);
             if let Some(gate) = self.nodes[n].gate.as_mut() {
-                gate.door = door.map(|(d, _)| d);
+                gate.upstream = upstream.map(|(d, _)| d);
             }
-            self.coverage.mark(if door.is_some() { Mark::GateOpened } else { Mark::GateClosed });
+            self.coverage.mark(if upstream.is_some() { Mark::GateOpened } else { Mark::GateClosed });
         }
         if let Some(gate) = self.nodes[n].gate.as_mut() {
-            gate.until = door.and_then(|(_, until)| until);
+            gate.until = upstream.and_then(|(_, until)| until);
         }
-        let open = door.is_some() && !self.has(Defect::GateLiesShut);
+        let open = upstream.is_some() && !self.has(Defect::GateLiesShut);
         self.note_gates(n, GateReport { at, epoch: last, open });
     }
 
@@ -91,7 +91,7 @@ impl World {
         self.take_in_gates(n, n, report);
     }
 
-    fn door(&mut self, n: usize, at: Moment) -> Option<(Door, Option<Moment>)> {
+    fn upstream(&mut self, n: usize, at: Moment) -> Option<(Upstream, Option<Moment>)> {
         let early = self.has(Defect::GateOpensEarly);
         let group = self.nodes[n].group()?;
         let primary = group.primary.as_ref()?;
@@ -101,7 +101,7 @@ impl World {
         let opening = group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
         let to = group.transition.as_ref().filter(|t| early && t.phase <= Phase::Promote);
         if let Some(t) = to {
-            return Some((Door { epoch: t.epoch, m: member_number(&t.to), held: false }, None));
+            return Some((Upstream { epoch: t.epoch, m: member_number(&t.to), held: false }, None));
         }
         let ignores = self.has(Defect::GateIgnoresIntent) || self.has(Defect::GateLiesShut);
         if (opening || intent(group) != Intent::None) && !ignores {
@@ -109,7 +109,7 @@ impl World {
         }
         let held = group.spec.kind == GroupKind::Redis && group.spec.durability != Durability::Async;
         if !held && !endpoint {
-            return Some((Door { epoch, m, held }, None));
+            return Some((Upstream { epoch, m, held }, None));
         }
         let until = self.nodes[n].leases.until(epoch, at);
         let until =
@@ -117,15 +117,15 @@ impl World {
         if held && !self.relies(n, on, epoch, at) {
             return None;
         }
-        Some((Door { epoch, m, held }, Some(until)))
+        Some((Upstream { epoch, m, held }, Some(until)))
     }
 
-    /// Knows what replies rely on; false when that has been nobody for too long.
+    /// Records what replies rely on. Returns false if replies have relied on no other node for too long.
     fn relies(&mut self, n: usize, on: RepliesOn, epoch: Epoch, at: Moment) -> bool {
         let Some(gate) = self.nodes[n].gate.as_mut() else { return false };
         match gate.on {
             Some((e, before, since)) if (e, before) == (epoch, on) => {
-                return on != RepliesOn::Nobody || at.since(since) < RepliesOn::NOBODY_MAX;
+                return on != RepliesOn::NoNode || at.since(since) < RepliesOn::NOBODY_MAX;
             }
             _ => {
                 gate.on = Some((epoch, on, at));
@@ -136,12 +136,12 @@ impl World {
         true
     }
 
-    /// Whether something may pass now: the clock is asked before each write.
-    fn passes(&self, n: usize) -> Option<Door> {
+    /// Whether the gate may pass traffic now. The gate checks its lease by the clock before each write.
+    fn passes(&self, n: usize) -> Option<Upstream> {
         let at = self.clock(n);
         let gate = self.nodes[n].gate.as_ref()?;
         let in_time = gate.until.is_none_or(|until| at < until);
-        gate.door.filter(|_| in_time)
+        gate.upstream.filter(|_| in_time)
     }
 
     fn cut_gate(&mut self, n: usize) {
@@ -157,7 +157,7 @@ impl World {
         }
     }
 
-    /// From a client, or from the primary for one.
+    /// Data from a client, or from the primary for a client.
     pub(crate) fn gate_says(&mut self, n: usize, conn: ConnId, to: usize, payload: Payload) {
         if to == 1 {
             self.client_of_gate(n, conn, payload);
@@ -169,12 +169,12 @@ impl World {
     fn client_of_gate(&mut self, n: usize, conn: ConnId, payload: Payload) {
         match payload {
             Payload::Write { .. } => {
-                let Some(door) = self.passes(n) else {
+                let Some(upstream) = self.passes(n) else {
                     self.close(conn, End::Node(n), Payload::Fin);
                     return;
                 };
                 if !self.nodes[n].gate.as_ref().is_some_and(|g| g.up.contains_key(&conn)) {
-                    let up = self.dial(End::Node(n), End::Server(door.m), Kind::Client);
+                    let up = self.dial(End::Node(n), End::Server(upstream.m), Kind::Client);
                     if let Some(gate) = self.nodes[n].gate.as_mut() {
                         gate.up.insert(conn, (up, vec![], false));
                     }
@@ -183,7 +183,7 @@ impl World {
                 let Some((up, waiting, ready)) = gate.up.get_mut(&conn) else { return };
                 if *ready {
                     let up = *up;
-                    self.gate_passes(n, door);
+                    self.gate_passes(n, upstream);
                     self.send(up, End::Node(n), payload);
                 } else {
                     waiting.push(payload);
@@ -215,8 +215,8 @@ impl World {
                     std::mem::take(waiting)
                 });
                 for payload in waiting.unwrap_or_default() {
-                    if let Some(door) = self.passes(n) {
-                        self.gate_passes(n, door);
+                    if let Some(upstream) = self.passes(n) {
+                        self.gate_passes(n, upstream);
                         self.send(conn, End::Node(n), payload);
                     }
                 }
@@ -227,19 +227,19 @@ impl World {
         }
     }
 
-    fn gate_passes(&mut self, n: usize, door: Door) {
-        crate::invariant::intent::passes(self, n, door.epoch);
+    fn gate_passes(&mut self, n: usize, upstream: Upstream) {
+        crate::invariant::intent::passes(self, n, upstream.epoch);
         if self.is_endpoint() {
-            crate::invariant::one_writer::passed(self, door.m, door.epoch.0);
+            crate::invariant::one_writer::passed(self, upstream.m, upstream.epoch.0);
         }
     }
 
     fn hold_or_pass(&mut self, n: usize, reply: Held) {
-        let Some(door) = self.passes(n) else {
+        let Some(upstream) = self.passes(n) else {
             self.drop_client(n, reply.0);
             return;
         };
-        if !door.held {
+        if !upstream.held {
             self.release(n, vec![reply], Promise::Nothing);
             return;
         }
@@ -257,7 +257,8 @@ impl World {
     fn ask_barrier(&mut self, n: usize) {
         let at = self.clock(n);
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
-        let Some(door) = gate.door.filter(|_| gate.asked.is_none() && !gate.present.is_empty()) else {
+        let Some(upstream) = gate.upstream.filter(|_| gate.asked.is_none() && !gate.present.is_empty())
+        else {
             return;
         };
         let held = std::mem::take(&mut gate.present);
@@ -269,7 +270,7 @@ impl World {
             self.gate_covered(n);
             return;
         }
-        match self.ask_member(n, door.m, None, Control::Offset) {
+        match self.ask_member(n, upstream.m, None, Control::Offset) {
             Some((id, _)) => {
                 if let Some(gate) = self.nodes[n].gate.as_mut() {
                     gate.asked = Some((id, at, held));
@@ -284,7 +285,7 @@ impl World {
         self.cut_gate(n);
     }
 
-    /// The primary has said where its stream is. False when it was somebody else's question.
+    /// The primary has reported its offset. Returns false if the answer belongs to another request.
     pub(crate) fn gate_offset_answered(&mut self, n: usize, id: u32, answer: &Answer) -> bool {
         let Some(gate) = self.nodes[n].gate.as_mut() else { return false };
         let Some((_, _, held)) = gate.asked.take_if(|(asked, ..)| *asked == id) else { return false };
@@ -299,7 +300,7 @@ impl World {
         true
     }
 
-    /// Releases what is covered, in order.
+    /// Releases the covered replies in order.
     pub(crate) fn gate_covered(&mut self, n: usize) {
         let own = self.own_cover(n);
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
@@ -314,9 +315,9 @@ impl World {
 
     fn promise(&self, n: usize) -> Promise {
         match self.nodes[n].gate.as_ref().and_then(|g| g.on) {
-            Some((_, RepliesOn::Holder(_), _)) => Promise::Site,
+            Some((_, RepliesOn::RemoteCopy(_), _)) => Promise::Site,
             Some((_, RepliesOn::Witness, _)) => Promise::Local,
-            Some((_, RepliesOn::Nobody, _)) | None => Promise::Nothing,
+            Some((_, RepliesOn::NoNode, _)) | None => Promise::Nothing,
         }
     }
 
@@ -333,23 +334,24 @@ impl World {
         }
     }
 
-    /// How far this node itself has what its gate waits for.
+    /// How far this node itself has the stream that its gate waits for.
     fn own_cover(&self, n: usize) -> u64 {
         let Some((epoch, on, _)) = self.nodes[n].gate.as_ref().and_then(|g| g.on) else { return 0 };
         match on {
             RepliesOn::Witness => {
-                let post = self.nodes[n].post.as_ref().filter(|p| p.epoch == epoch);
-                post.and_then(|p| p.tail.as_ref()).map_or(0, |t| t.end.offset)
+                let witness_session = self.nodes[n].witness_session.as_ref().filter(|p| p.epoch == epoch);
+                witness_session.and_then(|p| p.tail.as_ref()).map_or(0, |t| t.end.offset)
             }
-            RepliesOn::Holder(node) if node == node_id(n) => {
-                let holding = self.nodes[n].holding.as_ref().filter(|h| h.epoch == epoch && h.following);
-                holding.map_or(0, |h| h.acknowledged)
+            RepliesOn::RemoteCopy(node) if node == node_id(n) => {
+                let remote_copy =
+                    self.nodes[n].remote_copy.as_ref().filter(|h| h.epoch == epoch && h.following);
+                remote_copy.map_or(0, |h| h.acknowledged)
             }
-            RepliesOn::Holder(_) | RepliesOn::Nobody => 0,
+            RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => 0,
         }
     }
 
-    /// Another node has told how far it has the stream, or acknowledges it.
+    /// Another node has reported how far it has the stream or acknowledges it.
     pub(crate) fn gate_hears(&mut self, n: usize, from: usize, chunk: &Chunk) {
         let Chunk { of, to, acknowledged, .. } = *chunk;
         let who = self.relied_on(n);
@@ -357,8 +359,8 @@ impl World {
         let Some((epoch, on, _)) = gate.on else { return };
         let fits = match on {
             RepliesOn::Witness => !acknowledged,
-            RepliesOn::Holder(_) => acknowledged,
-            RepliesOn::Nobody => false,
+            RepliesOn::RemoteCopy(_) => acknowledged,
+            RepliesOn::NoNode => false,
         };
         if epoch == of && fits && who == Some(from) {
             gate.covered = gate.covered.max(to.offset);
@@ -366,14 +368,14 @@ impl World {
         }
     }
 
-    /// The node on whose word this gate lets go.
+    /// The node whose reports release the replies of this gate.
     fn relied_on(&self, n: usize) -> Option<usize> {
         let (epoch, on, _) = self.nodes[n].gate.as_ref()?.on?;
         let primary = self.nodes[n].group()?.primary.as_ref().filter(|p| p.epoch == epoch)?;
         match on {
             RepliesOn::Witness => primary.witness.map(node_number),
-            RepliesOn::Holder(node) => Some(node_number(node)),
-            RepliesOn::Nobody => None,
+            RepliesOn::RemoteCopy(node) => Some(node_number(node)),
+            RepliesOn::NoNode => None,
         }
     }
 
@@ -382,7 +384,7 @@ impl World {
         let due = self.nodes[n].gate.as_ref().is_some_and(|gate| at >= gate.follow_at);
         let who = if due { self.relied_on(n).filter(|who| *who != n) } else { None };
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
-        if gate.door.is_some() && gate.until.is_some_and(|until| at >= until) {
+        if gate.upstream.is_some() && gate.until.is_some_and(|until| at >= until) {
             self.reconcile_gate(n);
             return;
         }
@@ -392,7 +394,7 @@ impl World {
         }
         if let (Some((of, on, _)), Some(who)) = (gate.on, who) {
             gate.follow_at = at.after(FOLLOW_EVERY);
-            let acknowledged = matches!(on, RepliesOn::Holder(_));
+            let acknowledged = matches!(on, RepliesOn::RemoteCopy(_));
             self.tell(n, who, Message::Follow { of, from: None, acknowledged });
         }
         self.gate_covered(n);

@@ -1,6 +1,7 @@
-//! The leader's loop: plan when due, one proposal at a time, actions beside it.
+//! The leader's loop: it plans when there is news, has one proposal under way at a time, and
+//! runs actions in parallel.
 
-use super::board::Pending;
+use super::leader_state::Pending;
 use crate::coverage::Mark;
 use crate::setup::group;
 use crate::world::World;
@@ -14,36 +15,41 @@ const REST: Duration = Duration::from_millis(20);
 
 impl World {
     pub(crate) fn lead(&mut self, n: usize) {
-        if self.nodes[n].seat.is_none() || !self.nodes[n].raft.leads() {
+        if self.nodes[n].leader_state.is_none() || !self.nodes[n].raft.leads() {
             return;
         }
         let at = self.clock(n);
         self.give_up_pending(n, at);
-        let Some(seat) = self.nodes[n].seat.as_mut() else { return };
-        if seat.pending.is_some() || at < seat.rest_until || (!seat.due && at < seat.wake_at) {
+        let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
+        if leader_state.pending.is_some()
+            || at < leader_state.rest_until
+            || (!leader_state.due && at < leader_state.wake_at)
+        {
             return;
         }
-        seat.due = false;
-        seat.hear(n, at);
+        leader_state.due = false;
+        leader_state.hear(n, at);
         let wall = self.wall();
         let node = &self.nodes[n];
-        let Some(seat) = node.seat.as_ref() else { return };
-        let assumed =
-            node.state.leadership.is_some_and(|l| l.node == seat.view.me && l.term == seat.view.term);
-        if assumed && seat.uncertain {
-            self.assume_again(n, wall);
+        let Some(leader_state) = node.leader_state.as_ref() else { return };
+        let assumed = node
+            .state
+            .leadership
+            .is_some_and(|l| l.node == leader_state.view.me && l.term == leader_state.view.term);
+        if assumed && leader_state.uncertain {
+            self.propose_barrier(n, wall);
             return;
         }
         let bent = crate::defect::bend_state(self.defect, &node.state, &group());
         let state: &State = bent.as_ref().unwrap_or(&node.state);
         let plan = if assumed {
-            plan::plan_group(state, &group(), &seat.view, at, wall)
+            plan::plan_group(state, &group(), &leader_state.view, at, wall)
         } else {
-            plan::plan(state, &seat.view, at, wall)
+            plan::plan(state, &leader_state.view, at, wall)
         };
         let wake_at = plan.wake_at.unwrap_or(at.after(Duration::from_millis(100)));
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            seat.wake_at = wake_at;
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            leader_state.wake_at = wake_at;
         }
         for step in plan.steps {
             self.coverage.rule(step.rule);
@@ -59,19 +65,19 @@ impl World {
     }
 
     fn give_up_pending(&mut self, n: usize, at: Moment) {
-        let Some(seat) = self.nodes[n].seat.as_mut() else { return };
-        if seat.pending.is_some_and(|p| at >= p.since.after(PROPOSE_WITHIN)) {
-            (seat.pending, seat.uncertain) = (None, true);
-            seat.due = true;
-            seat.rest_until = at.after(REST);
+        let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
+        if leader_state.pending.is_some_and(|p| at >= p.since.after(PROPOSE_WITHIN)) {
+            (leader_state.pending, leader_state.uncertain) = (None, true);
+            leader_state.due = true;
+            leader_state.rest_until = at.after(REST);
             self.coverage.mark(Mark::OutcomeUnknown);
         }
     }
 
-    fn assume_again(&mut self, n: usize, at: WallTime) {
-        let Some(command) = plan::assume_again(&self.nodes[n].state, at) else { return };
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            (seat.uncertain, seat.due) = (false, true);
+    fn propose_barrier(&mut self, n: usize, at: WallTime) {
+        let Some(command) = plan::propose_barrier(&self.nodes[n].state, at) else { return };
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            (leader_state.uncertain, leader_state.due) = (false, true);
         }
         self.propose(n, command);
     }
@@ -85,10 +91,10 @@ impl World {
         let index = self.push_entry(n, Some(Rc::new(command)));
         let term = self.nodes[n].raft.term;
         let applied = self.nodes[n].applied;
-        if let Some(seat) = self.nodes[n].seat.as_mut()
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut()
             && applied < index
         {
-            seat.pending = Some(Pending { index, term, since });
+            leader_state.pending = Some(Pending { index, term, since });
         }
     }
 
@@ -96,14 +102,14 @@ impl World {
         if self.authorised(n, &action).is_err() {
             return;
         }
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            seat.view.running.insert(action.key());
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            leader_state.view.running.insert(action.key());
         }
         let action = self.bend_action(n, action);
         self.begin_action(n, action);
     }
 
-    /// Whether this node may act at all, and on this epoch.
+    /// Whether this node may act at all, and act for this epoch.
     pub(crate) fn authorised(&self, n: usize, action: &Action) -> Result<(), &'static str> {
         if self.has(crate::defect::Defect::ResumedLeaderActs) {
             return Ok(());
@@ -159,12 +165,12 @@ impl World {
 
     fn settle_pending(&mut self, n: usize, index: usize, term: u64, rejected: bool) {
         let at = self.clock(n);
-        let Some(seat) = self.nodes[n].seat.as_mut() else { return };
-        let Some(pending) = seat.pending.filter(|p| p.index == index) else { return };
-        seat.pending = None;
-        seat.due = true;
+        let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
+        let Some(pending) = leader_state.pending.filter(|p| p.index == index) else { return };
+        leader_state.pending = None;
+        leader_state.due = true;
         if rejected || pending.term != term {
-            seat.rest_until = at.after(REST);
+            leader_state.rest_until = at.after(REST);
             self.coverage.mark(Mark::Rejected);
         }
     }

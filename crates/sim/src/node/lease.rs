@@ -1,4 +1,5 @@
-//! Leases: asked for at a moment of the guard's clock, granted by core's rules under the leader's own quorum lease.
+//! Leases. A lease counts from the moment at which its node asked for it. The leader grants it by the rules
+//! of core, under its own quorum lease.
 
 use crate::coverage::Mark;
 use crate::defect::Defect;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// The leases in hand, and the asking.
+/// The leases of a node, and its request under way.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Leases {
     pub(crate) epoch: Epoch,
@@ -22,12 +23,12 @@ pub(crate) struct Leases {
     refused: bool,
     last_at: Option<Moment>,
     under_way: Option<(u32, Moment)>,
-    /// When this node closed its witness last.
+    /// When this node last closed its witness.
     let_go: Moment,
 }
 
 impl Leases {
-    /// The witness is closed: another lease, asked for later, is needed to attach again.
+    /// The witness is closed. To attach again the node needs a lease that it asks for later.
     pub(crate) fn let_go(&mut self, at: Moment) {
         (self.let_go, self.witness_until) = (at, Moment(0));
     }
@@ -90,14 +91,17 @@ impl World {
         self.tell(n, leader, Message::Renew { id, asks: vec![ask] });
     }
 
-    /// Asked of the leader.
+    /// The leader answers a request for leases.
     pub(crate) fn grant(&mut self, n: usize, to: usize, id: u32, asks: &[LeaseAsk]) {
         let at = self.clock(n);
         let (mut grants, mut ttl) = (None, Duration::ZERO);
         if self.has_authority(n) || self.has(Defect::GrantWithoutQuorum) {
             grants = self.grants(n, to, asks, at);
             let node = &self.nodes[n];
-            ttl = node.seat.as_ref().map_or(ttl, |seat| lease::ttl(&node.state, &seat.view));
+            ttl = node
+                .leader_state
+                .as_ref()
+                .map_or(ttl, |leader_state| lease::ttl(&node.state, &leader_state.view));
         }
         for grant in grants.iter().flatten() {
             crate::invariant::lease::granted(self, n, to, grant.epoch);
@@ -108,7 +112,7 @@ impl World {
     fn grants(&mut self, n: usize, to: usize, asks: &[LeaseAsk], at: Moment) -> Option<Vec<LeaseAsk>> {
         let (defect, late) = (self.defect, self.has(Defect::LeaseAfterIntent));
         let node = &mut self.nodes[n];
-        let (seat, group) = (node.seat.as_mut()?, node.state.groups.values().next()?);
+        let (leader_state, group) = (node.leader_state.as_mut()?, node.state.groups.values().next()?);
         let mut granted = vec![];
         for ask in asks {
             let may = lease::may_grant(group, ask.epoch);
@@ -118,21 +122,24 @@ impl World {
                 continue;
             }
             let to_id = node_id(to);
-            let may_witness = lease::may_witness(group, to_id, &seat.view, at).is_ok();
+            let may_witness = lease::may_witness(group, to_id, &leader_state.view, at).is_ok();
             let witness = ask.witness && (may_witness || defect == Some(Defect::TwoWitnesses));
             if defect != Some(Defect::GrantForgotten) && !after_intent {
-                seat.view.granted.insert((group.spec.name.clone(), to_id), at);
+                leader_state.view.granted.insert((group.spec.name.clone(), to_id), at);
             }
             if witness {
                 let grant = WitnessGrant { epoch: ask.epoch, at, closed_before: ask.closed_before };
-                seat.view.grant_witness(&group.spec.name, to_id, grant);
+                leader_state.view.grant_witness(&group.spec.name, to_id, grant);
             }
             let mut mirrors = 0;
             for m in members_of(ask.mirrors) {
-                let may = lease::may_mirror(group, &member(m), to_id, &seat.view, at).is_ok();
+                let may = lease::may_mirror(group, &member(m), to_id, &leader_state.view, at).is_ok();
                 if may || defect == Some(Defect::TwoMirrors) {
                     mirrors |= 1 << m;
-                    seat.view.mirror_granted.insert((group.spec.name.clone(), member(m)), (to_id, at));
+                    leader_state
+                        .view
+                        .mirror_granted
+                        .insert((group.spec.name.clone(), member(m)), (to_id, at));
                 }
             }
             granted.push(LeaseAsk { witness, mirrors, ..*ask });

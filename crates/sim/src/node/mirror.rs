@@ -1,6 +1,8 @@
-//! The mirrors that a node runs into standby clusters, each under its lease: claim, compare, copy in order.
+//! The mirrors that a node runs into standby clusters, each under its lease. A mirror claims the cluster,
+//! compares the records and copies in order.
 //!
-//! The same order of questions as the mirror that ships, with one topic and one consumer group.
+//! It sends the same requests in the same order as the mirror that ships, for one topic and one consumer
+//! group.
 
 use crate::coverage::Mark;
 use crate::message::{Answer, Control};
@@ -12,21 +14,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const REPORT_EVERY: Duration = Duration::from_millis(250);
-/// What is not answered for so long is asked for from the beginning.
+/// After this time without an answer the mirror starts again from the beginning.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// While there is nothing to copy.
+/// The pause of a mirror that has nothing to copy.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long a topic that is not aligned is left alone before both sides are compared again.
+/// How long a mirror waits before it compares an unaligned topic again.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Claiming,
-    /// The first time with what tells whether both clusters begin alike.
+    /// The first fetch carries the checksum that tells whether both clusters have the same first records.
     Fetching(Option<u64>),
-    /// Where the target will end then, and the offset of the consumer group.
+    /// The end of the target after this write, and the offset of the consumer group.
     Appending(usize, usize),
-    /// What is there is not a beginning of the source: it is left alone, and an operator is told.
+    /// The records of the target are not a prefix of the source. The mirror does not change them, and
+    /// reports this to an operator.
     Unaligned,
 }
 
@@ -34,15 +37,15 @@ enum Stage {
 pub(crate) struct Mirror {
     epoch: Epoch,
     stage: Stage,
-    /// What is under way, and since when.
+    /// The request under way, and when it was sent.
     asked: Option<(u32, Moment)>,
     next_at: Moment,
-    /// What it was about to write when it fell asleep.
+    /// The write that was due when the node froze.
     held: Option<Control>,
     claim: u32,
-    /// Where the target ends, as far as this owner knows.
+    /// The end of the target, as far as this owner knows.
     end: usize,
-    /// What the target had last of the offsets of the consumer group.
+    /// The last offset of the consumer group that this owner wrote to the target.
     committed: usize,
     source_end: usize,
     sampled_at: Option<Moment>,
@@ -76,7 +79,7 @@ impl Mirror {
     }
 }
 
-/// The mirrors of a node, and what it has to say of them.
+/// The mirrors of a node and their reports.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mirrors {
     pub(crate) running: BTreeMap<usize, Mirror>,
@@ -90,7 +93,7 @@ impl Mirrors {
 }
 
 impl World {
-    /// The standbys that are mirrored to, and the epoch and the number of the active cluster.
+    /// The epoch, the number of the active cluster and the standby clusters to mirror to.
     pub(crate) fn mirrored(&self, n: usize) -> Option<(Epoch, usize, Vec<usize>)> {
         let group = self.nodes[n].group().filter(|_| self.is_kafka())?;
         let primary = group.primary.as_ref().filter(|_| group.transition.is_none())?;
@@ -166,7 +169,7 @@ impl World {
         }
     }
 
-    /// Asks a cluster for the mirror into `m`.
+    /// Sends a request to a cluster on behalf of the mirror into `m`.
     fn ask_of_mirror(&mut self, n: usize, m: usize, whom: usize, control: Control) {
         let at = self.clock(n);
         let asked = self.ask_member(n, whom, None, control);
@@ -176,7 +179,7 @@ impl World {
         }
     }
 
-    /// True when it was the answer to a mirror.
+    /// Returns true if the answer belongs to a mirror.
     pub(crate) fn mirror_answered(&mut self, n: usize, id: u32, answer: &Answer) -> bool {
         let at = self.clock(n);
         let mirrors = &mut self.nodes[n].mirrors.running;
@@ -201,7 +204,7 @@ impl World {
                 (mirror.stage, mirror.next_at) = (Stage::Fetching(None), at);
                 self.mark(Mark::MirrorCopied);
             }
-            // Somebody else has written there.
+            // Another owner has written there.
             (Stage::Appending(..), Answer::Appended { .. }) => self.leave_alone(n, m),
             _ => mirror.again(at.after(PAUSE)),
         }
@@ -218,12 +221,12 @@ impl World {
         crate::invariant::mirrored::unaligned(self, m);
     }
 
-    /// Writes what was fetched, if the lease still says that this node may.
+    /// Writes the fetched records, if the lease of this node is still valid.
     fn copy_on(&mut self, n: usize, m: usize, records: Vec<u32>, committed: usize) {
         let at = self.clock(n);
         let Some(mirror) = self.nodes[n].mirrors.running.get_mut(&m) else { return };
         let (claim, end) = (mirror.claim, mirror.end + records.len());
-        // An offset that nobody could read from is not committed.
+        // An offset beyond the copied records is not committed.
         let committed = committed.min(end);
         mirror.stage = Stage::Appending(end, committed);
         let epoch = mirror.epoch;
@@ -243,9 +246,9 @@ impl World {
     }
 
     pub(crate) fn take_in_mirrors(&mut self, n: usize, from: usize, reports: Vec<(usize, MirrorReport)>) {
-        let Some(seat) = self.nodes[n].seat.as_mut() else { return };
+        let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
         for (m, report) in reports {
-            let of = seat.view.mirrors.entry((group(), member(m))).or_default();
+            let of = leader_state.view.mirrors.entry((group(), member(m))).or_default();
             let before = of.get(&node_id(from));
             if before.is_none_or(|before| before.at <= report.at) {
                 of.insert(node_id(from), report);

@@ -1,36 +1,36 @@
-//! A coordinator node: the glue that the shipped node has around the shipped core, on simulated parts.
+//! A coordinator node: the code that `crates/node` has around core, on simulated parts.
 //!
-//! Every rule is asked of `primacy-core`: what is here only carries observations in and steps out, in the order and
-//! with the bounds of `crates/node`. What this process may know is what it was told; true time and the truth about
-//! servers are not for it.
+//! `primacy-core` decides everything. This module only passes observations in and performs the steps that
+//! come out, in the order and within the time limits of `crates/node`. A node knows what other processes have
+//! told it. It must not know the true time or the true state of the servers.
 
 mod act;
-pub(crate) mod board;
 mod gate;
-mod hold;
 mod lead;
+pub(crate) mod leader_state;
 mod lease;
 mod mirror;
 mod operator;
-mod post;
 mod probe;
 pub(crate) mod raft;
+mod remote_copy;
 mod report;
 mod rescue;
+mod stale_replicas;
 mod tail;
-mod unheard;
+mod witness;
 
 pub(crate) use gate::Gate;
-pub(crate) use hold::Holding;
 pub(crate) use lease::Leases;
 use mirror::Mirrors;
-pub(crate) use post::{Post, Tail};
+pub(crate) use remote_copy::RemoteCopy;
+pub(crate) use witness::{Tail, WitnessSession};
 
 use crate::message::Message;
 use crate::world::{Event, World};
-use board::Seat;
-use primacy_core::unheard::Unheard;
-use primacy_core::view::{GateReport, HolderReport, Observation, SafetyTimes, WitnessReport};
+use leader_state::LeaderState;
+use primacy_core::stale_replicas::StaleReplicas;
+use primacy_core::view::{GateReport, Observation, RemoteCopyReport, SafetyTimes, WitnessReport};
 use primacy_core::{Group, Moment, State, WallTime};
 use probe::Prober;
 use raft::Raft;
@@ -39,9 +39,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How often a node looks at its clock.
+/// How often a node checks its clock.
 const TICK_US: u64 = 10_000;
-/// Apart enough that a moment of one clock means nothing to another.
+/// The clocks of two nodes differ so much that a time of one is meaningless to the other.
 const CLOCKS_APART_US: u64 = 500_000_000;
 const WALL_US: u64 = 1_700_000_000_000_000;
 
@@ -57,32 +57,32 @@ pub(crate) struct Node {
     pub(crate) applied_term: u64,
     apply_due: Option<u64>,
     pub(crate) probers: Vec<Prober>,
-    /// Of the primary, where that is at this node's site.
-    unheard: Unheard,
-    /// What it saw last of each member.
+    /// Stale replicas of the primary, if the primary is at this node's site.
+    unheard: StaleReplicas,
+    /// The last observation of each member.
     pub(crate) own: BTreeMap<usize, Rc<Observation>>,
-    /// What it saw last of the process that each member was before.
+    /// The last observation of the previous process of each member.
     pub(crate) previous: BTreeMap<usize, Rc<Observation>>,
     pub(crate) own_witness: Option<WitnessReport>,
-    pub(crate) own_holder: Option<HolderReport>,
+    pub(crate) own_holder: Option<RemoteCopyReport>,
     pub(crate) own_gates: Option<GateReport>,
     report_at: u64,
     news: bool,
-    pub(crate) seat: Option<Seat>,
+    pub(crate) leader_state: Option<LeaderState>,
     pub(crate) leases: Leases,
-    pub(crate) post: Option<Post>,
-    pub(crate) holding: Option<Holding>,
+    pub(crate) witness_session: Option<WitnessSession>,
+    pub(crate) remote_copy: Option<RemoteCopy>,
     pub(crate) gate: Option<Gate>,
     pub(crate) mirrors: Mirrors,
-    /// Who follows what this node keeps of the stream, and how far it was told.
+    /// Nodes that follow the stream that this node keeps, and how far each was told.
     followers: BTreeMap<(usize, bool), tail::Follower>,
     jobs: Vec<Job>,
-    /// The tail that is offered to a candidate, and by which job.
+    /// The tail that is offered to a candidate, and the job that offers it.
     offer: Option<(u32, Tail)>,
     reconcile: bool,
-    /// From when on time alone may change what posts, copies and gates have to be: no tick looks before.
+    /// When time alone may next change the witness, the remote copy or the gate. No tick checks them earlier.
     reconcile_at: Moment,
-    /// The same for what the probers do.
+    /// The same for the probers.
     probe_at: Moment,
 }
 
@@ -101,7 +101,7 @@ impl Node {
             applied_term: 0,
             apply_due: None,
             probers: (0..members).map(|_| Prober::default()).collect(),
-            unheard: Unheard::default(),
+            unheard: StaleReplicas::default(),
             own: BTreeMap::new(),
             previous: BTreeMap::new(),
             own_witness: None,
@@ -109,10 +109,10 @@ impl Node {
             own_gates: None,
             report_at: 0,
             news: false,
-            seat: None,
+            leader_state: None,
             leases: Leases::default(),
-            post: None,
-            holding: None,
+            witness_session: None,
+            remote_copy: None,
             gate: world.setup.gates[n].then(Gate::default),
             mirrors: Mirrors::default(),
             followers: BTreeMap::new(),
@@ -130,7 +130,7 @@ impl Node {
 }
 
 impl World {
-    /// The clock of a node: steady, and a little fast or slow.
+    /// The clock of a node. It is monotonic, and slightly fast or slow.
     pub(crate) fn clock(&self, n: usize) -> Moment {
         let now = self.now.cast_signed();
         let drift = now * self.setup.drift_ppm[n] / 1_000_000;
@@ -156,7 +156,7 @@ impl World {
             self.reconcile(n);
         }
         self.lease_tick(n);
-        self.post_tick(n);
+        self.witness_tick(n);
         self.hold_tick(n);
         self.gate_tick(n);
         self.mirror_tick(n);
@@ -166,7 +166,7 @@ impl World {
         self.lead(n);
     }
 
-    /// Makes posts, copies and gates follow state and leases.
+    /// Makes the witness, the remote copy and the gate follow the replicated state and the leases.
     pub(crate) fn reconcile(&mut self, n: usize) {
         (self.nodes[n].reconcile, self.nodes[n].reconcile_at) = (false, Moment(u64::MAX));
         self.reconcile_post(n);
@@ -174,9 +174,9 @@ impl World {
         self.reconcile_gate(n);
         let at = self.clock(n);
         let node = &mut self.nodes[n];
-        let post = node.post.as_ref().map(|p| p.until);
+        let witness_session = node.witness_session.as_ref().map(|p| p.until);
         let gate = node.gate.as_ref().and_then(Gate::alone_until);
-        let times = [Some(node.leases.until), Some(node.leases.witness_until), post, gate];
+        let times = [Some(node.leases.until), Some(node.leases.witness_until), witness_session, gate];
         let next = times.into_iter().flatten().filter(|until| *until > at).min();
         node.reconcile_at = node.reconcile_at.min(next.unwrap_or(Moment(u64::MAX)));
     }
@@ -222,7 +222,7 @@ impl World {
         self.lead(n);
     }
 
-    /// The process ends; its kernel closes what it had, unless the host is gone as well.
+    /// The process ends. Its kernel closes its connections, unless the host has lost power as well.
     pub(crate) fn crash_node(&mut self, n: usize, power: bool) {
         if !self.nodes[n].alive {
             if power {

@@ -1,7 +1,7 @@
-//! What operators ask of the leader: core's own checks decide, and say why not.
+//! Requests of operators to the leader. The checks of core decide, and give the reason for a refusal.
 
 use crate::coverage::Mark;
-use crate::fault::Wish;
+use crate::fault::OperatorRequest;
 use crate::node::Node;
 use crate::setup::{group, member, member_number};
 use crate::world::{Event, World};
@@ -10,20 +10,20 @@ use primacy_core::check::{Request, failover, switchover};
 use primacy_core::{Cause, Command, Durability};
 
 impl World {
-    /// The node that leads with authority, if there is one.
+    /// The leader with a valid quorum lease, if there is one.
     pub(crate) fn acting_leader(&self) -> Option<usize> {
         (0..self.nodes.len()).find(|n| {
             let node = &self.nodes[*n];
-            node.alive && !node.frozen && node.seat.is_some() && self.has_authority(*n)
+            node.alive && !node.frozen && node.leader_state.is_some() && self.has_authority(*n)
         })
     }
 
-    /// Somebody wants something. Says whether it was proposed.
-    pub(crate) fn wish(&mut self, wish: Wish) -> bool {
+    /// Checks a request of an operator. Returns whether it was proposed.
+    pub(crate) fn request(&mut self, wanted: OperatorRequest) -> bool {
         let Some(n) = self.acting_leader() else { return false };
         let at = self.clock(n);
         let wall = self.wall();
-        let Some(seat) = self.nodes[n].seat.as_ref() else { return false };
+        let Some(leader_state) = self.nodes[n].leader_state.as_ref() else { return false };
         let state = &self.nodes[n].state;
         let request = |to: Option<usize>, cause, allow_data_loss| Request {
             group: group(),
@@ -33,26 +33,28 @@ impl World {
             allow_data_loss,
             cause,
         };
-        let checked = match wish {
-            Wish::Switchover(to) => {
-                switchover(state, &seat.view, &request(to, Cause::Operator, false), at, wall)
+        let checked = match wanted {
+            OperatorRequest::Switchover(to) => {
+                switchover(state, &leader_state.view, &request(to, Cause::Operator, false), at, wall)
             }
-            Wish::Failback => switchover(state, &seat.view, &request(None, Cause::Failback, false), at, wall),
-            Wish::Failover { to, allow_data_loss } => {
-                failover(state, &seat.view, &request(to, Cause::Operator, allow_data_loss), at, wall)
+            OperatorRequest::Failback => {
+                switchover(state, &leader_state.view, &request(None, Cause::Failback, false), at, wall)
             }
-            Wish::Pause => {
+            OperatorRequest::Failover { to, allow_data_loss } => {
+                failover(state, &leader_state.view, &request(to, Cause::Operator, allow_data_loss), at, wall)
+            }
+            OperatorRequest::Pause => {
                 let command = Command::Pause { group: group(), by: "op".to_owned(), reason: None, at: wall };
                 self.coverage.mark(Mark::Paused);
                 self.propose_aside(n, command);
                 return true;
             }
-            Wish::Resume => {
+            OperatorRequest::Resume => {
                 let command = Command::Resume { group: group(), by: "op".to_owned(), at: wall };
                 self.propose_aside(n, command);
                 return true;
             }
-            Wish::Configure => return self.reconfigure(n),
+            OperatorRequest::Configure => return self.reconfigure(n),
         };
         let start = checked.ok().and_then(|c| c.start.ok());
         let Some(start) = start else {
@@ -64,16 +66,16 @@ impl World {
         true
     }
 
-    /// As an operator's request is proposed: beside what the loop has under way.
+    /// Proposes a command of an operator while the leader's own proposal may be under way.
     fn propose_aside(&mut self, n: usize, command: Command) {
         self.early_effects(n, &command);
         self.push_entry(n, Some(std::rc::Rc::new(command)));
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            seat.due = true;
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            leader_state.due = true;
         }
     }
 
-    /// What the mirror leaves alone because it is no beginning of the active cluster is deleted, and copied anew.
+    /// Deletes topics that a mirror reports as unaligned, so that the mirror copies them again.
     pub(crate) fn delete_unaligned(&mut self) {
         for m in 0..self.clusters.len() {
             let told = |node: &Node| node.alive && !node.frozen && node.mirrors.is_unaligned(m);
@@ -118,7 +120,7 @@ impl World {
         self.coverage.mark(mark);
         match mark {
             Mark::MemberJoins => missing.into_iter().for_each(|m| self.start_server(m)),
-            // Some operators stop the server that they have taken out, others forget it.
+            // Some operators stop the server that they have taken out of the group, others leave it running.
             Mark::MemberLeaves if self.dice.chance(50) => {
                 let at = self.now + self.dice.below(2_000_000);
                 self.schedule(at, Event::Strike { server: taken_out });
@@ -130,7 +132,7 @@ impl World {
         true
     }
 
-    /// Once a leader is there, the group is configured; again, where what the operator asked for was lost with the leader.
+    /// Configures the group once there is a leader, and again if that command was lost with the leader.
     pub(crate) fn found(&mut self) {
         if let Some(n) = self.acting_leader() {
             let (groups, at) = (vec![self.setup.spec.clone()], self.wall());

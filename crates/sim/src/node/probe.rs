@@ -1,4 +1,5 @@
-//! Looking at every member over a warm connection: answers, ends, refusals, silence, as the node's prober tells them.
+//! Probes every member over an open connection and reports answers, ended connections, refused connections
+//! and silence, like the prober of `crates/redis`.
 
 use crate::defect::Defect;
 use crate::message::{Answer, Control, Payload};
@@ -15,11 +16,12 @@ const EVERY: Duration = Duration::from_millis(100);
 const SILENCE: Duration = Duration::from_millis(300);
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
 const RATE_SECONDS: u64 = 10;
-/// Two answers further apart tell an average, and no peak.
+/// Two answers that are further apart give an average rate, not a peak.
 const RATE_APART_MAX: Duration = Duration::from_secs(1);
-/// So much of the last seconds must have been watched for a peak to be known.
+/// The peak rate is known only after this much of the last seconds was observed.
 const RATE_WATCHED_MIN: Duration = Duration::from_secs(1);
-/// So long a standby that claims a link to a primary whose connection ended is asked again and again.
+/// How long the node keeps probing a standby that still reports a link to a primary
+/// whose connection has ended.
 const RECHECK_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
@@ -46,12 +48,12 @@ pub(crate) struct Prober {
     rate: RatePeak,
 }
 
-/// How fast a process was seen to grow: the same as the prober that ships.
+/// The peak rate at which the offset of a process grew, measured like the prober that ships.
 #[derive(Default)]
 struct RatePeak {
     run_id: String,
     last: Option<(Moment, u64)>,
-    /// The last seconds: which, the fastest growth in it, and how much of it was watched.
+    /// For each of the last seconds: its number, the highest rate, and how much of it was observed.
     seconds: Vec<(u64, u64, Duration)>,
 }
 
@@ -100,12 +102,14 @@ impl Prober {
                     ended: self.ended,
                     connect: self.connect,
                     exited_pid: self.exited,
+                    access: None,
+                    busy_since: None,
                     detail: String::new(),
                 };
                 (reach, last_up.clone())
             }
         };
-        // While it is silent its last seconds are those before its last answer.
+        // For a silent member the last seconds are those before its last answer.
         let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
         Observation { at, reach, last_up, rate_peak_bytes: self.rate.peak(answered) }
     }
@@ -117,7 +121,7 @@ impl Prober {
         }
     }
 
-    /// When a tick has something to do here, if nothing happens before.
+    /// When a tick next has something to do here, if no event comes earlier.
     fn due(&self) -> Moment {
         let given_up = self.question.is_some_and(|q| q.given_up);
         let silent = self.question.filter(|q| !q.given_up).map(|q| q.asked_at.after(SILENCE));
@@ -173,7 +177,8 @@ impl World {
         self.nodes[n].probe_at = next.filter(|_| !rechecks).unwrap_or(Moment(0));
     }
 
-    /// Standbys that have not noticed yet that their primary's connections end. False when there is no such end.
+    /// Probes standbys again that have not noticed yet that their primary's connections ended. Returns false
+    /// if no such connection has ended.
     fn recheck(&mut self, n: usize, at: Moment) -> bool {
         let ended = |p: &Prober| {
             !p.up
@@ -242,7 +247,7 @@ impl World {
         self.tell_sighting(n, m);
     }
 
-    /// Whatever arrives over a control connection.
+    /// Data on a control connection.
     pub(crate) fn control_says(&mut self, n: usize, conn: ConnId, payload: Payload) {
         let End::Server(m) = self.net.conns[conn as usize].ends[1] else { return };
         match payload {
@@ -297,7 +302,7 @@ impl World {
         }
         p.session = None;
         p.question = None;
-        // Nodes go by the end of a connection that they open once it has answered.
+        // Like the nodes that ship, report an EOF only on a connection that has answered before.
         let eof = eof && p.last_up.is_some();
         p.ended = Some(if eof || takes_reset { LinkEnd::Eof } else { LinkEnd::Reset });
         p.connect = if takes_reset { Some(ConnectFailure::Refused) } else { None };
@@ -310,7 +315,7 @@ impl World {
         self.ask_all(n);
     }
 
-    /// Gives a session up on which an action got no answer.
+    /// Closes a session on which an action had no answer.
     pub(crate) fn abandon(&mut self, n: usize, m: usize, conn: ConnId) {
         let at = self.clock(n);
         self.close(conn, End::Node(n), Payload::Fin);
@@ -331,7 +336,8 @@ impl World {
         let Answer::Status(status) = answer else { return };
         let p = &mut self.nodes[n].probers[m];
         let Some(question) = p.question.take() else { return };
-        // It says how the server was when it answered, and the network may have kept the answer since.
+        // The answer describes the server when the probe was sent; the network may have
+        // delayed the answer since then.
         let at = question.asked_at;
         if status.accepts_writes() {
             p.rate.record(at, &status.run_id, status.reach_bytes());
@@ -366,11 +372,11 @@ impl World {
         self.tell_sighting_of(n, m, self.clock(n));
     }
 
-    /// Says how the member was at a moment.
+    /// Reports the state of the member at a given time.
     fn tell_sighting_of(&mut self, n: usize, m: usize, at: Moment) {
         let (now, observation) = (self.clock(n), self.nodes[n].probers[m].observation(at));
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            seat.hear(n, now);
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            leader_state.hear(n, now);
             self.take_in(n, n, m, observation.clone());
         }
         let node = &mut self.nodes[n];
@@ -382,7 +388,7 @@ impl World {
         }
     }
 
-    /// Asks a member over the warm session. None without one.
+    /// Sends a request to a member over the open session. None if there is no session.
     pub(crate) fn ask_member(
         &mut self,
         n: usize,

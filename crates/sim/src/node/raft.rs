@@ -1,8 +1,9 @@
-//! The replicated log: elections, replication, a leader's lease, and how all of it goes wrong.
+//! The replicated log: elections, replication, the quorum lease of a leader, and their failures.
 //!
-//! Raft (Ongaro and Ousterhout, 2014) as far as the rest can tell: leaders are deposed without knowing, hear late, lose
-//! entries that were never committed; whoever proposes may never learn what became of it. Voters do not elect another
-//! leader for `election_max` after they heard one, unless its process is known to be gone.
+//! This is Raft (Ongaro and Ousterhout, 2014) as far as the other modules can observe it. Leaders are deposed
+//! without knowing it, receive messages late and lose uncommitted entries. A node may never learn the outcome
+//! of its proposal. Voters do not elect another leader for `election_max` after a message from the current
+//! one, unless they know that its process has ended.
 
 use crate::coverage::Mark;
 use crate::message::{Entry, Message};
@@ -14,7 +15,7 @@ use primacy_core::{Command, Moment};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// No world has more.
+/// No simulated cluster has more nodes.
 const NODES_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub(crate) struct Raft {
     pub(crate) term: u64,
     voted_for: Option<usize>,
     pub(crate) log: Vec<Entry>,
-    /// How many entries its disk has.
+    /// The number of entries on its disk.
     durable: usize,
     pub(crate) role: Role,
     pub(crate) leader: Option<usize>,
@@ -38,11 +39,12 @@ pub(crate) struct Raft {
     votes: Vec<bool>,
     next: Vec<usize>,
     matched: Vec<usize>,
-    /// When what each answered last was sent, by this leader's clock.
+    /// For each follower: when the leader sent the message that the follower answered
+    /// last, by the leader's clock.
     answered: Vec<Moment>,
     beat_at: Moment,
     unacked: Vec<(usize, usize, u64, u64)>,
-    /// The term of a leader whose process is known to be gone.
+    /// The term of a leader whose process is known to have ended.
     gone: u64,
 }
 
@@ -80,7 +82,7 @@ impl Raft {
         index.checked_sub(1).and_then(|i| self.log.get(i)).map_or(0, |e| e.term)
     }
 
-    /// What was not on disk is gone.
+    /// Entries that were not on disk are lost.
     pub(crate) fn crash(&mut self) {
         self.log.truncate(self.durable.max(self.commit));
         self.durable = self.log.len();
@@ -92,7 +94,7 @@ impl Raft {
 
     pub(crate) fn restart(&mut self, at: Moment) {
         self.stand_at = Moment(0);
-        // It may have promised a leader its patience before it died.
+        // Before the crash the node may have promised a leader not to vote for another one.
         self.heard_at = Some(at);
     }
 
@@ -145,7 +147,7 @@ impl World {
         for peer in (0..peers).filter(|p| *p != n) {
             self.tell(n, peer, Message::RequestVote { term, last_index, last_term, gone });
         }
-        self.leave_seat(n);
+        self.leave_leader_state(n);
     }
 
     pub(crate) fn raft_hears(&mut self, n: usize, from: usize, message: Message) {
@@ -195,7 +197,7 @@ impl World {
             self.coverage.mark(Mark::LeaderDeposed);
         }
         self.nodes[n].raft.step_down(term);
-        self.leave_seat(n);
+        self.leave_leader_state(n);
     }
 
     fn vote_given(&mut self, n: usize, from: usize, term: u64, granted: bool) {
@@ -227,10 +229,10 @@ impl World {
         let (site, term) = (self.setup.nodes[n], self.nodes[n].raft.term);
         self.say(Some(site), || format!("n{} leads in term {term}", n + 1));
         self.push_entry(n, None);
-        self.take_seat(n);
+        self.take_leader_state(n);
     }
 
-    /// Puts a command into the leader's log. Says where.
+    /// Appends a command to the leader's log. Returns its index.
     pub(crate) fn push_entry(&mut self, n: usize, command: Option<Rc<Command>>) -> usize {
         let raft = &mut self.nodes[n].raft;
         raft.log.push(Entry { term: raft.term, command });
@@ -374,18 +376,18 @@ impl World {
         }
     }
 
-    /// Whether a quorum has stood behind this node as leader so lately that there is no other, and it has applied what
-    /// came before it.
+    /// Whether a quorum has confirmed this leader so recently that there can be no other, and this node has
+    /// applied all earlier entries.
     pub(crate) fn has_authority(&self, n: usize) -> bool {
         let raft = &self.nodes[n].raft;
         if !raft.leads() || self.nodes[n].applied_term != raft.term {
-            return self.has(crate::defect::Defect::NoQuorumLease) && self.nodes[n].seat.is_some();
+            return self.has(crate::defect::Defect::NoQuorumLease) && self.nodes[n].leader_state.is_some();
         }
         if self.has(crate::defect::Defect::NoQuorumLease) {
             return true;
         }
         let at = self.clock(n);
-        // Asked after every event: a sorted copy on the heap would be most of what an invariant costs.
+        // This runs after every event, so it sorts a copy on the stack and not on the heap.
         let mut answered = [Moment(0); NODES_MAX];
         let count = raft.answered.len().min(NODES_MAX);
         answered[..count].copy_from_slice(&raft.answered[..count]);
@@ -396,7 +398,7 @@ impl World {
         quorum > Moment(0) && at < quorum.after(lease)
     }
 
-    /// The kernel of a leader's host has said that its process is gone.
+    /// The kernel of the leader's host has reported that the leader's process has ended.
     pub(crate) fn announce_leader_gone(&mut self, n: usize, term: u64) {
         for peer in 0..self.nodes.len() {
             let (a, b) = ((End::Node(n), self.setup.nodes[n]), (End::Node(peer), self.setup.nodes[peer]));
@@ -407,18 +409,19 @@ impl World {
         }
     }
 
-    /// A leader that is in the wrong place hands over.
+    /// A leader at the wrong site steps down in favour of a better one.
     pub(crate) fn place_leader(&mut self) {
         let Some(n) = self.acting_leader() else { return };
         let (at, term, patience) = (self.clock(n), self.nodes[n].raft.term, self.patience());
         let node = &self.nodes[n];
-        let Some(to) = node.seat.as_ref().and_then(|s| better_leader(&node.state, &s.view, at)) else {
+        let Some(to) = node.leader_state.as_ref().and_then(|s| better_leader(&node.state, &s.view, at))
+        else {
             return;
         };
         self.coverage.mark(Mark::LeaderMoved);
         self.nodes[n].raft.step_down(term);
         self.nodes[n].raft.stand_at = at.after(patience);
-        self.leave_seat(n);
+        self.leave_leader_state(n);
         let to = node_number(to);
         let (a, b) = ((End::Node(n), self.setup.nodes[n]), (End::Node(to), self.setup.nodes[to]));
         if !self.net.is_cut(a, b) {

@@ -1,4 +1,5 @@
-//! A follower's way to the leader: what is new at once, everything every 100 ms, ages instead of clock times.
+//! Reports of a follower to the leader: news at once, everything every 100 ms, with ages instead of clock
+//! times.
 
 use crate::message::{Batch, Message};
 use crate::world::World;
@@ -17,8 +18,8 @@ impl World {
             return;
         }
         self.nodes[n].report_at = at.0 + EVERY_US;
-        if let Some(seat) = self.nodes[n].seat.as_mut() {
-            seat.hear(n, at);
+        if let Some(leader_state) = self.nodes[n].leader_state.as_mut() {
+            leader_state.hear(n, at);
             let own = self.nodes[n].mirrors.reports.clone().into_iter().collect();
             self.take_in_mirrors(n, n, own);
             return;
@@ -30,26 +31,26 @@ impl World {
             left_at: self.now,
             seen: node.previous.iter().chain(&node.own).map(|(m, o)| (*m, o.clone())).collect(),
             witness: node.own_witness.clone(),
-            holder: node.own_holder.clone(),
+            copy_node: node.own_holder.clone(),
             gates: node.own_gates.clone().map(|gates| GateReport { at, ..gates }),
             mirrors: node.mirrors.reports.iter().map(|(m, report)| (*m, report.clone())).collect(),
         };
         self.tell(n, leader, Message::Report(Box::new(batch)));
     }
 
-    /// Says at once what a guard has to say.
+    /// Sends news of the witness, the remote copy or the gate at once.
     pub(crate) fn has_news(&mut self, n: usize) {
         self.nodes[n].news = true;
     }
 
     pub(crate) fn take_in_report(&mut self, n: usize, from: usize, batch: Batch) {
-        // It may have waited before a frozen process. Reporters give the leader's time back, so that it is never dated
-        // later than it was sent, but by one way earlier.
+        // The report may have waited for a frozen leader. Reports return the leader's own time, so the leader
+        // never dates a report later than it was sent, and at most one network delay too early.
         let way = self.net.delay[self.setup.nodes[n]][self.setup.nodes[from]];
         let at = Moment(self.clock(n).0.saturating_sub(self.now - batch.left_at + way));
-        let Some(seat) = self.nodes[n].seat.as_mut() else { return };
-        seat.hear(from, at);
-        // A moment of the reporter's clock is so long ago; of ours that is then.
+        let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
+        leader_state.hear(from, at);
+        // Converts a time of the reporting node's clock into a time of this node's clock.
         let ours = |theirs: Moment| Moment(at.0.saturating_sub(batch.sent_at.saturating_sub(theirs.0)));
         for (m, observation) in batch.seen {
             self.take_in(n, from, m, translated(Rc::unwrap_or_clone(observation), ours));
@@ -58,7 +59,7 @@ impl World {
             (report.at, report.heard_at) = (ours(report.at), ours(report.heard_at));
             self.take_in_witness(n, from, report);
         }
-        if let Some(mut report) = batch.holder {
+        if let Some(mut report) = batch.copy_node {
             (report.at, report.since) = (ours(report.at), ours(report.since));
             self.take_in_holder(n, from, report);
         }

@@ -1,7 +1,8 @@
-//! A rescue on the node that does it: seal where the tail is kept, fetch it once, have the candidate read it.
+//! A rescue on the node that performs it: seal the tail at the node that has it, fetch it once, and
+//! let the candidate read it.
 
-use super::act::{holder_of, promoted};
-use super::post::Tail;
+use super::act::{promoted, tail_node_of};
+use super::witness::Tail;
 use crate::coverage::Mark;
 use crate::defect::Defect;
 use crate::history::Place;
@@ -17,12 +18,12 @@ enum Step {
     Sealing,
     Reaching,
     Fetching,
-    /// The connection on which it says that it is a replica is the one on which it is pointed at the tail; when that ends
-    /// another is waited for.
+    /// The candidate announces itself as a replica and follows the tail on the same connection. If that
+    /// connection ends, the job waits for another one.
     Asking(Option<ConnId>),
     Pointing,
     Reading,
-    /// It has read all, and is promoted: looked at first.
+    /// The candidate has read the whole tail and is to be promoted. Check it first.
     Looking,
     Promoting,
 }
@@ -30,7 +31,7 @@ enum Step {
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     id: u32,
-    /// Who asked.
+    /// The node that asked for the rescue.
     from: usize,
     action: Action,
     deadline: Moment,
@@ -45,8 +46,8 @@ pub(crate) struct Job {
 impl World {
     pub(crate) fn begin_rescue(&mut self, n: usize, from: usize, id: u32, action: Action, within_us: u64) {
         let at = self.clock(n);
-        let ActionKind::Rescue { of, .. } = action.kind else { return };
-        let Some(holder) = holder_of(&action) else { return };
+        let ActionKind::RecoverTail { of, .. } = action.kind else { return };
+        let Some(tail_node) = tail_node_of(&action) else { return };
         let asked = self.fresh_ask();
         let epoch = action.epoch;
         self.nodes[n].jobs.push(Job {
@@ -61,11 +62,11 @@ impl World {
             promoted: None,
             again_at: at,
         });
-        if holder == n {
+        if tail_node == n {
             let sealed = self.seal_for(n, epoch, of);
             self.job_sealed(n, asked, sealed);
         } else {
-            self.tell(n, holder, Message::Seal { id: asked, epoch, of });
+            self.tell(n, tail_node, Message::Seal { id: asked, epoch, of });
         }
     }
 
@@ -73,7 +74,7 @@ impl World {
         self.nodes[n].jobs.iter().position(|j| j.asked == asked)
     }
 
-    /// What this node keeps of the stream of `of` takes nothing more from here on.
+    /// Seals the tail that this node keeps of the stream of `of`.
     pub(crate) fn seal_for(&mut self, n: usize, epoch: Epoch, of: Epoch) -> Result<Sealed, String> {
         let sealed = self.seal(n, epoch, of)?;
         crate::invariant::sealed::sealed(self, n, epoch, of, sealed.end.offset);
@@ -92,10 +93,10 @@ impl World {
         }
     }
 
-    /// Only while the transition that it was asked for is not known to be over.
+    /// A job continues only while its transition is not known to be over.
     fn may_go_on(&self, n: usize, Job { from, action, .. }: &Job) -> bool {
         let epoch = action.epoch;
-        // A leader on its own account needs the quorum besides.
+        // A leader that performs its own job also needs a valid quorum lease.
         if *from == n && !self.has_authority(n) {
             return false;
         }
@@ -113,7 +114,7 @@ impl World {
         }
     }
 
-    /// An answer that no action of a leader waits for.
+    /// An answer that no action of the leader waits for.
     pub(crate) fn other_answer(&mut self, n: usize, m: usize, id: u32, answer: Answer) {
         if self.gate_offset_answered(n, id, &answer) || self.mirror_answered(n, id, &answer) {
             return;
@@ -160,16 +161,16 @@ impl World {
             self.end_job(n, i, Ok(sealed));
         } else {
             self.nodes[n].jobs[i].fetched = sealed.end.offset - read;
-            let holder = holder_of(&job.action).unwrap_or(n);
-            let ActionKind::Rescue { of, .. } = job.action.kind else { return };
+            let tail_node = tail_node_of(&job.action).unwrap_or(n);
+            let ActionKind::RecoverTail { of, .. } = job.action.kind else { return };
             let asked = self.fresh_ask();
             self.nodes[n].jobs[i].asked = asked;
             self.nodes[n].jobs[i].step = Step::Fetching;
-            if holder == n {
+            if tail_node == n {
                 let end = self.kept_tail(n, of).map(|t| t.end);
                 self.job_fetched(n, asked, end);
             } else {
-                self.tell(n, holder, Message::Fetch { id: asked, of, from: read });
+                self.tell(n, tail_node, Message::Fetch { id: asked, of, from: read });
             }
         }
     }
@@ -225,11 +226,12 @@ impl World {
         }
     }
 
-    /// All is read: it is promoted where that was asked for and the tail is all that there was.
+    /// The candidate has read the whole tail. Promote it if the leader asked for that
+    /// and the tail is complete.
     fn goes_on_to_promote(&mut self, n: usize, i: usize) {
         let job = &self.nodes[n].jobs[i];
         let complete = job.sealed.as_ref().is_some_and(|sealed| sealed.complete);
-        let asked = matches!(&job.action.kind, ActionKind::Rescue { then: Some(_), .. });
+        let asked = matches!(&job.action.kind, ActionKind::RecoverTail { then: Some(_), .. });
         if asked && complete {
             self.say_to_candidate(n, i, Step::Looking, Control::Look);
         } else {
@@ -250,7 +252,7 @@ impl World {
     }
 
     fn looked(&mut self, n: usize, i: usize, run_id: &str) {
-        let ActionKind::Rescue { then: Some(promotion), .. } = self.nodes[n].jobs[i].action.kind.clone()
+        let ActionKind::RecoverTail { then: Some(promotion), .. } = self.nodes[n].jobs[i].action.kind.clone()
         else {
             return;
         };

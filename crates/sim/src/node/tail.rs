@@ -1,14 +1,14 @@
-//! Who follows what a node keeps of a stream: holders at other sites, and gates that wait for it; and candidates that
-//! read it.
+//! The readers of the stream that a node keeps: nodes at other sites that keep a remote copy, gates that
+//! wait for it, and candidates.
 
-use super::post::Tail;
+use super::witness::Tail;
 use crate::history::Place;
 use crate::message::{Chunk, Message, Payload};
 use crate::net::{ConnId, End};
 use crate::world::World;
 use primacy_core::Epoch;
 
-/// A node that follows, until when by this node's clock, and how far it was told.
+/// A node that follows the stream: when it last asked by this node's clock, and how far it was told.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Follower {
     of: Epoch,
@@ -17,11 +17,11 @@ pub(crate) struct Follower {
 }
 
 const FORGET_AFTER_US: u64 = 1_500_000;
-/// Said instead of an offset when what was asked for is not kept.
+/// Sent instead of an offset if this node does not keep the requested part.
 pub(crate) const GONE: u64 = u64::MAX;
 
 pub(crate) fn held(world: &World, n: usize, of: Epoch) -> Option<Tail> {
-    world.nodes[n].holding.as_ref().filter(|h| h.epoch == of).and_then(|h| h.tail.clone())
+    world.nodes[n].remote_copy.as_ref().filter(|h| h.epoch == of).and_then(|h| h.tail.clone())
 }
 
 impl World {
@@ -51,15 +51,15 @@ impl World {
     /// How far this node has the stream, or acknowledges it.
     fn followed_end(&self, n: usize, of: Epoch, acknowledged: bool) -> Option<(String, Place)> {
         if acknowledged {
-            let holding = self.nodes[n].holding.as_ref().filter(|h| h.epoch == of && h.following)?;
-            let offset = holding.acknowledged;
+            let remote_copy = self.nodes[n].remote_copy.as_ref().filter(|h| h.epoch == of && h.following)?;
+            let offset = remote_copy.acknowledged;
             return Some((String::new(), Place { branch: 0, offset }));
         }
         let tail = self.kept_tail(n, of)?;
         Some((tail.replid, tail.end))
     }
 
-    /// The tail has more; whoever follows is told.
+    /// The tail has grown. Tell every node that follows it.
     pub(crate) fn tail_grew(&mut self, n: usize) {
         let at = self.clock(n).0;
         self.nodes[n].followers.retain(|_, f| at < f.asked_at + FORGET_AFTER_US);
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// A candidate asks for the tail that is offered here.
+    /// A candidate asks for the tail that this node offers.
     pub(crate) fn tail_asked(&mut self, n: usize, conn: ConnId, payload: Payload) {
         let (replid, from) = match payload {
             Payload::Greet => return self.send(conn, End::Node(n), Payload::Greeted),

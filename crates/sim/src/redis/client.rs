@@ -1,13 +1,13 @@
-//! Writes of clients, and the turn of the event loop.
+//! Writes of clients, and the turns of the event loop.
 //!
-//! A reply is written when the command was run, the stream when the turn is over: whoever kills the process between the
-//! two has answered what nobody else ever receives.
+//! A server writes a reply when the command has run, but sends the stream to its replicas at the end of the
+//! turn. If the process dies between the two, the client has an answer for a write that no replica receives.
 
 use crate::message::Payload;
 use crate::net::{ConnId, End};
 use crate::world::{Event, World};
 
-/// How long a turn may be.
+/// The longest duration of a turn.
 const TURN_US: u64 = 2_000;
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    /// Whoever waited for a pause that ended by itself.
+    /// Runs the writes that waited for a pause, once the pause has expired.
     pub(crate) fn end_pauses(&mut self, m: usize) {
         let server = &self.servers[m];
         if !server.paused.is_empty() && self.now >= server.paused_until {
@@ -58,7 +58,7 @@ impl World {
         self.send(conn, End::Server(m), Payload::Reply { id, ok });
     }
 
-    /// Puts bytes into the stream of a server; they leave at the end of the turn.
+    /// Appends bytes to the stream of a server. The replicas receive them at the end of the turn.
     pub(crate) fn append(&mut self, m: usize, bytes: u64) {
         let at = self.servers[m].place;
         self.servers[m].place = self.histories.append(at, bytes);
@@ -77,14 +77,14 @@ impl World {
         self.schedule(self.now + turn, Event::Flush { server: m, run });
     }
 
-    /// The turn is over: the stream goes to the replicas.
+    /// The turn has ended: sends the stream to the replicas.
     pub(crate) fn flush(&mut self, m: usize) {
         self.servers[m].flushing = false;
         let place = self.servers[m].place;
         self.stream_to_replicas(m, place);
     }
 
-    /// A process that dies in the middle of a turn may have written a part.
+    /// A process that dies during a turn may have sent a part of the stream.
     pub(crate) fn flush_a_part(&mut self, m: usize) {
         if !self.servers[m].flushing {
             return;

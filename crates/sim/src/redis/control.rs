@@ -1,13 +1,14 @@
-//! What Primacy asks of a server over a control connection: each pipeline is run in one go and answered.
+//! The requests of nodes to a server over control connections. The server runs each pipeline without
+//! interruption and answers it.
 //!
-//! The same questions and changes, in the same order, as the node's own hand sends them.
+//! The pipelines have the same commands in the same order as those of `crates/redis`.
 
 use super::{Source, id_of, replid, status};
 use crate::defect::Defect;
 use crate::message::{Answer, Control, Payload, Who};
 use crate::net::{ConnId, End, Kind};
 use crate::world::World;
-use primacy_core::view::{MemberStatus, SHUT_MIN_REPLICAS};
+use primacy_core::view::{FENCED_MIN_REPLICAS, MemberStatus};
 use std::sync::Arc;
 
 impl World {
@@ -96,7 +97,7 @@ impl World {
     }
 
     fn shut(&mut self, m: usize) {
-        self.servers[m].min_replicas = SHUT_MIN_REPLICAS;
+        self.servers[m].min_replicas = FENCED_MIN_REPLICAS;
     }
 
     pub(crate) fn set_min(&mut self, m: usize, min_replicas: u64) {
@@ -132,7 +133,8 @@ impl World {
         Answer::Fenced { code, run_id: server.run_id(m), replid: replid(server.replid), end }
     }
 
-    /// It is primary, and would accept a write as soon as its quorum is there; else it is shut again.
+    /// Checks that the server is a primary, so that it accepts writes as soon as its fence quorum is
+    /// attached. Otherwise fences it again.
     fn verify_open(&mut self, m: usize) -> Answer {
         if self.servers[m].is_primary() {
             return Answer::Done;
@@ -189,7 +191,7 @@ impl World {
         self.disconnect_replicas(m, |who| matches!(who, Who::Member(other) if refused.contains(&other)));
     }
 
-    /// Also those on which it is still shaking hands.
+    /// Also closes connections on which the replica has not finished its handshake.
     fn close_replication_of(&mut self, m: usize, member: usize) {
         self.disconnect_replicas(m, |who| who == Who::Member(member));
         for conn in self.net.held_by(End::Server(m)) {
@@ -200,8 +202,8 @@ impl World {
         }
     }
 
-    /// What was sent on other control connections, and did not get run yet, is never run. It is no EOF to a prober,
-    /// whose quiet connection stays.
+    /// Closes the other control connections. Requests on them that the server has not run yet never run. A
+    /// prober does not take this for the end of the process, because its quiet connection stays open.
     fn close_other_controls(&mut self, m: usize, but: ConnId) {
         for conn in self.net.held_by(End::Server(m)) {
             if conn != but && self.net.conns[conn as usize].kind == Kind::Control {

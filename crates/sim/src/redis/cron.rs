@@ -1,4 +1,4 @@
-//! What a server does once a second: count who is there, close who is silent, keep links alive.
+//! What a server does once a second: count its replicas, close silent ones and keep links alive.
 
 use crate::invariant::residue;
 use crate::message::Payload;
@@ -6,7 +6,7 @@ use crate::net::{ConnId, End};
 use crate::world::{Event, World};
 
 const SECOND_US: u64 = 1_000_000;
-/// A keep-alive is a command of the stream.
+/// A keep-alive is a command in the stream.
 const PING_BYTES: u64 = 14;
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
         }
     }
 
-    /// Writes a dump, which a restart may find.
+    /// Writes a dump, which a later start of the server may load.
     pub(crate) fn save(&mut self, m: usize) {
         let server = &mut self.servers[m];
         server.saved = Some((server.place, server.replid));

@@ -1,26 +1,26 @@
-//! Starting, dying, freezing.
+//! Starts, deaths and freezes of servers.
 
 use super::{Server, Source, Stage};
 use crate::message::Payload;
 use crate::net::{End, Kind};
 use crate::world::{Event, World};
-use primacy_core::view::SHUT_MIN_REPLICAS;
+use primacy_core::view::FENCED_MIN_REPLICAS;
 
-/// A child that saves holds the sockets for so long after the parent was killed.
+/// How long a child process that saves keeps the sockets open after its parent was killed.
 const CHILD_US: u64 = 860_000;
 
-/// What a process that starts finds on its disk.
+/// What a starting process finds on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disk {
-    /// A dump, which carries its history's name.
+    /// A dump, which contains the replication id.
     Dump,
-    /// An append-only file, which has the data and no name.
+    /// An append-only file, which has the data but no replication id.
     Log,
     Nothing,
 }
 
 impl World {
-    /// The process is killed; its kernel closes what it had. A child that saves delays that.
+    /// The process is killed. Its kernel closes its connections, later if a child process is saving.
     pub(crate) fn kill_server(&mut self, m: usize, child: bool) {
         if !self.servers[m].up {
             return;
@@ -41,7 +41,8 @@ impl World {
 
     pub(crate) fn close_sockets(&mut self, m: usize, unread: bool) {
         for conn in self.net.held_by(End::Server(m)) {
-            // What was not read makes a reset of the end; a prober has a connection without anything unread.
+            // Unread data makes the kernel send a reset instead of an EOF. A prober has one
+            // connection without unread data.
             let control = self.net.conns[conn as usize].kind == Kind::Control;
             let reset = unread && self.dice.chance(50) && !control;
             self.close(conn, End::Server(m), if reset { Payload::Rst } else { Payload::Fin });
@@ -49,7 +50,7 @@ impl World {
         self.forget_connections(m);
     }
 
-    /// Its host loses power: nobody is told.
+    /// The host loses power, and its kernel sends nothing.
     pub(crate) fn lose_host(&mut self, m: usize) {
         let server = &mut self.servers[m];
         (server.up, server.frozen, server.host_up) = (false, false, false);
@@ -70,7 +71,8 @@ impl World {
         server.good = 0;
     }
 
-    /// It starts from its file: shut, and pointed nowhere. What data it finds is chance.
+    /// The server starts from its configuration file: fenced, and detached from every source. The
+    /// data on its disk is random.
     pub(crate) fn start_server(&mut self, m: usize) {
         if self.servers[m].up || !self.servers[m].host_up {
             return;
@@ -101,7 +103,7 @@ impl World {
             ..Server::new(before.site, place, replid)
         };
         server.source = Some(Source::Nowhere);
-        server.min_replicas = SHUT_MIN_REPLICAS;
+        server.min_replicas = FENCED_MIN_REPLICAS;
         let run = server.run;
         let phase = self.dice.below(1_000_000);
         self.schedule(self.now + phase, Event::Cron { server: m, run });
@@ -114,7 +116,7 @@ impl World {
         }
     }
 
-    /// It goes on: first what its kernel has for it, then its timers.
+    /// The server resumes. It first processes what its kernel has received, and then its timers.
     pub(crate) fn thaw_server(&mut self, m: usize) {
         if !self.servers[m].frozen {
             return;

@@ -1,9 +1,11 @@
-//! A Redis as its operators meet it: offsets, ids, backlog, whole-second lag checks, a file that keeps it shut.
+//! A model of a Redis server: offsets, replication ids, the backlog, lag checks in whole seconds, and a
+//! configuration file that fences it.
 //!
-//! What is modelled is what safety rests on, as measured on real servers: replies leave before the stream, within one
-//! turn of the event loop; lag is counted in whole seconds of the wall clock, once a second; a frozen process runs what
-//! its kernel had taken in before it looks at anything else; a restarted one is what its file says, and nobody's
-//! primary. It must not know groups, epochs or leases.
+//! The model covers what safety rests on, as measured on real servers. A server sends replies before it
+//! sends the stream, within one turn of its event loop. It counts lag in whole seconds of the wall clock,
+//! once a second. After a freeze a process first runs the commands that its kernel has received. A
+//! restarted process has the configuration of its file and is not a primary. This module must not know
+//! groups, epochs or leases.
 
 mod client;
 mod control;
@@ -19,18 +21,20 @@ pub(crate) use replica::id_of;
 use crate::history::Place;
 use crate::message::Who;
 use crate::net::ConnId;
-use primacy_core::view::{AttachedReplica, BootFence, MemberRole, MemberStatus, SHUT_MIN_REPLICAS};
+use primacy_core::view::{
+    AttachedReplica, BootFence, Condition, FENCED_MIN_REPLICAS, MemberRole, MemberStatus,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who a server replicates from.
+/// The source from which a server replicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Nobody listens there: what its file says.
+    /// An address without a server, as in its configuration file.
     Nowhere,
     Member(usize),
     /// The tail that a node serves.
     Tail(usize),
-    /// A server that is none of ours.
+    /// A server that is not a member.
     Foreign,
 }
 
@@ -43,56 +47,56 @@ pub(crate) enum Stage {
     Up,
 }
 
-/// A replica, or what looks like one, as a primary lists it.
+/// A replica or a witness, as a primary lists it.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     pub(crate) who: Who,
     pub(crate) online: bool,
-    /// Whether the stream is sent to it: it has acknowledged something, or needed no copy.
+    /// Whether the server sends the stream to it: it has acknowledged something, or needed no copy.
     pub(crate) fed: bool,
-    /// The second, by the server's wall clock, in which it was heard last.
+    /// The second, by the server's wall clock, in which it last sent something.
     pub(crate) heard_s: i64,
-    /// The same moment by a clock that nobody sets.
+    /// The same moment in true time.
     pub(crate) heard_at: u64,
-    /// Whether what was heard last had been taken in by the kernel while the server was frozen.
+    /// Whether its last message arrived while the server was frozen.
     pub(crate) heard_late: bool,
     pub(crate) acked: u64,
-    /// How far the stream was sent to it.
+    /// The offset up to which the stream was sent to it.
     pub(crate) sent: u64,
 }
 
-/// One process, or its absence.
+/// One server: its process, or the lack of one.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) site: usize,
     pub(crate) up: bool,
     pub(crate) host_up: bool,
     pub(crate) frozen: bool,
-    /// It was thawed, and has not come to its timers yet.
+    /// The server was thawed and has not run its timers yet.
     pub(crate) first_turn: bool,
-    /// When it was frozen last, or no node beside it reached it.
+    /// The last time at which the server was frozen, or no node at its site reached it.
     pub(crate) unwatched_at: u64,
-    /// It dies in the turn that answers the next write.
+    /// The server dies in the turn that answers the next write.
     pub(crate) doomed: bool,
     pub(crate) run: u32,
-    /// Of the wall clock against true time, in microseconds.
+    /// The difference of the wall clock to true time, in microseconds.
     pub(crate) wall_offset: i64,
 
-    /// None: it is a primary.
+    /// None for a primary.
     pub(crate) source: Option<Source>,
     pub(crate) stage: Stage,
     pub(crate) link: Option<ConnId>,
     link_heard_s: i64,
     pub(crate) replid: u32,
     pub(crate) replid2: Option<(u32, u64)>,
-    /// What it holds of whole commands.
+    /// The place up to which it has whole commands.
     pub(crate) place: Place,
-    /// How far it has read its source's stream, the beginning of a command included.
+    /// The offset up to which it has read the stream of its source, including an incomplete command.
     pub(crate) read: u64,
-    /// Whether it keeps any of its stream: not before it had a source or a replica.
+    /// Whether it has a backlog. A server has none before it had a source or a replica.
     backlog: bool,
     backlog_from: u64,
-    /// The history that it was promoted out of, as the promotion noted it in a setting.
+    /// The replication id before its promotion, which the promotion stores in a setting.
     promoted_from: Option<u32>,
 
     pub(crate) min_replicas: u64,
@@ -100,26 +104,26 @@ pub(crate) struct Server {
     pub(crate) paused_until: u64,
     paused: Vec<(ConnId, u32, u64)>,
     pub(crate) pings: bool,
-    /// As counted last.
+    /// The number of attached replicas with a small lag, at the last count.
     pub(crate) good: u64,
     pub(crate) replicas: BTreeMap<ConnId, Replica>,
-    /// Members whose replication user is switched off.
+    /// Members whose replication user is disabled.
     pub(crate) refused: BTreeSet<usize>,
     pub(crate) loading: bool,
     pub(crate) keys: u64,
     pub(crate) clients: BTreeSet<ConnId>,
     pub(crate) controls: BTreeSet<ConnId>,
-    /// `repl-timeout`: for how many seconds it stands the silence of its source and its replicas.
+    /// `repl-timeout`: after this many seconds of silence it closes the link to its source or a replica.
     pub(crate) patience_s: i64,
     flushing: bool,
     /// What a restart would find on disk.
     pub(crate) saved: Option<(Place, u32)>,
-    /// Under which epoch it was made primary, and its door opened: truth for the invariants, not seen by anybody.
+    /// The epoch under which it was promoted or opened. Only invariants may read this.
     pub(crate) promoted: u64,
     pub(crate) inbox: Vec<crate::world::Event>,
 }
 
-/// Where a replica is that is none of ours.
+/// The address of a replica that is not a member.
 pub(crate) const STRANGER: &str = "10.8.8.8";
 
 impl Server {
@@ -145,7 +149,7 @@ impl Server {
             backlog: false,
             backlog_from: place.offset,
             promoted_from: None,
-            min_replicas: SHUT_MIN_REPLICAS,
+            min_replicas: FENCED_MIN_REPLICAS,
             read_only: true,
             paused_until: 0,
             paused: vec![],
@@ -173,12 +177,12 @@ impl Server {
         self.source.is_none()
     }
 
-    /// Whether a write of a client that arrives now would be accepted at once.
+    /// Whether the server would accept a client's write now.
     pub(crate) fn is_open(&self, now: u64) -> bool {
         self.runs() && !self.loading && now >= self.paused_until && self.door_is_open()
     }
 
-    /// The same, without regard to pauses and freezes.
+    /// The same, but without regard to pauses and freezes.
     pub(crate) fn door_is_open(&self) -> bool {
         match self.source {
             None => self.min_replicas <= self.good,
@@ -186,7 +190,7 @@ impl Server {
         }
     }
 
-    /// Why its door is open, for whoever reads of a violation.
+    /// The reason why it accepts writes, for the text of a violation.
     pub(crate) fn kept_open_by(&self) -> String {
         let replicas: Vec<_> = self.replicas.values().map(|r| format!("{:?}", r.who)).collect();
         format!("(m {}, {} good of [{}])", self.min_replicas, self.good, replicas.join(", "))
@@ -215,12 +219,12 @@ impl Server {
         self.stage == Stage::Up
     }
 
-    /// How far its data and what it has begun to read reach.
+    /// The offset up to which it has data, including an incomplete command.
     pub(crate) fn reach(&self) -> u64 {
         if self.is_primary() { self.place.offset } else { self.read.max(self.place.offset) }
     }
 
-    /// Counts anew who is attached and was heard lately.
+    /// Counts the replicas that are attached and were not silent for long.
     pub(crate) fn count_good(&mut self, now: u64) {
         let at = self.wall_s(now);
         // `min-replicas-max-lag` is 1.
@@ -235,7 +239,7 @@ pub(crate) fn replid(id: u32) -> String {
     name
 }
 
-/// Faster than the formatter, which would be the most of what a probe costs.
+/// Faster than `format!`, which would take most of the time of a probe.
 fn push_number(to: &mut String, n: u32) {
     if n >= 10 {
         push_number(to, n / 10);
@@ -243,7 +247,7 @@ fn push_number(to: &mut String, n: u32) {
     to.push(char::from(b'0' + (n % 10) as u8));
 }
 
-/// Where clients and nodes reach a member.
+/// The address at which clients and nodes reach a member.
 pub(crate) fn member_address(member: usize) -> (String, u16) {
     (host("10.0.0.", member), 6379)
 }
@@ -255,7 +259,7 @@ fn host(net: &str, number: usize) -> String {
     host
 }
 
-/// Under which address a node's witness is listed, and serves tails.
+/// The address from which a node's witness connects, and at which the node serves tails.
 pub(crate) fn node_address(node: usize) -> (String, u16) {
     (host("10.0.1.", node), 7102)
 }
@@ -269,7 +273,7 @@ fn source_address(source: Source) -> (String, u16) {
     }
 }
 
-/// What it says of itself.
+/// The state that the server reports.
 pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
     let role = match server.source {
         None => MemberRole::Primary {
@@ -300,10 +304,11 @@ pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
         notices_silence: true,
         loading: server.loading,
         keys: server.keys,
-        // The connections of nodes are clients to it.
+        // The connections of nodes count as clients.
         clients: (server.clients.len() + server.controls.len()) as u64,
         sentinels: 0,
         boot: BootFence::Fenced,
+        condition: Condition::default(),
         rtt_us: 100,
     }
 }

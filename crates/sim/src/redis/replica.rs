@@ -1,4 +1,4 @@
-//! A server as a replica: it dials its source, asks to go on where it is, and reads.
+//! A server as a replica: it connects to its source, asks to continue at its offset, and reads the stream.
 
 use super::{Source, Stage, replid};
 use crate::history::Place;
@@ -18,7 +18,7 @@ impl World {
         let server = &mut self.servers[m];
         server.link = None;
         server.stage = Stage::Down;
-        // The beginning of a command is forgotten with the connection.
+        // A command that was read only in part is lost with the connection.
         server.read = server.place.offset;
         server.loading = false;
     }
@@ -57,7 +57,7 @@ impl World {
         self.send(conn, End::Server(m), psync);
     }
 
-    /// What its source says.
+    /// Data from its source.
     pub(crate) fn link_says(&mut self, m: usize, conn: ConnId, payload: Payload) {
         if self.servers[m].link != Some(conn) {
             return;
@@ -70,7 +70,8 @@ impl World {
             Payload::Continue { replid: theirs, from } => self.go_on(m, &theirs, from),
             Payload::Copy { replid: theirs, at } => {
                 self.servers[m].stage = Stage::Copying;
-                // Much data takes longer to load than a silent replica is kept.
+                // A large copy takes longer to load than the time after which a primary closes silent
+                // replicas.
                 let most = if self.dice.chance(10) { 6_000_000 } else { 400_000 };
                 let (run, took) = (self.servers[m].run, self.dice.range(5_000, most));
                 self.schedule(now + took, Event::Copied { server: m, run, conn, replid: id_of(&theirs), at });
@@ -132,7 +133,7 @@ impl World {
             server.place = whole;
             server.keys += 1;
         }
-        // Whoever replicates from a replica reads what it reads.
+        // The replicas of this replica receive the same stream.
         self.turn_ends_soon(m);
     }
 
@@ -144,7 +145,7 @@ impl World {
         }
     }
 
-    /// Once a second, by its own timer.
+    /// Runs once a second, by the server's own timer.
     pub(crate) fn tend_link(&mut self, m: usize) {
         let server = &self.servers[m];
         let silent = server.wall_s(self.now) - server.link_heard_s;

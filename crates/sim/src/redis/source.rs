@@ -8,7 +8,7 @@ use crate::net::{ConnId, End};
 use crate::world::{Event, World};
 
 impl World {
-    /// Somebody asks for the stream after `from` of a history.
+    /// A replica or a witness asks for the stream after `from` of a replication id.
     pub(crate) fn psync_arrives(&mut self, m: usize, conn: ConnId, who: Who, history: &str, from: u64) {
         let now = self.now;
         let server = &self.servers[m];
@@ -67,7 +67,7 @@ impl World {
         }
     }
 
-    /// A copy has left for a replica, which counts from then on, before it has said anything.
+    /// The copy for a replica has left. The replica counts from now on, before it has acknowledged anything.
     pub(crate) fn copy_sent(&mut self, m: usize, conn: ConnId) {
         let now = self.now;
         let server = &mut self.servers[m];
@@ -77,7 +77,7 @@ impl World {
         server.count_good(now);
     }
 
-    /// A replica is there. One that loads a copy says no more than that.
+    /// A replica has sent something. A replica that loads a copy sends only newlines.
     pub(crate) fn hear_replica(&mut self, m: usize, conn: ConnId) {
         let now = self.now;
         let server = &mut self.servers[m];
@@ -87,7 +87,7 @@ impl World {
         }
     }
 
-    /// A replica's connection ended. It is counted no more at once.
+    /// The connection of a replica has ended. The replica no longer counts.
     pub(crate) fn replica_gone(&mut self, m: usize, conn: ConnId) {
         if self.servers[m].replicas.remove(&conn).is_some() {
             let now = self.now;
@@ -110,7 +110,8 @@ impl World {
         }
     }
 
-    /// Closes the connections of all its replicas: they must ask anew what it is.
+    /// Closes the connections of some of its replicas. They must connect again and ask
+    /// for its current history.
     pub(crate) fn disconnect_replicas(&mut self, m: usize, which: impl Fn(Who) -> bool) {
         let all: Vec<ConnId> =
             self.servers[m].replicas.iter().filter(|(_, r)| which(r.who)).map(|(c, _)| *c).collect();
@@ -122,12 +123,12 @@ impl World {
         self.servers[m].count_good(now);
     }
 
-    /// It replicates from somebody else from here on, keeping what it has.
+    /// The server replicates from another source from now on and keeps its data.
     pub(crate) fn replicate_from(&mut self, m: usize, source: Source) {
         if self.servers[m].source == Some(source) {
             return;
         }
-        // Its own replicas stay until its history has another name.
+        // Its own replicas stay attached until its replication id changes.
         self.drop_link(m);
         let server = &mut self.servers[m];
         server.source = Some(source);
@@ -136,7 +137,7 @@ impl World {
         self.connect_link(m);
     }
 
-    /// It is a primary from here on, of a history that continues the one it had.
+    /// The server becomes a primary with a new replication id that continues its history.
     pub(crate) fn replicate_from_nobody(&mut self, m: usize) {
         if self.servers[m].source.is_none() {
             return;
@@ -147,7 +148,8 @@ impl World {
         let server = &mut self.servers[m];
         server.source = None;
         server.read = server.place.offset;
-        // A promotion has a server that keeps no backlog begin one: it forgets the history before then.
+        // A promotion makes a server without a backlog begin one. Such a server does not remember
+        // its earlier replication id.
         server.replid2 = server.backlog.then_some((server.replid, server.place.offset + 1));
         server.backlog = true;
         server.replid = fresh;

@@ -1,11 +1,11 @@
-//! Sending, and the ends of connections as kernels show them.
+//! Sends messages and segments, and ends connections as kernels do.
 
 use super::{Event, World};
 use crate::message::{Message, Payload};
 use crate::net::{ConnId, End, Kind, Sent};
 
 impl World {
-    /// A message from node to node; it may be lost, or come twice.
+    /// A message between nodes. It may be lost or arrive twice.
     pub(crate) fn tell(&mut self, from: usize, to: usize, message: Message) {
         self.tell_after(0, from, to, message);
     }
@@ -32,7 +32,7 @@ impl World {
         conn
     }
 
-    /// Sends over a connection, if the sender holds it.
+    /// Sends over a connection, if the sender has it open.
     pub(crate) fn send(&mut self, conn: ConnId, from: End, payload: Payload) {
         let side = self.net.side(conn, from);
         if self.net.conns[conn as usize].open[side] {
@@ -40,14 +40,14 @@ impl World {
         }
     }
 
-    /// Closes an end, by FIN or by RST.
+    /// Closes one end of a connection, by FIN or by RST.
     pub(crate) fn close(&mut self, conn: ConnId, end: End, how: Payload) {
         let side = self.net.side(conn, end);
         let c = &mut self.net.conns[conn as usize];
         if !std::mem::take(&mut c.open[side]) {
             return;
         }
-        // A node has its kernel forget what it still had to send to a server.
+        // A node makes its kernel drop the data that it still had to send to a server.
         if matches!(end, End::Node(_)) && c.kind != Kind::Client {
             c.drop_stalled(1 - side);
             if !self.is_cut_off(conn, 1 - side) {
@@ -64,7 +64,7 @@ impl World {
         self.net.is_cut(at(ends[1 - to]), at(ends[to]))
     }
 
-    /// A host that lost power has no connections, and says so to nobody.
+    /// A host that lost power has no connections any more, and its peers receive no notice.
     pub(crate) fn net_forget(&mut self, end: End) {
         for conn in self.net.held_by(end) {
             let side = self.net.side(conn, end);
@@ -96,7 +96,7 @@ impl World {
         self.schedule(self.now + NEAR_US, Event::Segment { conn, to: 1 - to, payload: answer });
     }
 
-    /// A cut is over, or has moved.
+    /// Releases waiting segments after a cut has ended or moved.
     pub(crate) fn release_stalled(&mut self) {
         let nodes = self.setup.nodes.clone();
         let servers: Vec<usize> = self.servers.iter().map(|s| s.site).collect();
@@ -112,7 +112,8 @@ impl World {
         }
     }
 
-    /// What a kernel does with a segment before any process sees it. True when the process is to see it.
+    /// How a kernel handles a segment before its process sees it. Returns true if the
+    /// process receives the segment.
     pub(crate) fn kernel(&mut self, conn: ConnId, to: usize, payload: &Payload) -> bool {
         let end = self.net.conns[conn as usize].ends[to];
         let (host_up, listens) = match end {

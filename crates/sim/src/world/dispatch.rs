@@ -1,4 +1,4 @@
-//! Who takes in what.
+//! Delivers each event to the process that it concerns.
 
 use super::{Event, World};
 use crate::message::{Control, Payload};
@@ -68,7 +68,7 @@ impl World {
         }
         match event {
             Event::Cron { .. } => self.cron(m),
-            // Nobody is counted anew for what is sent.
+            // Sending the stream does not change which replicas count.
             Event::Flush { .. } => return self.flush(m),
             Event::Copied { conn, replid, at, .. } => self.copied(m, conn, replid, at),
             Event::CopySent { conn, .. } => self.copy_sent(m, conn),
@@ -86,7 +86,8 @@ impl World {
     fn segment(&mut self, conn: ConnId, to: usize, payload: Payload) {
         let end = self.net.conns[conn as usize].ends[to];
         let kind = self.net.conns[conn as usize].kind;
-        // A process learns of an end only when it looks, but a kernel keeps no half of a connection for long.
+        // A process notices the end of a connection only when it reads, but its kernel soon
+        // drops a half-open connection.
         match end {
             End::Server(m) => self.server_segment(m, conn, to, payload),
             End::Node(n) => {
@@ -124,7 +125,7 @@ impl World {
             self.servers[m].inbox.push(Event::Segment { conn, to, payload });
             return;
         }
-        // A child that saves holds the sockets of a process that is gone.
+        // A child process that saves keeps the sockets of the killed process open.
         if !self.servers[m].up {
             return;
         }

@@ -1,8 +1,8 @@
 //! One thread, one queue of events, one clock.
 //!
-//! Everything that happens is an event at a time of the one true clock; ties are broken by the order in which they were
-//! scheduled. Nodes read clocks of their own that drift from it. Processes that are frozen keep what reaches them until
-//! they are thawed; those that are dead lose it.
+//! Every event has a time on the true clock; events at the same time happen in the order in which they were
+//! scheduled. Nodes read their own clocks, which drift from the true one. A frozen process receives its
+//! events when it is thawed. A dead process loses them.
 
 mod connect;
 mod dispatch;
@@ -26,7 +26,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use truth::Truth;
 
-/// What can happen. One enum feeds the one loop.
+/// Everything that can happen. One enum feeds the one loop.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     Datagram { from: usize, to: usize, message: Message },
@@ -47,11 +47,11 @@ pub(crate) enum Event {
     Operator,
 }
 
-/// What is to come, earliest first, ties in the order in which they were scheduled. Events are large, so the heap moves
-/// their places only.
+/// The pending events, earliest first, and at equal times in the order in which they were scheduled. Events
+/// are large, so the heap contains only their indexes.
 #[derive(Default)]
 struct Agenda {
-    /// Time and order in one number: it is compared more often than anything else.
+    /// Time and order are packed into one number, because the heap compares it very often.
     heap: BinaryHeap<Reverse<(u64, u32)>>,
     order: u64,
     events: Vec<Option<Event>>,
@@ -76,10 +76,10 @@ impl Agenda {
     }
 }
 
-/// So many bits of a place in the agenda are its order: more than any run has events.
+/// The number of bits for the order and the index of an event: enough for the events of any run.
 const ORDER_BITS: u32 = 28;
 
-/// All that there is.
+/// The whole simulated world.
 pub(crate) struct World {
     pub(crate) now: u64,
     agenda: Agenda,
@@ -87,7 +87,7 @@ pub(crate) struct World {
     pub(crate) setup: Setup,
     pub(crate) net: Net,
     pub(crate) servers: Vec<Server>,
-    /// What each of them keeps, in a run with Kafka.
+    /// The contents of each Kafka cluster, in a run with Kafka.
     pub(crate) clusters: Vec<Cluster>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) clients: Vec<Client>,
@@ -98,14 +98,14 @@ pub(crate) struct World {
     pub(crate) trace: Trace,
     pub(crate) violation: Option<Violation>,
     pub(crate) touched: Touched,
-    /// Whether faults may still be under way.
+    /// Whether all faults are over.
     pub(crate) calm: bool,
     replids: u32,
     asks: u32,
 }
 
 impl World {
-    /// The world of a seed, with those of its faults that are wanted.
+    /// The world of a setup, with the faults that the setup contains.
     pub(crate) fn new(setup: Setup, defect: Option<Defect>, trace: Trace) -> World {
         let mut world = World {
             now: 1_000_000,
@@ -159,7 +159,7 @@ impl World {
         self.schedule(self.setup.calm_at, Event::Calm);
     }
 
-    /// Some serve clients already, unguarded, as any Redis does.
+    /// Some servers serve clients before the group exists, without a fence, like any Redis.
     fn run_before_us(&mut self) {
         let running = self.setup.running;
         for m in 0..running {
@@ -176,7 +176,7 @@ impl World {
         self.agenda.push(at, event);
     }
 
-    /// The next thing happens. False when the run is over.
+    /// Processes the next event. Returns false when the run has ended.
     pub(crate) fn step(&mut self) -> bool {
         let Some((at, event)) = self.agenda.pop() else { return false };
         if at > self.setup.end_at {
@@ -202,7 +202,7 @@ impl World {
         self.asks
     }
 
-    /// One line in the lane of a site.
+    /// Adds a line to the transcript, in the column of a site or for the whole cluster.
     pub(crate) fn say(&mut self, lane: Option<usize>, text: impl FnOnce() -> String) {
         if self.trace.told() {
             let text = text();
@@ -232,7 +232,8 @@ impl World {
     }
 }
 
-/// Whether it may change who runs and what the network is like, or is a look at them now and then.
+/// Whether an event may change which processes run or the state of the network. Events that come
+/// once a second count too.
 fn changes_surroundings(event: &Event) -> bool {
     match event {
         Event::Cron { .. }
@@ -254,7 +255,7 @@ fn changes_surroundings(event: &Event) -> bool {
     }
 }
 
-/// Names of the lanes of a transcript.
+/// The names of the columns of a transcript.
 pub(crate) fn lanes() -> Vec<String> {
     (0..SITES).map(|n| site(n).to_string()).collect()
 }

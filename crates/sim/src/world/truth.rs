@@ -1,4 +1,5 @@
-//! What really happened, for the invariants alone: what was committed, who accepted which write, who was promised what.
+//! The true state of the run, for the invariants alone: the committed entries, the accepted writes
+//! and the promises of gates.
 
 use super::World;
 use crate::coverage::Mark;
@@ -26,29 +27,31 @@ pub(crate) enum Promise {
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) bytes: u64,
-    /// Where it is in the truth, once it was accepted, and by whom under which epoch.
+    /// The server that accepted the write, the epoch under which it was promoted, the place in the
+    /// true history and the time.
     pub(crate) accepted: Option<(usize, u64, Place, u64)>,
-    /// Accepted by a process that had just been thawed, or answered within the turn in which it died.
+    /// Accepted by a process that had just been thawed, or that counted its replicas wrongly for that reason.
     pub(crate) residue: bool,
-    /// How many replicas that are none of ours its server needed to be open; any number where it had counted wrongly.
-    pub(crate) strangers: u64,
+    /// The number of replicas that are not members and that its server needed to accept writes. The maximum
+    /// if the server counted wrongly.
+    pub(crate) unmanaged_replicas: u64,
     pub(crate) promise: Promise,
-    /// The node on whose word it was let go, and its boot.
+    /// The node on whose report the gate released the reply, and how often that node had started.
     pub(crate) relied_on: Option<(usize, u32)>,
-    /// The standbys that had completed their links then, and which process each was.
+    /// The standbys that were fully attached then, and the process of each.
     pub(crate) joined: Vec<(usize, u32)>,
     pub(crate) acked_at: Option<u64>,
-    /// How many promotions it has been judged against; all, once it is lost.
+    /// The number of promotions against which the write was checked. For a lost write that is all of them.
     pub(crate) judged: usize,
 }
 
-/// A promotion that was committed.
+/// A committed promotion.
 #[derive(Clone, Debug)]
 pub(crate) struct Promotion {
     pub(crate) epoch: u64,
     pub(crate) start: Place,
     pub(crate) at: u64,
-    /// Whether it was made while nothing was wrong with the network, and for how long before.
+    /// The time of the last network fault before it that affects promises.
     pub(crate) quiet_since: u64,
     pub(crate) lost_bytes: u64,
 }
@@ -59,14 +62,14 @@ pub(crate) struct Truth {
     pub(crate) log: Vec<Entry>,
     pub(crate) writes: Vec<Write>,
     pub(crate) promotions: Vec<Promotion>,
-    /// When each record was produced, to the active Kafka cluster.
+    /// When clients produced each record to the active Kafka cluster.
     pub(crate) produced: Vec<u64>,
     /// When the consumer group committed which offset there.
     pub(crate) consumed: Vec<(u64, usize)>,
     pub(crate) last_epoch_written: u64,
     pub(crate) epochs: BTreeSet<u64>,
     pub(crate) reached: BTreeSet<(u64, Phase)>,
-    /// Who became primary under which epoch.
+    /// The primary of each epoch.
     pub(crate) primaries: BTreeMap<u64, usize>,
     pub(crate) events: Vec<EventBatch>,
     pub(crate) watched: usize,
@@ -74,36 +77,39 @@ pub(crate) struct Truth {
     pub(crate) calm_since: u64,
     pub(crate) network_bad: bool,
     pub(crate) network_bad_at: u64,
-    /// When the network was last in the way of what promises rest on, which is not the servers' way to each other.
+    /// The last time of a network fault that affects promises. Cuts between servers alone do not.
     pub(crate) promises_quiet_since: u64,
     pub(crate) bad_for_promises: bool,
     pub(crate) frozen_at: BTreeMap<usize, u64>,
     pub(crate) outage_alone_since: u64,
     pub(crate) helped_at: u64,
-    /// When the operator last found a server that did not run. It looks only after the last fault.
+    /// When the operator last found a stopped server. The operator checks only after the last fault.
     pub(crate) all_run_since: u64,
     pub(crate) commit_answered: usize,
     pub(crate) settled: bool,
     pub(crate) all_down: bool,
-    /// Servers that are not in the group by its present configuration.
+    /// Servers that the current configuration of the group does not contain.
     pub(crate) taken_out: BTreeSet<usize>,
-    /// Servers that ever were out of the group after it was configured.
+    /// Servers that were ever out of the group after it was configured.
     pub(crate) once_out: BTreeSet<usize>,
-    /// Connections to sources over which members were replicating already when they were put back into the group.
+    /// Replication connections of members that had attached before they were put back into the group.
     pub(crate) attached_before: BTreeSet<ConnId>,
-    /// Of those taken out, the ones that served clients before the group had a primary and were never shut by anybody.
+    /// Servers among those taken out that served clients before the group had a primary and
+    /// that no node ever fenced.
     pub(crate) never_ours: BTreeSet<usize>,
-    /// How many replicas that are none of ours the leader knew of that waited a primary out.
+    /// The number of replicas that are not members and that the leader knew of when it
+    /// waited for the passive bound.
     pub(crate) strangers_known: u64,
-    /// Where in the truth each history that a promotion began has its start.
+    /// The place at which each replication id of a promotion begins.
     pub(crate) begun: BTreeMap<u32, Place>,
-    /// Whether the next candidate is started again when it is to be promoted.
+    /// Whether the next candidate restarts during its promotion.
     pub(crate) candidate_is_doomed: bool,
-    /// Whether the next owner of a mirror falls asleep before it writes.
+    /// Whether the next owner of a mirror freezes before it writes.
     pub(crate) owner_is_doomed: bool,
-    /// The cluster that the sleeping owner was about to write into, and the fault that ends its sleep.
+    /// The cluster into which the frozen owner was about to write, and the fault that ends its freeze.
     pub(crate) sleeping_owner: Option<(usize, usize)>,
-    /// By node and the epoch of the stream: for which transition it was sealed, and where.
+    /// For each node and epoch of a stream: the transition for which the tail was sealed,
+    /// and the offset of its end.
     pub(crate) sealed: BTreeMap<(usize, u64), (u64, u64)>,
 }
 
@@ -122,7 +128,7 @@ impl Truth {
             bytes,
             accepted: None,
             residue: false,
-            strangers: 0,
+            unmanaged_replicas: 0,
             promise: Promise::Nothing,
             relied_on: None,
             joined: vec![],
@@ -134,7 +140,7 @@ impl Truth {
 }
 
 impl World {
-    /// A node has applied an entry: the first to do so makes it the truth, the others must agree.
+    /// A node has applied an entry. The first node to do so defines the truth, and all others must agree.
     pub(crate) fn committed(&mut self, n: usize, index: usize, entry: &Entry) {
         if index <= self.truth.log.len() {
             invariant::agreement::check(self, n, index, entry);
@@ -222,11 +228,11 @@ impl World {
         }
         self.truth.primaries.insert(epoch, m);
         if self.servers[m].promoted < epoch {
-            // Endpoints know of no promotion; a server that was restarted since does not either.
+            // Endpoints do not know of their promotion, and a restarted server has not been promoted.
             self.servers[m].promoted = if self.is_redis() { self.servers[m].promoted } else { epoch };
         }
         let lineage = &primary.lineage.start;
-        // The process may be another one by the time that its promotion is committed.
+        // Another process may run there by the time that the promotion is committed.
         let begun = self.truth.begun.get(&crate::redis::id_of(&lineage.replid)).copied();
         let start = Place { offset: lineage.offset_bytes, ..begun.unwrap_or(self.servers[m].place) };
         let quiet_since = self.truth.promises_quiet_since;
@@ -256,28 +262,30 @@ impl World {
         self.setup.spec.kind == GroupKind::Redis
     }
 
-    /// A server has accepted a write and answers it now.
+    /// A server has accepted a write and is about to answer it.
     pub(crate) fn accepted(&mut self, m: usize, id: u32, _: u64) {
         let (promoted, place) = (self.servers[m].promoted, self.servers[m].place);
         let residue = invariant::residue::frozen_turn(self, m);
         let wrongly = invariant::residue::miscounts(self, m);
-        let strangers = if wrongly { u64::MAX } else { invariant::residue::strangers(self, m) };
+        let unmanaged_replicas =
+            if wrongly { u64::MAX } else { invariant::residue::unmanaged_replicas(self, m) };
         let write = &mut self.truth.writes[id as usize];
         write.accepted = Some((m, promoted, place, self.now));
-        (write.residue, write.strangers) = (residue, strangers);
+        (write.residue, write.unmanaged_replicas) = (residue, unmanaged_replicas);
         invariant::one_writer::accepted(self, m, residue);
     }
 
-    /// A gate has let a reply go.
+    /// A gate has released a reply.
     pub(crate) fn released(&mut self, n: usize, id: u32, promise: Promise) {
         let relied_on = match promise {
             Promise::Nothing => None,
             Promise::Local => self.nodes[n].group().and_then(|g| g.primary.as_ref()).and_then(|p| p.witness),
-            Promise::Site => self.nodes[n].group().and_then(|g| g.primary.as_ref()).and_then(|p| p.holder),
+            Promise::Site => self.nodes[n].group().and_then(|g| g.primary.as_ref()).and_then(|p| p.copy_node),
         };
         let relied_on = relied_on.map(crate::setup::node_number).map(|n| (n, self.nodes[n].boot));
         let by = self.truth.writes[id as usize].accepted.map_or(0, |(m, ..)| m);
-        // One that loads a copy has nothing yet that a tail could join, nor has one that was not told yet that it may go on.
+        // A standby that still loads a copy has no data that a tail could join. The same holds for one that
+        // has not been told to continue.
         let follow = self.servers[by].replicas.iter().filter(|(_, r)| r.fed);
         let members = follow.filter_map(|(conn, r)| self.member_behind(*conn, r));
         let begins = relied_on.and_then(|(n, _)| self.kept_from(n, promise)).unwrap_or(0);
@@ -290,17 +298,17 @@ impl World {
         (write.promise, write.relied_on, write.joined) = (promise, relied_on, joined);
     }
 
-    /// From where on a node keeps the stream that a promise rests on.
+    /// The offset from which a node keeps the stream that a promise rests on.
     fn kept_from(&self, n: usize, promise: Promise) -> Option<u64> {
         let node = &self.nodes[n];
-        let by_witness = || node.post.as_ref()?.tail.as_ref();
-        let by_holder = || node.holding.as_ref()?.tail.as_ref();
+        let by_witness = || node.witness_session.as_ref()?.tail.as_ref();
+        let by_holder = || node.remote_copy.as_ref()?.tail.as_ref();
         let tail = if promise == Promise::Site { by_holder() } else { by_witness() };
         tail.map(|tail| tail.start)
     }
 
-    /// The member that still holds its end of a replica's connection. A server does not notice at once that a host is gone, and
-    /// another process may run there by now.
+    /// The member that still has its end of a replica's connection open. A server may not notice for a while
+    /// that a host has lost power, and another process may run there by then.
     pub(crate) fn member_behind(&self, conn: ConnId, replica: &Replica) -> Option<usize> {
         match replica.who {
             Who::Member(o) => self.net.holds(conn, End::Server(o)).then_some(o),
@@ -308,7 +316,7 @@ impl World {
         }
     }
 
-    /// A client has its answer.
+    /// A client has received its answer.
     pub(crate) fn acknowledged(&mut self, id: u32, gate: bool) {
         let now = self.now;
         let Some(write) = self.truth.writes.get_mut(id as usize) else { return };
@@ -322,7 +330,7 @@ impl World {
         self.coverage.mark(mark);
     }
 
-    /// Something is about to be done to a server.
+    /// A request is about to change a server.
     pub(crate) fn control_reaches(&mut self, m: usize, epoch: Option<Epoch>, control: &Control) {
         invariant::intent::effect(self, m, epoch, control);
         if let (Control::Promote { .. }, Some(epoch)) = (control, epoch) {
@@ -345,7 +353,7 @@ impl World {
         invariant::quorum::check(self);
     }
 
-    /// A server went on with a stream that does not continue what it has.
+    /// A server continued with a stream that does not continue its data.
     pub(crate) fn diverged(&mut self, m: usize, before: Place, to: Place) {
         let text = format!("m{m} goes on from {before:?} with a stream that leads to {to:?}");
         self.violate("one_history", text);
@@ -357,7 +365,7 @@ fn words(index: usize, event: &Event) -> String {
     format!("#{index} {}", detail.chars().take(160).collect::<String>())
 }
 
-/// Whether a transition has just come to the phase that it is in.
+/// Whether a transition has just reached its current phase.
 fn came_to(t: &Transition, before: Option<&Group>) -> bool {
     before.and_then(|g| g.transition.as_ref()).is_none_or(|b| (b.epoch, b.phase) != (t.epoch, t.phase))
 }

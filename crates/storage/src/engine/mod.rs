@@ -1,133 +1,93 @@
-//! sled, held to what a Raft log needs.
+//! The log on disk. Segment files hold the log, sled holds a copy to find entries by index, and a watermark
+//! file holds the number of the last acknowledged batch.
 //!
-//! The problem, found in its source and by strace: `flush` ends in `sync_file_range`, which is no barrier; a segment
-//! is used again once sled believes its successor durable; values above 128 KiB go to files that are never synced;
-//! `snap.*.generating`, left behind by a kill, is taken for a snapshot at the next open. The idea: each batch is
-//! followed by `flush` and by fdatasync on a descriptor of our own, and is kept well below a segment, so that nothing
-//! sled overwrites depends on something not yet durable; long entries are cut into parts; the leftovers are removed
-//! before sled sees them.
-//!
-//! This module must not know threads or openraft's callbacks. It blocks.
+//! This module blocks. It must not know threads or openraft's callbacks.
 
-mod database;
-mod fetch;
-mod load;
+mod chain;
 #[cfg(test)]
 mod power_loss;
+mod source;
+mod table;
 mod watermark;
 
-pub(crate) use database::{data_file, open_sled};
-pub(crate) use fetch::Source;
-pub(crate) use load::{Loaded, load};
+pub(crate) use chain::{Chain, Loaded};
+pub(crate) use source::Source;
+pub(crate) use table::{Changes, Copier, table};
 pub(crate) use watermark::Watermark;
 
 use crate::disk::Disk;
-use crate::files::{Context, sync_dir};
-use crate::record::{Fault, Key, SCHEMA_VERSION, State, encode_entry, encode_state, frame};
+use crate::record::{Batch, State, encode_batch, encode_entry};
+use crate::segments::Segments;
 use crate::{Entry, LogId, StorageError, Vote, log_id};
-use database::{Write, guarded, tree, write};
+use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use table::{Change, parts};
 
-/// The longest value. A leaf of sled's tree holds at most 16 before it splits and takes up to 4 more in a merge, and
-/// it must stay below the 128 KiB where sled puts it in a file of its own, unsynced.
-const PART_BYTES: usize = 4096;
-
-/// About what a removal adds to sled's log.
+/// The approximate size of a removal in a batch.
 const REMOVAL_BYTES: usize = 32;
 
-/// One entry as the chain of checksums sees it.
+/// One entry in the chain of checksums.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Link {
     pub(crate) term: u64,
-    /// By which the next entry names it.
+    /// The checksum by which the next entry names this one.
     pub(crate) checksum: u32,
-    /// The number of its further parts.
+    /// How many parts the entry has in the table besides the first.
     pub(crate) parts: u16,
 }
 
 /// The open log on disk. Changes gather in a batch until [`Engine::commit`].
 pub(crate) struct Engine {
-    db: sled::Db,
-    tree: sled::Tree,
-    data: File,
-    path: PathBuf,
+    segments: Segments,
+    /// Held while segments are removed, and while a reader reads all segments.
+    whole: Arc<Mutex<()>>,
+    table: Changes,
     watermark: Watermark,
     state: State,
-    /// Those of the entries that the log holds, `first` on.
+    /// One link for each entry of the log, from `first` on.
     links: VecDeque<Link>,
     first: u64,
-    batch: Vec<Write>,
+    /// The entries that are not written yet: the last ones of the log.
+    batch: VecDeque<Bytes>,
     batch_bytes: usize,
-    /// A crash may leave no part of the batch behind: it removes something.
-    atomic: bool,
+    /// The changes that the table has not received yet.
+    changes: Vec<Change>,
     voted: bool,
 }
 
 impl Engine {
-    /// Continues the log in `dir` (a sled directory) from what was loaded from it.
-    pub(crate) fn new(
-        dir: &Path,
-        db: sled::Db,
-        loaded: &Loaded,
-        watermark: Watermark,
-    ) -> Result<Self, StorageError> {
-        let path = data_file(dir);
-        let data = File::open(&path).context(&path, "open the file")?;
-        // sled writes a new snapshot of its page table when it opens, and syncs it but not its name.
-        sync_dir(dir)?;
-        let tree = tree(&db, &path)?;
-        let mut engine = Self {
-            tree,
-            db,
-            data,
-            path,
+    /// Continues the log that was loaded from `segments`, and copied to `table`.
+    pub(crate) fn new(segments: Segments, table: Changes, loaded: &Loaded, watermark: Watermark) -> Self {
+        Self {
+            segments,
+            whole: Arc::default(),
+            table,
             watermark,
             state: loaded.state.clone(),
             links: loaded.links.clone(),
             first: loaded.first,
-            batch: Vec::new(),
+            batch: VecDeque::new(),
             batch_bytes: 0,
-            atomic: false,
+            changes: Vec::new(),
             voted: false,
-        };
-        if !loaded.leftovers.is_empty() {
-            engine.atomic = true;
-            engine.batch.extend(loaded.leftovers.iter().map(|key| (key.clone(), None)));
-            engine.commit()?;
         }
-        Ok(engine)
     }
 
-    /// For reads beside the writer.
-    pub(crate) fn tree(&self) -> sled::Tree {
-        self.tree.clone()
+    /// Reads entries while this engine writes.
+    pub(crate) fn source(&self) -> Source {
+        Source { table: self.table.table.clone(), log: self.segments.place(), whole: self.whole.clone() }
     }
 
-    /// Hands the batch to the operating system; it survives the death of the process.
-    fn write_batch(&mut self) -> Result<(), StorageError> {
-        self.state.batch += 1;
-        let state = encode_state(&self.state);
-        self.put(Key::State, &state);
-        let batch = std::mem::take(&mut self.batch);
-        self.batch_bytes = 0;
-        let atomic = std::mem::take(&mut self.atomic);
-        write(&self.db, &self.tree, &self.path, batch, atomic)
-    }
-
-    fn put(&mut self, key: Key, body: &[u8]) {
-        let key = key.bytes();
-        let value = frame(&key, body);
-        self.batch_bytes += key.len() + value.len();
-        self.batch.push((key, Some(value)));
+    /// The index after the last entry.
+    fn end(&self) -> u64 {
+        self.state.last.map_or(0, |last| last.index + 1)
     }
 
     fn remove(&mut self, index: u64, parts: u16) {
-        self.batch.push((Key::Entry(index).bytes(), None));
-        self.batch.extend((1..=parts).map(|part| (Key::Part(index, part).bytes(), None)));
-        self.batch_bytes += REMOVAL_BYTES * (1 + parts as usize);
-        self.atomic = true;
+        self.changes.push(Change::Remove(index, parts));
+        self.batch_bytes += REMOVAL_BYTES;
     }
 }
 
@@ -139,19 +99,15 @@ impl Disk for Engine {
     fn append(&mut self, entry: &Entry) {
         let index = entry.log_id.index;
         let (bytes, checksum) = encode_entry(entry, self.state.last_link);
-        let mut parts = bytes.chunks(PART_BYTES);
-        self.put(Key::Entry(index), parts.next().unwrap_or_default());
-        let mut count = 0;
-        for part in parts {
-            count += 1;
-            self.put(Key::Part(index, count), part);
-        }
         if self.links.is_empty() {
             self.first = index;
         }
-        self.links.push_back(Link { term: entry.log_id.leader_id.term, checksum, parts: count });
+        self.links.push_back(Link { term: entry.log_id.leader_id.term, checksum, parts: parts(&bytes) });
         self.state.last = Some(entry.log_id);
         self.state.last_link = checksum;
+        self.batch_bytes += bytes.len();
+        self.changes.push(Change::Put(index, bytes.clone()));
+        self.batch.push_back(bytes);
     }
 
     fn truncate_after(&mut self, last: Option<LogId>) {
@@ -159,6 +115,7 @@ impl Disk for Engine {
         while self.links.len() as u64 > keep {
             let index = self.first + self.links.len() as u64 - 1;
             if let Some(link) = self.links.pop_back() {
+                self.batch.pop_back();
                 self.remove(index, link.parts);
             }
         }
@@ -186,12 +143,15 @@ impl Disk for Engine {
         }
         let done = beyond || self.first > upto.index;
         if done && purged.0 != upto {
-            // `upto` was never in this log, so nobody knows its link.
+            // This log never held `upto`, so the link of `upto` is unknown.
             purged = (upto, 0);
         }
         (self.state.purged, self.state.purged_link) = (Some(purged.0), purged.1);
         if self.links.is_empty() {
             (self.state.last, self.state.last_link) = (self.state.purged, self.state.purged_link);
+        }
+        while self.batch.len() > self.links.len() {
+            self.batch.pop_front();
         }
         done
     }
@@ -206,10 +166,23 @@ impl Disk for Engine {
     }
 
     fn commit(&mut self) -> Result<(), StorageError> {
-        self.write_batch()?;
-        self.data.sync_data().context(&self.path, "sync the file")?;
+        self.state.batch += 1;
+        let entries = Vec::from(std::mem::take(&mut self.batch));
+        self.batch_bytes = 0;
+        let first = self.end() - entries.len() as u64;
+        let highest = self.state.last.map(|last| last.index).filter(|_| !entries.is_empty());
+        let body = encode_batch(Batch { state: self.state.clone(), first, entries });
+        self.segments.append(self.state.batch, &body, highest)?;
         self.watermark.raise(self.state.batch)?;
         if std::mem::take(&mut self.voted) { self.watermark.sync() } else { Ok(()) }
+    }
+
+    fn settle(&mut self) -> Result<(), StorageError> {
+        self.table.tell(std::mem::take(&mut self.changes));
+        match self.state.purged {
+            Some(purged) => self.segments.remove_purged(purged.index, &self.whole),
+            None => Ok(()),
+        }
     }
 
     fn is_dirty(&self) -> bool {
@@ -218,27 +191,5 @@ impl Disk for Engine {
 
     fn sync_rest(&mut self) -> Result<(), StorageError> {
         self.watermark.sync()
-    }
-}
-
-/// Creates an empty log in `dir`, which must not exist.
-pub(crate) fn create(dir: &Path) -> Result<(), StorageError> {
-    let db = open_sled(dir)?;
-    let path = data_file(dir);
-    let records =
-        [(Key::Schema, SCHEMA_VERSION.to_le_bytes().to_vec()), (Key::State, encode_state(&State::default()))];
-    let batch = records.into_iter().map(|(key, body)| {
-        let key = key.bytes();
-        let value = frame(&key, &body);
-        (key, Some(value))
-    });
-    let tree = tree(&db, &path)?;
-    write(&db, &tree, &path, batch.collect(), true)
-}
-
-impl Fault {
-    /// The fault of a record in the file `path`.
-    pub(crate) fn at(self, path: &Path) -> StorageError {
-        StorageError::Corrupt { path: path.to_owned(), key: self.key, reason: self.reason }
     }
 }

@@ -1,98 +1,118 @@
-//! The loss of power, played through on a copy: what was written since the last fdatasync arrives in part, block by
-//! block at random, and the log must be whole up to its last acknowledged batch.
+//! Cuts the power at random steps, repeatedly on the same log. The log must open each time and hold every
+//! acknowledged batch. `PRIMACY_TEST_POWER_CUTS` sets the number of cuts.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
-use super::{Engine, Watermark, create, data_file, load, open_sled};
-use crate::disk::Disk;
-use crate::files::copy_tree;
-use crate::{Entry, Payload, Proposal, log_id};
+use super::Engine;
+use crate::disk::Disk as _;
+use crate::open::{Places, Ready, open_locked};
+use crate::power_cut::{Disk, new_dir, record, recorded, recording};
+use crate::record::State;
+use crate::snapshot::SnapshotStore;
+use crate::{Entry, Payload, Proposal, SnapshotMeta, StoredMembership, Vote, log_id};
 use primacy_core::{Command, GroupName, NodeId, WallTime};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use std::fs;
 use std::path::Path;
 
-const ROUNDS: u64 = 80;
+const CUTS: u64 = 150;
 
-/// What a disk writes whole.
-const BLOCK: usize = 512;
-
-fn entry(index: u64, luck: &mut SmallRng) -> Entry {
-    let proposal = match luck.random_range(0..8) {
+fn entry(index: u64, rng: &mut SmallRng) -> Entry {
+    let proposal = match rng.random_range(0..8) {
         0 => Proposal::from(Command::Pause {
             group: GroupName::new("features").unwrap(),
             by: "test".to_owned(),
-            reason: Some("x".repeat(luck.random_range(0..30_000))),
+            reason: Some("x".repeat(rng.random_range(0..30_000))),
             at: WallTime(1),
         }),
-        _ => Proposal::RegisterNode { node: NodeId(index), store_id: luck.random() },
+        _ => Proposal::RegisterNode { node: NodeId(index), store_id: rng.random() },
     };
     Entry { log_id: log_id(1, index), payload: Payload::Normal(proposal) }
 }
 
-/// Fills a batch with appends, a truncation, a purge or a mixture.
-fn change(engine: &mut Engine, luck: &mut SmallRng) {
+/// Fills a batch with appends, a truncation, a purge, a vote, or several of them.
+fn change(engine: &mut Engine, snapshots: &SnapshotStore, rng: &mut SmallRng) {
     let last = engine.state.last.map_or(0, |last| last.index);
     let held = engine.links.len() as u64;
-    if held > 50 && luck.random_range(0..10) == 0 {
-        engine.truncate_after(Some(log_id(1, last - luck.random_range(1..5))));
+    if held > 50 && rng.random_range(0..10) == 0 {
+        engine.truncate_after(Some(log_id(1, last - rng.random_range(1..5))));
     }
-    if held > 200 && luck.random_range(0..4) == 0 {
-        engine.purge(log_id(1, last - 100), 60);
+    if held > 200 && rng.random_range(0..4) == 0 {
+        let upto = log_id(1, last - 100);
+        let meta = SnapshotMeta { last_log_id: Some(upto), last_membership: StoredMembership::default() };
+        snapshots.save_blocking(&meta, &vec![7; 3_000].into()).unwrap();
+        engine.purge(upto, 60);
     }
-    let next = engine.state.last.map_or(0, |last| last.index + 1);
-    for index in next..next + luck.random_range(0..40) {
-        engine.append(&entry(index, luck));
+    if rng.random_range(0..8) == 0 {
+        engine.set_vote(Vote::new(rng.random_range(1..1_000), 7));
+    }
+    let next = engine.end();
+    for index in next..next + rng.random_range(0..40) {
+        engine.append(&entry(index, rng));
     }
 }
 
-/// The file after the loss of power: each block as it was synced, or as it was written last.
-fn torn(synced: &[u8], written: &[u8], luck: &mut SmallRng) -> Vec<u8> {
-    let mut disk = synced.to_vec();
-    disk.resize(if luck.random() { written.len() } else { synced.len() }, 0);
-    let arrived = luck.random_range(0.0..1.0);
-    for (old, new) in disk.chunks_mut(BLOCK).zip(written.chunks(BLOCK)) {
-        if luck.random_bool(arrived) {
-            let length = old.len().min(new.len());
-            old[..length].copy_from_slice(&new[..length]);
-        }
-    }
-    disk
+/// What the process knew about the log when the power was cut.
+#[derive(Default)]
+struct Known {
+    /// The state after each batch that was started.
+    states: Vec<State>,
+    /// The last acknowledged batch.
+    acknowledged: u64,
 }
 
-fn reopen(dir: &Path, acknowledged: u64, round: u64) {
-    let db = open_sled(dir).unwrap_or_else(|e| panic!("round {round}: {e}"));
-    let loaded = load(dir, &db, 10).unwrap_or_else(|e| panic!("round {round}: {e}"));
-    let found = loaded.state.batch;
+/// Opens the log in `dir` and checks it.
+fn reopen(dir: &Path, known: &Known, cut: u64) -> Ready {
+    let ready =
+        open_locked(&Places::new(dir), "prod", NodeId(7)).unwrap_or_else(|e| panic!("cut {cut}: {e}"));
+    let found = &ready.loaded.state;
+    assert!(found.batch >= known.acknowledged, "cut {cut}: {} < {}", found.batch, known.acknowledged);
+    let expected = known.states.iter().find(|state| state.batch == found.batch);
     assert!(
-        found >= acknowledged,
-        "round {round}: batch {found} is the last, {acknowledged} was acknowledged"
+        expected.is_none_or(|expected| expected == found),
+        "cut {cut}: {found:?} instead of {expected:?}"
     );
+    ready
+}
+
+/// Writes some batches to the log in `dir` and cuts the power at a random step. `after` gets what the disk
+/// holds then.
+fn live(dir: &Path, after: &Path, known: &Known, cut: u64, rng: &mut SmallRng) -> Known {
+    let mut disk = Disk::of(dir);
+    record();
+    let Ready { mut engine, loaded, snapshots, .. } = reopen(dir, known, cut);
+    // Each state, with the number of steps after which it was acknowledged.
+    let mut states = vec![(recorded(), loaded.state)];
+    for _ in 0..rng.random_range(0..8) {
+        change(&mut engine, &snapshots, rng);
+        engine.commit().unwrap();
+        states.push((recorded(), engine.state.clone()));
+        engine.settle().unwrap();
+    }
+    let steps = recording();
+    let end = rng.random_range(0..=steps.len());
+    for step in &steps[..end] {
+        disk.take(step);
+    }
+    disk.cut(after, rng);
+    let acknowledged = states.iter().rfind(|(at, _)| *at <= end).map_or(known.acknowledged, |(_, s)| s.batch);
+    Known { acknowledged, states: states.into_iter().map(|(_, state)| state).collect() }
 }
 
 #[test]
-fn a_loss_of_power_takes_nothing_that_was_acknowledged() {
-    let seed =
-        std::env::var("PRIMACY_TEST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+fn a_power_cut_loses_no_acknowledged_batch() {
+    let number = |name, default: fn() -> u64| {
+        std::env::var(name).map_or_else(|_| default(), |number| number.parse().unwrap())
+    };
+    let (seed, cuts) =
+        (number("PRIMACY_TEST_SEED", rand::random), number("PRIMACY_TEST_POWER_CUTS", || CUTS));
     println!("PRIMACY_TEST_SEED={seed}");
-    let mut luck = SmallRng::seed_from_u64(seed);
-    let dir = tempfile::tempdir().unwrap();
-    let (sled, mark) = (dir.path().join("sled"), dir.path().join("watermark"));
-    create(&sled).unwrap();
-    Watermark::create(&mark).unwrap();
-    let db = open_sled(&sled).unwrap();
-    let loaded = load(&sled, &db, 10).unwrap();
-    let mut engine = Engine::new(&sled, db, &loaded, Watermark::open(&mark).unwrap()).unwrap();
-    for round in 0..ROUNDS {
-        let (synced, acknowledged) = (fs::read(data_file(&sled)).unwrap(), engine.state.batch);
-        change(&mut engine, &mut luck);
-        engine.write_batch().unwrap();
-        let written = fs::read(data_file(&sled)).unwrap();
-        let copy = tempfile::tempdir().unwrap();
-        let copy = copy.path().join("sled");
-        copy_tree(&sled, &copy).unwrap();
-        fs::write(data_file(&copy), torn(&synced, &written, &mut luck)).unwrap();
-        reopen(&copy, acknowledged, round);
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let mut dir = new_dir();
+    let mut known = Known::default();
+    for cut in 0..cuts {
+        let after = new_dir();
+        known = live(dir.path(), after.path(), &known, cut, &mut rng);
+        dir = after;
     }
-    println!("{} batches, {} bytes", engine.state.batch, fs::metadata(data_file(&sled)).unwrap().len());
+    println!("{} batches after {cuts} cuts", reopen(dir.path(), &known, cuts).loaded.state.batch);
 }

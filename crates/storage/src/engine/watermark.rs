@@ -1,55 +1,55 @@
-//! How far this node has acknowledged, kept beside the database.
+//! The number of the last batch that this node has acknowledged, in a small file beside the log.
 //!
-//! The problem: sled takes a damaged tail for one that was torn by a crash and cuts it off. Then acknowledged entries
-//! and votes are gone, and what is left looks whole. The idea: a small file holds the number of the last acknowledged
-//! batch. A database that ends before it has lost something.
+//! The problem: a damaged last batch looks like a batch that a crash left incomplete, and incomplete batches
+//! are removed. Acknowledged entries and votes would be lost, and the rest of the log would look complete.
+//! The idea: the watermark names the last acknowledged batch. A log that ends before that batch has lost
+//! data.
 //!
-//! It is written after the batch is durable and before it is acknowledged, so it never runs ahead. It survives a
-//! killed process at once, and a power loss as of its last sync, which is at most [`Watermark::SYNC_AFTER`] old; for
-//! votes the caller syncs at once.
+//! The watermark is written after the batch is durable and before the batch is acknowledged, so it is never
+//! ahead of the log. It survives a killed process. A power loss may take it back to its last sync, which is
+//! at most [`Watermark::SYNC_AFTER`] old. After a vote the caller syncs it at once.
 
-use super::Fault;
 use crate::StorageError;
-use crate::files::Context;
-use crate::record::{frame, unframe};
-use std::fs::{File, OpenOptions};
+use crate::files::{Context, DurableFile};
+use crate::record::{Fault, frame, unframe};
 use std::io::ErrorKind;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Two slots are written in turn, each in a block of its own, so that a torn write spoils one of them only.
+/// The two slots are written in turn. Each lies in its own block, so that a torn write damages one slot only.
 const SLOT_BYTES: u64 = 512;
 const RECORD_BYTES: usize = 13;
 const NAME: &str = "watermark";
 
 #[derive(Debug)]
 pub(crate) struct Watermark {
-    file: File,
+    file: DurableFile,
     path: PathBuf,
     dirty: bool,
 }
 
 impl Watermark {
-    /// How old an unsynced watermark may get.
+    /// The highest age of an unsynced watermark.
     pub(crate) const SYNC_AFTER: Duration = Duration::from_secs(1);
 
-    /// Creates the file, with both slots at batch 0. The caller syncs it.
+    /// Creates the file with batch 0 in both slots. The caller syncs it.
     pub(crate) fn create(path: &Path) -> Result<(), StorageError> {
-        let file = File::create_new(path).context(path, "create the file")?;
+        let file = DurableFile::create(path)?;
         for slot in [0, SLOT_BYTES] {
             let record = frame(NAME.as_bytes(), &0_u64.to_le_bytes());
-            file.write_all_at(&record, slot).context(path, "write the file")?;
+            file.write_at(&record, slot)?;
         }
         Ok(())
     }
 
     /// Opens the file.
     pub(crate) fn open(path: &Path) -> Result<Self, StorageError> {
-        match OpenOptions::new().read(true).write(true).open(path) {
+        match DurableFile::open(path) {
             Ok(file) => Ok(Self { file, path: path.to_owned(), dirty: false }),
-            Err(e) if e.kind() == ErrorKind::NotFound => Err(Fault::new(NAME, "it is missing").at(path)),
-            Err(e) => Err(e).context(path, "open the file"),
+            Err(StorageError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                Err(Fault::new(NAME, "it is missing").at(path))
+            }
+            Err(error) => Err(error),
         }
     }
 
@@ -72,28 +72,28 @@ impl Watermark {
             read => read.context(&self.path, "read the file")?,
         }
         let number = unframe(NAME, NAME.as_bytes(), &record).and_then(|body| {
-            let bytes = body[..].try_into().map_err(|_| Fault::new(NAME, "it is no number"))?;
+            let bytes = body[..].try_into().map_err(|_| Fault::new(NAME, "it is not a number"))?;
             Ok(u64::from_le_bytes(bytes))
         });
         Ok(number)
     }
 
-    /// Says that `batch` is durable.
+    /// Records that `batch` is durable.
     pub(crate) fn raise(&mut self, batch: u64) -> Result<(), StorageError> {
         let record = frame(NAME.as_bytes(), &batch.to_le_bytes());
-        self.file.write_all_at(&record, batch % 2 * SLOT_BYTES).context(&self.path, "write the file")?;
+        self.file.write_at(&record, batch % 2 * SLOT_BYTES)?;
         self.dirty = true;
         Ok(())
     }
 
-    /// Whether a power loss could take it back.
+    /// Whether the last change is not synced yet.
     pub(crate) fn is_dirty(&self) -> bool {
         self.dirty
     }
 
-    /// Makes it survive a power loss.
+    /// Makes the watermark survive a power loss.
     pub(crate) fn sync(&mut self) -> Result<(), StorageError> {
-        self.file.sync_data().context(&self.path, "sync the file")?;
+        self.file.sync_data()?;
         self.dirty = false;
         Ok(())
     }

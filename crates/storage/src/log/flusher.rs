@@ -1,8 +1,8 @@
-//! The one writer of the log: a thread, or a task where a simulation owns time.
+//! The only writer of the log: a thread, or a task in a simulation.
 //!
-//! The problem: an fdatasync takes as long for one entry as for a hundred, and blocks. The idea: changes queue up
-//! while the disk works; what is queued when it comes back goes out as one batch, and is acknowledged together.
-//! Nothing waits for company: a lone entry is written at once.
+//! The problem: an fdatasync blocks, and takes as long for one entry as for a hundred. The idea: changes
+//! queue up while the disk works. When the disk is ready, all queued changes are written as one batch and
+//! acknowledged together. A single entry is written at once, without waiting for others.
 
 use super::Shared;
 use crate::disk::Disk;
@@ -16,13 +16,14 @@ use std::thread;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::oneshot;
 
-/// When a batch is closed though more is queued. A quarter of a sled segment: see [`crate::engine`].
+/// A batch of this size is written even when more changes are queued. A larger limit would delay the first
+/// change longer.
 const BATCH_BYTES: usize = 128 << 10;
 
-/// Entries that are purged with one batch, so that a long purge holds up no append for long.
+/// How many entries are purged with one batch, so that a long purge does not delay appends.
 const PURGE_STEP: usize = 512;
 
-/// A change of the log, in the order in which readers saw it.
+/// A change of the log. The queue keeps the order in which readers saw the changes.
 pub(crate) enum Change {
     Append {
         entries: Vec<Entry>,
@@ -37,16 +38,16 @@ pub(crate) enum Change {
         vote: Vote,
         done: Done,
     },
-    /// Written with the next batch, or after a while.
+    /// Written with the next batch, or after [`Watermark::SYNC_AFTER`].
     Committed(Option<LogId>),
-    /// Done step by step, with other batches where there are any.
+    /// Done in steps, together with other batches if there are any.
     Purge(LogId),
 }
 
-/// Who waits for a change to be durable.
+/// Answers the caller that waits until a change is durable.
 pub(crate) type Done = oneshot::Sender<io::Result<()>>;
 
-/// Why the log was closed, as often as it is asked for.
+/// Why the log was closed. Copied into each later answer.
 #[derive(Clone, Debug)]
 struct Refusal {
     kind: io::ErrorKind,
@@ -69,7 +70,7 @@ impl Refusal {
     }
 }
 
-/// The way to the writer.
+/// Sends changes to the writer.
 #[derive(Debug)]
 pub(super) enum Queue {
     Thread(Sender<Change>),
@@ -77,7 +78,7 @@ pub(super) enum Queue {
 }
 
 impl Queue {
-    /// Whether there is still a writer.
+    /// False when the writer has ended.
     pub(super) fn send(&self, change: Change) -> bool {
         match self {
             Queue::Thread(queue) => queue.send(change).is_ok(),
@@ -86,13 +87,13 @@ impl Queue {
     }
 }
 
-/// Starts the thread. It ends when the queue's senders are gone, after it has written all they sent.
+/// Starts the thread. It ends when the senders of the queue are dropped and all their changes are written.
 pub(super) fn start(disk: Box<dyn Disk>, queue: Receiver<Change>, shared: Arc<Shared>) -> io::Result<()> {
     let flusher = Flusher::new(disk, shared);
     thread::Builder::new().name("log".to_owned()).spawn(move || flusher.run(&queue)).map(drop)
 }
 
-/// The same as a task.
+/// Starts the writer as a task.
 pub(super) fn spawn(disk: Box<dyn Disk>, shared: Arc<Shared>) -> UnboundedSender<Change> {
     let (queue, changes) = mpsc::unbounded_channel();
     primacy_runtime::spawn(Flusher::new(disk, shared).run_as_task(changes)).detach();
@@ -102,13 +103,13 @@ pub(super) fn spawn(disk: Box<dyn Disk>, shared: Arc<Shared>) -> UnboundedSender
 struct Flusher {
     disk: Box<dyn Disk>,
     shared: Arc<Shared>,
-    /// Those who wait for the batch.
+    /// The callers that wait for the batch.
     waiting: Vec<Waiter>,
-    /// The last entry of the batch, and the truncations before it.
+    /// The index of the last entry in the batch, and the number of truncations before it.
     flushed: Option<(u64, u64)>,
-    /// What is still to be purged.
+    /// The last entry of the purge that is under way.
     purging: Option<LogId>,
-    /// Something changed that can wait for the next batch.
+    /// Whether there is a change that can wait for the next batch.
     stale: bool,
 }
 
@@ -121,21 +122,21 @@ impl Waiter {
     fn tell(self, outcome: io::Result<()>) {
         match self {
             Waiter::Append(done) => done.io_completed(outcome),
-            // A caller that was cancelled waits no more.
+            // Fails when the caller was cancelled.
             Waiter::Other(done) => drop(done.send(outcome)),
         }
     }
 }
 
-/// What the queue had.
+/// The result of a look into the queue.
 enum Next {
     Change(Change),
-    /// Nothing; finish what can wait.
+    /// No change. Do the work that could wait.
     Idle,
     End,
 }
 
-/// What is to be done after a step.
+/// What to do after a step.
 enum Then {
     Commit,
     Wait,
@@ -164,7 +165,7 @@ impl Flusher {
     }
 
     fn close(&mut self, closed: &StorageError) -> Refusal {
-        tracing::error!(error = %closed, "the log cannot be written any more: this node must be restarted");
+        tracing::error!(error = %closed, "the log cannot be written any more; restart this node");
         let refusal = Refusal { kind: kind(closed), reason: closed.to_string() };
         for waiter in self.waiting.drain(..) {
             waiter.tell(Err(refusal.error()));
@@ -198,7 +199,7 @@ impl Flusher {
         }
     }
 
-    /// Takes what came, and what else is queued as far as it fits.
+    /// Takes a change and as many queued changes as fit into the batch.
     fn step(&mut self, next: Next, mut queued: impl FnMut() -> Option<Change>) -> Result<Then, StorageError> {
         match next {
             Next::Change(change) => {
@@ -219,7 +220,7 @@ impl Flusher {
         Ok(if full { Then::Commit } else { Then::Wait })
     }
 
-    /// Waits for the next change, but not longer than anything else can wait.
+    /// Waits for the next change. Returns earlier when other work is due.
     fn next(&self, queue: &Receiver<Change>) -> Next {
         let or_idle = |received: Result<Change, TryRecvError>| match received {
             Ok(change) => Next::Change(change),
@@ -285,7 +286,7 @@ impl Flusher {
             }
             Change::Purge(upto) => {
                 self.stale = true;
-                // Where it reaches beyond the end it is done at once: what is appended next must find it so.
+                // A purge past the end of the log is complete now: the next append must find the log empty.
                 self.purging = if self.disk.purge(upto, PURGE_STEP) { None } else { Some(upto) };
             }
         }
@@ -301,20 +302,21 @@ impl Flusher {
         }
     }
 
-    /// Makes the batch durable, and then says so.
+    /// Makes the batch durable, then answers its callers.
     fn commit(&mut self) -> Result<(), StorageError> {
         self.disk.commit()?;
         self.stale = false;
-        if let Some((index, truncations)) = self.flushed.take() {
-            self.shared.memory().flushed(index, truncations);
-        }
         for waiter in self.waiting.drain(..) {
             waiter.tell(Ok(()));
+        }
+        self.disk.settle()?;
+        if let Some((index, truncations)) = self.flushed.take() {
+            self.shared.memory().flushed(index, truncations);
         }
         Ok(())
     }
 
-    /// Finishes what was begun: a log that was closed in order opens as it was.
+    /// Finishes all pending work, so that a log that is closed cleanly opens in the same state.
     fn end(&mut self) -> Result<(), StorageError> {
         while self.purging.is_some() {
             if self.disk.batch_bytes() >= BATCH_BYTES {

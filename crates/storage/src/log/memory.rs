@@ -1,8 +1,9 @@
-//! The log as readers see it: ahead of the disk, and never behind it.
+//! The log as readers see it. It may be ahead of the disk, but never behind it.
 //!
-//! Every change is made here first and queued for the disk under the same lock, so that the queue has the order in
-//! which readers saw the changes. The latest entries are kept; older ones are read from the disk, where nothing
-//! but a purge can touch them: a truncation that reaches below the kept ones removes what readers may no longer see.
+//! Every change is made here first and queued for the disk under the same lock, so the queue has the order in
+//! which readers saw the changes. The latest entries stay in memory. Older entries are read from the disk,
+//! where only a purge can change them: a truncation below the entries in memory only removes entries that
+//! readers no longer ask for.
 
 use crate::disk::Found;
 use crate::{Entry, LogId, NodeInfo, Payload, Proposal, Vote};
@@ -10,10 +11,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-/// What is kept: enough for followers that lag a little.
+/// How many entries stay in memory: enough for followers that lag a little.
 pub(crate) const KEPT_ENTRIES: usize = 4096;
 
-/// And how much at most, in encoded bytes, where entries are long.
+/// The size limit of the entries in memory, in encoded bytes.
 const KEPT_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
@@ -22,18 +23,19 @@ pub(crate) struct Memory {
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
-    /// The first index of the log; equal to the one after the last when the log is empty.
+    /// The index of the first entry. Equals the index after the last one when the log is empty.
     first: u64,
     /// The last entries, without a gap.
     kept: VecDeque<Entry>,
     kept_bytes: usize,
     /// All entries below this index are on the disk.
     flushed_below: u64,
-    /// Counts truncations: what was read from the disk before one may not be joined with what is kept after it.
+    /// Counts truncations. Entries that were read from the disk before a truncation must not be joined with
+    /// entries that were in memory after it.
     truncations: u64,
 }
 
-/// A range as it was at one moment: the part to fetch from the disk, and the part that was kept.
+/// A range of entries at one moment: a part that must be read from the disk, and a part from memory.
 pub(crate) struct View {
     pub(crate) on_disk: Range<u64>,
     pub(crate) kept: Vec<Entry>,
@@ -67,7 +69,7 @@ impl Memory {
         (self.first..self.end()).contains(&index)
     }
 
-    /// The index after the last.
+    /// The index after the last entry.
     fn end(&self) -> u64 {
         self.last.map_or(0, |last| last.index + 1)
     }
@@ -76,12 +78,12 @@ impl Memory {
         self.kept.front().map_or_else(|| self.end(), |entry| entry.log_id.index)
     }
 
-    /// Adds an entry behind the last.
+    /// Adds an entry after the last one.
     pub(crate) fn push(&mut self, entry: Entry) -> io::Result<()> {
         let index = entry.log_id.index;
         let empty = self.first == self.end();
         if empty && self.purged.is_none() {
-            // The first entry of all may have any index; from there on the log has no gap.
+            // The first entry of a log may have any index. After it the log has no gap.
             self.first = index;
             self.flushed_below = index;
         } else if index != self.end() {
@@ -94,7 +96,7 @@ impl Memory {
         Ok(())
     }
 
-    /// Removes all entries after `last`; says whether there was anything to do.
+    /// Removes all entries after `last`. Returns whether there were any.
     pub(crate) fn truncate_after(&mut self, last: Option<LogId>) -> bool {
         let end = last.map_or(self.first, |last| last.index + 1).max(self.first);
         if end >= self.end() {
@@ -114,7 +116,7 @@ impl Memory {
         true
     }
 
-    /// Removes all entries up to `upto`; says whether there was anything to do.
+    /// Removes all entries up to `upto`. Returns whether there were any.
     pub(crate) fn purge(&mut self, upto: LogId) -> bool {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return false;
@@ -131,7 +133,7 @@ impl Memory {
         true
     }
 
-    /// The disk has all entries up to `index`, as they were after so many truncations.
+    /// Records that the disk holds all entries up to `index`, as they were after `truncations` truncations.
     pub(crate) fn flushed(&mut self, index: u64, truncations: u64) {
         if truncations != self.truncations {
             return;
@@ -140,7 +142,7 @@ impl Memory {
         self.forget();
     }
 
-    /// Drops the oldest entries of those that are on the disk.
+    /// Drops the oldest entries that are on the disk, down to the limits.
     fn forget(&mut self) {
         while (self.kept.len() > KEPT_ENTRIES || self.kept_bytes > KEPT_BYTES)
             && self.kept_from() < self.flushed_below
@@ -164,7 +166,7 @@ impl Memory {
     }
 }
 
-/// About what an entry takes.
+/// The approximate size of an entry in memory.
 fn weight(entry: &Entry) -> usize {
     let own = size_of::<Entry>();
     match &entry.payload {

@@ -1,4 +1,4 @@
-//! openraft's log storage: memory in front, one writer behind.
+//! openraft's log storage: a cache in memory and one writer for the disk.
 
 mod flusher;
 mod memory;
@@ -8,23 +8,24 @@ pub(crate) use memory::KEPT_ENTRIES;
 pub use reader::LogReader;
 
 use crate::disk::{Disk, DiskReader, Found};
-use crate::engine::{Engine, Loaded, Source};
+use crate::engine::{Engine, Loaded};
 use crate::files::{Context, Lock};
 use crate::{Entry, LogId, StorageError, TypeConfig, Vote};
 use flusher::{Change, Done, Queue};
 use memory::Memory;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt::{self, Debug};
 use std::io;
 use std::ops::RangeBounds;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// The durable log of one node. Dropping it writes what is queued and gives the directory free, once its readers are
-/// gone too.
+/// The durable log of one node. When it is dropped, the queued changes are still written. The directory is
+/// released once the readers are dropped too.
 #[derive(Debug)]
 pub struct LogStore {
     queue: Queue,
@@ -35,15 +36,15 @@ pub struct LogStore {
 struct Shared {
     memory: Mutex<Memory>,
     source: Box<dyn DiskReader>,
-    /// What errors name.
+    /// The path that errors name.
     path: PathBuf,
-    /// Held as long as anyone reads or writes.
-    _lock: Option<Lock>,
+    /// Held as long as there is a reader or a writer.
+    _lock: Option<Arc<Lock>>,
 }
 
 impl Shared {
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memory.lock()
     }
 }
 
@@ -54,12 +55,12 @@ impl Debug for Shared {
 }
 
 impl LogStore {
-    /// Goes on with the log that was loaded, in `engine`'s file `path`, and holds `lock` as long as needed.
+    /// Continues the loaded log. Errors name `path`. Holds `lock` until the last reader and the writer end.
     pub(crate) fn start(
         engine: Engine,
         loaded: Loaded,
         path: PathBuf,
-        lock: Lock,
+        lock: Arc<Lock>,
     ) -> Result<Self, StorageError> {
         let Loaded { state, first, tail, .. } = loaded;
         let found = Found {
@@ -70,7 +71,7 @@ impl LogStore {
             first,
             tail,
         };
-        let source = Box::new(Source { tree: engine.tree(), path: path.clone() });
+        let source = Box::new(engine.source());
         let shared =
             Arc::new(Shared { memory: Mutex::new(Memory::new(found)), source, path, _lock: Some(lock) });
         let (queue, changes) = mpsc::channel();
@@ -79,7 +80,7 @@ impl LogStore {
         Ok(Self { queue: Queue::Thread(queue), reader: LogReader { shared } })
     }
 
-    /// Goes on with the log that was found on `disk`. Written by a task instead of a thread.
+    /// Continues the log that was found on `disk`. The writer is a task instead of a thread.
     pub(crate) fn start_on(disk: Box<dyn Disk>, source: Box<dyn DiskReader>, found: Found) -> Self {
         let memory = Mutex::new(Memory::new(found));
         let path = PathBuf::from("simulated");
@@ -88,7 +89,8 @@ impl LogStore {
         Self { queue: Queue::Task(queue), reader: LogReader { shared } }
     }
 
-    /// Changes what readers see and queues the change for the disk, both under one lock: the queue has their order.
+    /// Changes what readers see and queues the change for the disk, both under one lock, so that both have
+    /// the same order.
     fn change(&self, change: impl FnOnce(&mut Memory) -> io::Result<Option<Change>>) -> io::Result<()> {
         let mut memory = self.reader.shared.memory();
         let Some(change) = change(&mut memory)? else {
@@ -97,7 +99,7 @@ impl LogStore {
         if self.queue.send(change) { Ok(()) } else { Err(gone()) }
     }
 
-    /// The same, and waits until it is durable. No change needs no wait.
+    /// Like `change`, but waits until the change is durable. Returns at once when there is no change.
     async fn change_durably(
         &self,
         change: impl FnOnce(&mut Memory, Done) -> Option<Change>,
@@ -151,7 +153,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         .await
     }
 
-    /// Durable with the next entry, or within a second or two: after a crash openraft finds out again.
+    /// Durable with the next batch, or after a second or two. After a crash openraft finds out again what is
+    /// committed.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.change(|memory| {
             memory.committed = committed;
@@ -185,7 +188,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         .await
     }
 
-    /// Not waited for: a purge that a crash takes back is only done again.
+    /// Does not wait: if a crash undoes the purge, openraft purges again.
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         self.change(|memory| Ok(memory.purge(log_id).then_some(Change::Purge(log_id))))
     }

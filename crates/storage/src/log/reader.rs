@@ -1,4 +1,4 @@
-//! Reading the log beside the writer.
+//! Reads the log while the writer writes.
 
 use super::Shared;
 use crate::{Entry, StorageError, TypeConfig, Vote};
@@ -42,7 +42,7 @@ fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
 }
 
 impl Shared {
-    /// The entries of `range` that the log holds, as of one moment.
+    /// The entries of `range` that the log holds, all as of one moment.
     pub(super) async fn read(self: &Arc<Self>, range: Range<u64>) -> io::Result<Vec<Entry>> {
         loop {
             let view = self.memory().view(range.clone());
@@ -54,7 +54,7 @@ impl Shared {
             let fetch = move || shared.source.fetch(on_disk);
             let fetched = primacy_runtime::blocking(fetch).await.map_err(io::Error::other)??;
             let memory = self.memory();
-            // Another leader's entries may have taken their place meanwhile.
+            // Entries of another leader may have replaced these in the meantime.
             if memory.truncations() != view.truncations {
                 continue;
             }
@@ -69,7 +69,7 @@ impl Shared {
                 let reason = "it is missing".to_owned();
                 return Err(StorageError::Corrupt { path, key, reason }.into());
             }
-            // Purged meanwhile.
+            // The entry was purged in the meantime.
         }
     }
 }

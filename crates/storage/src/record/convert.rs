@@ -1,6 +1,7 @@
-//! Between openraft's types and the stored messages. What does not decode is a fault, never a default.
+//! Converts between openraft's types and the stored messages. A value that does not decode is a fault, never
+//! a default.
 
-use super::{Fault, Key, SCHEMA_VERSION};
+use super::{Fault, Key};
 use crate::proposal::{EncodedCommand, Proposal};
 use crate::{Entry, LogId, Membership, NodeInfo, Payload, SnapshotMeta, StoredMembership, Vote, log_id};
 use bytes::Bytes;
@@ -9,15 +10,15 @@ use primacy_wire::v1;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where the log begins and ends, and what was promised beside it.
+/// The first and the last entry of the log, the vote, and the last committed entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct State {
-    /// Counts the batches.
+    /// The number of the last batch.
     pub(crate) batch: u64,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
-    /// What the first entry after `purged` names as its predecessor.
+    /// The link that the first entry after `purged` names.
     pub(crate) purged_link: u32,
     /// The last entry, or `purged` when there is none.
     pub(crate) last: Option<LogId>,
@@ -28,15 +29,15 @@ fn log_id_to(id: &LogId) -> v1::StoredLogId {
     v1::StoredLogId { term: id.leader_id.term, index: id.index }
 }
 
-/// Whoever reads a log counts on from its ends, so none may be the last number there is.
+/// Readers add 1 to an index, so the highest possible number is refused.
 fn log_id_from(name: impl Into<String>, id: Option<v1::StoredLogId>) -> Result<Option<LogId>, Fault> {
     match id {
-        Some(id) if id.index == u64::MAX => Err(Fault::new(name, "no log reaches as far as it says")),
+        Some(id) if id.index == u64::MAX => Err(Fault::new(name, "its index is out of range")),
         id => Ok(id.map(|id| log_id(id.term, id.index))),
     }
 }
 
-pub(crate) fn encode_state(state: &State) -> Vec<u8> {
+fn state_to(state: &State) -> v1::StoredState {
     let vote = state.vote.as_ref().map(|vote| v1::StoredVote {
         term: vote.leader_id.term,
         node: vote.leader_id.voted_for,
@@ -51,11 +52,14 @@ pub(crate) fn encode_state(state: &State) -> Vec<u8> {
         last: state.last.as_ref().map(log_id_to),
         last_link: state.last_link,
     }
-    .encode_to_vec()
 }
 
+/// Decodes the state as schema version 1 stores it.
 pub(crate) fn decode_state(body: Bytes) -> Result<State, Fault> {
-    let stored = v1::StoredState::decode(body).map_err(|e| Fault::new(Key::State, e.to_string()))?;
+    state_from(v1::StoredState::decode(body).map_err(|e| Fault::new(Key::State, e.to_string()))?)
+}
+
+fn state_from(stored: v1::StoredState) -> Result<State, Fault> {
     let vote = stored.vote.map(|vote| {
         let with = if vote.committed { Vote::new_committed } else { Vote::new };
         with(vote.term, vote.node)
@@ -71,8 +75,33 @@ pub(crate) fn decode_state(body: Bytes) -> Result<State, Fault> {
     })
 }
 
-/// The bytes of an entry and their checksum, by which the next one names it.
-pub(crate) fn encode_entry(entry: &Entry, previous_link: u32) -> (Vec<u8>, u32) {
+/// What one commit writes.
+#[derive(Clone, Debug)]
+pub(crate) struct Batch {
+    /// The state of the log after the batch.
+    pub(crate) state: State,
+    /// The index of the first of `entries`. They replace all entries from there on.
+    pub(crate) first: u64,
+    pub(crate) entries: Vec<Bytes>,
+}
+
+pub(crate) fn encode_batch(batch: Batch) -> Vec<u8> {
+    let Batch { state, first, entries } = batch;
+    v1::StoredBatch { state: Some(state_to(&state)), first, entries }.encode_to_vec()
+}
+
+pub(crate) fn decode_batch(body: Bytes) -> Result<Batch, Fault> {
+    let v1::StoredBatch { state, first, entries } =
+        v1::StoredBatch::decode(body).map_err(|e| Fault::new("batch", e.to_string()))?;
+    let state = state.ok_or_else(|| Fault::new("batch", "it has no state"))?;
+    if first.checked_add(entries.len() as u64 + 1).is_none() {
+        return Err(Fault::new("batch", "its index is out of range"));
+    }
+    Ok(Batch { state: state_from(state)?, first, entries })
+}
+
+/// Returns the bytes of an entry and their checksum, by which the next entry names this one.
+pub(crate) fn encode_entry(entry: &Entry, previous_link: u32) -> (Bytes, u32) {
     use v1::stored_entry::Payload as Stored;
     let payload = match &entry.payload {
         Payload::Blank => Stored::Blank(v1::StoredBlank {}),
@@ -91,17 +120,17 @@ pub(crate) fn encode_entry(entry: &Entry, previous_link: u32) -> (Vec<u8>, u32) 
     };
     let bytes = stored.encode_to_vec();
     let checksum = crc32fast::hash(&bytes);
-    (bytes, checksum)
+    (bytes.into(), checksum)
 }
 
-/// An entry, the checksum by which it names its predecessor, and its own.
+/// A decoded entry, the checksum that it names for the entry before it, and its own checksum.
 pub(crate) struct Linked {
     pub(crate) entry: Entry,
     pub(crate) previous_link: u32,
     pub(crate) checksum: u32,
 }
 
-/// The entry that was kept under `index`.
+/// Decodes the entry that was stored under `index`.
 pub(crate) fn decode_entry(index: u64, body: Bytes) -> Result<Linked, Fault> {
     use v1::stored_entry::Payload as Stored;
     let name = Key::Entry(index);
@@ -119,7 +148,7 @@ pub(crate) fn decode_entry(index: u64, body: Bytes) -> Result<Linked, Fault> {
         Some(Stored::Membership(stored)) => Payload::Membership(membership_from(name, stored)?),
     };
     if stored.index != index {
-        return Err(Fault::new(name, format!("it says that it is entry {}", stored.index)));
+        return Err(Fault::new(name, format!("it holds entry {}", stored.index)));
     }
     let log_id = log_id(stored.term, index);
     Ok(Linked { entry: Entry { log_id, payload }, previous_link: stored.previous_link, checksum })
@@ -152,7 +181,7 @@ fn membership_from(name: impl Into<String>, stored: v1::StoredMembership) -> Res
     Membership::new(configs, nodes).map_err(|e| Fault::new(name, e.to_string()))
 }
 
-/// The head of a snapshot file.
+/// Encodes the head of a snapshot file.
 pub(crate) fn encode_snapshot(meta: &SnapshotMeta, data: &[u8]) -> Vec<u8> {
     v1::StoredSnapshot {
         last: meta.last_log_id.as_ref().map(log_id_to),
@@ -179,10 +208,9 @@ pub(crate) fn decode_snapshot(name: &str, body: Bytes) -> Result<SnapshotHead, F
     Ok(SnapshotHead { meta, length: stored.length, crc32: stored.crc32 })
 }
 
-/// Whose store it is.
-pub(crate) fn encode_identity(cluster: &str, node: NodeId, store_id: u64) -> Vec<u8> {
-    let cluster = cluster.to_owned();
-    v1::StoredIdentity { schema: SCHEMA_VERSION, cluster, node: node.0, store_id }.encode_to_vec()
+/// Encodes the identity file.
+pub(crate) fn encode_identity(identity: &v1::StoredIdentity) -> Vec<u8> {
+    identity.encode_to_vec()
 }
 
 pub(crate) fn decode_identity(name: &str, body: Bytes) -> Result<v1::StoredIdentity, Fault> {

@@ -1,8 +1,8 @@
-//! The keys of the one tree: entries in the order of their index, and then what is said about them.
+//! The keys in the sled tree: entries in the order of their index, then the schema version and the state.
 
 use std::fmt;
 
-/// Where a record is kept.
+/// The key of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     /// An entry, or the first part of a long one.
@@ -11,7 +11,7 @@ pub(crate) enum Key {
     Part(u64, u16),
     /// The schema version.
     Schema,
-    /// Where the log begins and ends.
+    /// The first and last entry of the log.
     State,
 }
 
@@ -20,7 +20,7 @@ const SCHEMA: &[u8] = b"schema_version";
 const STATE: &[u8] = b"state";
 
 impl Key {
-    /// The bytes, which sort as the index does: an entry, its parts, the next entry.
+    /// The bytes of the key. They sort in this order: an entry, its further parts, the next entry.
     pub(crate) fn bytes(self) -> Vec<u8> {
         match self {
             Key::Entry(index) => [&[ENTRY], &index.to_be_bytes()[..]].concat(),
@@ -30,7 +30,7 @@ impl Key {
         }
     }
 
-    /// The key of these bytes, if they are one.
+    /// Parses a key; none when the bytes are not a key.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         match bytes {
             SCHEMA => Some(Key::Schema),
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_sort_as_the_log_does() {
+    fn keys_sort_in_the_order_of_the_log() {
         let keys = [
             Key::Entry(0),
             Key::Entry(255),

@@ -1,31 +1,33 @@
-//! How a record lies on the disk: a format byte, a CRC-32 over format, key and bytes, then the bytes.
+//! The format of a record on disk: a format byte, a CRC-32 over format, key and content, then the content.
 //!
-//! The key is part of the sum, so that a good value in the wrong place is a bad one.
+//! The checksum covers the key, so that a valid record in the wrong place is refused.
 
 mod convert;
 mod key;
 
 pub(crate) use convert::{
-    Linked, SnapshotHead, State, decode_entry, decode_identity, decode_snapshot, decode_state, encode_entry,
-    encode_identity, encode_snapshot, encode_state,
+    Batch, Linked, SnapshotHead, State, decode_batch, decode_entry, decode_identity, decode_snapshot,
+    decode_state, encode_batch, encode_entry, encode_identity, encode_snapshot,
 };
 pub(crate) use key::Key;
 
+use crate::StorageError;
 use bytes::Bytes;
+use std::path::Path;
 
-/// The layout of all that the store keeps. A change that this code could not read again raises it.
-pub(crate) const SCHEMA_VERSION: u32 = 1;
+/// The version of the layout on disk. Raise it with each change that older code cannot read.
+pub(crate) const SCHEMA_VERSION: u32 = 2;
 
-/// The only format of a framed record so far.
+/// The only format of a framed record.
 const FORMAT: u8 = 1;
 
-/// Bytes that the frame adds.
+/// The size of the frame.
 const HEAD: usize = 5;
 
-/// A record that is not what was written.
+/// A record that differs from what was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
-    /// Which record.
+    /// The name of the record.
     pub(crate) key: String,
     /// What is wrong with it.
     pub(crate) reason: String,
@@ -37,6 +39,13 @@ impl Fault {
     }
 }
 
+impl Fault {
+    /// The fault of a record in the file `path`.
+    pub(crate) fn at(self, path: &Path) -> StorageError {
+        StorageError::Corrupt { path: path.to_owned(), key: self.key, reason: self.reason }
+    }
+}
+
 fn checksum(key: &[u8], body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&[FORMAT]);
@@ -45,7 +54,7 @@ fn checksum(key: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Puts `body` in its frame.
+/// Adds the frame to `body`.
 pub(crate) fn frame(key: &[u8], body: &[u8]) -> Vec<u8> {
     let mut value = Vec::with_capacity(HEAD + body.len());
     value.push(FORMAT);
@@ -54,7 +63,7 @@ pub(crate) fn frame(key: &[u8], body: &[u8]) -> Vec<u8> {
     value
 }
 
-/// Takes the bytes out of their frame; `name` says in a fault which record it was.
+/// Checks the frame and returns the content. A fault names the record `name`.
 pub(crate) fn unframe(name: impl Into<String>, key: &[u8], value: &[u8]) -> Result<Bytes, Fault> {
     let Some((&[format, a, b, c, d], body)) = value.split_first_chunk::<HEAD>() else {
         return Err(Fault::new(name, format!("{} bytes are too few for a record", value.len())));
@@ -69,13 +78,14 @@ pub(crate) fn unframe(name: impl Into<String>, key: &[u8], value: &[u8]) -> Resu
     Ok(Bytes::copy_from_slice(body))
 }
 
-/// For tests with hostile input, here and in `tests/fuzz`: whatever the bytes are, each kind of record is read or refused.
+/// Decodes arbitrary bytes as each kind of record, for tests with hostile input here and in `tests/fuzz`.
 #[doc(hidden)]
 pub fn read_as_every_record(body: &[u8]) {
     let bytes = Bytes::copy_from_slice(body);
     let _ = Key::parse(body);
     let _ = decode_state(bytes.clone());
     let _ = decode_entry(7, bytes.clone());
+    let _ = decode_batch(bytes.clone());
     let _ = decode_snapshot("snapshot", bytes.clone());
     let _ = decode_identity("identity", bytes);
 }
@@ -89,12 +99,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_gives_its_bytes_back() {
+    fn a_framed_record_survives_a_round_trip() {
         assert_eq!(unframe("r", b"key", &frame(b"key", b"body")).unwrap(), "body");
     }
 
     #[test]
-    fn each_flipped_bit_is_noticed() {
+    fn each_flipped_bit_is_detected() {
         let good = frame(b"key", b"body");
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
@@ -104,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_belongs_to_its_key() {
+    fn a_record_under_another_key_is_refused() {
         assert!(unframe("r", b"other", &frame(b"key", b"body")).unwrap_err().reason.contains("CRC mismatch"));
     }
 }

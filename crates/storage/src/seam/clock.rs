@@ -1,4 +1,4 @@
-//! A point in time as openraft counts it: a [`Moment`] with arithmetic, in microseconds.
+//! openraft's clock: a [`Moment`] with arithmetic, in microseconds.
 
 use openraft::rt::Instant;
 use primacy_core::Moment;
@@ -10,7 +10,7 @@ use std::time::Duration;
 pub struct SeamInstant(u64);
 
 impl SeamInstant {
-    /// The same point for the seam.
+    /// The same point in time for `primacy_runtime`.
     pub fn moment(self) -> Moment {
         Moment(self.0)
     }
@@ -22,7 +22,7 @@ impl From<Moment> for SeamInstant {
     }
 }
 
-/// Rounded up, so that what waits for a duration never waits less.
+/// Rounds up, so that no wait is shorter than requested.
 fn us(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX)
 }

@@ -1,15 +1,16 @@
-//! openraft on the runtime seam: its tasks, timers, clock, luck and watches are those of `primacy_runtime`.
+//! Runs openraft on `primacy_runtime`: its tasks, timers, clock, random numbers and watches.
 //!
-//! The problem: elections must run in a simulation that owns time and interleaving as they run in production. The
-//! idea: [`SeamRuntime`] passes each request of openraft on to the free functions of `primacy_runtime`, which know
-//! what is installed. Channels and mutexes wake in the order of their waiters already, so tokio's serve in both.
+//! The problem: elections must run the same way in production and in a simulation that controls time and the
+//! order of tasks. The idea: [`SeamRuntime`] passes each request of openraft to the free functions of
+//! `primacy_runtime`, which use the installed backend. tokio's channels and mutexes wake waiters in a fixed
+//! order, so they serve both.
 
 mod clock;
-mod luck;
+mod rng;
 mod watch;
 
 pub use clock::SeamInstant;
-pub use luck::SeamRng;
+pub use rng::SeamRng;
 pub use watch::{SeamWatch, SeamWatchReceiver, SeamWatchSender};
 
 use openraft::rt::AsyncRuntime;
@@ -35,7 +36,8 @@ impl AsyncRuntime for SeamRuntime {
     type Oneshot = TokioOneshot;
     type Mutex<T: Send + 'static> = TokioMutex<T>;
 
-    /// openraft ends its tasks by message and drops handles of tasks that must live on, so a drop aborts nothing.
+    /// Dropping the handle does not abort the task: openraft ends its tasks by message, and drops handles of
+    /// running tasks.
     fn spawn<T>(future: T) -> Task<T::Output>
     where
         T: Future + Send + 'static,
@@ -68,7 +70,7 @@ impl AsyncRuntime for SeamRuntime {
         SeamRng
     }
 
-    /// For openraft's own test suites, which bring no executor.
+    /// Used only by openraft's own test suites, which have no executor.
     fn new(threads: usize) -> Self {
         Self(TokioRuntime::new(threads))
     }

@@ -1,9 +1,9 @@
-//! openraft's watch over the seam's, which wakes in a fixed order.
+//! openraft's watch, built on that of `primacy_runtime`, which wakes its waiters in a fixed order.
 
 use openraft::rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use primacy_runtime::watch;
 
-/// The kind of watch.
+/// The type that names this kind of watch to openraft.
 #[derive(Debug)]
 pub struct SeamWatch;
 

@@ -1,4 +1,4 @@
-//! What the tests of the store share: entries that can be told apart, and calls that wait until they are durable.
+//! Shared by the tests of the store: distinguishable entries, and calls that wait until a change is durable.
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use openraft::RaftLogReader;
@@ -20,7 +20,7 @@ pub fn reopen(dir: &Path) -> Result<Opened, StorageError> {
     open(dir, CLUSTER, NODE)
 }
 
-/// A command that takes at least `bytes` bytes.
+/// A command with a size of at least `bytes` bytes.
 pub fn command(bytes: usize) -> Payload {
     Payload::Normal(Proposal::from(Command::Pause {
         group: GroupName::new("features").unwrap(),
@@ -30,7 +30,7 @@ pub fn command(bytes: usize) -> Payload {
     }))
 }
 
-/// An entry that says that it is this one.
+/// An entry that a test can recognise by its mark.
 pub fn marked(id: LogId, mark: u64) -> Entry {
     Entry {
         log_id: id,
@@ -44,7 +44,7 @@ pub fn membership(ids: &[u64]) -> Membership {
     Membership::from(ids.iter().map(node).collect::<BTreeMap<_, _>>())
 }
 
-/// One of each kind of entry in turn, short and long.
+/// Entries of each kind in turn, short and long.
 pub fn assorted(id: LogId) -> Entry {
     let payload = match id.index % 5 {
         0 => Payload::Blank,
@@ -73,7 +73,7 @@ pub fn snapshot_meta(last: LogId) -> SnapshotMeta {
     }
 }
 
-/// A directory's files and the length and checksum of each, but for the lock.
+/// The files below a directory with the length and checksum of each, without the lock file.
 pub fn content(dir: &Path) -> BTreeMap<PathBuf, (usize, u32)> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(dir).unwrap() {

@@ -22,7 +22,7 @@ use crate::wan::{Host, Wan};
 use crate::{ports, workdir::Workdir};
 use node_toml::{NodeText, Peer};
 
-/// The founding nodes must agree on a leader before they are ready.
+/// The founding nodes must elect a leader before they are ready.
 const START_DEADLINE: Duration = Duration::from_secs(30);
 
 /// How a cluster is set up.
@@ -38,21 +38,24 @@ pub struct ClusterOptions {
     pub profile: String,
     /// Timings that differ from the profile: `("heartbeat", "100ms")`.
     pub timings: Vec<(String, String)>,
-    /// Whether the leader leaves the site of a primary by itself. Tests that look for the leader want it to stay.
+    /// Whether the leader moves away from the site of a primary by itself. Tests that ask for the leader want
+    /// it to stay.
     pub leader_moves: bool,
-    /// As whom the nodes connect to Redis.
+    /// The user as which the nodes connect to Redis.
     pub redis: Option<Credentials>,
-    /// Lines at the end of each node's file: tables of their own.
+    /// Lines at the end of each node's configuration file. They must begin with a table.
     pub node_toml: String,
-    /// Groups with a gate at each node.
+    /// The groups that have a gate at each node.
     pub gates: Vec<String>,
-    /// Variables for all nodes.
+    /// Environment variables for all nodes.
     pub env: Vec<(String, String)>,
-    /// Variables for one node, by its id, on top of those for all.
+    /// Environment variables for single nodes, by id, in addition to those for all.
     pub node_env: Vec<(u64, Vec<(String, String)>)>,
-    /// (id, directory) of nodes whose data is elsewhere than in their own directory: on a disk of its own, for instance.
+    /// (id, directory) of nodes whose data is not in their own directory, for instance because it is on a
+    /// disk of its own.
     pub data_dirs: Vec<(u64, PathBuf)>,
-    /// Where the sites are, each with a host of its name; all on 127.0.0.1 when `None`.
+    /// The network with one host for each site, which has the site's name. All nodes run on 127.0.0.1 when
+    /// `None`.
     pub wan: Option<Wan>,
 }
 
@@ -76,7 +79,7 @@ impl ClusterOptions {
         }
     }
 
-    /// The network of a site, when there is a WAN.
+    /// The host of a site, if there is a WAN.
     pub(crate) fn host(&self, site: &str) -> Result<Option<Host>> {
         self.wan.as_ref().map(|wan| wan.host(site).cloned()).transpose()
     }
@@ -93,7 +96,7 @@ pub struct Cluster {
     options: ClusterOptions,
     founding: Vec<Peer>,
     nodes: Vec<Node>,
-    // Last, so that the processes are gone before their data is.
+    // Last, so that the processes end before their data is removed.
     workdir: Workdir,
 }
 
@@ -111,7 +114,7 @@ impl Cluster {
     /// Starts all nodes and waits until each is ready.
     ///
     /// # Errors
-    /// When a node ends or is not ready within 30 s: the message carries the end of its log.
+    /// When a node ends or is not ready within 30 s; the message has the end of its log.
     pub async fn start(options: ClusterOptions) -> Result<Self> {
         let workdir = Workdir::create()?;
         let mut founding = Vec::new();
@@ -126,15 +129,15 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a further node under a new id and returns before it is ready, which it is only once `cluster add`
-    /// has made it known.
+    /// Starts another node under a new id, and returns before it is ready. It becomes ready only after
+    /// `cluster add`.
     pub fn add(&mut self, id: u64, site: &str) -> Result<&Node> {
         let address = self.options.free_address(site)?;
         self.spawn(Peer { id, site: site.to_owned(), address })?;
         self.node(id)
     }
 
-    /// Kills a node and removes its data: a machine that is lost.
+    /// Kills a node and removes its data, as if its machine were lost.
     pub fn discard(&mut self, id: u64) -> Result<()> {
         self.node(id)?.kill()?;
         let index = self.index(id)?;
@@ -163,7 +166,7 @@ impl Cluster {
         self.nodes.iter().map(|node| node.address().to_owned()).collect()
     }
 
-    /// The command line, talking to all nodes.
+    /// The command line, connected to all nodes.
     pub fn cli(&self) -> Cli {
         Cli { binary: self.options.binary.clone(), endpoints: self.endpoints() }
     }
@@ -183,7 +186,8 @@ impl Cluster {
         self.workdir.path()
     }
 
-    /// What tells `redis-conf` the user of the nodes: the file of one of them, when it names a user.
+    /// The arguments that tell `redis-conf` the user of the nodes: the configuration file of one node, if it
+    /// names a user.
     pub(crate) fn user_args(&self) -> Vec<OsString> {
         let file = self
             .nodes

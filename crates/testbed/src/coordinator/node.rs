@@ -23,7 +23,7 @@ pub struct Node {
     process: Process,
 }
 
-/// Where a node listens besides for gRPC.
+/// The addresses on which a node listens, except gRPC.
 #[derive(Debug)]
 pub(super) struct Ports {
     pub(super) http: String,
@@ -69,7 +69,7 @@ impl Node {
         &self.ports.http
     }
 
-    /// `host:port` from which candidates read the stream of a primary that is gone.
+    /// `host:port` from which candidates read the tail of a lost primary.
     pub fn tails(&self) -> &str {
         &self.ports.tails
     }
@@ -89,7 +89,7 @@ impl Node {
         &self.process
     }
 
-    /// SIGKILL; returns when it is gone.
+    /// SIGKILL; returns when the process has ended.
     pub fn kill(&self) -> Result<()> {
         self.process.kill()
     }
@@ -99,17 +99,18 @@ impl Node {
         self.process.stop()
     }
 
-    /// SIGCONT: goes on after [`Node::freeze`].
+    /// SIGCONT: continues after [`Node::freeze`].
     pub fn thaw(&self) -> Result<()> {
         self.process.cont()
     }
 
-    /// Other variables for the next start: the name of a fault point, for instance.
+    /// Sets the environment variables of the next start: the name of a fault point, for instance.
     pub fn set_env(&mut self, env: Vec<(String, String)>) {
         self.spec.env = env;
     }
 
-    /// Starts it again with the same files, killing it first when it still runs. Returns before it is ready.
+    /// Starts the node again with the same files. Kills it first if it still runs. Returns before it is
+    /// ready.
     pub fn respawn(&mut self) -> Result<()> {
         self.process.kill()?;
         self.process = Process::start_at(self.host.as_ref(), &self.spec)?;
@@ -125,7 +126,7 @@ impl Node {
     /// Waits until `/readyz` answers 200.
     ///
     /// # Errors
-    /// When the process ends or the deadline passes: the message carries the end of its log.
+    /// When the process ends or the deadline passes; the message has the end of its log.
     pub async fn wait_ready(&self, deadline: Duration) -> Result<()> {
         let what = format!("node {} at {} to be ready", self.id(), self.site());
         let ready = wait_for(&what, deadline, async || match self.process.exit_status()? {
@@ -141,7 +142,7 @@ impl Node {
         }
     }
 
-    /// Whether `/readyz` answers 200 now; the error says what it answers instead.
+    /// Whether `/readyz` answers 200 now; the error has the answer.
     pub async fn ready(&self) -> Result<()> {
         let response = http::get(&self.ports.http, "/readyz", ANSWER_DEADLINE).await?;
         if response.status == 200 {

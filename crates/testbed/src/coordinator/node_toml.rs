@@ -12,7 +12,7 @@ use super::ClusterOptions;
 
 const PASSWORD_FILE: &str = "redis.password";
 
-/// A founding node as all nodes know it.
+/// A founding node, as each node's configuration lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Peer {
     pub(super) id: u64,
@@ -20,7 +20,7 @@ pub(super) struct Peer {
     pub(super) address: String,
 }
 
-/// What goes into one node's file.
+/// The content of one node's configuration file.
 pub(super) struct NodeText<'a> {
     pub(super) peer: &'a Peer,
     pub(super) http: &'a str,
@@ -93,7 +93,7 @@ mod tests {
     use crate::redis_address::Credentials;
 
     #[test]
-    fn the_file_is_as_the_contract_says() {
+    fn the_configuration_file_has_all_options() {
         let founding = [
             Peer { id: 1, site: "east".into(), address: "127.0.0.1:1".into() },
             Peer { id: 2, site: "west".into(), address: "127.0.0.1:2".into() },

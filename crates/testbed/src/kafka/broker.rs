@@ -1,4 +1,4 @@
-//! One broker, which is a controller too: its ports, its file, its process.
+//! One broker, which is also a controller: its ports, its configuration file, its process.
 
 use std::fmt::Write;
 use std::net::Ipv4Addr;
@@ -13,9 +13,10 @@ use crate::process::{Process, ProcessSpec};
 use crate::wait::wait_for;
 use crate::wan::Host;
 
-/// One JVM after the other on two cores that others use as well.
+/// Long enough for several JVMs that start on two busy cores.
 const START_DEADLINE: Duration = Duration::from_mins(2);
-/// How long a controller waits for a broker that was killed, and before it lets it in again: a third of Kafka's default.
+/// After this time without a heartbeat a controller fences a broker: a third of Kafka's default. A killed
+/// broker can register again only after it.
 const SESSION_MS: u32 = 3_000;
 const HEARTBEAT_MS: u32 = 500;
 const READY: &str = "Kafka Server started";
@@ -42,7 +43,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Writes its file; starts nothing.
+    /// Writes the configuration file; starts nothing.
     pub(super) fn prepare(options: &KafkaOptions, id: i32, ports: &[Ports]) -> Result<Self> {
         let host = options.hosts.get(usize::try_from(id - 1)?).or(options.hosts.first()).cloned();
         let dir = options.dir.join(format!("broker-{id}"));
@@ -64,7 +65,7 @@ impl Broker {
         Ok(Self { id, address, internal_address, host, format, spec, process: None, log_before: 0 })
     }
 
-    /// Formats its directory, for which it must be new.
+    /// Formats the data directory, which must be new.
     pub(super) async fn format(&self) -> Result<()> {
         let process = Process::start(&self.format)?;
         let status = process.wait_exit(START_DEADLINE).await?;
@@ -87,7 +88,7 @@ impl Broker {
         &self.address
     }
 
-    /// `host:port` of the listener for other brokers, which wants no login and is not encrypted.
+    /// `host:port` of the listener for other brokers, which has neither login nor encryption.
     pub fn internal_address(&self) -> &str {
         &self.internal_address
     }
@@ -97,32 +98,33 @@ impl Broker {
         &self.spec.log
     }
 
-    /// Its directory of data, with a directory for each partition.
+    /// The data directory, which has a directory for each partition.
     pub fn data(&self) -> PathBuf {
         self.spec.dir.join("data")
     }
 
-    /// Its process, while one was started; it may have ended.
+    /// The process; `None` before the first start. It may have ended.
     pub fn process(&self) -> Option<&Process> {
         self.process.as_ref()
     }
 
-    /// SIGKILL; returns when it is gone.
+    /// SIGKILL; returns when the process has ended.
     pub fn kill(&self) -> Result<()> {
         self.running()?.kill()
     }
 
-    /// SIGSTOP: its connections stay open and nothing answers.
+    /// SIGSTOP: the connections stay open, and requests get no answer.
     pub fn freeze(&self) -> Result<()> {
         self.running()?.stop()
     }
 
-    /// SIGCONT: goes on after [`Broker::freeze`].
+    /// SIGCONT: continues after [`Broker::freeze`].
     pub fn thaw(&self) -> Result<()> {
         self.running()?.cont()
     }
 
-    /// Starts it, with the same ports and data, and returns before it serves. Kills it first when it still runs.
+    /// Starts the broker with the same ports and data, and returns before it serves. Kills it first if it
+    /// still runs.
     pub fn spawn(&mut self) -> Result<()> {
         if let Some(process) = self.process.take() {
             process.kill()?;
@@ -132,7 +134,7 @@ impl Broker {
         Ok(())
     }
 
-    /// Waits until it says that it serves.
+    /// Waits until the broker's log says that it serves.
     pub async fn wait_ready(&self) -> Result<()> {
         let process = self.running()?;
         let ready = wait_for(&format!("{} to serve", self.name()), START_DEADLINE, async || {

@@ -15,36 +15,36 @@ use crate::wan::Host;
 /// How a cluster is set up.
 #[derive(Clone, Debug)]
 pub struct KafkaOptions {
-    /// What messages call it: the member's name.
+    /// The name in messages: that of the member.
     pub name: String,
     /// Its own directory, created when missing: configurations, logs, data.
     pub dir: PathBuf,
-    /// How many brokers, each of which is a controller too; their ids count from 1.
+    /// The number of brokers. Each is also a controller. Their ids begin at 1.
     pub brokers: u16,
-    /// Which Kafka.
+    /// The version of Kafka.
     pub version: KafkaVersion,
-    /// Its id, 22 characters of base64; a new one unless it is given.
+    /// The cluster's id, 22 characters of base64; random by default.
     pub cluster_id: String,
-    /// The clients' ports by broker; free ones when it is empty.
+    /// The clients' ports, by broker; free ports when empty.
     pub ports: Vec<u16>,
-    /// The protocol of the listener for clients: `PLAINTEXT`, `SASL_PLAINTEXT`, `SSL`, `SASL_SSL`. What that needs
-    /// besides goes into `config`.
+    /// The protocol of the listener for clients: `PLAINTEXT`, `SASL_PLAINTEXT`, `SSL`, `SASL_SSL`. The
+    /// settings that it needs go into `config`.
     pub protocol: String,
-    /// Lines of server.properties after ours, which they override.
+    /// Further lines of server.properties. They override the earlier ones.
     pub config: Vec<String>,
-    /// Arguments of the tool that formats the directories: users of SCRAM, for instance.
+    /// Arguments of the tool that formats the directories: SCRAM users, for instance.
     pub format: Vec<String>,
-    /// Variables of the brokers' processes.
+    /// Environment variables of the brokers.
     pub env: Vec<(String, String)>,
-    /// Memory and compiler of the brokers.
+    /// Memory and compiler of the brokers' JVMs.
     pub jvm: Jvm,
-    /// Where brokers run, by id, each with the address of its host; the first serves those that have none of their
-    /// own. On 127.0.0.1 of this machine when it is empty.
+    /// The hosts of the brokers, by id. Brokers without a host of their own run at the first one. All run on
+    /// 127.0.0.1 when empty.
     pub hosts: Vec<Host>,
 }
 
 impl KafkaOptions {
-    /// One small broker on free ports, without any security.
+    /// One small broker on a free port, without login or encryption.
     pub fn new(name: impl Into<String>, dir: impl Into<PathBuf>) -> Self {
         Self {
             name: name.into(),
@@ -62,8 +62,8 @@ impl KafkaOptions {
         }
     }
 
-    /// Clients log in by SCRAM-SHA-512, as one of these users with their passwords, and an authorizer says what they may
-    /// do. `supers` may do everything, as the brokers themselves may.
+    /// Requires clients to log in with SCRAM-SHA-512 as one of these users, given with their passwords, and
+    /// enables an authorizer. The users in `supers` may do everything, and so may the brokers.
     pub fn authorize(&mut self, users: &[(&str, &str)], supers: &[&str]) {
         let all: Vec<String> =
             iter::once(&"ANONYMOUS").chain(supers).map(|user| format!("User:{user}")).collect();
@@ -95,7 +95,7 @@ impl KafkaCluster {
     /// Starts all brokers at once and waits until each of them serves.
     ///
     /// # Errors
-    /// When Kafka is not installed or does not come up; the message carries the end of the broker's log.
+    /// When Kafka is not installed or a broker does not start; the message has the end of the broker's log.
     pub async fn start(options: KafkaOptions) -> Result<Self> {
         ensure!(options.brokers > 0, "a cluster needs a broker");
         let given = options.ports.iter().copied().map(Some).chain(std::iter::repeat(None));
@@ -116,7 +116,7 @@ impl KafkaCluster {
         &self.name
     }
 
-    /// The id that its brokers tell.
+    /// The cluster id that the brokers report.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
@@ -126,7 +126,8 @@ impl KafkaCluster {
         self.brokers.iter().map(|broker| broker.address().to_owned()).collect()
     }
 
-    /// The same of the listener between brokers, which wants no login: for a test that looks on.
+    /// `host:port` of each broker's listener for other brokers, which has no login. For tests that observe
+    /// the cluster.
     pub fn internal_bootstrap(&self) -> Vec<String> {
         self.brokers.iter().map(|broker| broker.internal_address().to_owned()).collect()
     }
@@ -152,7 +153,7 @@ impl KafkaCluster {
             .ok_or_else(|| anyhow!("there is no broker {id}"))
     }
 
-    /// SIGKILL for every broker; returns when all are gone.
+    /// SIGKILL for every broker; returns when all have ended.
     pub fn kill(&self) -> Result<()> {
         self.brokers.iter().try_for_each(Broker::kill)
     }
@@ -167,7 +168,7 @@ impl KafkaCluster {
         self.brokers.iter().try_for_each(Broker::thaw)
     }
 
-    /// Kills what runs, starts every broker again with its data, and waits until each serves.
+    /// Kills the brokers that still run, starts all again with their data, and waits until each serves.
     pub async fn restart(&mut self) -> Result<()> {
         for broker in &mut self.brokers {
             broker.spawn()?;
@@ -175,7 +176,7 @@ impl KafkaCluster {
         self.wait_ready().await
     }
 
-    /// Waits until every broker says that it serves.
+    /// Waits until the log of each broker says that it serves.
     pub async fn wait_ready(&self) -> Result<()> {
         try_join_all(self.brokers.iter().map(Broker::wait_ready)).await.map(drop)
     }
@@ -186,7 +187,8 @@ fn ports_of(client: Option<u16>) -> Result<Ports> {
     Ok(Ports { client: client.map_or_else(ports::free, Ok)?, internal, controller })
 }
 
-/// 16 bytes of base64 without padding, which must not begin with a dash: tools would take it for an option.
+/// An id of 16 bytes, as base64 without padding. It must not begin with a dash, which tools would take for an
+/// option.
 fn random_id() -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     let mut random = rand::rng();
@@ -194,7 +196,7 @@ fn random_id() -> String {
     for _ in 0..20 {
         id.push(char::from(DIGITS[random.random_range(0..DIGITS.len())]));
     }
-    // The last digit carries two bits alone.
+    // The last digit has only two bits of the id.
     id.push('A');
     id
 }

@@ -1,4 +1,4 @@
-//! Where `scripts/setup` put Kafka, and how its programs are started.
+//! Finds Kafka where `scripts/setup` installed it, and starts its programs.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,18 @@ use anyhow::{Context, Result, bail};
 use crate::binary;
 use crate::process::ProcessSpec;
 
-/// A version that `scripts/setup` fetches.
+/// A version that `scripts/setup` installs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KafkaVersion {
     /// 4.1.1, which every test may use.
     V4_1,
-    /// 3.9.1, the last line that ran with ZooKeeper too. It may be missing: see [`KafkaVersion::is_installed`].
+    /// 3.9.1, of the last series that supports ZooKeeper. It may be missing: see
+    /// [`KafkaVersion::is_installed`].
     V3_9,
 }
 
 impl KafkaVersion {
-    /// As its makers write it.
+    /// The full version number.
     pub fn number(self) -> &'static str {
         match self {
             Self::V4_1 => "4.1.1",
@@ -26,44 +27,39 @@ impl KafkaVersion {
         }
     }
 
-    /// Whether `scripts/setup` was able to fetch it.
+    /// Whether `scripts/setup` installed it.
     pub fn is_installed(self) -> bool {
         self.home().is_ok_and(|home| home.join("complete").exists())
     }
 
     fn home(self) -> Result<PathBuf> {
-        let cache = match std::env::var_os("XDG_CACHE_HOME") {
-            Some(cache) if !cache.is_empty() => PathBuf::from(cache),
-            _ => Path::new(&std::env::var_os("HOME").context("neither XDG_CACHE_HOME nor HOME is set")?)
-                .join(".cache"),
-        };
-        Ok(cache.join("primacy").join(format!("kafka-{}", self.number())))
+        Ok(binary::cache()?.join(format!("kafka-{}", self.number())))
     }
 }
 
-/// How much memory and which compiler a Java program of ours gets.
+/// Memory and compiler of a Java program.
 #[derive(Clone, Debug)]
 pub struct Jvm {
     /// Its options, before the class path.
     pub options: Vec<String>,
-    /// Whether classes come from the archive; it holds for the serial collector alone.
+    /// Whether the JVM loads classes from the shared archive, which works only with the serial collector.
     pub archive: bool,
 }
 
 impl Jvm {
-    /// Ready soon and small: for tests.
+    /// Starts quickly and needs little memory: for tests.
     pub fn small() -> Self {
         let options = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
         Self { options: options.map(str::to_owned).to_vec(), archive: true }
     }
 
-    /// With the compiler that makes a broker fast, for figures.
+    /// Uses the compiler that makes a broker fast: for benchmarks.
     pub fn fast(heap_mebibytes: u32) -> Self {
         Self { options: vec![format!("-Xmx{heap_mebibytes}m")], archive: false }
     }
 }
 
-/// The command that runs `main_class` of this version with `args`, in `dir`, with its output in `log`.
+/// The command that runs `main_class` of this version with `args` in `dir`, and appends its output to `log`.
 ///
 /// # Errors
 /// When Java or this version is not installed.
@@ -90,7 +86,7 @@ pub fn java(
     if jvm.archive && archive.exists() {
         let mut option = OsString::from("-XX:SharedArchiveFile=");
         option.push(archive);
-        // An archive that does not fit is passed over, as slow as without, and not a word about it.
+        // The JVM ignores an archive that does not fit, without a message, and starts more slowly.
         words.extend([option, "-Xshare:auto".into(), "-Xlog:disable".into()]);
     }
     words.extend(["-cp".into(), class_path.trim().into(), main_class.into()]);

@@ -1,9 +1,9 @@
 //! Real Kafka: clusters of brokers, and any of its Java programs.
 //!
-//! The problem: a mirror is worth what it does to the brokers that people run, and a JVM each takes seconds and
-//! memory. The idea: brokers that are controllers too, with a small heap, a simple compiler and classes from the
-//! archive that `scripts/setup` made, each a process of ours like any other: killed, frozen, restarted, gone with its
-//! owner.
+//! The problem: a mirror must be tested with the brokers that operators run, and each JVM takes seconds and
+//! memory to start. The idea: each broker is also a controller, with a small heap, a simple compiler, and
+//! classes from the archive that `scripts/setup` made. Each is a [`Process`](crate::Process) that can be
+//! killed, frozen and restarted, and that ends when it is dropped.
 
 mod broker;
 mod cluster;

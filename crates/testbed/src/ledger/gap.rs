@@ -1,4 +1,4 @@
-//! The outage, as clients see it: the longest time without an acknowledgement.
+//! The outage that clients see: the longest time without an acknowledgement.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -24,9 +24,9 @@ impl Gap {
 }
 
 impl Ledger {
-    /// The longest gap in which no writer at all got an acknowledgement: the outage.
+    /// The longest time in which no writer got an acknowledgement: the outage.
     ///
-    /// Gaps that only begin or end within the window count with their whole length.
+    /// A gap that begins before the window or ends after it counts with its whole length.
     pub fn longest_gap(&self, window: Range<Instant>) -> Gap {
         let range = self.ns(window.start)..self.ns(window.end);
         let mut times: Vec<u64> =
@@ -35,7 +35,7 @@ impl Ledger {
         self.longest(&window, &times)
     }
 
-    /// The longest gap that one single writer saw: what the unluckiest client noticed.
+    /// The longest gap of any single writer.
     pub fn longest_writer_gap(&self, window: Range<Instant>) -> Gap {
         let range = self.ns(window.start)..self.ns(window.end);
         self.writers
@@ -52,7 +52,7 @@ impl Ledger {
         let (start_ns, end_ns) = (self.ns(window.start), self.ns(window.end));
         let within = times_ns
             .windows(2)
-            // Of several writers, some time before the window may be followed by another before it.
+            // With several writers, two neighbouring times may both lie before the window.
             .filter(|pair| pair[1] > start_ns && pair[0] < end_ns)
             .map(|pair| Gap { from: self.instant(pair[0]), to: self.instant(pair[1]), ended: true });
         let before = Gap { from: window.start, to: self.instant(*first), ended: true };
@@ -61,7 +61,7 @@ impl Ledger {
     }
 }
 
-/// Acknowledgements within the range, the last before and the first after it.
+/// The acknowledgements within the range, the last one before it and the first one after it.
 fn around<'a>(entries: &'a [Entry], range: &Range<u64>) -> impl Iterator<Item = u64> + 'a {
     let start = entries.partition_point(|entry| entry.at_ns < range.start).saturating_sub(1);
     let end = entries.partition_point(|entry| entry.at_ns < range.end).saturating_add(1).min(entries.len());

@@ -1,15 +1,16 @@
-//! What a frozen process had under way.
+//! Writes that were in flight to a process when it was frozen.
 //!
-//! A Redis that is stopped and goes on may run and answer, in its first turn, what had reached it before: stock Redis
-//! looks at its replicas only afterwards. That is the residue of a directly reached Redis, and whoever judges a run with
-//! frozen processes sets it aside here, by this rule and by nothing wider.
+//! When a frozen Redis wakes up, its first turn may execute and acknowledge writes that had arrived before:
+//! Redis checks its replicas only afterwards. This can happen only to clients that reach Redis directly. A
+//! test with frozen processes removes exactly these acknowledgements from its ledger.
 
 use std::time::Instant;
 
 use super::{Entry, Ledger, Page};
 
 impl Ledger {
-    /// Without the acknowledgements of `member` that were sent before it `woke` and came after; and how many those were.
+    /// Removes the acknowledgements of `member` that came after it `woke`, for writes that were sent before.
+    /// Returns how many there were.
     #[must_use]
     pub fn without_in_flight(mut self, member: &str, woke: Instant) -> (Self, u64) {
         let woke_ns = self.ns(woke);
@@ -39,7 +40,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn only_what_was_under_way_when_it_woke_is_set_aside() {
+    fn only_writes_in_flight_at_the_wake_up_are_removed() {
         let origin = Instant::now();
         let entry = |n, sent_ns, at_ns| Entry { n, sent_ns, at_ns, run: 0 };
         let entries = vec![entry(1, 1, 2), entry(2, 5, 11), entry(3, 12, 13)];

@@ -1,14 +1,14 @@
-//! Two ledgers of the same servers as one: of clients that reach them directly, and of clients that reach them through a
-//! relay and know of each only which process answered.
+//! Joins two ledgers of the same servers. The clients of one reach the servers directly. Those of the other
+//! reach them through a gate, and know only the run id of the process that answered.
 
 use std::collections::BTreeMap;
 
 use super::{Entry, Ledger, MemberRun, Page, Refusal};
 
 impl Ledger {
-    /// This ledger with the acknowledgements of `relayed` among those of its direct writers: outage and loss stay those
-    /// of this one, while overlaps are judged by all. What a process acknowledged through the relay counts for the
-    /// member that this ledger knows under the same run id; what no direct client knows, for the relay.
+    /// Adds the acknowledgements of `relayed` to those of this ledger's direct writers. Outage and loss still
+    /// come from this ledger alone; overlaps come from both. An acknowledgement through the gate counts for
+    /// the member with the same run id in this ledger, or for the gate if there is none.
     #[must_use]
     pub fn joined(mut self, relayed: &Ledger) -> Ledger {
         let by_run_id: BTreeMap<&str, u16> = self
@@ -34,7 +34,7 @@ impl Ledger {
                 MemberRun { member, run_id: run.run_id.clone() }
             })
             .collect();
-        // A refusal by the relay says nothing of one member.
+        // A refusal by the gate does not say which member refused.
         let relay: Vec<u16> = relayed.members.iter().map(|name| named(name)).collect();
         let mut index = Vec::new();
         for run in runs {
@@ -99,11 +99,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_relay_passed_on_counts_for_the_member_behind_it() {
+    fn an_acknowledgement_through_a_gate_counts_for_its_member() {
         let origin = Instant::now();
         let direct = ledger(origin, &["a", "b"], &[(0, "x"), (1, "y")], &[(0, 1, 2), (0, 5, 6), (1, 20, 21)]);
         assert!(direct.overlaps().is_empty());
-        // Ten later by its own clock: b acknowledged at 14 and 30, a at 26.
+        // The second clock starts 10 ns later: b acknowledged at 14 and 30, a at 26.
         let late = origin + Duration::from_nanos(10);
         let relayed = ledger(late, &["gate"], &[(0, "y"), (0, "x")], &[(0, 3, 4), (1, 15, 16), (0, 19, 20)]);
         let overlaps = direct.joined(&relayed).overlaps();

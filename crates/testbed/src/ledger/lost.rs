@@ -1,4 +1,4 @@
-//! The loss: records that were acknowledged and are not there any more.
+//! The loss: records that were acknowledged and are missing now.
 
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ pub struct LostRecord {
     pub n: u64,
     /// When it was acknowledged.
     pub at: Instant,
-    /// Who acknowledged it.
+    /// The member that acknowledged it.
     pub member: String,
     /// Its bytes in the replication stream.
     pub bytes: u64,
@@ -28,7 +28,7 @@ pub struct LostRecord {
 /// All records that were acknowledged and are missing on a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lost {
-    /// One writer after the other, in the order of their numbers.
+    /// The records by writer, in the order of their numbers.
     pub records: Vec<LostRecord>,
 }
 
@@ -38,13 +38,13 @@ impl Lost {
         self.records.len() as u64
     }
 
-    /// How many bytes of the replication stream they were. The stream also carries what was not acknowledged, so a
-    /// loss that is reported in bytes of the stream is at least this.
+    /// How many bytes of the replication stream they took. The stream also has writes that were not
+    /// acknowledged, so a loss that Primacy reports in bytes is at least this.
     pub fn bytes(&self) -> u64 {
         self.records.iter().map(|record| record.bytes).sum()
     }
 
-    /// Those that were acknowledged after `from` and up to `to`: the part that belongs to one event.
+    /// The records that were acknowledged after `from` and up to `to`: the loss of one event.
     pub fn between(&self, from: Instant, to: Instant) -> Self {
         let within = |record: &&LostRecord| record.at > from && record.at <= to;
         Self { records: self.records.iter().filter(within).cloned().collect() }
@@ -52,7 +52,7 @@ impl Lost {
 }
 
 impl Ledger {
-    /// Compares the ledger with what the server at `primary` has. The load may go on meanwhile.
+    /// Compares the ledger with the data of the server at `primary`. The load may still run.
     ///
     /// # Errors
     /// When the lists cannot be read: the loss is then unknown.
@@ -74,7 +74,7 @@ impl Ledger {
     }
 }
 
-/// For each number up to the last that was acknowledged: whether the list has it.
+/// For each number up to the last acknowledged one: whether the list has it.
 async fn survivors(connection: &mut MultiplexedConnection, key: &str, page: &Page) -> Result<Vec<bool>> {
     let last = page.entries.last().map_or(0, |entry| entry.n) as usize;
     let mut survived = vec![false; last + 1];
@@ -88,7 +88,7 @@ async fn survivors(connection: &mut MultiplexedConnection, key: &str, page: &Pag
                 *slot = true;
             }
         }
-        // A writer that goes on only appends, so a short read is the end of what matters.
+        // A writer only appends, so a short read has reached the end of the acknowledged records.
         if (values.len() as u64) < ENTRIES_PER_READ {
             return Ok(survived);
         }
@@ -113,7 +113,7 @@ impl RecordShape {
         value
     }
 
-    /// Bytes of `RPUSH key value` as Redis writes it to its replicas.
+    /// The size of `RPUSH key value` in the replication stream.
     fn stream_bytes(&self, writer: usize, n: u64) -> u64 {
         let value_bytes = n.to_string().len() + 1 + self.pad_bytes;
         let bulk = |bytes: usize| 1 + bytes.to_string().len() + 2 + bytes + 2;
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_those_of_the_command() {
+    fn a_record_has_the_size_of_its_command() {
         let shape = RecordShape { key_prefix: "load".into(), pad_bytes: 3 };
         let wire = "*3\r\n$5\r\nRPUSH\r\n$6\r\nload:7\r\n$6\r\n12:xxx\r\n";
         assert_eq!(shape.value(12), "12:xxx");

@@ -1,10 +1,11 @@
-//! What clients of a Redis group saw: every acknowledged write, with its times and the member that gave its word.
+//! What clients of a Redis group saw: each acknowledged write, with its times and the member that
+//! acknowledged it.
 //!
-//! The problem: "nothing was lost", "the outage lasted 60 ms" and "never two wrote" must be counted, not believed.
-//! The idea: a record is a numbered entry of a writer's own list, so that the survivors can be read back and
-//! compared exactly; outage and overlap follow from the times alone.
+//! The problem: "nothing was lost", "the outage lasted 60 ms" and "two members never accepted writes at once"
+//! must be measured. The idea: each record is a numbered entry of its writer's own list. The surviving
+//! records can be read back and compared exactly. Outages and overlaps follow from the times.
 //!
-//! The ledger must not know how a primary is found or what the coordinator says about it.
+//! The ledger must not know how a client finds the primary, or what the nodes report about it.
 
 mod gap;
 mod in_flight;
@@ -23,7 +24,7 @@ pub use overlap::Overlap;
 pub(crate) struct MemberRun {
     /// Index into [`Ledger::members`].
     pub(crate) member: u16,
-    /// Redis's run id: another one after each restart. Empty when the user may not ask for it.
+    /// Redis's run id, which changes with each restart. Empty if the user may not ask for it.
     pub(crate) run_id: String,
 }
 
@@ -36,14 +37,14 @@ pub(crate) struct Entry {
     pub(crate) run: u16,
 }
 
-/// A member refused a write, refused the connection or ended it: whoever wrote there until now was stopped.
+/// A member refused a write, refused a connection or closed one: its writers were stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Refusal {
     pub(crate) member: u16,
     pub(crate) at_ns: u64,
 }
 
-/// What one client saw, in the order of time.
+/// What one client saw, in order of time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Page {
     pub(crate) entries: Vec<Entry>,
@@ -52,14 +53,14 @@ pub(crate) struct Page {
     pub(crate) last_failure: Option<String>,
 }
 
-/// How a record of a writer looks in Redis: entry `n:padding` of the list `prefix:writer`.
+/// The form of a writer's records in Redis: the entry `n:padding` of the list `prefix:writer`.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordShape {
     pub(crate) key_prefix: String,
     pub(crate) pad_bytes: usize,
 }
 
-/// The acknowledged writes of a load, up to the moment when it was taken.
+/// The acknowledged writes of a load, up to the moment when the ledger was copied.
 #[derive(Clone, Debug)]
 pub struct Ledger {
     pub(crate) origin: Instant,
@@ -75,7 +76,7 @@ pub struct Ledger {
 pub struct Ack<'a> {
     /// Index of the writer.
     pub writer: usize,
-    /// Number of the record in the writer's own sequence, from 1 without holes.
+    /// Number of the record in the writer's sequence: 1, 2, 3 and so on, without gaps.
     pub n: u64,
     /// When the acknowledged attempt was sent.
     pub sent: Instant,
@@ -130,7 +131,7 @@ impl Ledger {
             .max_by_key(|ack| ack.at)
     }
 
-    /// Acknowledgements of the direct writers bound to `member`: (sent, acknowledged).
+    /// The acknowledgements of `member` to its direct writers: (sent, acknowledged).
     pub fn stray_acks(&self, member: &str) -> Vec<(Instant, Instant)> {
         self.strays
             .iter()

@@ -1,13 +1,15 @@
-//! Two writers at once: whether two members accepted writes at the same time.
+//! Finds out whether two members accepted writes at the same time.
 //!
-//! A *tenure* is a time in which one process of a member accepted writes and was not seen to refuse one, to refuse a
-//! connection or to end one. It is proven open from its first acknowledgement until the sending of its last
-//! acknowledged write. A write itself happened at some moment between its sending and its acknowledgement.
+//! A *tenure* is a time in which one process of a member accepted writes, and no client saw it refuse a
+//! write, refuse a connection or close one. The member is proven to accept writes from its first
+//! acknowledgement until the last acknowledged write was sent. Each write happened between its sending and
+//! its acknowledgement.
 //!
-//! Two members wrote at once when their proven times intersect, or when a write of the one lies, from its sending to
-//! its acknowledgement, within the proven time of the other. Both follow from what clients saw: nothing is assumed
-//! about epochs, and a member that is primary again after it was seen to refuse has a new tenure. Silence ends no
-//! tenure: a frozen primary that wakes up and acknowledges after another has is found.
+//! Two members overlap in two cases: their proven times intersect, or a write of one lies, from its sending
+//! to its acknowledgement, within the proven time of the other. Both cases follow from what clients saw,
+//! without assumptions about epochs. A member that becomes primary again after a refusal begins a new tenure.
+//! Silence does not end a tenure: so a frozen primary that wakes up and acknowledges after its successor did
+//! is found.
 
 use std::time::Instant;
 
@@ -18,15 +20,15 @@ use super::{Entry, Ledger};
 pub struct Overlap {
     /// The two members, in the order of their names.
     pub members: [String; 2],
-    /// Since when, at the latest.
+    /// The latest possible start.
     pub from: Instant,
-    /// Until when, at the least.
+    /// The earliest possible end.
     pub to: Instant,
-    /// How many writes both together acknowledged in that time.
+    /// How many writes both members acknowledged in that time.
     pub acks: u64,
 }
 
-/// A time in which one process of a member accepted writes without being seen to refuse.
+/// A time in which one process of a member accepted writes, and no client saw it refuse one.
 #[derive(Clone, Debug)]
 struct Tenure {
     member: u16,
@@ -37,12 +39,14 @@ struct Tenure {
 }
 
 impl Tenure {
-    /// When it is proven to accept writes. Empty (start behind end) while all its writes were under way at once.
+    /// The time in which the member is proven to accept writes. Empty (start after end) if all its writes
+    /// were in flight at once.
     fn open(&self) -> (u64, u64) {
         (self.writes.first().map_or(u64::MAX, |write| write.1), self.sent_last)
     }
 
-    /// The hull of its writes that lie within a time.
+    /// The time from the first sending to the last acknowledgement among the writes that lie within the given
+    /// time.
     fn writes_within(&self, (from, to): (u64, u64)) -> Option<(u64, u64)> {
         let start = self.writes.partition_point(|write| write.1 < from);
         let end = self.writes.partition_point(|write| write.1 <= to);
@@ -57,11 +61,11 @@ impl Tenure {
 }
 
 impl Ledger {
-    /// Every time in which two members accepted writes at once, in the order of time; empty when there was ever one
-    /// writer only.
+    /// Each time in which two members accepted writes at once, in order of time. Empty if there was never
+    /// more than one.
     ///
-    /// It judges by acknowledgements to the writers and to the direct writers. Have a direct writer on each member:
-    /// without them a change of primary that no client noticed by an error would count as an overlap.
+    /// This uses the acknowledgements to the writers and to the direct writers. Run a direct writer on each
+    /// member: otherwise a change of primary that gave no client an error counts as an overlap.
     pub fn overlaps(&self) -> Vec<Overlap> {
         let tenures = self.tenures();
         let mut overlaps = Vec::new();
@@ -78,11 +82,12 @@ impl Ledger {
         overlaps
     }
 
-    /// The most members that accepted writes at the same time: 0 without any write, 1 as it should be.
+    /// The highest number of members that accepted writes at the same time: 0 without any write, 1 if all is
+    /// well.
     pub fn writers_at_once(&self) -> usize {
         let tenures = self.tenures();
         let overlaps = self.overlaps();
-        // The most members are open at once when one of the overlaps begins.
+        // The highest number is reached when one of the overlaps begins.
         let at_start = |overlap: &Overlap| {
             let time = self.ns(overlap.from);
             let mut members: Vec<&str> = overlap.members.iter().map(String::as_str).collect();
@@ -143,14 +148,15 @@ impl Ledger {
     }
 }
 
-/// Whether the member was seen to refuse between the last write of the tenure and this one.
+/// Whether a client saw the member refuse between the last write of the tenure and this one.
 fn refused_since(refusals: &[u64], tenure: &Tenure, entry: &Entry) -> bool {
     let since = tenure.writes.last().map_or(0, |write| write.1);
     let next = refusals.partition_point(|at| *at < since);
     refusals.get(next).is_some_and(|at| *at <= entry.at_ns)
 }
 
-/// The time in which both are proven open, or in which the one wrote while the other was.
+/// The time in which both are proven to accept writes, or in which one wrote during the proven time of the
+/// other.
 fn both_open(one: &Tenure, other: &Tenure) -> Option<(u64, u64)> {
     let (a, b) = (one.open(), other.open());
     let common = (a.0.max(b.0), a.1.min(b.1));
@@ -163,7 +169,8 @@ mod tests {
     use super::super::{MemberRun, Page, RecordShape, Refusal};
     use super::*;
 
-    /// One client a line: `a 10-12` is a write to member a, sent at 10 and acknowledged at 12; `a x15` a refusal.
+    /// Each string is one client. `a 10-12` is a write to member a, sent at 10 and acknowledged at 12. `a
+    /// x15` is a refusal.
     fn ledger(clients: &[&str]) -> Ledger {
         let members = vec!["a".to_owned(), "b".to_owned(), "c".to_owned()];
         let runs = (0..3).map(|member| MemberRun { member, run_id: String::new() }).collect();
@@ -188,7 +195,7 @@ mod tests {
         page
     }
 
-    /// `a+b 10..20 (4)` for each overlap.
+    /// `expected` has `a+b 10..20 (4)` for each overlap.
     fn check(clients: &[&str], expected: &[&str], at_once: usize) {
         let ledger = ledger(clients);
         let found: Vec<String> = ledger
@@ -203,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other_is_no_overlap() {
+    fn writes_to_one_member_after_the_other_are_no_overlap() {
         check(&["a 1-2, a 3-4, a x5, b 6-7, b 8-9"], &[], 1);
         check(&["a 1-2, a x3, b 4-5", "a 2-3, a x4, b 5-6"], &[], 1);
     }
@@ -219,18 +226,19 @@ mod tests {
     }
 
     #[test]
-    fn a_primary_that_wakes_up_and_acknowledges_is_found() {
+    fn a_frozen_primary_that_wakes_up_and_acknowledges_overlaps() {
         check(&["a 1-2, a 3-4", "b 20-21, b 22-23, b 24-25", "a 30-31"], &["a+b 21..24 (2)"], 2);
     }
 
     #[test]
-    fn a_single_write_within_anothers_tenure_is_found_although_it_refused_before_and_after() {
+    fn a_single_write_between_two_refusals_overlaps() {
         check(&["b 1-2, b 20-21", "a x3, a 5-6, a x7"], &["a+b 5..6 (1)"], 2);
     }
 
     #[test]
-    fn a_late_acknowledgement_of_what_was_sent_before_proves_nothing() {
-        // Sent before the change, answered after it: it may have been executed before.
+    fn a_late_acknowledgement_of_an_earlier_write_is_no_overlap() {
+        // The write was sent before the change of primary and answered after it. It may have been executed
+        // before.
         check(&["a 1-2, a 3-9, a x10", "b 5-6, b 7-8"], &[], 1);
     }
 
@@ -244,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn no_writes_no_writers() {
+    fn without_writes_no_member_accepts_writes() {
         check(&[], &[], 0);
     }
 }

@@ -1,4 +1,4 @@
-//! A client's connections to the members, and what a failed write says about a member.
+//! A client's connections to the members, and what a failed write proves about a member.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,13 +13,13 @@ use crate::redis_server::info_fields;
 /// Why a write was not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The member answered with an error, refused the connection or ended it.
+    /// The member answered with an error, refused the connection or closed it.
     Refused,
-    /// Nothing came: the member may be frozen, cut off or slow, and may still execute the write.
+    /// There was no answer: the member may be frozen, cut off or slow, and may still execute the write.
     Silent,
 }
 
-/// When a write was sent and acknowledged, and the run id of the process that did.
+/// When a write was sent and acknowledged, and the run id of the process that acknowledged it.
 pub(super) struct Written<'a> {
     pub(super) sent: Instant,
     pub(super) at: Instant,
@@ -31,7 +31,7 @@ struct Open {
     run_id: String,
 }
 
-/// The connections of one client, kept while they work.
+/// The open connections of one client.
 pub(super) struct Links {
     open: BTreeMap<String, Open>,
     credentials: Option<Credentials>,
@@ -60,7 +60,7 @@ impl Links {
                 Ok(Written { sent, at, run_id })
             }
             Err(error) => {
-                // An error in an answer leaves the connection as good as it was.
+                // After an error reply the connection still works.
                 if error.code().is_none() {
                     self.open.remove(&target.address);
                 }
@@ -88,7 +88,7 @@ impl Links {
         let info = redis::cmd("INFO").arg("server").query_async::<String>(&mut connection).await;
         let run_id = match info {
             Ok(info) => info_fields(&info).remove("run_id").unwrap_or_default(),
-            // A user without the right to ask may write all the same.
+            // A user without the right to run INFO may still write.
             Err(error) if error.code().is_some() => String::new(),
             Err(error) => return Err(error),
         };
@@ -97,7 +97,7 @@ impl Links {
 }
 
 fn failure_of(error: &RedisError) -> Failure {
-    // A connection that could not be set up in time is an I/O error like one that was dropped: the order matters.
+    // This must come first: a connection that timed out is also reported as an I/O error.
     if error.is_timeout() {
         Failure::Silent
     } else if error.code().is_some() || error.is_connection_refusal() || error.is_connection_dropped() {

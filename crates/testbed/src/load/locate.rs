@@ -6,10 +6,10 @@ use anyhow::{Result, anyhow};
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 
-/// Where to write.
+/// A member to write to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The member's name, as the ledger calls it.
+    /// The member's name in the ledger.
     pub member: String,
     /// `host:port`.
     pub address: String,
@@ -22,12 +22,12 @@ impl Target {
     }
 }
 
-/// Finds the primary: by trying, by asking Sentinel, by asking Primacy.
+/// Finds the primary: by trying, or by asking Sentinel or Primacy.
 pub trait Locate: Send + Sync {
-    /// Where to write next. `failed` is where the last attempt just failed, `None` at the first one; whoever keeps
-    /// an answer should ask anew then.
+    /// The next member to write to. `failed` is the target of the attempt that just failed, `None` at the
+    /// first attempt. An implementation that caches its answer should ask again after a failure.
     ///
-    /// A writer waits for the answer as long as it takes, so it must be bounded in time.
+    /// A writer waits for the answer without a timeout, so the call must be bounded in time.
     fn locate<'a>(&'a self, failed: Option<&'a Target>) -> BoxFuture<'a, Result<Target>>;
 }
 
@@ -37,7 +37,7 @@ impl<L: Locate + ?Sized> Locate for Arc<L> {
     }
 }
 
-/// A fixed list, tried in a circle: a client without any help.
+/// A fixed list, tried in turn: a client without service discovery.
 #[derive(Clone, Debug)]
 pub struct StaticLocate {
     targets: Vec<Target>,
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_list_is_tried_in_a_circle() {
+    async fn the_targets_are_tried_in_turn() {
         let list = StaticLocate::new(["a", "b"].map(|name| Target::new(name, "127.0.0.1:1")));
         let first = list.locate(None).await.unwrap();
         let second = list.locate(Some(&first)).await.unwrap();

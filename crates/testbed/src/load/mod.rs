@@ -1,16 +1,16 @@
 //! Load on a Redis group, with a ledger.
 //!
-//! The problem: an outage shows and a loss counts only under load, and the load must notice both exactly. The idea:
-//! each writer appends numbered records to its own list, one at a time, and goes to the next record only when the
-//! present one was acknowledged; on an error it looks for the primary again and retries the same record. A record
-//! that was written twice is harmless: survivors are counted by number.
+//! The problem: outages and losses show only under load, and must be measured exactly. The idea: each writer
+//! appends numbered records to its own list, one at a time. It goes on to the next record when the present
+//! one was acknowledged. After an error it looks for the primary again and retries the same record. A record
+//! that was written twice is harmless, because the surviving records are counted by number.
 //!
 //! A load is always bounded, in records and in time.
 
-mod book;
-mod crew;
 mod link;
 mod locate;
+mod pool;
+mod recorder;
 mod sentinel_locate;
 mod stray;
 mod writer;
@@ -26,13 +26,13 @@ pub use sentinel_locate::SentinelLocate;
 use crate::ledger::{Ledger, RecordShape};
 use crate::redis_address::Credentials;
 use crate::wan::Host;
-use book::Book;
-use crew::Crew;
+use pool::ClientPool;
+use recorder::LoadRecorder;
 
 /// How much load, and for how long at most.
 #[derive(Clone, Debug)]
 pub struct LoadOptions {
-    /// Writers side by side, each with one record under way.
+    /// The number of concurrent writers. Each has one record in flight.
     pub writers: u16,
     /// Pause of a writer between two records; full speed when `None`.
     pub pace: Option<Duration>,
@@ -46,13 +46,13 @@ pub struct LoadOptions {
     pub connect_timeout: Duration,
     /// How long a writer waits for an acknowledgement before it looks for another primary.
     pub response_timeout: Duration,
-    /// Pause between attempts at the same record, from the third on: the second follows at once.
+    /// The pause between attempts at the same record, from the third on. The second attempt follows at once.
     pub retry_pause: Duration,
     /// Writers' lists are `key_prefix:0`, `key_prefix:1`, ... They should not exist before.
     pub key_prefix: String,
-    /// As whom to write; `None` is the default user.
+    /// The user of the writers; `None` is the default user.
     pub credentials: Option<Credentials>,
-    /// Members that each get a direct writer of their own, which tries to write there all the time.
+    /// Members that each get a direct writer, which keeps trying to write to that member.
     pub strays: Vec<Target>,
     /// Pause of a direct writer between two attempts.
     pub stray_pace: Duration,
@@ -80,12 +80,12 @@ impl Default for LoadOptions {
     }
 }
 
-/// Where a load stands.
+/// The progress of a load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// Records acknowledged so far.
     pub acked: u64,
-    /// Attempts that failed so far; each was, or is being, retried.
+    /// Attempts that failed so far. Each is retried.
     pub failures: u64,
     /// The last acknowledgement: when, and by which member.
     pub last_ack: Option<(Instant, String)>,
@@ -96,24 +96,24 @@ pub struct Progress {
 /// A running load. Dropping it stops it at once.
 #[derive(Debug)]
 pub struct Load {
-    book: Arc<Book>,
-    crew: Crew,
+    recorder: Arc<LoadRecorder>,
+    pool: ClientPool,
 }
 
 impl Load {
     /// Starts all writers; returns before the first record is acknowledged.
     ///
     /// # Errors
-    /// When the options ask for no bound or no writer.
+    /// When the options have no bound or no writer.
     pub fn start(options: LoadOptions, locate: impl Locate + 'static) -> Result<Self> {
-        let book = open_book(&options)?;
+        let recorder = start_recording(&options)?;
         let locate: Arc<dyn Locate> = Arc::new(locate);
-        let crew = Crew::here(options, &book, &locate);
-        Ok(Self { book, crew })
+        let pool = ClientPool::here(options, &recorder, &locate);
+        Ok(Self { recorder, pool })
     }
 
-    /// Starts all writers at a host of a WAN. `locate` is called there, within the runtime of the writers, so that
-    /// the connections of what it makes belong to that host too.
+    /// Starts all writers at a host of a WAN. `locate` is called on the writers' runtime, so that its
+    /// connections start from that host too.
     ///
     /// # Errors
     /// As [`Load::start`], and when `locate` fails.
@@ -122,39 +122,39 @@ impl Load {
         options: LoadOptions,
         locate: impl FnOnce() -> Result<L> + Send + 'static,
     ) -> Result<Self> {
-        let book = open_book(&options)?;
-        let crew = Crew::at(host, options, &book, move || Ok(Arc::new(locate()?)))?;
-        Ok(Self { book, crew })
+        let recorder = start_recording(&options)?;
+        let pool = ClientPool::at(host, options, &recorder, move || Ok(Arc::new(locate()?)))?;
+        Ok(Self { recorder, pool })
     }
 
-    /// Where it stands; cheap.
+    /// The present progress; cheap.
     pub fn progress(&self) -> Progress {
-        self.book.progress()
+        self.recorder.progress()
     }
 
-    /// The ledger up to now; the load goes on.
+    /// A copy of the ledger up to now. The load continues.
     pub fn ledger(&self) -> Ledger {
-        self.book.ledger()
+        self.recorder.ledger()
     }
 
-    /// Lets each writer finish the attempt that it is at, and returns the ledger.
+    /// Lets each writer finish its present attempt, and returns the ledger.
     pub async fn stop(self) -> Ledger {
-        self.book.close();
+        self.recorder.close();
         self.finished().await
     }
 
-    /// Waits until the bounds are reached, and returns the ledger.
+    /// Waits until the load reaches its bounds, and returns the ledger.
     ///
-    /// The direct writers stop when the last writer has.
+    /// The direct writers stop after the last writer.
     pub async fn finished(mut self) -> Ledger {
-        self.crew.done().await;
-        self.book.ledger()
+        self.pool.done().await;
+        self.recorder.ledger()
     }
 }
 
-fn open_book(options: &LoadOptions) -> Result<Arc<Book>> {
+fn start_recording(options: &LoadOptions) -> Result<Arc<LoadRecorder>> {
     ensure!(options.writers > 0 || !options.strays.is_empty(), "a load needs at least one writer");
     ensure!(options.records_max > 0 && !options.duration_max.is_zero(), "a load needs bounds above zero");
     let shape = RecordShape { key_prefix: options.key_prefix.clone(), pad_bytes: options.pad_bytes };
-    Ok(Arc::new(Book::new(shape, usize::from(options.writers), options.strays.len())))
+    Ok(Arc::new(LoadRecorder::new(shape, usize::from(options.writers), options.strays.len())))
 }

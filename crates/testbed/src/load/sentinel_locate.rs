@@ -1,4 +1,4 @@
-//! Asking Redis Sentinel for the primary, as its clients do.
+//! Asks Redis Sentinel for the primary, as Sentinel's clients do.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::redis_address::RedisAddress;
 
 const PATIENCE: Duration = Duration::from_millis(300);
 
-/// Asks the first Sentinel that answers; keeps the connection for the next question.
+/// Asks the first Sentinel that answers, and keeps that connection for the next question.
 #[derive(Debug)]
 pub struct SentinelLocate {
     group: String,
@@ -22,7 +22,8 @@ pub struct SentinelLocate {
 }
 
 impl SentinelLocate {
-    /// `sentinels` are `host:port`; `group` is the name that they monitor. Members are called by their address.
+    /// `sentinels` are `host:port`. `group` is the name that they monitor. The ledger names members by their
+    /// addresses.
     pub fn new(group: impl Into<String>, sentinels: impl IntoIterator<Item = String>) -> Self {
         Self {
             group: group.into(),
@@ -46,7 +47,7 @@ impl SentinelLocate {
                 let target = self.ask_one(&mut connection).await?;
                 Ok::<_, anyhow::Error>((connection, target))
             };
-            match asked.await.with_context(|| format!("Sentinel {} does not say", sentinel.address)) {
+            match asked.await.with_context(|| format!("Sentinel {} names no primary", sentinel.address)) {
                 Ok((connection, target)) => {
                     *kept = Some(connection);
                     return Ok(target);

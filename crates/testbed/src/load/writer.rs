@@ -1,21 +1,22 @@
-//! A writer: one sequence of records, each retried until a primary acknowledges it.
+//! A writer: one sequence of records. Each is retried until a primary acknowledges it.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::book::Book;
 use super::link::{Failure, Links};
+use super::recorder::LoadRecorder;
 use super::{LoadOptions, Locate, Target};
 
 pub(super) async fn run(
     index: usize,
     options: Arc<LoadOptions>,
-    book: Arc<Book>,
+    recorder: Arc<LoadRecorder>,
     locate: Arc<dyn Locate>,
     until: Instant,
 ) {
     let links = Links::new(options.credentials.clone(), options.connect_timeout, options.response_timeout);
-    let mut writer = Writer { index, options, book: book.clone(), locate, until, links, primary: None };
+    let mut writer =
+        Writer { index, options, recorder: recorder.clone(), locate, until, links, primary: None };
     for n in 1..=writer.options.records_max {
         if !writer.write(n).await {
             break;
@@ -24,29 +25,29 @@ pub(super) async fn run(
             tokio::time::sleep(pace).await;
         }
     }
-    book.writer_done();
+    recorder.writer_done();
 }
 
 struct Writer {
     index: usize,
     options: Arc<LoadOptions>,
-    book: Arc<Book>,
+    recorder: Arc<LoadRecorder>,
     locate: Arc<dyn Locate>,
     until: Instant,
     links: Links,
-    /// Where the last record was acknowledged.
+    /// The member that acknowledged the last record.
     primary: Option<Target>,
 }
 
 impl Writer {
-    /// Writes record `n` until it is acknowledged; false when the load ended first.
+    /// Writes record `n` until it is acknowledged. Returns false if the load ended first.
     async fn write(&mut self, n: u64) -> bool {
         let mut command = redis::cmd("RPUSH");
-        command.arg(self.book.shape.key(self.index)).arg(self.book.shape.value(n));
+        command.arg(self.recorder.shape.key(self.index)).arg(self.recorder.shape.value(n));
         let mut failed: Option<Target> = None;
         let mut attempts = 0_u32;
         loop {
-            if self.book.is_closed() || Instant::now() >= self.until {
+            if self.recorder.is_closed() || Instant::now() >= self.until {
                 return false;
             }
             if attempts > 1 {
@@ -56,14 +57,14 @@ impl Writer {
             let Some(target) = self.find_primary(failed.as_ref()).await else { continue };
             match self.links.write(&target, &command).await {
                 Ok(written) => {
-                    self.book.acknowledged(self.index, &target.member, n, &written);
+                    self.recorder.acknowledged(self.index, &target.member, n, &written);
                     self.primary = Some(target);
                     return true;
                 }
                 Err((failure, reason)) => {
-                    self.book.failed(self.index, reason);
+                    self.recorder.failed(self.index, reason);
                     if failure == Failure::Refused {
-                        self.book.refused(self.index, &target.member);
+                        self.recorder.refused(self.index, &target.member);
                     }
                     failed = Some(target);
                 }
@@ -78,7 +79,7 @@ impl Writer {
         match self.locate.locate(failed).await {
             Ok(target) => Some(target),
             Err(error) => {
-                self.book.failed(self.index, format!("{error:#}"));
+                self.recorder.failed(self.index, format!("{error:#}"));
                 None
             }
         }

@@ -1,18 +1,18 @@
-//! A child process that can be killed, frozen and looked at, and that never outlives its owner.
+//! A child process that can be killed, frozen and observed, and that never outlives its owner.
 //!
-//! The problem: a test that fails, or a demo that is interrupted, must leave no server behind. The idea: a child
-//! leads a process group of its own, which is killed and reaped on drop; and the kernel is asked to kill it when
-//! this process dies without dropping anything.
+//! The problem: a test that fails, or a demo that is interrupted, must leave no server behind. The idea: each
+//! child leads a process group of its own, which is killed and reaped on drop. If this process dies without
+//! dropping anything, the kernel kills the child.
 
 mod spawner;
 
+use parking_lot::{Mutex, MutexGuard};
 use std::ffi::OsString;
 use std::fs::OpenOptions;
 use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -32,9 +32,9 @@ const FREEZE_DEADLINE: Duration = Duration::from_secs(2);
 /// What to start.
 #[derive(Clone, Debug)]
 pub struct ProcessSpec {
-    /// What messages call it: "redis-server east-a".
+    /// The name in messages, such as "redis-server east-a".
     pub name: String,
-    /// Path of the program; not searched on the PATH.
+    /// Path of the program. It is not searched on the PATH.
     pub program: PathBuf,
     /// Its arguments.
     pub args: Vec<OsString>,
@@ -42,11 +42,11 @@ pub struct ProcessSpec {
     pub env: Vec<(String, String)>,
     /// Its working directory.
     pub dir: PathBuf,
-    /// Where its output and errors are appended.
+    /// The file to which its output and errors are appended.
     pub log: PathBuf,
 }
 
-/// A running or ended child. Dropping it kills and reaps it with its whole process group.
+/// A child process that runs or has ended. Dropping it kills and reaps it, and kills its whole process group.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -56,15 +56,16 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts the program; does not wait until it is useful.
+    /// Starts the program. Returns before it is ready.
     pub fn start(spec: &ProcessSpec) -> Result<Self> {
         Self::start_at(None, spec)
     }
 
-    /// Starts the program in the network of a host of a WAN; in this process's own when that is `None`.
+    /// Starts the program in the network of a host of a WAN, or in this process's own network when that is
+    /// `None`.
     pub fn start_at(host: Option<&Host>, spec: &ProcessSpec) -> Result<Self> {
         let started = || format!("cannot start {} ({})", spec.name, spec.program.display());
-        // The wrapper would only complain in the log.
+        // Otherwise only `setpriv` would complain, in the log.
         ensure!(spec.program.exists(), "{}: there is no such file", started());
         let log = OpenOptions::new()
             .create(true)
@@ -94,7 +95,7 @@ impl Process {
         self.pid.as_raw().unsigned_abs()
     }
 
-    /// What messages call it.
+    /// The name in messages.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -104,7 +105,7 @@ impl Process {
         &self.log
     }
 
-    /// How it ended, or `None` while it lives.
+    /// How it ended, or `None` while it runs.
     pub fn exit_status(&self) -> Result<Option<ExitStatus>> {
         self.child().try_wait().with_context(|| format!("cannot ask how {} is", self.name))
     }
@@ -119,7 +120,8 @@ impl Process {
     /// # Errors
     /// When it has ended.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        // The lock is held while signalling: nobody can reap it meanwhile, so the id cannot have passed to another.
+        // While the lock is held, no other thread can reap the child, so its id cannot belong to another
+        // process.
         let mut child = self.child();
         if let Some(status) = child.try_wait()? {
             bail!("{} has ended already ({status})", self.name);
@@ -127,7 +129,7 @@ impl Process {
         kill(self.pid, signal).with_context(|| format!("cannot send {signal} to {}", self.name))
     }
 
-    /// SIGKILL, and returns when it is gone. Killing an ended process is no error.
+    /// SIGKILL; returns when the process has ended. Killing an ended process is no error.
     pub fn kill(&self) -> Result<()> {
         let mut child = self.child();
         if child.try_wait()?.is_none() {
@@ -150,7 +152,7 @@ impl Process {
         Ok(())
     }
 
-    /// SIGCONT: goes on after [`Process::stop`].
+    /// SIGCONT: continues after [`Process::stop`].
     pub fn cont(&self) -> Result<()> {
         self.signal(Signal::SIGCONT)
     }
@@ -158,7 +160,7 @@ impl Process {
     /// Waits until it has ended.
     ///
     /// # Errors
-    /// When it still lives after `timeout`; the message carries the end of its log.
+    /// When it still runs after `timeout`; the message has the end of its log.
     pub async fn wait_exit(&self, timeout: Duration) -> Result<ExitStatus> {
         let deadline = Instant::now() + timeout;
         loop {
@@ -188,14 +190,15 @@ impl Process {
     }
 
     fn child(&self) -> MutexGuard<'_, Child> {
-        self.child.lock().unwrap_or_else(PoisonError::into_inner)
+        self.child.lock()
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
         let mut child = self.child();
-        // Once it is reaped its id may belong to somebody else: the group is killed only before that.
+        // After the child is reaped its id may belong to another process. So the group is killed only before
+        // that.
         if matches!(child.try_wait(), Ok(None)) {
             let killed = killpg(self.pid, Signal::SIGKILL).map_err(anyhow::Error::from);
             if let Err(error) = killed.and_then(|()| Ok(child.wait().map(drop)?)) {
@@ -205,8 +208,9 @@ impl Drop for Process {
     }
 }
 
-/// `setpriv` sets the parent death signal, the shell looks whether the parent died before that, and becomes the
-/// program; all under the same process id. Where `setpriv` is not installed, drop alone cleans up.
+/// `setpriv` sets the parent death signal. The shell then checks that the parent has not died before, and
+/// becomes the program. All this happens under the same process id. Where `setpriv` is not installed, only
+/// drop cleans up.
 fn command_that_dies_with_us(program: &Path) -> Command {
     let Some(setpriv) = binary::on_path("setpriv") else { return Command::new(program) };
     let mut command = Command::new(setpriv);

@@ -1,13 +1,14 @@
-//! Threads that are the parents of children.
+//! Threads that start child processes.
 //!
-//! The problem: the kernel sends the parent death signal when the *thread* that forked ends, and a runtime's worker
-//! threads come and go. The idea: one thread that lives as long as the process forks for everybody. A child also
-//! inherits the network of the thread that forked, so each host of a WAN has such a thread of its own.
+//! The problem: the kernel sends the parent death signal when the *thread* that forked ends, and a runtime
+//! ends its worker threads at any time. The idea: one thread that lives as long as this process starts all
+//! children. A child also inherits the network of the thread that forked it, so each host of a WAN has such a
+//! thread of its own.
 
+use parking_lot::Mutex;
 use std::io;
 use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use anyhow::Result;
@@ -27,7 +28,7 @@ pub(crate) struct Spawner {
 static OURS: Mutex<Option<Spawner>> = Mutex::new(None);
 
 impl Spawner {
-    /// Starts the thread and lets it `prepare` itself; returns what that returns.
+    /// Starts the thread, runs `prepare` on it, and returns the result.
     pub(crate) fn start<T: Send + 'static>(
         name: &str,
         prepare: impl FnOnce() -> Result<T> + Send + 'static,
@@ -58,25 +59,25 @@ impl Drop for Spawner {
     fn drop(&mut self) {
         self.orders = None;
         if let Some(thread) = self.thread.take() {
-            // It can only have panicked, and then there is nothing left to end.
+            // If joining fails, the thread has panicked, and has ended.
             let _ = thread.join();
         }
     }
 }
 
-/// Starts `command` from the thread that never ends, in the network of whoever was first to call this or
-/// [`start_ours`].
+/// Starts `command` from the thread that never ends. The child is in the network of the first caller of this
+/// function or of [`start_ours`].
 pub(super) fn spawn(command: Command) -> Result<Child> {
     with_ours(|spawner| Ok(spawner.spawn(command)?))
 }
 
-/// Starts the thread that never ends, so that its children live in the network of the caller.
+/// Starts the thread that never ends. Its children will be in the caller's network.
 pub(crate) fn start_ours() -> Result<()> {
     with_ours(|_| Ok(()))
 }
 
 fn with_ours<T>(use_it: impl FnOnce(&Spawner) -> Result<T>) -> Result<T> {
-    let mut ours = OURS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut ours = OURS.lock();
     let spawner = match ours.take() {
         Some(spawner) => spawner,
         None => Spawner::start("spawner", || Ok(()))?.0,
@@ -86,7 +87,7 @@ fn with_ours<T>(use_it: impl FnOnce(&Spawner) -> Result<T>) -> Result<T> {
 
 fn run(orders: &Receiver<Order>) {
     for Order { mut command, reply } in orders {
-        // Nobody waits for the answer any more: then nobody would ever kill the child either.
+        // No caller waits for the answer any more, so no caller would kill the child either.
         if let Err(unclaimed) = reply.send(command.spawn())
             && let Ok(mut child) = unclaimed.0
         {

@@ -1,7 +1,7 @@
 //! A host: a network namespace with one address.
 //!
-//! The namespace has no name. It lives as long as somebody is in it or holds a handle to it, so nothing is left of it
-//! when the process that made it is killed.
+//! The namespace has no name. The kernel removes it when no process is in it and no handle to it is open. So
+//! nothing is left of it when the process that created it is killed.
 
 use std::fmt;
 use std::fs::File;
@@ -18,10 +18,10 @@ use crate::process::Spawner;
 
 const PREFIX_BITS: u8 = 16;
 const MTU: u16 = 1500;
-/// What the kernel keeps while the router is busy with others: more than a burst of one TCP window.
+/// How many packets the kernel keeps while the router is busy: more than a burst of one TCP window.
 const DEVICE_QUEUE_PACKETS: u32 = 4096;
 
-/// A network of its own, joined to the others by a [`Wan`](super::Wan). Cheap to clone.
+/// A network of its own, connected to the others by a [`Wan`](super::Wan). Cheap to clone.
 #[derive(Clone)]
 pub struct Host(Arc<Inner>);
 
@@ -33,7 +33,7 @@ struct Inner {
 }
 
 impl Host {
-    /// Creates the network, and the device whose other end the router holds.
+    /// Creates the network and its device. The router gets the other end of the device.
     pub(super) fn create(name: &str, address: Ipv4Addr) -> Result<(Self, SyncDevice)> {
         let (spawner, (namespace, device)) =
             Spawner::start(&format!("host {name}"), move || become_network(address))
@@ -41,27 +41,27 @@ impl Host {
         Ok((Self(Arc::new(Inner { name: name.to_owned(), address, namespace, spawner })), device))
     }
 
-    /// Its name: that of its site, or `site/host`.
+    /// The host's name: that of its site, or `site/host`.
     pub fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// Its address, which all hosts of the WAN reach.
+    /// The host's address, which all hosts of the WAN can reach.
     pub fn address(&self) -> Ipv4Addr {
         self.0.address
     }
 
-    /// Moves the calling thread into this network for good: sockets that it creates, and threads and processes that it
-    /// starts from now on, belong there.
+    /// Moves the calling thread into this network for good. The sockets, threads and processes that it
+    /// creates from now on belong to this network.
     pub fn join(&self) -> Result<()> {
         setns(&self.0.namespace, CloneFlags::CLONE_NEWNET)
             .with_context(|| format!("cannot enter the network of {}", self.name()))
     }
 
-    /// Runs `work` on a thread in this network and returns what it returns.
+    /// Runs `work` on a thread in this network and returns its result.
     ///
     /// # Panics
-    /// When `work` does.
+    /// When `work` panics.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
         let result = std::thread::scope(|scope| scope.spawn(|| self.join().map(|()| work())).join());
         result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -78,7 +78,7 @@ impl fmt::Debug for Host {
     }
 }
 
-/// Gives the calling thread a network of its own.
+/// Moves the calling thread into a new network.
 fn become_network(address: Ipv4Addr) -> Result<(File, SyncDevice)> {
     unshare(CloneFlags::CLONE_NEWNET).context("no new network namespace")?;
     loopback::set_up()?;

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-/// One direction between two sites. The default is a perfect cable.
+/// One direction between two sites. The default has no delay, loss or limit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WanLink {
-    /// How long a packet is under way.
+    /// How long a packet travels.
     pub delay: Duration,
-    /// Up to this much is added to the delay, evenly distributed. Packets stay in order.
+    /// The largest random addition to the delay, evenly distributed. Packets stay in order.
     pub jitter: Duration,
-    /// The share of packets that get lost, from 0 to 1.
+    /// The share of packets that are lost, from 0 to 1.
     pub loss: f64,
     /// Bytes a second; unlimited when `None`.
     pub rate_bytes: Option<u64>,
-    /// Bytes that wait, at most, because of `rate_bytes`; what comes on top is lost.
+    /// How many bytes can wait because of `rate_bytes`. Further packets are lost.
     pub queue_bytes: u64,
 }
 
@@ -30,21 +30,21 @@ impl Default for WanLink {
 }
 
 impl WanLink {
-    /// A link that is perfect but for its delay: used both ways it makes this round trip time.
+    /// A link with only a delay. Used in both directions, it gives this round trip time.
     pub fn with_rtt(rtt: Duration) -> Self {
         Self { delay: rtt / 2, ..Self::default() }
     }
 }
 
-/// What passed from one site to another so far.
+/// The traffic from one site to another so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Packets that were delivered or are under way.
+    /// Packets that were delivered or are still travelling.
     pub packets: u64,
     /// Their bytes, with IP headers.
     pub bytes: u64,
-    /// TCP connections that were opened over it.
+    /// TCP connections that were opened over the link.
     pub connections: u64,
-    /// Packets that loss, a full queue, a cut or a filter took.
+    /// Packets that were lost by chance, a full queue, a cut or a filter.
     pub lost: u64,
 }

@@ -1,6 +1,6 @@
-//! Sets the loopback device of the calling thread's network up: a new network has it, and has it down.
+//! Sets the loopback device of the calling thread's network up: in a new network it is down.
 //!
-//! One request over netlink. Connections of a host to its own address take this device.
+//! This takes one netlink request. A host's connections to its own address use this device.
 
 use std::os::fd::AsRawFd;
 
@@ -41,18 +41,18 @@ fn request(index: u32) -> Vec<u8> {
     bytes.extend((2 * HEADER_BYTES as u32).to_ne_bytes());
     bytes.extend(RTM_NEWLINK.to_ne_bytes());
     bytes.extend((NLM_F_REQUEST | NLM_F_ACK).to_ne_bytes());
-    // Sequence and sender: there is one question, and one who asks.
+    // Sequence number and port id: 0, because there is only one request and one sender.
     bytes.extend([0; 8]);
-    // Any family, any type of device.
+    // Any address family, any type of device.
     bytes.extend([0; 4]);
     bytes.extend(index.to_ne_bytes());
-    // The flags, and which of them change.
+    // The new flags, and the mask of the flags that change.
     bytes.extend(IFF_UP.to_ne_bytes());
     bytes.extend(IFF_UP.to_ne_bytes());
     bytes
 }
 
-/// The code in an answer; 0 says that it is done.
+/// The error code in an answer; 0 means success.
 fn error_of(answer: &[u8]) -> Option<i32> {
     let kind = u16::from_ne_bytes(answer.get(4..6)?.try_into().ok()?);
     let code = answer.get(HEADER_BYTES..HEADER_BYTES + 4)?.try_into().ok()?;

@@ -1,13 +1,14 @@
 //! Several sites on one machine, with a network between them that can be slow and can fail.
 //!
-//! The problem: what happens when sites are far apart, or cut off from each other, shows only over a network that
-//! has delays and breaks in one direction; `tc netem` is missing in many kernels. The idea: each host is a network
-//! namespace of its own with one TUN device, and a thread of this process carries the packets between the devices as
-//! late, as rarely and as selectively as a test wants.
+//! The problem: the effects of long distances and of partitions show only over a network that has delays and
+//! can fail in one direction, and many kernels lack `tc netem`. The idea: each host is a network namespace
+//! with one TUN device. A thread of this process carries the packets between the devices. It delays, drops or
+//! rejects them as a test wants.
 //!
-//! The test itself has a host too, the *lab*, that reaches all hosts at once whatever is cut: what judges a fault
-//! must not suffer from it. [`Wan::run`] runs a test there: all that it does (connections, tasks, threads, the command
-//! line) is in the lab, and what it starts with a [`Host`] is at that host.
+//! The test itself has a host too, the *lab*. It reaches all hosts without delay, whatever is cut, because
+//! the checks of a test must not suffer from its faults. [`Wan::run`] runs a test in the lab: its
+//! connections, tasks, threads and command lines are there. Whatever the test starts with a [`Host`] is at
+//! that host.
 //!
 //! This module must not know what runs at the hosts.
 
@@ -36,7 +37,7 @@ use crate::process;
 
 /// The host of the test itself.
 const LAB: &str = "lab";
-/// How long tasks of a test may hold up its end.
+/// How long the end of a test waits for its tasks.
 const END_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How a WAN is set up.
@@ -44,11 +45,11 @@ const END_PATIENCE: Duration = Duration::from_secs(2);
 pub struct WanOptions {
     /// The sites' names. Each has a host of the same name.
     pub sites: Vec<String>,
-    /// Further hosts as `site/host`, such as `east/clients`. Between hosts of one site nothing is delayed.
+    /// Further hosts as `site/host`, such as `east/clients`. There is no delay between hosts of one site.
     pub hosts: Vec<String>,
-    /// How any two different sites are joined, both ways.
+    /// The link between any two different sites, in both directions.
     pub link: WanLink,
-    /// Of jitter and loss.
+    /// The seed of jitter and loss.
     pub seed: u64,
 }
 
@@ -64,24 +65,24 @@ impl WanOptions {
     }
 }
 
-/// What a firewall resets, see [`Wan::reject`].
+/// Which packets a firewall rejects, see [`Wan::reject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reject {
-    /// New connections; those that are open go on.
+    /// New connections; open ones continue.
     NewConnections,
-    /// Each segment: open connections end at both ends with the next one.
+    /// Each segment: both ends of an open connection get a reset with the next one.
     Everything,
 }
 
-/// Sites joined by a network. Cheap to clone; the network is gone when the last clone is.
+/// Sites connected by a network. Cheap to clone. Dropping the last clone removes the network.
 #[derive(Clone, Debug)]
 pub struct Wan(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    // The router first: it ends before the networks that it joins.
+    // The router first: it must end before the networks that it connects.
     router: Router,
-    /// The lab first.
+    /// The lab, then the sites.
     sites: Vec<String>,
     lab: Host,
     hosts: Vec<Host>,
@@ -91,15 +92,15 @@ impl Wan {
     /// Whether this process can create networks.
     ///
     /// # Errors
-    /// The text says what is missing and how to get it.
+    /// When it cannot; the text says what is missing and how to get it.
     pub fn available() -> Result<(), String> {
         Host::create("trial", Ipv4Addr::new(10, 77, 255, 1)).map(drop).map_err(|error| unavailable(&error))
     }
 
-    /// Creates the networks of all hosts and starts to carry packets between them.
+    /// Creates the networks of all hosts, and starts to carry packets between them.
     ///
     /// # Errors
-    /// When this process may not do that: the message says what is missing and how to get it.
+    /// When this process may not create networks; the message says what is missing and how to get it.
     pub fn start(options: &WanOptions) -> Result<Self> {
         let sites: Vec<String> =
             std::iter::once(LAB.to_owned()).chain(options.sites.iter().cloned()).collect();
@@ -129,9 +130,10 @@ impl Wan {
     /// As [`Wan::start`].
     ///
     /// # Panics
-    /// When `test` does.
+    /// When `test` panics.
     pub fn run<T: Send>(options: &WanOptions, test: impl AsyncFnOnce(Wan) -> T + Send) -> Result<T> {
-        // Else it would start in this lab, and a later test would start processes in a lab that is gone.
+        // The spawner must not start in this lab: a later test would then start processes in a lab that no
+        // longer exists.
         process::start_ours()?;
         let wan = Self::start(options)?;
         let lab = wan.lab().clone();
@@ -144,12 +146,12 @@ impl Wan {
         })?
     }
 
-    /// The host of the test: it reaches all others without delay, and nothing is ever cut.
+    /// The host of the test. It reaches all others without delay, and its links are never cut.
     pub fn lab(&self) -> &Host {
         &self.0.lab
     }
 
-    /// A host: `east` is the one that each site has, `east/clients` a further one.
+    /// A host: `east` is the main host of a site, `east/clients` a further one.
     pub fn host(&self, name: &str) -> Result<&Host> {
         self.0
             .hosts
@@ -163,7 +165,7 @@ impl Wan {
         &self.0.hosts
     }
 
-    /// Joins two sites by `link` from now on, both ways.
+    /// Sets the link between two sites, in both directions.
     pub fn set_link(&self, one: &str, other: &str, link: &WanLink) -> Result<()> {
         self.set_link_one_way(one, other, link)?;
         self.set_link_one_way(other, one, link)
@@ -176,7 +178,7 @@ impl Wan {
         Ok(())
     }
 
-    /// Loses all packets between two sites, and what is under way.
+    /// Drops all packets between two sites, those on their way included.
     pub fn cut(&self, one: &str, other: &str) -> Result<()> {
         let (one, other) = (self.site(one)?, self.site(other)?);
         let mut network = self.0.router.network();
@@ -185,7 +187,7 @@ impl Wan {
         Ok(())
     }
 
-    /// Loses all packets of one direction.
+    /// Drops all packets of one direction.
     pub fn cut_one_way(&self, from: &str, to: &str) -> Result<()> {
         let (from, to) = (self.site(from)?, self.site(to)?);
         self.0.router.network().cut(from, to);
@@ -202,7 +204,7 @@ impl Wan {
         Ok(())
     }
 
-    /// Undoes cuts and filters between two sites, both ways.
+    /// Removes cuts and filters between two sites, in both directions.
     pub fn heal(&self, one: &str, other: &str) -> Result<()> {
         let (one, other) = (self.site(one)?, self.site(other)?);
         let mut network = self.0.router.network();
@@ -211,14 +213,14 @@ impl Wan {
         Ok(())
     }
 
-    /// Undoes cuts and filters of one direction.
+    /// Removes cuts and filters of one direction.
     pub fn heal_one_way(&self, from: &str, to: &str) -> Result<()> {
         let (from, to) = (self.site(from)?, self.site(to)?);
         self.0.router.network().heal(from, to);
         Ok(())
     }
 
-    /// Undoes all cuts and filters; links stay as they are set.
+    /// Removes all cuts and filters. Links keep their settings.
     pub fn heal_all(&self) {
         let mut network = self.0.router.network();
         for from in 1..self.0.sites.len() {
@@ -228,10 +230,10 @@ impl Wan {
         }
     }
 
-    /// A firewall for what goes from one site to another, which answers the sender with a reset. With
-    /// [`Reject::Everything`] the target gets a reset too, so that both ends give up.
+    /// Sets a firewall for packets from one site to another. It answers the sender with a reset. With
+    /// [`Reject::Everything`] the target gets a reset too, so that both ends close the connection.
     ///
-    /// Takes the place of an earlier firewall or filter of this direction.
+    /// It replaces an earlier firewall or filter of this direction.
     pub fn reject(&self, from: &str, to: &str, what: Reject) -> Result<()> {
         self.filter(from, to, move |header| match what {
             Reject::Everything => Verdict::RejectBoth,
@@ -240,10 +242,10 @@ impl Wan {
         })
     }
 
-    /// Lets `decide` decide about each packet from one site to another, or between the hosts of one site. It must be
-    /// quick, and must not use the WAN.
+    /// Calls `decide` for each packet from one site to another, or between the hosts of one site. `decide`
+    /// must be quick, and must not use the WAN.
     ///
-    /// Takes the place of an earlier firewall or filter of this direction.
+    /// It replaces an earlier firewall or filter of this direction.
     pub fn filter(
         &self,
         from: &str,
@@ -256,7 +258,7 @@ impl Wan {
         Ok(())
     }
 
-    /// What passed from one site to another so far.
+    /// The traffic from one site to another so far.
     pub fn traffic(&self, from: &str, to: &str) -> Result<Traffic> {
         let (from, to) = (self.site(from)?, self.site(to)?);
         Ok(self.0.router.network().traffic(from, to))

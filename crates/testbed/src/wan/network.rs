@@ -1,10 +1,12 @@
-//! The network between the sites as a value: packets go in with the time, and come out when they are due.
+//! The network between the sites as a value: it takes packets with the time, and returns them when they are
+//! due.
 //!
-//! One path leads from each site to each other one, and one from each site to itself, for its hosts. A path keeps its
-//! packets in order whatever the jitter, as a cable does: TCP takes reordering for loss, and no test here is about
-//! that. Chance comes from a generator of each path's own, so that traffic elsewhere does not change a path's luck.
+//! There is one path from each site to each other site, and one from each site to itself, for its hosts. A
+//! path keeps its packets in order, whatever the jitter. TCP takes reordering for loss, and no test here is
+//! about that. Each path has a random generator of its own, so that traffic on other paths does not change
+//! its losses.
 //!
-//! It must not know where packets come from: it has no device, no clock and no thread.
+//! This module must not know where packets come from: it has no device, no clock and no thread.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -18,28 +20,28 @@ use rand::{RngExt, SeedableRng};
 use super::link::{Traffic, WanLink};
 use super::packet::Header;
 
-/// What becomes of a packet.
+/// What happens to a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It goes on.
+    /// It is delivered.
     Pass,
-    /// It is gone, and nobody hears of it.
+    /// It is dropped without a notice.
     Drop,
-    /// It is gone, and a TCP sender gets a reset, at once, that seems to come from the target.
+    /// It is dropped. A TCP sender gets a reset at once, as if from the target.
     Reject,
-    /// As [`Verdict::Reject`], and the target gets a reset that seems to come from the sender.
+    /// As [`Verdict::Reject`]. The target also gets a reset, as if from the sender.
     RejectBoth,
 }
 
-/// Decides about the packets of one path.
+/// Decides about each packet of one path.
 pub(super) type Filter = Arc<dyn Fn(&Header) -> Verdict + Send + Sync>;
 
-/// A place in the list of hosts.
+/// An index in the list of hosts.
 pub(super) type HostIndex = usize;
-/// A place in the list of sites.
+/// An index in the list of sites.
 pub(super) type SiteIndex = usize;
 
-/// One network with an address.
+/// The address and the site of one host.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) address: Ipv4Addr,
@@ -57,10 +59,10 @@ struct Path {
     cut: bool,
     filter: Option<Filter>,
     queue: VecDeque<UnderWay>,
-    /// When the last byte that was accepted has gone into the cable; matters with a rate.
+    /// When the last accepted byte has been sent; only used with a rate.
     line_free: Option<Instant>,
     traffic: Traffic,
-    luck: SmallRng,
+    rng: SmallRng,
 }
 
 pub(super) struct Network {
@@ -78,7 +80,7 @@ impl Network {
             queue: VecDeque::new(),
             line_free: None,
             traffic: Traffic::default(),
-            luck: SmallRng::seed_from_u64(seed.wrapping_add(index as u64)),
+            rng: SmallRng::seed_from_u64(seed.wrapping_add(index as u64)),
         };
         Self { places, sites, paths: (0..sites * sites).map(path).collect() }
     }
@@ -87,7 +89,7 @@ impl Network {
         self.path(from, to).link = link;
     }
 
-    /// What is under way is lost too.
+    /// Drops all packets of the path from now on, and those on their way.
     pub(super) fn cut(&mut self, from: SiteIndex, to: SiteIndex) {
         let path = self.path(from, to);
         path.cut = true;
@@ -99,7 +101,7 @@ impl Network {
         self.path(from, to).filter = filter;
     }
 
-    /// Undoes [`Network::cut`] and takes the filter away.
+    /// Undoes [`Network::cut`] and removes the filter.
     pub(super) fn heal(&mut self, from: SiteIndex, to: SiteIndex) {
         let path = self.path(from, to);
         path.cut = false;
@@ -110,9 +112,9 @@ impl Network {
         self.paths[from * self.sites + to].traffic
     }
 
-    /// Takes a packet that left `from`. Returns the reset that `from` gets at once.
+    /// Takes a packet that `from` has sent. Returns the reset that `from` gets at once, if any.
     pub(super) fn arrive(&mut self, now: Instant, from: HostIndex, packet: Vec<u8>) -> Option<Vec<u8>> {
-        // What is not for one of the hosts is noise of the kernel, such as multicast.
+        // Packets for no host are noise of the kernel, such as multicast.
         let header = Header::parse(&packet)?;
         let to = self.places.iter().position(|place| place.address == *header.target.ip())?;
         let (from_site, to_site) = (self.places[from].site, self.places[to].site);
@@ -139,7 +141,7 @@ impl Network {
         self.paths.iter().filter_map(|path| path.queue.front()).map(|packet| packet.due).min()
     }
 
-    /// Hands over all packets that are due.
+    /// Passes all packets that are due to `to_host`.
     pub(super) fn deliver(&mut self, now: Instant, mut to_host: impl FnMut(HostIndex, &[u8])) {
         for path in &mut self.paths {
             while let Some(packet) = path.queue.pop_front_if(|packet| packet.due <= now) {
@@ -155,7 +157,7 @@ impl Network {
 
 impl Path {
     fn carry(&mut self, now: Instant, to: HostIndex, packet: Vec<u8>, header: &Header) {
-        let unlucky = self.link.loss > 0.0 && self.luck.random_bool(self.link.loss.min(1.0));
+        let unlucky = self.link.loss > 0.0 && self.rng.random_bool(self.link.loss.min(1.0));
         if self.cut || unlucky {
             self.traffic.lost += 1;
             return;
@@ -170,7 +172,7 @@ impl Path {
         self.queue(gone, to, packet);
     }
 
-    /// When the packet has left at the link's rate; `None` when too much is waiting already.
+    /// When the packet has been sent at the link's rate; `None` when the queue is full.
     fn take_line(&mut self, now: Instant, bytes: u64) -> Option<Instant> {
         let Some(rate) = self.link.rate_bytes else { return Some(now) };
         let free = self.line_free.map_or(now, |free| free.max(now));
@@ -189,7 +191,7 @@ impl Path {
         let jitter = if self.link.jitter.is_zero() {
             Duration::ZERO
         } else {
-            self.luck.random_range(Duration::ZERO..=self.link.jitter)
+            self.rng.random_range(Duration::ZERO..=self.link.jitter)
         };
         let due = gone + self.link.delay + jitter;
         let due = self.queue.back().map_or(due, |last| last.due.max(due));
@@ -215,7 +217,7 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    /// Two sites, one host each; `link` from the first to the second.
+    /// Two sites with one host each, and `link` from the first to the second.
     fn network(link: WanLink) -> (Network, Instant) {
         let place = |site| Place { address: Ipv4Addr::new(10, 77, site as u8, 1), site };
         let mut network = Network::new(vec![place(0), place(1)], 2, 7);
@@ -223,7 +225,7 @@ mod tests {
         (network, Instant::now())
     }
 
-    /// A packet of 40 bytes and its payload from host 0 to host 1.
+    /// A packet from host 0 to host 1, with 40 bytes of headers.
     fn packet(flags: &str, payload_bytes: usize) -> Vec<u8> {
         let end = |host, port| SocketAddrV4::new(Ipv4Addr::new(10, 77, host, 1), port);
         sample(end(0, 40_000), end(1, 6379), flags, payload_bytes)
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_comes_out_after_the_delay() {
+    fn a_packet_is_delivered_after_the_delay() {
         let (mut network, start) = network(WanLink::with_rtt(ms(50)));
         assert_eq!(network.arrive(start, 0, packet("S", 0)), None);
         assert_eq!(network.next_due(), Some(start + ms(25)));
@@ -248,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_keeps_the_order_and_its_bound() {
+    fn jitter_is_bounded_and_keeps_packets_in_order() {
         let (mut network, start) = network(WanLink { delay: ms(10), jitter: ms(5), ..WanLink::default() });
         for bytes in 0..100 {
             network.arrive(start, 0, packet(".", bytes));
@@ -266,7 +268,7 @@ mod tests {
         for _ in 0..5 {
             network.arrive(start, 0, packet(".", 460));
         }
-        // 500 bytes take 5 ms; the fourth finds 1,500 bytes waiting.
+        // 500 bytes take 5 ms. The fourth packet finds 1,500 bytes in the queue.
         assert_eq!(delivered(&mut network, start + ms(4)).len(), 0);
         assert_eq!(delivered(&mut network, start + ms(5)).len(), 1);
         assert_eq!(delivered(&mut network, start + ms(60)).len(), 2);
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_takes_its_share_and_is_the_same_again() {
+    fn loss_has_its_rate_and_depends_only_on_the_seed() {
         let lost = || {
             let (mut network, start) = network(WanLink { loss: 0.1, ..WanLink::default() });
             for _ in 0..10_000 {
@@ -287,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_takes_what_is_under_way_one_way() {
+    fn a_cut_drops_packets_on_their_way_in_one_direction() {
         let (mut network, start) = network(WanLink::with_rtt(ms(10)));
         network.arrive(start, 0, packet("S", 0));
         network.cut(0, 1);

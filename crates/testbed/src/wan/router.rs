@@ -1,10 +1,11 @@
 //! The thread that carries packets between the devices of the hosts.
 //!
-//! It waits for the next packet or the next due time, whichever is first, with nothing in between that a busy test
-//! could hold up: no runtime, a high priority, and timers without slack.
+//! It waits for the next packet or the next due time, whichever is first. A busy test must not delay it: so
+//! it uses no async runtime, and has a high priority and timers without slack.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::os::fd::OwnedFd;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -16,12 +17,12 @@ use tun_rs::SyncDevice;
 
 use super::network::Network;
 
-/// Packets read from one device before the others, and what is due, get their turn.
+/// How many packets are read from one device before the other devices and the due packets get their turn.
 const BATCH_PACKETS: usize = 32;
 const PACKET_BYTES_MAX: usize = 2048;
 const PRIORITY: i32 = -20;
 
-/// A running router. Dropping it ends the thread and with it the devices.
+/// A running router. Dropping it ends the thread and closes the devices.
 #[derive(Debug)]
 pub(super) struct Router {
     network: Arc<Mutex<Network>>,
@@ -30,14 +31,14 @@ pub(super) struct Router {
 }
 
 impl Router {
-    /// Carries packets between the devices, one for each place of the network.
+    /// Carries packets between the devices, one for each host of the network.
     pub(super) fn start(network: Network, devices: Vec<SyncDevice>) -> Result<Self> {
         let network = Arc::new(Mutex::new(network));
         let end = Arc::new(eventfd(0, EventfdFlags::CLOEXEC).context("no eventfd")?);
         let thread = std::thread::Builder::new().name("wan router".to_owned()).spawn({
             let (network, end) = (network.clone(), end.clone());
             move || {
-                // Without the right to it the delays are only a little less exact.
+                // Without the right to do this, the delays are slightly less exact.
                 let _ = setpriority_process(None, PRIORITY);
                 let _ = prctl::set_timerslack(1);
                 run(&network, &devices, &end);
@@ -46,9 +47,9 @@ impl Router {
         Ok(Self { network, end, thread: Some(thread) })
     }
 
-    /// The network, to change it: no packet moves meanwhile.
+    /// Locks the network to change it. No packet moves meanwhile.
     pub(super) fn network(&self) -> MutexGuard<'_, Network> {
-        locked(&self.network)
+        self.network.lock()
     }
 }
 
@@ -58,7 +59,7 @@ impl Drop for Router {
         if let Some(thread) = self.thread.take()
             && ended.is_ok()
         {
-            // It can only have panicked, and then there is nothing left to end.
+            // If joining fails, the thread has panicked, and has ended.
             let _ = thread.join();
         }
     }
@@ -67,13 +68,13 @@ impl Drop for Router {
 fn run(network: &Mutex<Network>, devices: &[SyncDevice], end: &OwnedFd) {
     let mut buffer = [0; PACKET_BYTES_MAX];
     loop {
-        let due = locked(network).next_due();
+        let due = network.lock().next_due();
         let readable = match wait(devices, end, due) {
             Ok(Some(readable)) => readable,
             Ok(None) => return,
             Err(error) => return tracing::error!("the network between the sites has ended: {error}"),
         };
-        let mut network = locked(network);
+        let mut network = network.lock();
         for (host, device) in devices.iter().enumerate().filter(|(host, _)| readable[*host]) {
             for _ in 0..BATCH_PACKETS {
                 let Ok(length) = device.recv(&mut buffer) else { break };
@@ -86,14 +87,14 @@ fn run(network: &Mutex<Network>, devices: &[SyncDevice], end: &OwnedFd) {
     }
 }
 
-/// What a device does not take is lost, as on any network.
+/// A packet that a device does not accept is lost, as on any network.
 fn put(device: &SyncDevice, packet: &[u8]) {
     if let Err(error) = device.send(packet) {
         tracing::debug!("a packet was lost in the router: {error}");
     }
 }
 
-/// Which devices have packets; `None` when the router is to end.
+/// Which devices have packets; `None` when the router should end.
 fn wait(
     devices: &[SyncDevice],
     end: &OwnedFd,
@@ -102,7 +103,7 @@ fn wait(
     let mut fds: Vec<PollFd<'_>> = devices.iter().map(|device| PollFd::new(device, PollFlags::IN)).collect();
     fds.push(PollFd::new(end, PollFlags::IN));
     let left = due.map(|due| due.saturating_duration_since(Instant::now()));
-    // Too long for the kernel's clock is as good as forever.
+    // A time that is too long for the kernel means no timeout.
     let timeout = left.and_then(|left| Timespec::try_from(left).ok());
     match poll(&mut fds, timeout.as_ref()) {
         Ok(_) | Err(rustix::io::Errno::INTR) => {}
@@ -111,8 +112,4 @@ fn wait(
     let mut readable: Vec<bool> = fds.iter().map(|fd| fd.revents().contains(PollFlags::IN)).collect();
     let ended = readable.pop().unwrap_or(true);
     Ok((!ended).then_some(readable))
-}
-
-fn locked(network: &Mutex<Network>) -> MutexGuard<'_, Network> {
-    network.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,20 +1,21 @@
-//! The content of log entries.
+//! Converts commands, the content of log entries.
 
-use super::{FORMAT, check_format, chosen, each, optional, parsed, required};
+use super::transition::{cause_of_wire, cause_to_wire};
+use super::{FORMAT, check_format, each, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{Command, Epoch, NodeId, StartTransition, Term, WallTime};
 use prost::Message;
 use v1::command::{self, Kind};
 
-/// The bytes of a command, as the log keeps them.
+/// Encodes a command as the log stores it.
 pub fn encode_command(command: &Command) -> Vec<u8> {
     v1::Command::from(command).encode_to_vec()
 }
 
-/// The command of these bytes.
+/// Decodes a command.
 ///
 /// # Errors
-/// Names the field that is missing or impossible; `command` where the bytes are no message at all.
+/// Names the field that is missing or impossible. The field is `command` when the bytes are not a message.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, WireError> {
     let command = v1::Command::decode(bytes).map_err(|e| WireError::new("command", e.to_string()))?;
     Command::try_from(command)
@@ -26,11 +27,13 @@ impl From<&StartTransition> for command::StartTransition {
             member: member.as_str().to_owned(),
             epoch: epoch.0,
         };
+        let (cause, refusal) = cause_to_wire(start.cause);
         Self {
             group: start.group.as_str().to_owned(),
             from: start.from.as_ref().map(authority),
             to: start.to.as_str().to_owned(),
-            cause: v1::Cause::from(start.cause).into(),
+            cause,
+            refusal,
             planned: start.planned,
             requested_by: start.requested_by.clone(),
             reason: start.reason.clone(),
@@ -60,7 +63,7 @@ impl TryFrom<command::StartTransition> for StartTransition {
             group: parsed(&start.group, "group")?,
             from,
             to: parsed(&start.to, "to")?,
-            cause: chosen::<v1::Cause, _>(start.cause, "cause")?,
+            cause: cause_of_wire(start.cause, start.refusal)?,
             planned: start.planned,
             requested_by: start.requested_by,
             reason: start.reason,

@@ -1,5 +1,6 @@
-//! Events and their batches.
+//! Converts events and their batches.
 
+use super::transition::{cause_of_wire, cause_to_wire};
 use super::{chosen, each, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{Epoch, Event, EventBatch, GroupName, NodeId, Revision, Term, WallTime};
@@ -25,12 +26,14 @@ impl From<&Event> for v1::Event {
             Event::GroupConfigured { group } => Kind::GroupConfigured(of_group(group)),
             Event::GroupRemoved { group } => Kind::GroupRemoved(of_group(group)),
             Event::TransitionStarted { group, epoch, from, to, cause } => {
+                let (cause, refusal) = cause_to_wire(*cause);
                 Kind::TransitionStarted(TransitionStarted {
                     group: group.as_str().to_owned(),
                     epoch: epoch.0,
                     from: from.as_ref().map(|m| m.as_str().to_owned()),
                     to: to.as_str().to_owned(),
-                    cause: v1::Cause::from(*cause).into(),
+                    cause,
+                    refusal,
                 })
             }
             Event::PhasePassed { group, epoch, phase, us, note } => Kind::PhasePassed(PhasePassed {
@@ -167,7 +170,7 @@ fn transition_started(started: &TransitionStarted) -> Result<Event, WireError> {
         epoch: Epoch(started.epoch),
         from: super::optional_parsed(started.from.as_deref(), "from")?,
         to: parsed(&started.to, "to")?,
-        cause: chosen::<v1::Cause, _>(started.cause, "cause")?,
+        cause: cause_of_wire(started.cause, started.refusal)?,
     })
 }
 

@@ -1,5 +1,6 @@
-//! What an operator asks for, who is primary, and why a group cannot be helped.
+//! Converts groups: the operator's settings, the primary, and the reason why a group is blocked.
 
+use super::hindrance;
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
@@ -9,7 +10,7 @@ use primacy_core::{
 };
 use std::collections::BTreeSet;
 
-/// What a record of format 1 means by an unset `tail_max_bytes`.
+/// The value of an unset `tail_max_bytes` in a record of format 1.
 const TAIL_MAX_BYTES: u64 = 64 << 20;
 
 mirror!(GroupKind { Redis, Endpoint, Kafka });
@@ -91,6 +92,7 @@ impl From<&GroupSpec> for v1::GroupSpec {
             fence: v1::FencePolicy::from(spec.fence).into(),
             tail_max_bytes: Some(spec.tail_max_bytes),
             may_kill: spec.may_kill,
+            busy_max_ms: Some(spec.busy_max_ms),
             durability: Some(v1::Durability::from(spec.durability).into()),
             on_no_site: Some(v1::OnNoSite::from(spec.on_no_site).into()),
             members: spec.members.iter().map(Into::into).collect(),
@@ -119,6 +121,7 @@ impl TryFrom<v1::GroupSpec> for GroupSpec {
             fence,
             tail_max_bytes: spec.tail_max_bytes.unwrap_or(TAIL_MAX_BYTES),
             may_kill: spec.may_kill,
+            busy_max_ms: spec.busy_max_ms.unwrap_or(Self::BUSY_MAX_MS),
             durability: durability.transpose()?.unwrap_or(durability_by_default),
             on_no_site: on_no_site.transpose()?.unwrap_or(OnNoSite::Refuse),
             members: each(spec.members, "members")?,
@@ -197,7 +200,7 @@ impl TryFrom<v1::FenceQuorum> for FenceQuorum {
         for (i, name) in fence.replicas.iter().enumerate() {
             let member = parsed(name, &format!("replicas[{i}]"))?;
             if !replicas.insert(member) {
-                return Err(WireError::new(format!("replicas[{i}]"), format!("{name} is there twice")));
+                return Err(WireError::new(format!("replicas[{i}]"), format!("{name} occurs twice")));
             }
         }
         Ok(Self { min_replicas: fence.min_replicas, replicas })
@@ -213,7 +216,7 @@ impl From<&Primary> for v1::PrimaryRecord {
             since_us: primary.since.0,
             fence: Some((&primary.fence).into()),
             witness: primary.witness.map(|n| n.0),
-            holder: primary.holder.map(|n| n.0),
+            holder: primary.copy_node.map(|n| n.0),
             degraded: primary.degraded,
         }
     }
@@ -230,7 +233,7 @@ impl TryFrom<v1::PrimaryRecord> for Primary {
             since: WallTime(primary.since_us),
             fence: optional(primary.fence, "fence")?.unwrap_or_default(),
             witness: primary.witness.map(NodeId),
-            holder: primary.holder.map(NodeId),
+            copy_node: primary.holder.map(NodeId),
             degraded: primary.degraded,
         })
     }
@@ -253,7 +256,12 @@ impl TryFrom<v1::PauseRecord> for Pause {
 impl From<&BlockReason> for v1::BlockReason {
     fn from(reason: &BlockReason) -> Self {
         use v1::block_reason::{ClusterDown, Kind, LossOverBudget, OfAll, OfMember};
+        let mut hindrance = None;
         let kind = match reason {
+            BlockReason::PrimaryHindered { member, hindrance: found } => {
+                hindrance = Some((*found).into());
+                Kind::FenceUnproven(OfMember { member: member.as_str().to_owned() })
+            }
             BlockReason::FenceUnproven { member } => {
                 Kind::FenceUnproven(OfMember { member: member.as_str().to_owned() })
             }
@@ -275,7 +283,7 @@ impl From<&BlockReason> for v1::BlockReason {
                 Kind::ClusterDown(ClusterDown { member: member.as_str().to_owned(), standbys })
             }
         };
-        Self { kind: Some(kind) }
+        Self { kind: Some(kind), hindrance }
     }
 }
 
@@ -286,7 +294,11 @@ impl TryFrom<v1::BlockReason> for BlockReason {
         use v1::block_reason::Kind;
         Ok(match reason.kind.ok_or_else(|| WireError::missing("kind"))? {
             Kind::FenceUnproven(of) => {
-                BlockReason::FenceUnproven { member: parsed(&of.member, "fence_unproven.member")? }
+                let member = parsed(&of.member, "fence_unproven.member")?;
+                match reason.hindrance.and_then(hindrance::hindrance) {
+                    Some(hindrance) => BlockReason::PrimaryHindered { member, hindrance },
+                    None => BlockReason::FenceUnproven { member },
+                }
             }
             Kind::LossOverBudget(over) => BlockReason::LossOverBudget {
                 loss: required(over.loss, "loss_over_budget.loss")?,

@@ -1,11 +1,12 @@
-//! Both ways between the generated messages and core's types, one file a part of the vocabulary.
+//! Converts between the generated messages and core's types. Each file covers one part of them.
 //!
-//! To a message: `From<&core::T> for v1::T`, which cannot fail. From a message: `TryFrom<v1::T> for core::T`, which
-//! names the field that is missing or impossible.
+//! `From<&core::T> for v1::T` makes a message and cannot fail. `TryFrom<v1::T> for core::T` reads a message,
+//! and its error names the field that is missing or impossible.
 
 mod command;
 mod event;
 mod group;
+pub(crate) mod hindrance;
 mod proof;
 mod state;
 mod transition;
@@ -17,10 +18,12 @@ use crate::WireError;
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// The version of `Command` and `State` that this program writes. It raises with what an older node would misread.
+/// The format of `Command` and `State` that this program writes. Raise it when an older node would misread a
+/// change.
 pub const FORMAT: u32 = 2;
 
-/// The oldest version that this program reads: what a newer one added is unset there, and has a stated meaning.
+/// The oldest format that this program reads. Fields that a later format added are unset in it; their
+/// `.proto` comments say what that means.
 pub const FORMAT_OLDEST: u32 = 1;
 
 fn check_format(format: u32) -> Result<(), WireError> {
@@ -34,7 +37,7 @@ fn check_format(format: u32) -> Result<(), WireError> {
     }
 }
 
-/// A message field that must be set.
+/// Converts a message field that must be set.
 pub(crate) fn required<W, C>(value: Option<W>, field: &str) -> Result<C, WireError>
 where
     C: TryFrom<W, Error = WireError>,
@@ -43,7 +46,7 @@ where
     C::try_from(value).map_err(|e| e.within(field))
 }
 
-/// A message field that may be unset.
+/// Converts a message field that may be unset.
 pub(crate) fn optional<W, C>(value: Option<W>, field: &str) -> Result<Option<C>, WireError>
 where
     C: TryFrom<W, Error = WireError>,
@@ -51,7 +54,7 @@ where
     value.map(C::try_from).transpose().map_err(|e| e.within(field))
 }
 
-/// A repeated message field.
+/// Converts a repeated message field.
 pub(crate) fn each<W, C, L>(values: Vec<W>, field: &str) -> Result<L, WireError>
 where
     C: TryFrom<W, Error = WireError>,
@@ -61,7 +64,7 @@ where
     values.into_iter().enumerate().map(convert).collect()
 }
 
-/// A name or an address.
+/// Parses a name or an address.
 pub(crate) fn parsed<T>(value: &str, field: &str) -> Result<T, WireError>
 where
     T: FromStr,
@@ -70,7 +73,7 @@ where
     value.parse().map_err(|e: T::Err| WireError::new(field, e.to_string()))
 }
 
-/// A name that may be unset. An empty one is not unset, it is wrong.
+/// Parses a name that may be unset. An empty name is an error.
 pub(crate) fn optional_parsed<T>(value: Option<&str>, field: &str) -> Result<Option<T>, WireError>
 where
     T: FromStr,
@@ -79,7 +82,7 @@ where
     value.map(|v| parsed(v, field)).transpose()
 }
 
-/// An enumeration: `W` is the generated one, `C` is core's.
+/// Converts an enumeration: `W` is the generated type, `C` is core's.
 pub(crate) fn chosen<W, C>(value: i32, field: &str) -> Result<C, WireError>
 where
     W: TryFrom<i32>,
@@ -90,7 +93,7 @@ where
     C::try_from(wire).map_err(|e| e.within(field))
 }
 
-/// Enumerations that have the same variants on both sides, but for the zero of the wire.
+/// Converts enumerations whose variants are the same on both sides, except for the zero value of the message.
 macro_rules! mirror {
     ($name:ident { $($variant:ident),+ $(,)? }) => {
         impl From<$name> for $crate::v1::$name {

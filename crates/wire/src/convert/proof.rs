@@ -1,4 +1,4 @@
-//! Losses, positions, lineages, evidence and proofs.
+//! Converts losses, positions, lineages, evidence and proofs.
 
 use super::{each, parsed, required};
 use crate::{WireError, v1};
@@ -163,7 +163,7 @@ impl From<&Proof> for v1::Proof {
         use v1::proof::{Acknowledged, Detached, Expired, Kind};
         let kind = match proof {
             Proof::Acknowledged { code } => Kind::Acknowledged(Acknowledged { code: code.clone() }),
-            Proof::Detached { evidence } => {
+            Proof::ProcessDead { evidence } => {
                 Kind::Detached(Detached { evidence: evidence.iter().map(Into::into).collect() })
             }
             Proof::Expired { evidence, min_replicas, undetached } => Kind::Expired(Expired {
@@ -186,7 +186,7 @@ impl TryFrom<v1::Proof> for Proof {
         Ok(match proof.kind.ok_or_else(|| WireError::missing("kind"))? {
             Kind::Acknowledged(acknowledged) => Proof::Acknowledged { code: acknowledged.code },
             Kind::Detached(detached) => {
-                Proof::Detached { evidence: each(detached.evidence, "detached.evidence")? }
+                Proof::ProcessDead { evidence: each(detached.evidence, "detached.evidence")? }
             }
             Kind::Expired(expired) => Proof::Expired {
                 evidence: each(expired.evidence, "expired.evidence")?,

@@ -1,4 +1,4 @@
-//! The content of snapshots.
+//! Converts the replicated state, the content of snapshots.
 
 use super::{FORMAT, check_format, each};
 use crate::{WireError, v1};
@@ -7,15 +7,15 @@ use primacy_core::{EventBatch, Group, NodeId, Revision, State, Term};
 use prost::Message;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The bytes of a state.
+/// Encodes a state.
 pub fn encode_state(state: &State) -> Vec<u8> {
     v1::State::from(state).encode_to_vec()
 }
 
-/// The state of these bytes.
+/// Decodes a state.
 ///
 /// # Errors
-/// Names the field that is missing or impossible; `state` where the bytes are no message at all.
+/// Names the field that is missing or impossible. The field is `state` when the bytes are not a message.
 pub fn decode_state(bytes: &[u8]) -> Result<State, WireError> {
     let state = v1::State::decode(bytes).map_err(|e| WireError::new("state", e.to_string()))?;
     State::try_from(state)
@@ -66,13 +66,14 @@ fn by_name(groups: Vec<Group>) -> Result<BTreeMap<primacy_core::GroupName, Group
     for (i, group) in groups.into_iter().enumerate() {
         let name = group.spec.name.clone();
         if named.insert(name.clone(), group).is_some() {
-            return Err(WireError::new(format!("groups[{i}].spec.name"), format!("{name} is there twice")));
+            return Err(WireError::new(format!("groups[{i}].spec.name"), format!("{name} occurs twice")));
         }
     }
     Ok(named)
 }
 
-/// A watch finds its place by searching the batches, so they rise from `compacted` to `revision`.
+/// A watch searches the batches for its revision, so their revisions must rise, from `compacted` to
+/// `revision`.
 fn check_order(
     events: &VecDeque<EventBatch>,
     compacted: Revision,

@@ -1,12 +1,47 @@
-//! One change of primary, under way or over.
+//! Converts transitions, finished or under way.
 
 use super::{chosen, each, mirror, optional, optional_parsed, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{Cause, Epoch, NodeId, Phase, PhaseRecord, Transition, TransitionOutcome, WallTime};
 
-mirror!(Cause { Initial, Death, Silence, Demotion, Operator, Failback });
 mirror!(Phase { Fence, Rescue, Promote, Redirect, Settle, RollBack });
 mirror!(TransitionOutcome { Settled, RolledBack });
+
+/// Returns the cause as the message names it, and whether the message sets `refusal`. Older nodes refuse a
+/// log with an unknown cause, so a refusal is sent as silence with `refusal` set.
+pub(super) fn cause_to_wire(cause: Cause) -> (i32, bool) {
+    let known = match cause {
+        Cause::Initial => v1::Cause::Initial,
+        Cause::Death => v1::Cause::Death,
+        Cause::Silence | Cause::Refusal => v1::Cause::Silence,
+        Cause::Demotion => v1::Cause::Demotion,
+        Cause::Operator => v1::Cause::Operator,
+        Cause::Failback => v1::Cause::Failback,
+    };
+    (known.into(), cause == Cause::Refusal)
+}
+
+/// Reads the cause of a message.
+pub(super) fn cause_of_wire(cause: i32, refusal: bool) -> Result<Cause, WireError> {
+    let known = chosen::<v1::Cause, Cause>(cause, "cause")?;
+    Ok(if refusal { Cause::Refusal } else { known })
+}
+
+impl TryFrom<v1::Cause> for Cause {
+    type Error = WireError;
+
+    fn try_from(cause: v1::Cause) -> Result<Self, WireError> {
+        match cause {
+            v1::Cause::Unspecified => Err(WireError::missing("")),
+            v1::Cause::Initial => Ok(Cause::Initial),
+            v1::Cause::Death => Ok(Cause::Death),
+            v1::Cause::Silence => Ok(Cause::Silence),
+            v1::Cause::Demotion => Ok(Cause::Demotion),
+            v1::Cause::Operator => Ok(Cause::Operator),
+            v1::Cause::Failback => Ok(Cause::Failback),
+        }
+    }
+}
 
 impl From<&PhaseRecord> for v1::PhaseRecord {
     fn from(record: &PhaseRecord) -> Self {
@@ -34,12 +69,14 @@ impl TryFrom<v1::PhaseRecord> for PhaseRecord {
 
 impl From<&Transition> for v1::Transition {
     fn from(t: &Transition) -> Self {
+        let (cause, refusal) = cause_to_wire(t.cause);
         Self {
             group: t.group.as_str().to_owned(),
             epoch: t.epoch.0,
             from: t.from.as_ref().map(|m| m.as_str().to_owned()),
             to: t.to.as_str().to_owned(),
-            cause: v1::Cause::from(t.cause).into(),
+            cause,
+            refusal,
             planned: t.planned,
             requested_by: t.requested_by.clone(),
             reason: t.reason.clone(),
@@ -76,7 +113,7 @@ impl TryFrom<v1::Transition> for Transition {
             epoch: Epoch(t.epoch),
             from: optional_parsed(t.from.as_deref(), "from")?,
             to: parsed(&t.to, "to")?,
-            cause: chosen::<v1::Cause, _>(t.cause, "cause")?,
+            cause: cause_of_wire(t.cause, t.refusal)?,
             planned: t.planned,
             requested_by: t.requested_by,
             reason: t.reason,

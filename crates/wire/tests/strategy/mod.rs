@@ -1,20 +1,19 @@
-//! Any value that core's types can hold, for property tests. Strategies that are used often are boxed: their types
-//! grow with everything that they are made of, and a test thread's stack is small.
+//! Generates any value of core's types for property tests. Strategies that are used often are boxed: their
+//! types contain the types of all their parts, and the stack of a test thread is small.
 
 #![allow(clippy::unwrap_used, dead_code, reason = "test code, shared by several test programs")]
 
+mod seen;
+
+pub(crate) use seen::{gate_report, observation, witness_report};
+
 use primacy_core::apply::Leadership;
-use primacy_core::view::{
-    AttachedReplica, BootFence, ConnectFailure, GateReport, LinkEnd, MemberRole, MemberStatus, Observation,
-    Reach, WitnessReport,
-};
 use primacy_core::*;
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
-use std::sync::Arc;
 
-/// Numbers that are small, large and at the edges.
+/// Small numbers, large numbers, and the limits.
 fn number() -> BoxedStrategy<u64> {
     prop_oneof![Just(0), Just(1), Just(u64::MAX), 0..100_000u64, any::<u64>()].boxed()
 }
@@ -99,7 +98,7 @@ fn evidence() -> impl Strategy<Value = Evidence> {
 fn proof() -> impl Strategy<Value = Proof> {
     prop_oneof![
         text().prop_map(|code| Proof::Acknowledged { code }),
-        vec(evidence(), 0..3).prop_map(|evidence| Proof::Detached { evidence }),
+        vec(evidence(), 0..3).prop_map(|evidence| Proof::ProcessDead { evidence }),
         (vec(evidence(), 0..3), number(), number()).prop_map(|(evidence, min_replicas, undetached)| {
             Proof::Expired { evidence, min_replicas, undetached }
         }),
@@ -116,6 +115,7 @@ fn cause() -> impl Strategy<Value = Cause> {
         Cause::Demotion,
         Cause::Operator,
         Cause::Failback,
+        Cause::Refusal,
     ])
 }
 
@@ -224,8 +224,8 @@ prop_compose! {
         down_after_ms in number(),
         max_loss in budget(),
         fenced in any::<bool>(),
-        (endpoint, tail_max_bytes, may_kill, durability, degrade) in
-            (any::<bool>(), number(), any::<bool>(), durability(), any::<bool>()),
+        (endpoint, tail_max_bytes, may_kill, busy_max_ms, durability, degrade) in
+            (any::<bool>(), number(), any::<bool>(), number(), durability(), any::<bool>()),
         members in vec(member_spec(), 0..3),
         mirror in option::of(mirror_spec()),
     ) -> GroupSpec {
@@ -242,6 +242,7 @@ prop_compose! {
             fence: if fenced { FencePolicy::Witness } else { FencePolicy::None },
             tail_max_bytes,
             may_kill,
+            busy_max_ms,
             durability,
             on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
             members,
@@ -253,14 +254,14 @@ prop_compose! {
 fn primary() -> impl Strategy<Value = Primary> {
     let nodes = (node(), node(), any::<bool>());
     (member_name(), epoch(), lineage(), wall(), fence_quorum(), nodes).prop_map(
-        |(member, epoch, lineage, since, fence, (witness, holder, degraded))| Primary {
+        |(member, epoch, lineage, since, fence, (witness, copy_node, degraded))| Primary {
             member,
             epoch,
             lineage,
             since,
             fence,
             witness,
-            holder,
+            copy_node,
             degraded,
         },
     )
@@ -278,6 +279,33 @@ fn standby_lag() -> impl Strategy<Value = StandbyLag> {
     })
 }
 
+fn access() -> impl Strategy<Value = AccessFailure> {
+    proptest::sample::select(vec![
+        AccessFailure::Login,
+        AccessFailure::Permission,
+        AccessFailure::TooManyClients,
+        AccessFailure::Tls,
+        AccessFailure::ProtectedMode,
+    ])
+}
+
+fn obstacle() -> impl Strategy<Value = WriteObstacle> {
+    proptest::sample::select(vec![
+        WriteObstacle::SnapshotFailed,
+        WriteObstacle::LogFailed,
+        WriteObstacle::MemoryFull,
+        WriteObstacle::TooFewReplicas,
+    ])
+}
+
+fn hindrance() -> impl Strategy<Value = Hindrance> {
+    prop_oneof![
+        number().prop_map(|ms| Hindrance::Busy { ms }),
+        obstacle().prop_map(Hindrance::RefusesWrites),
+        access().prop_map(Hindrance::RefusesNodes),
+    ]
+}
+
 fn block_reason() -> impl Strategy<Value = BlockReason> {
     prop_oneof![
         member_name().prop_map(|member| BlockReason::FenceUnproven { member }),
@@ -285,6 +313,8 @@ fn block_reason() -> impl Strategy<Value = BlockReason> {
         text().prop_map(|detail| BlockReason::NoCandidate { detail }),
         member_name().prop_map(|member| BlockReason::ManualFailover { member }),
         text().prop_map(|detail| BlockReason::NoFirstPrimary { detail }),
+        (member_name(), hindrance())
+            .prop_map(|(member, hindrance)| BlockReason::PrimaryHindered { member, hindrance }),
         (member_name(), vec(standby_lag(), 0..3))
             .prop_map(|(member, standbys)| BlockReason::ClusterDown { member, standbys }),
     ]
@@ -476,7 +506,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// A state whose groups are named as their specs and whose batches rise, as `apply` makes them.
+/// A state as `apply` makes it: each group has the name of its spec, and the revisions of the batches rise.
 pub(crate) fn state() -> impl Strategy<Value = State> {
     let leadership = option::of((number(), number(), number(), number()));
     let batches = btree_map(1..u64::MAX, (wall(), vec(event(), 1..3)), 0..4);
@@ -496,94 +526,4 @@ pub(crate) fn state() -> impl Strategy<Value = State> {
             .map(|(revision, (at, events))| EventBatch { revision: Revision(revision), at, events })
             .collect(),
     })
-}
-
-fn member_role() -> impl Strategy<Value = MemberRole> {
-    let attached = (text(), any::<u16>(), any::<bool>(), number())
-        .prop_map(|(host, port, online, offset_bytes)| AttachedReplica { host, port, online, offset_bytes });
-    prop_oneof![
-        Just(MemberRole::Endpoint),
-        vec(attached, 0..3).prop_map(|replicas| MemberRole::Primary { replicas }),
-        (text(), any::<u16>(), any::<bool>(), number(), any::<bool>()).prop_map(
-            |(host, port, link_up, read_offset_bytes, read_only)| MemberRole::Replica {
-                host,
-                port,
-                link_up,
-                read_offset_bytes,
-                read_only
-            }
-        ),
-    ]
-}
-
-fn boot() -> impl Strategy<Value = BootFence> {
-    prop_oneof![
-        Just(BootFence::Fenced),
-        text().prop_map(|why| BootFence::Open { why }),
-        text().prop_map(|why| BootFence::Unproven { why }),
-    ]
-}
-
-prop_compose! {
-    fn member_status()(
-        (run_id, pid, uptime_s, version, role) in (text(), any::<u32>(), number(), text(), member_role()),
-        (replid, replid2, second_offset_bytes, offset_bytes) in (text(), option::of(text()), number(), number()),
-        (min_replicas, notices_silence, loading, keys, clients, sentinels, rtt_us) in
-            (number(), any::<bool>(), any::<bool>(), number(), number(), number(), number()),
-        boot in boot(),
-    ) -> MemberStatus {
-        MemberStatus {
-            run_id, pid, uptime_s, version, role, replid, replid2, second_offset_bytes, offset_bytes, min_replicas,
-            notices_silence, loading, keys, clients, sentinels, boot, rtt_us,
-        }
-    }
-}
-
-/// An observation made at or before `now`.
-pub(crate) fn observation(now: Moment) -> impl Strategy<Value = Observation> {
-    let past = move || (0..=now.0).prop_map(Moment);
-    let ended = option::of(proptest::sample::select(vec![LinkEnd::Eof, LinkEnd::Reset, LinkEnd::Unanswered]));
-    let connect = option::of(proptest::sample::select(vec![
-        ConnectFailure::Refused,
-        ConnectFailure::Unreachable,
-        ConnectFailure::NameUnknown,
-        ConnectFailure::Protocol,
-    ]));
-    let down = (past(), ended, connect, option::of(any::<u32>()), text()).prop_map(
-        |(since, ended, connect, exited_pid, detail)| Reach::Down {
-            since,
-            ended,
-            connect,
-            exited_pid,
-            detail,
-        },
-    );
-    let status = member_status().prop_map(Arc::new).boxed();
-    let reach = prop_oneof![status.clone().prop_map(Reach::Up), down.boxed()].boxed();
-    (past(), reach, option::of((past(), status)), option::of(number()))
-        .prop_map(|(at, reach, last_up, rate_peak_bytes)| Observation { at, reach, last_up, rate_peak_bytes })
-}
-
-prop_compose! {
-    /// A report made at or before `now`.
-    pub(crate) fn witness_report(now: Moment)(
-        (at, heard_at, epoch) in ((0..=now.0).prop_map(Moment), (0..=now.0).prop_map(Moment), epoch()),
-        (attached, copies, replid) in (any::<bool>(), number(), option::of(text())),
-        closed_at in option::of(number().prop_map(Moment)),
-        ended in option::of(proptest::sample::select(vec![LinkEnd::Eof, LinkEnd::Reset, LinkEnd::Unanswered])),
-        (a, b) in (number(), number()),
-    ) -> WitnessReport {
-        WitnessReport {
-            at, epoch, attached, ended, closed_at, replid, start_bytes: a.min(b), end_bytes: a.max(b), heard_at, copies,
-        }
-    }
-}
-
-prop_compose! {
-    /// A report made at or before `now`.
-    pub(crate) fn gate_report(now: Moment)(
-        at in (0..=now.0).prop_map(Moment), epoch in epoch(), open in any::<bool>(),
-    ) -> GateReport {
-        GateReport { at, epoch, open }
-    }
 }

@@ -1,4 +1,4 @@
-//! The writers of one fault: those that reach members directly, and those that go through the gates.
+//! The writers during a fault: some reach the members directly, others go through the gates.
 
 use std::time::Duration;
 
@@ -6,34 +6,35 @@ use anyhow::{Result, ensure};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Ledger, Load, LoadOptions, Locate, Target, wait_for};
 
-/// Acknowledged before anything happens, and again afterwards.
+/// The number of records that the direct writers write before the fault, and again afterwards.
 const RECORDS: u64 = 2_000;
-/// The same through a gate, where each waits for a witness.
+/// The same for writers through a gate, where each record waits for a witness.
 const RECORDS_GATE: u64 = 300;
 const DEADLINE: Duration = Duration::from_mins(1);
 
-/// How many, and how eager.
+/// The number of writers and their speed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Writers {
-    /// That reach members directly.
+    /// Writers that reach the members directly.
     pub(crate) direct: u16,
-    /// Between two records of one of them.
+    /// The pause between two records of a direct writer.
     pub(crate) pace: Option<Duration>,
-    /// That go through the gates, one record a millisecond each; none where there is no gate.
+    /// Writers through the gates, with one record a millisecond each. Without gates there are none.
     pub(crate) gated: u16,
-    /// Whether a further writer at each member tries all the time to write there: finds two primaries at once.
+    /// Whether one further writer at each member tries to write there all the time. These writers detect two
+    /// primaries at the same time.
     pub(crate) at_each: bool,
     /// How long a direct writer waits for an answer before it looks for another primary.
     pub(crate) patience: Duration,
 }
 
 impl Writers {
-    /// Four at full speed, four through the gates.
+    /// Four direct writers at full speed and four through the gates.
     pub(crate) fn at_full_speed() -> Self {
         Self { direct: 4, pace: None, gated: 4, at_each: false, patience: Duration::from_millis(500) }
     }
 
-    /// A few thousand records a second, for faults that last: they must not fill the machine meanwhile.
+    /// A few thousand records a second, for long faults: faster writers would take too much of the machine.
     pub(crate) fn steady() -> Self {
         let pace = Some(Duration::from_millis(1));
         Self { direct: 8, pace, gated: 4, at_each: false, patience: Duration::from_millis(200) }
@@ -47,7 +48,8 @@ pub(crate) struct Crowd {
 }
 
 impl Crowd {
-    /// Starts them. `gates` are the addresses of the gates, tried in a circle, as clients with a list do.
+    /// Starts the writers. `gates` are the addresses of the gates. A writer tries them in turn, like a client
+    /// with a list of addresses.
     pub(crate) fn start(
         writers: Writers,
         key_prefix: &str,
@@ -68,7 +70,7 @@ impl Crowd {
             writers: writers.gated,
             pace: Some(Duration::from_millis(1)),
             duration_max: DEADLINE * 2,
-            // A gate that is far from the primary passes each write on over the WAN.
+            // A gate far from the primary sends each write over the WAN.
             response_timeout: Duration::from_secs(2),
             key_prefix: format!("{key_prefix}-gate"),
             ..LoadOptions::default()
@@ -85,7 +87,7 @@ impl Crowd {
         self.go_on().await
     }
 
-    /// Waits until the direct writers write to another member than `old`, and all go on from there.
+    /// Waits until the direct writers write to another member than `old`, and all writers continue.
     pub(super) async fn go_on_elsewhere(&self, old: &str) -> Result<()> {
         wait_for(&format!("writes to another member than {old}"), DEADLINE, async || {
             let progress = self.direct.progress();
@@ -96,7 +98,7 @@ impl Crowd {
         self.go_on().await
     }
 
-    /// Waits until all have written some more.
+    /// Waits until all writers have written some more records.
     pub(super) async fn go_on(&self) -> Result<()> {
         acknowledged(&self.direct, RECORDS).await?;
         match &self.gated {

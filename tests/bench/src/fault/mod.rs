@@ -1,9 +1,10 @@
-//! What a fault costs the clients of a group: the same faults, the same writers and the same count for every side.
+//! The cost of a fault for the clients of a group. Every side has the same faults, the same writers
+//! and the same measurements.
 //!
-//! The problem: an outage is easily measured at the wrong client, and a loss easily not looked for. The idea: writers
-//! number what they write, the outage ends with the first acknowledgement by another process than the one that
-//! suffered, and what was acknowledged is read back once the group has settled. Clients that reach members directly
-//! and clients of the gates write at the same time, each with lists of their own.
+//! The problem: it is easy to measure an outage at the wrong client, and to overlook a loss. The idea:
+//! writers number their records. The outage ends with the first acknowledgement by another process than the
+//! failed one. Once the group has settled, the benchmark reads all acknowledged records back. Clients that
+//! reach the members directly and clients of the gates write at the same time, each with lists of their own.
 
 mod crowd;
 mod ours;
@@ -25,10 +26,10 @@ pub(crate) use tally::Tally;
 use crate::figure::Figure;
 use crate::phases::wall_us;
 
-/// Between any two sites that are far apart.
+/// The round-trip time between any two distant sites.
 pub(crate) const RTT: Duration = Duration::from_millis(50);
-/// A coordinator needs so long at most until all is as before a fault; Sentinel takes ten seconds and more to make a
-/// replica of a primary that came back.
+/// The longest time until the group is as before the fault. Sentinel needs ten seconds and more until an old
+/// primary is a replica again.
 pub(crate) const SETTLE_DEADLINE: Duration = Duration::from_mins(2);
 
 /// What happens to the primary.
@@ -38,13 +39,13 @@ pub(crate) enum Fault<'a> {
     Kill,
     /// SIGSTOP.
     Freeze,
-    /// Its site reaches no other site; clients reach them all.
+    /// The primary's site is cut off from all other sites. Clients still reach every site.
     CutOff(&'a Wan),
 }
 
 impl Fault<'_> {
-    /// Whether the old primary goes on with what it had: then the writers are to see how. A process that was started
-    /// anew has nothing.
+    /// Whether the old primary resumes with its earlier state. The writers then run until it has resumed. A
+    /// restarted process has no earlier state.
     fn may_wake_up(self) -> bool {
         match self {
             Fault::Kill => false,
@@ -54,7 +55,7 @@ impl Fault<'_> {
 
     fn strike(self, group: &RedisGroup, primary: &str) -> Result<()> {
         match self {
-            // Only the signal: to wait for the end here would hold up the writers.
+            // Only send the signal. Waiting for the end of the process here would delay the writers.
             Fault::Kill => group.member(primary)?.process().signal(Signal::SIGKILL),
             Fault::Freeze => group.member(primary)?.freeze(),
             Fault::CutOff(wan) => wan.isolate(site_of(primary)),
@@ -72,33 +73,33 @@ impl Fault<'_> {
     }
 }
 
-/// The site of a member, by its name.
+/// The site of a member, taken from its name.
 pub(crate) fn site_of(member: &str) -> &str {
     member.strip_suffix("-a").unwrap_or(member)
 }
 
-/// A group with somebody who replaces its primary.
+/// A group, and the system that replaces its primary.
 pub(crate) trait Side {
-    /// Waits until all is as it should be before a fault, and returns the primary's name.
+    /// Waits until the group is ready for a fault, and returns the primary's name.
     async fn ready(&mut self) -> Result<String>;
 
-    /// Its servers.
+    /// The servers of the group.
     fn group(&self) -> &RedisGroup;
 
-    /// Its servers, to heal one.
+    /// The servers of the group, to repair one.
     fn group_mut(&mut self) -> &mut RedisGroup;
 
-    /// What writers call a member.
+    /// The name by which writers know a member.
     fn called(&self, member: &str) -> Result<String>;
 
-    /// Starts writers that find the primary in this side's own way.
+    /// Starts writers that find the primary in the usual way of this side.
     async fn crowd(&self, writers: Writers, key_prefix: &str) -> Result<Crowd>;
 
     /// Waits until all members follow one primary other than `old`, and returns its name.
     async fn settled(&mut self, old: &str) -> Result<String>;
 
-    /// What its own record says was lost since the last call, in bytes of the stream; `None` when it keeps none, or
-    /// does not know.
+    /// The loss that this side has reported since the last call, in bytes of the stream. `None` if it reports
+    /// none or does not know it.
     async fn reported_bytes(&mut self) -> Result<Option<u64>>;
 }
 
@@ -112,26 +113,28 @@ pub(crate) struct Trial {
     gated: Option<Ledger>,
 }
 
-/// What it cost.
+/// The cost of a fault.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cost {
-    /// When it happened, in microseconds as transitions count time.
+    /// The time of the fault in microseconds, on the same clock as the times of transitions.
     pub(crate) caused_us: u64,
-    /// From the fault to the first acknowledgement by another process: to a client that reaches members directly.
+    /// The time from the fault to the first acknowledgement by another process, for clients that
+    /// reach the members directly.
     pub(crate) outage: Duration,
-    /// The same, to a client of the gates.
+    /// The same for clients of the gates.
     pub(crate) outage_gate: Option<Duration>,
-    /// The longest time that any single direct writer went without an acknowledgement.
+    /// The longest time that a single direct writer had no acknowledgement.
     pub(crate) longest_wait: Duration,
-    /// The longest time that no direct writer at all got one.
+    /// The longest time that all direct writers together had no acknowledgement.
     pub(crate) silence: Duration,
-    /// Acknowledged records that are gone: of direct writers, of writers through a gate.
+    /// Acknowledged records of direct writers that are lost.
     pub(crate) lost: u64,
+    /// Acknowledged records of writers through a gate that are lost.
     pub(crate) lost_gate: u64,
-    /// Bytes of all of those in the stream.
+    /// The size of all lost records in the stream, in bytes.
     pub(crate) lost_bytes: u64,
     pub(crate) reported_bytes: Option<u64>,
-    /// How often two members accepted writes at once, by what all writers saw.
+    /// How often two members accepted writes at the same time, as seen by all writers.
     pub(crate) overlaps: u64,
 }
 
@@ -152,8 +155,8 @@ impl fmt::Display for Cost {
     }
 }
 
-/// Lets the primary suffer under load until all writers go on elsewhere, and heals it. Where it wakes up, it does so under
-/// load.
+/// Causes a fault of the primary under load, waits until all writers continue at another member, and repairs
+/// the old primary. A frozen or cut-off primary resumes under load.
 pub(crate) async fn bear(
     side: &mut impl Side,
     fault: Fault<'_>,
@@ -179,10 +182,10 @@ pub(crate) async fn bear(
     Ok(Trial { old, struck, stopped, caused_us, direct, gated })
 }
 
-/// Waits until the group has settled, and counts.
+/// Waits until the group has settled, and measures the cost.
 pub(crate) async fn count(side: &mut impl Side, trial: &Trial) -> Result<Cost> {
     let primary = side.settled(&trial.old).await?;
-    // As the writers themselves: the user of the control connection may not read data.
+    // Connects as the writers do, because the user of the control connection may not read data.
     let address = RedisAddress::new(side.group().member(&primary)?.address());
     let lost = trial.direct.lost(&address).await?;
     let mut cost = Cost {
@@ -209,8 +212,8 @@ pub(crate) async fn count(side: &mut impl Side, trial: &Trial) -> Result<Cost> {
     Ok(cost)
 }
 
-/// The same fault for both, one after the other: what it cost ours, and the peer. The peer settles while ours is
-/// measured: that takes Sentinel ten seconds in which it has nothing to do.
+/// Causes the same fault on both sides, first at the peer. Returns the cost for Primacy and for the peer.
+/// Sentinel needs ten idle seconds to settle, so Primacy is measured meanwhile.
 pub(crate) async fn in_turns(
     ours: &mut Ours,
     peer: &mut SentinelDeployment,
@@ -222,7 +225,7 @@ pub(crate) async fn in_turns(
     try_join(cost(ours, fault, writers, key_prefix), count(peer, &of_peer)).await
 }
 
-/// What a fault costs one side.
+/// Measures the cost of a fault on one side.
 pub(crate) async fn cost(
     side: &mut impl Side,
     fault: Fault<'_>,
@@ -233,14 +236,15 @@ pub(crate) async fn cost(
     count(side, &trial).await
 }
 
-/// Measures in the lab of three sites that are [`RTT`] apart: what judges reaches them all at once.
+/// Measures in a lab of three sites with a round-trip time of [`RTT`]. The measuring process reaches
+/// all sites without delay.
 pub(crate) fn over_a_wan(
     measure: impl AsyncFnOnce(Wan) -> Result<Vec<Figure>> + Send,
 ) -> Result<Vec<Figure>> {
     tokio::task::block_in_place(|| Wan::run(&WanOptions::with_rtt(RTT), measure))?
 }
 
-/// By another process than the one that acknowledged last before.
+/// The time until a process acknowledges a record that is not the last one to do so before the fault.
 fn first_ack_elsewhere(ledger: &Ledger, struck: Instant) -> Result<Duration> {
     let before = ledger.last_ack_before(struck).context("nothing was acknowledged before the fault")?;
     let after = ledger.acks().filter(|ack| ack.at > struck && ack.run_id != before.run_id);

@@ -12,20 +12,20 @@ use super::{Crowd, SETTLE_DEADLINE, Side, Writers, site_of};
 use crate::fleet::cluster_options;
 use crate::locate::SdkLocate;
 
-/// More transitions than any round makes.
+/// More transitions than a round can have.
 const HISTORY: u32 = 50;
-/// How long a member that is waited out may have answered, nobody knows beforehand.
+/// The passive bound makes the loss unknown in advance, so the groups accept any loss.
 const ANY_LOSS: &str = "max_loss = \"any\"";
 
-/// A deployment that is looked at from outside.
+/// A deployment of Primacy, measured from outside.
 pub(crate) struct Ours {
     pub(crate) deployment: Deployment,
-    /// The epoch of the last transition whose loss was asked for.
+    /// The epoch of the last transition whose loss was counted.
     counted: u64,
     members: usize,
 }
 
-/// Options of a deployment with a gate at each node and lines of its group in groups.toml.
+/// Options of a deployment with a gate at each node. `settings` are lines of the group in groups.toml.
 pub(crate) fn options(binary: &Path, settings: &[&str]) -> DeploymentOptions {
     let mut options = DeploymentOptions::new(binary);
     options.cluster = cluster_options(binary);
@@ -34,7 +34,7 @@ pub(crate) fn options(binary: &Path, settings: &[&str]) -> DeploymentOptions {
     options
 }
 
-/// The same, with the timings of a WAN and at its sites.
+/// The same at the sites of a WAN, with the timings of the WAN profile.
 pub(crate) fn options_over(binary: &Path, wan: &Wan, settings: &[&str]) -> DeploymentOptions {
     let mut options = options(binary, settings);
     "wan".clone_into(&mut options.cluster.profile);
@@ -43,12 +43,12 @@ pub(crate) fn options_over(binary: &Path, wan: &Wan, settings: &[&str]) -> Deplo
 }
 
 impl Ours {
-    /// Three nodes, three members, all on this machine.
+    /// Starts three nodes and three members on this machine.
     pub(crate) async fn start(binary: &Path, settings: &[&str]) -> Result<Self> {
         Self::start_with(options(binary, settings)).await
     }
 
-    /// Three sites, of which the first `members` have one; with timings that differ from those of a WAN.
+    /// Starts nodes at three sites. The first `members` sites have a member. `profile` selects the timings.
     pub(crate) async fn start_over(binary: &Path, wan: &Wan, members: usize, profile: &str) -> Result<Self> {
         let mut options = options_over(binary, wan, &[ANY_LOSS]);
         profile.clone_into(&mut options.cluster.profile);
@@ -56,13 +56,13 @@ impl Ours {
         Self::start_with(options).await
     }
 
-    /// The same for faults that are waited out.
+    /// Starts a deployment for faults where the leader waits for the passive bound.
     pub(crate) async fn start_patient(binary: &Path, more: &[&str]) -> Result<Self> {
         let settings: Vec<&str> = std::iter::once(ANY_LOSS).chain(more.iter().copied()).collect();
         Self::start(binary, &settings).await
     }
 
-    /// Starts it, and returns when nothing is left to be done.
+    /// Starts a deployment, and returns when it is at rest.
     pub(crate) async fn start_with(options: DeploymentOptions) -> Result<Self> {
         let deployment = Deployment::start_serving(options).await?;
         let members = deployment.group.servers().count();
@@ -72,7 +72,8 @@ impl Ours {
         Ok(ours)
     }
 
-    /// Makes the node beside the primary the leader, or one at another site where none of these leads already.
+    /// Makes a node at the primary's site the leader, or a node at another site. Does nothing if
+    /// such a node leads already.
     pub(crate) async fn let_lead(&self, at_primary: bool) -> Result<()> {
         let primary = self.deployment.wait_settled(SETTLE_DEADLINE).await?.member;
         let primary = primary.context("the group serves without a primary")?;
@@ -86,7 +87,7 @@ impl Ours {
                 return self.lead(id).await;
             }
         }
-        bail!("no node is where it should be")
+        bail!("no node has the wanted site")
     }
 
     /// Makes a node the leader.
@@ -118,11 +119,12 @@ impl Ours {
         node.and_then(|node| node.gate(self.deployment.group.name())).context("there is no gate")
     }
 
-    /// No transition is under way, every check of a switchover passes, and the fence is whole.
+    /// Checks that no transition is under way, that all checks of a switchover pass, and that the
+    /// fence quorum is complete.
     async fn at_rest(&self) -> Result<()> {
         let check = self.deployment.cli(["switchover", self.deployment.group.name(), "--dry-run"]).await?;
         check.success()?;
-        // The witness and, of the replicas, a majority of all.
+        // The witness counts as one replica. With three members one standby must be attached as well.
         let min_replicas = if self.members > 2 { 2 } else { 1 };
         self.deployment.fence_is_whole(min_replicas).await
     }
@@ -151,7 +153,7 @@ impl Side for Ours {
         let Deployment { cluster, group, .. } = &self.deployment;
         let primary = self.deployment.primary().await?.site.context("the group has no primary")?;
         let locate = SdkLocate::new(cluster.endpoints(), group.name()).await?;
-        // The nearest first, as a client at the primary's site would.
+        // The nearest gate comes first, as for a client at the primary's site.
         let mut nodes: Vec<_> = cluster.nodes().iter().collect();
         nodes.sort_by_key(|node| node.site() != primary);
         let gates = nodes.iter().filter_map(|node| Some(node.gate(group.name())?.to_owned()));

@@ -1,4 +1,4 @@
-//! Redis Sentinel, as a careful operator sets it up: three Sentinels, two replicas, quorum 2, and
+//! Redis Sentinel with a careful configuration: three Sentinels, two replicas, quorum 2 and
 //! `down-after-milliseconds 1000`.
 
 use std::time::Duration;
@@ -17,12 +17,12 @@ const SITES: [&str; 3] = ["east", "north", "west"];
 pub(crate) struct SentinelDeployment {
     group: RedisGroup,
     sentinels: Vec<RedisSentinel>,
-    // Last, so that the processes are gone before their data is.
+    // The last field, so that the processes end before their data is removed.
     _workdir: Workdir,
 }
 
 impl SentinelDeployment {
-    /// One server and one Sentinel at each of three sites, when there is a WAN; all on this machine when not.
+    /// Starts one server and one Sentinel at each of three sites of a WAN, or all of them on this machine.
     pub(crate) async fn start(wan: Option<&Wan>) -> Result<Self> {
         let workdir = Workdir::create()?;
         let dir = workdir.path();
@@ -61,7 +61,7 @@ impl SentinelDeployment {
         }
         let agreed = known.iter().all(|address| Some(address) == known.first());
         let server = self.group.servers().find(|server| agreed && server.address() == known[0]);
-        server.map(|server| server.name().to_owned()).ok_or_else(|| anyhow!("the Sentinels say {known:?}"))
+        server.map(|server| server.name().to_owned()).ok_or_else(|| anyhow!("no common primary: {known:?}"))
     }
 }
 
@@ -80,7 +80,7 @@ impl Side for SentinelDeployment {
         &mut self.group
     }
 
-    /// Clients know addresses only.
+    /// Clients of Sentinel know only addresses.
     fn called(&self, member: &str) -> Result<String> {
         Ok(self.group.member(member)?.address().to_owned())
     }
@@ -89,13 +89,13 @@ impl Side for SentinelDeployment {
         let sentinels = self.sentinels.iter().map(|sentinel| sentinel.address().to_owned());
         let locate = SentinelLocate::new(GROUP, sentinels);
         let members = self.group.servers().map(|server| Target::new(server.address(), server.address()));
-        // It has no gates: all who would go through them reach the primary as the others do.
+        // Sentinel has no gates, and its direct writers already measure the way of all clients.
         let writers = Writers { gated: 0, ..writers };
         Crowd::start(writers, key_prefix, locate, members.collect(), Vec::new())
     }
 
     async fn settled(&mut self, old: &str) -> Result<String> {
-        // Asked anew each time: on a busy machine the Sentinels may have gone on to yet another one meanwhile.
+        // Asks again each time, because on a busy machine the Sentinels may fail over once more.
         wait_for("all to follow the primary of the Sentinels", SETTLE_DEADLINE, async || {
             let now = self.primary().await?;
             ensure!(now != old, "the Sentinels still name {now}");

@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use super::Cost;
 use crate::figure::{Figure, Goal, Peer, Samples};
 
-/// What each round cost.
+/// The cost of each round.
 #[derive(Default)]
 pub(crate) struct Tally {
     rounds: Vec<Cost>,
@@ -16,12 +16,12 @@ impl Tally {
         self.rounds.push(cost);
     }
 
-    /// The rounds of several.
+    /// The rounds of several tallies together.
     pub(crate) fn of<'a>(tallies: impl IntoIterator<Item = &'a Tally>) -> Self {
         Self { rounds: tallies.into_iter().flat_map(|tally| tally.rounds.iter().cloned()).collect() }
     }
 
-    /// One value of each round.
+    /// One value for each round.
     pub(crate) fn samples(&self, value: impl Fn(&Cost) -> f64) -> Result<Samples> {
         Samples::new(self.rounds.iter().map(value).collect()).context("no round was measured")
     }
@@ -30,7 +30,7 @@ impl Tally {
         self.samples(|cost| ms(cost.outage))
     }
 
-    /// Of the two kinds of clients, the one that waited longer.
+    /// The longer outage of the two kinds of clients.
     pub(crate) fn outage_of_both(&self) -> Result<Samples> {
         self.samples(|cost| ms(cost.outage.max(cost.outage_gate.unwrap_or_default())))
     }
@@ -43,7 +43,7 @@ impl Tally {
         self.samples(|cost| ms(cost.longest_wait))
     }
 
-    /// How long no direct writer got an acknowledgement from anybody.
+    /// How long no direct writer had an acknowledgement from any member.
     pub(crate) fn silence(&self) -> Result<Samples> {
         self.samples(|cost| ms(cost.silence))
     }
@@ -56,7 +56,7 @@ impl Tally {
         self.samples(|cost| cost.overlaps as f64)
     }
 
-    /// Records lost through a gate beside those that the peer lost.
+    /// Records lost through a gate, compared with the records that the peer lost.
     pub(crate) fn lost_by_gate(&self, name: &'static str, fault: &str, peer: Option<Peer>) -> Result<Figure> {
         Ok(Figure {
             name,
@@ -69,7 +69,7 @@ impl Tally {
         })
     }
 
-    /// Bytes that are missing beyond what history reports, of all writers.
+    /// Bytes that are lost beyond the loss that the history reports, for all writers.
     pub(crate) fn lost_unreported(&self, name: &'static str, fault: &str) -> Result<Figure> {
         let reported = |cost: &Cost| cost.reported_bytes.unwrap_or(u64::MAX);
         let direct = self.lost()?;

@@ -1,9 +1,9 @@
-//! Our mirror alone in a process.
+//! The mirror of Primacy in a process of its own.
 
 use anyhow::Result;
 use primacy_kafka::{Authority, ClusterAccess, Gaps, Mirror, MirrorPlan, Patterns};
 
-/// Mirrors a topic until the process is ended.
+/// Mirrors a topic until the process is killed.
 pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {
     let access = |bootstrap: &str| ClusterAccess {
         bootstrap: bootstrap.split(',').map(str::to_owned).collect(),
@@ -22,7 +22,7 @@ pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {
         authority: Authority::always(),
         buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
     });
-    // What it says at the end is in its log.
+    // The benchmark reads these lines in the log of the process.
     let mut watch = mirror.watch();
     loop {
         watch.changed().await?;

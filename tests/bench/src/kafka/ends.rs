@@ -1,4 +1,4 @@
-//! Where logs end, asked again and again; topics made and removed.
+//! Reads the end offsets of topics, and creates and deletes topics.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -46,7 +46,7 @@ pub(super) async fn delete(cluster: &KafkaCluster, topics: &[&str]) -> Result<()
     Ok(())
 }
 
-/// A topic on a cluster of one broker, however often that is asked.
+/// A topic on a cluster of one broker, with a connection for repeated requests.
 pub(super) struct Watched {
     cluster: Result<Cluster>,
     topic: String,
@@ -58,7 +58,7 @@ impl Watched {
         Watched { cluster: link(cluster), topic: topic.to_owned(), request: None }
     }
 
-    /// How many records the topic holds; none while it does not exist.
+    /// The number of records in the topic, or zero if the topic does not exist.
     pub(super) async fn records(&mut self) -> u64 {
         self.ask().await.unwrap_or(0)
     }
@@ -87,7 +87,7 @@ impl Watched {
     }
 }
 
-/// By how many milliseconds the target was behind the source, sampled while records come at a steady rate.
+/// The delay of the target behind the source in milliseconds, sampled while records arrive at a steady rate.
 pub(super) async fn lags(
     clusters: &Clusters,
     topic: &str,
@@ -103,10 +103,10 @@ pub(super) async fn lags(
     }
     let _writer = steady(clusters, topic, seconds)?;
     while source.records().await < 2_000 {
-        ensure!(Instant::now() < until, "nobody writes to {topic}");
+        ensure!(Instant::now() < until, "no records arrive in {topic}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // When the source first held so many records, and when the target did.
+    // When the source first had each number of records, and how much later the target had it.
     let started = Instant::now();
     let (mut had, mut behind) = (Vec::<(u64, Instant)>::new(), Vec::new());
     let mut seen = 0;

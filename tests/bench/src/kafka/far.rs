@@ -1,6 +1,6 @@
-//! The mirror between sites that are far apart, over a line of a known rate: whether it fills the line, beside one plain
-//! stream of bytes over the same line, and how far behind it is, beside MirrorMaker 2. Brokers leave their windows to the
-//! kernel, as the stream does.
+//! The mirror between distant sites, over a link of a known rate. The first figure compares its throughput
+//! with one plain TCP stream over the same link, the second its lag with MirrorMaker 2. The brokers leave the
+//! size of their socket buffers to the kernel, like the plain stream.
 
 use anyhow::{Context, Result, ensure};
 use primacy_testbed::{Host, Wan, WanLink, WanOptions};
@@ -16,14 +16,14 @@ use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
 
-/// Bytes a second of the line: what two JVMs and a router leave of two cores is more.
+/// The rate of the link in bytes a second. Two JVMs and a router can do more than that on two cores.
 const LINE: u64 = 25 << 20;
-/// A router that keeps what comes within a round trip.
+/// The router's queue has the bytes of one round trip.
 const QUEUE: u64 = LINE / 20;
 const RECORD: usize = 1024;
 const PARTITIONS: i32 = 6;
 
-/// Measures rate and lag.
+/// Measures throughput and lag.
 pub(crate) fn figures(plan: &Plan) -> Result<Vec<Figure>> {
     let mut options = WanOptions::with_rtt(RTT);
     options.link = WanLink { rate_bytes: Some(LINE), queue_bytes: QUEUE, ..WanLink::with_rtt(RTT) };
@@ -34,7 +34,7 @@ pub(crate) fn figures(plan: &Plan) -> Result<Vec<Figure>> {
 async fn measure(plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     progress!("kafka-far: starting two clusters");
     let (east, west) = (wan.host("east")?, wan.host("west")?);
-    // Writers are where the lab is, which no line is between.
+    // The writers run at the lab, which has no slow link to the source.
     let places = Places { a: east, b: wan.host("west/kafka")?, mirrors: west, writers: wan.lab() };
     let clusters = Clusters::start(Some(places)).await?;
     let records = plan.kafka.records / 5;
@@ -78,7 +78,8 @@ async fn measure(plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Bytes a second of one stream whose windows the kernel chooses, from its first byte to its last.
+/// The throughput in bytes a second of one TCP stream with buffers chosen by the kernel, from
+/// its first byte to its last.
 fn stream(from: &Host, to: &Host, bytes: u64) -> Result<f64> {
     let listener = from.enter(|| TcpListener::bind(SocketAddr::new(from.address().into(), 0)))??;
     let address = listener.local_addr()?;

@@ -1,4 +1,4 @@
-//! The two that are compared, as processes.
+//! The two mirrors as processes.
 
 use anyhow::{Context, Result};
 use primacy_testbed::kafka::{Jvm, java};
@@ -7,10 +7,10 @@ use primacy_testbed::{KafkaVersion, Process};
 
 use super::Clusters;
 
-/// A mirror at work.
+/// A running mirror.
 pub(crate) trait Running {
     fn process(&self) -> &Process;
-    /// What the copied topic is called on the target.
+    /// The name of the copied topic on the target.
     fn topic(&self) -> &str;
 }
 
@@ -25,7 +25,7 @@ impl Ours {
         let args = ["--mirror", &clusters.a.bootstrap().join(","), &clusters.b.bootstrap().join(","), topic];
         let spec = ProcessSpec {
             name: "mirror".to_owned(),
-            program: std::env::current_exe().context("which program is this?")?,
+            program: std::env::current_exe().context("cannot find the path of this program")?,
             args: args.iter().map(std::ffi::OsString::from).collect(),
             env: Vec::new(),
             dir: dir.to_owned(),
@@ -46,14 +46,15 @@ impl Running for Ours {
     }
 }
 
-/// MirrorMaker 2 with what its documentation recommends: larger fetches and batches, short refreshes, tasks enough.
+/// MirrorMaker 2 with the settings that its documentation recommends: larger fetches and batches, short
+/// refresh intervals and enough tasks.
 pub(crate) struct Maker {
     process: Process,
     topic: String,
 }
 
 impl Maker {
-    /// Each start is under a name of its own, so that it begins from nothing.
+    /// Every start uses a different alias, so that MirrorMaker 2 copies from the beginning.
     pub(crate) fn start(clusters: &Clusters, topic: &str, round: usize) -> Result<Maker> {
         let dir = clusters.dir.path();
         let alias = format!("m{round}-{topic}");

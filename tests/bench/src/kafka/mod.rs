@@ -1,7 +1,8 @@
-//! Kafka's mirror, beside MirrorMaker 2: the same brokers, the same topics, in turns.
+//! The Kafka mirror, compared with MirrorMaker 2 on the same brokers and the same topics, in turns.
 //!
-//! Ours runs as a process of its own, so that its memory and time on the CPU are its own. What is timed is what the
-//! target holds, asked of the target: from its first record to its last, so that nobody's start counts.
+//! Our mirror runs in its own process, so that its memory and CPU time can be measured. The
+//! benchmark measures the time between the first and the last record on the target, so the start of
+//! a mirror does not count.
 
 mod child;
 mod ends;
@@ -24,20 +25,20 @@ use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
 
-/// No copy takes longer.
+/// The time limit of a copy.
 const DEADLINE: Duration = Duration::from_mins(4);
 
 /// Two clusters of one broker each.
 pub(crate) struct Clusters {
     pub(crate) a: KafkaCluster,
     pub(crate) b: KafkaCluster,
-    /// Where mirrors and writers run; in this process's own network when that is `None`.
+    /// The hosts of the mirrors and the writers. `None` is the network of this process.
     pub(crate) mirrors_at: Option<Host>,
     writers_at: Option<Host>,
     pub(crate) dir: Workdir,
 }
 
-/// Where everything is when sites are far apart.
+/// The hosts of all processes in a run with distant sites.
 pub(crate) struct Places<'a> {
     pub(crate) a: &'a Host,
     pub(crate) b: &'a Host,
@@ -53,7 +54,8 @@ impl Clusters {
             options.jvm = Jvm::fast(768);
             options.hosts = host.into_iter().cloned().collect();
             if host.is_some() {
-                // By default a broker sends no more than 100 KiB ahead, which far away is what bounds everybody.
+                // By default a broker uses socket buffers of 100 KiB, which limit every
+                // mirror over a long distance.
                 options.config.extend([
                     "socket.send.buffer.bytes=-1".to_owned(),
                     "socket.receive.buffer.bytes=-1".to_owned(),
@@ -71,14 +73,14 @@ impl Clusters {
     }
 }
 
-/// What one copy took.
+/// The cost of one copy.
 struct Copy {
     records_per_second: f64,
     cpu_seconds_per_million: f64,
     resident_mib: f64,
 }
 
-/// Measures throughput, frugality, memory and lag.
+/// Measures throughput, CPU time, memory and lag.
 pub(crate) async fn figures(plan: &Plan) -> Result<Vec<Figure>> {
     progress!("kafka: starting two clusters");
     let clusters = Clusters::start(None).await?;
@@ -144,7 +146,8 @@ fn figure(
     Ok(Figure { name, title: title.to_owned(), unit, ours, peer, goal, note: None })
 }
 
-/// Has the perf tool of Kafka write so many records, as fast as it can or at a rate; returns when it has.
+/// Lets Kafka's performance tool write `records` records at `rate` a second, or as fast as possible for -1.
+/// Returns when they are written.
 async fn fill(clusters: &Clusters, topic: &str, records: u64, size: usize, rate: i64) -> Result<()> {
     let writer = writer(clusters, topic, records, size, rate)?;
     let until = Instant::now() + DEADLINE;
@@ -178,7 +181,7 @@ fn writer(clusters: &Clusters, topic: &str, records: u64, size: usize, rate: i64
     Process::start_at(clusters.writers_at.as_ref(), &spec)
 }
 
-/// Waits until a mirror has copied a topic, and says what that took. The mirror ends with it.
+/// Waits until a mirror has copied a topic, and returns the cost. Then kills the mirror.
 async fn copy(clusters: &Clusters, topic: &str, records: u64, mirror: &impl Running) -> Result<Copy> {
     let mut target = Watched::new(&clusters.b, mirror.topic());
     let until = Instant::now() + DEADLINE;
@@ -193,7 +196,7 @@ async fn copy(clusters: &Clusters, topic: &str, records: u64, mirror: &impl Runn
         }
         if let Some((since, from, before)) = first.filter(|_| held >= records) {
             let resident = crate::usage::resident_bytes(mirror.process().pid())?;
-            // All of it may be there at the first look; then the look itself is the bound.
+            // If the first check finds all records, the interval between two checks limits the measurement.
             let seconds = now.duration_since(since).as_secs_f64().max(0.01);
             let copied = if held > from { held - from } else { held };
             mirror.process().kill()?;
@@ -207,7 +210,7 @@ async fn copy(clusters: &Clusters, topic: &str, records: u64, mirror: &impl Runn
     }
 }
 
-/// Memory with 200 partitions full of records.
+/// Measures the memory for 200 partitions full of records.
 async fn memory(clusters: &Clusters, plan: &Plan) -> Result<Figure> {
     let topic = "wide";
     ends::create(&clusters.a, topic, 200).await?;
@@ -232,8 +235,8 @@ async fn memory(clusters: &Clusters, plan: &Plan) -> Result<Figure> {
     })
 }
 
-/// How much later than at the source a record is at the target, at 2,000 a second: the median and the 99th percentile of
-/// each round, ours and MirrorMaker 2's.
+/// The delay of records at the target at 2,000 records a second. Returns the median and the 99th percentile
+/// of each round, for our mirror and for MirrorMaker 2.
 async fn lag(clusters: &Clusters, plan: &Plan) -> Result<[(Vec<f64>, Vec<f64>); 2]> {
     let mut samples = [(Vec::new(), Vec::new()), (Vec::new(), Vec::new())];
     for round in 0..plan.kafka.rounds {
@@ -261,7 +264,7 @@ fn behind(name: &'static str, title: &str, (ours, peer): (Vec<f64>, Vec<f64>), g
     let samples = Samples::new(peer).context("nothing was measured")?;
     progress!("{name}: {:.1} ms, MirrorMaker 2 {:.1}", ours.median(), samples.median());
     let peer = Some(Peer { name: "MirrorMaker 2", samples });
-    let note = Some("by the ends of both logs, asked in turns".to_owned());
+    let note = Some("measured by reading the end offsets of both topics in turns".to_owned());
     Ok(Figure { name, title: title.to_owned(), unit: "ms", ours, peer, goal, note })
 }
 

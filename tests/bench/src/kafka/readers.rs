@@ -1,5 +1,6 @@
-//! What readers read twice after a failover: a group commits as it reads, the active cluster is killed, and the group goes
-//! on at the other one from what was carried over of its offsets.
+//! The number of records that a consumer group reads twice after a failover. The group commits
+//! offsets while it reads, the active cluster is killed, and the group continues on the other cluster
+//! from the mirrored offsets.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::offset_commit_request::{
@@ -19,22 +20,22 @@ use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
 
-/// A reader that keeps up commits so often.
+/// The interval between two commits of a consumer that keeps up.
 const COMMIT_EVERY: Duration = Duration::from_millis(100);
-/// Records of 100 bytes, as many a second as in the measurement of the lag.
+/// Records of 100 bytes a second, the same rate as in the measurement of the lag.
 const PER_SECOND: u32 = 2_000;
-/// After a failover whatever is still under way has arrived by then.
+/// After this time following a failover no more data arrives.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
-/// What a failover did to one group.
+/// The effect of a failover on one group.
 struct Resumed {
-    /// Records that it reads a second time.
+    /// Records that the group reads a second time.
     duplicates: f64,
-    /// Records before its offset that the target does not hold.
+    /// Records before the group's offset that the target does not have.
     missing: f64,
 }
 
-/// Both mirrors, round by round. Each round ends with the death of the active cluster.
+/// Measures both mirrors in turns. Each round ends with the death of the active cluster.
 pub(crate) async fn figures(plan: &Plan) -> Result<Vec<Figure>> {
     progress!("kafka-readers: starting two clusters");
     let mut clusters = Clusters::start(None).await?;
@@ -84,13 +85,14 @@ async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds
     let mut source = Watched::new(&clusters.a, topic);
     let mut target = Watched::new(&clusters.b, mirror.topic());
     let until = Instant::now() + DEADLINE;
-    // It writes until the cluster is killed, however long a mirror takes to begin.
+    // Enough records for the writer to run until the cluster is killed, however long a mirror takes to start.
     let records = 2 * DEADLINE.as_secs() * u64::from(PER_SECOND);
     let _writer = writer(clusters, topic, records, 100, PER_SECOND.into())?;
-    // A cluster that never kept offsets, or has just been started, takes none for a while.
+    // A cluster that has just started refuses offsets for a while, and so does one
+    // without any committed offset.
     wait_for("offsets to be taken", DEADLINE, async || commit(&clusters.a, &group, topic, 0).await).await?;
     wait_for("offsets to be told", DEADLINE, async || committed(&clusters.b, &group, topic).await).await?;
-    // The offsets of the group are carried over already when it counts.
+    // The measurement begins once the offsets of the group are mirrored.
     let mut read = 0;
     loop {
         read = source.records().await.max(read);
@@ -108,7 +110,7 @@ async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds
         tokio::time::sleep(COMMIT_EVERY).await;
     }
     clusters.a.kill()?;
-    // What a mirror still has in hand it may bring to its end; so may its offsets.
+    // The mirror may still write the records and offsets that it has already fetched.
     let killed = Instant::now();
     let mut resumes_at = 0;
     while killed.elapsed() < SETTLES_WITHIN {
@@ -140,7 +142,7 @@ async fn commit(cluster: &KafkaCluster, group: &str, topic: &str, offset: u64) -
     Ok(())
 }
 
-/// What the group would go on from; none where it has nothing.
+/// The committed offset of the group, if there is one.
 async fn committed(cluster: &KafkaCluster, group: &str, topic: &str) -> Result<Option<u64>> {
     let topic = OffsetFetchRequestTopic::default().with_name(name(topic)).with_partition_indexes(vec![0]);
     let request = OffsetFetchRequest::default()

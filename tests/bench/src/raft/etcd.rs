@@ -1,4 +1,4 @@
-//! etcd as Debian ships it: three processes, and a client of its gRPC API.
+//! etcd from Debian: three processes, and a client of its gRPC API.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,7 +37,7 @@ const VALUE_BYTES: usize = 64;
 /// Running nodes. Dropping it kills them and removes their data.
 pub(super) struct EtcdCluster {
     nodes: Vec<Node>,
-    // Last, so that the processes are gone before their data is.
+    // The last field, so that the processes end before their data is removed.
     _workdir: Workdir,
 }
 
@@ -141,7 +141,7 @@ impl RaftCluster for EtcdCluster {
     }
 }
 
-/// A client with a key of its own.
+/// A client with its own key.
 #[derive(Clone)]
 pub(super) struct EtcdClient {
     kv: KvClient<Channel>,

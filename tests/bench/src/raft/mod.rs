@@ -1,9 +1,9 @@
-//! Raft beside etcd: how many commits and linearizable reads a second, and how soon after the leader was killed the
-//! next commit goes through.
+//! Raft compared with etcd: commits and linearizable reads a second, and the time from the death of the
+//! leader to the next commit.
 //!
-//! Both clusters have three nodes on loopback with the same timings, keep their data on the same disk, and are asked
-//! by the same clients through the same gRPC stack over the same number of connections, all to the leader. They run
-//! side by side and take turns; the one whose turn it is not has nothing to do.
+//! Both clusters have three nodes on loopback with the same timings and keep their data on the same disk. The
+//! same clients send their requests to the leader, through the same gRPC library and over the same number of
+//! connections. The clusters run at the same time and take turns; the other one is idle.
 
 mod etcd;
 mod primacy;
@@ -23,35 +23,36 @@ use crate::progress;
 use etcd::EtcdCluster;
 use primacy::PrimacyCluster;
 
-/// The same for both. etcd takes no election timeout below five heartbeats, and doubles it at random.
+/// The same for both. etcd requires an election timeout of at least five heartbeats, and adds up to
+/// the same time at random.
 const HEARTBEAT: Duration = Duration::from_millis(50);
 const ELECTION_MIN: Duration = Duration::from_millis(300);
 
 const MANY: usize = 64;
-/// Beyond that, clients share connections.
+/// With more clients than this, several clients share a connection.
 const CONNECTIONS_MAX: usize = 8;
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Three nodes that agree through Raft.
+/// A cluster of three nodes that uses Raft.
 trait RaftCluster {
     type Client: Client;
 
-    /// Who this is.
+    /// The name of the system.
     const NAME: &'static str;
 
-    /// `host:port` of each node.
+    /// The address `host:port` of each node.
     fn addresses(&self) -> Vec<String>;
 
-    /// The index of the node that leads.
+    /// The index of the leading node.
     async fn leader(&self) -> Result<usize>;
 
-    /// The last index of the leader's log, or of what it has applied.
+    /// The last index of the leader's log, or the last one that it has applied.
     async fn log_index(&self) -> Result<u64>;
 
     /// The client with this number, over a connection to one node.
     fn client(&self, number: usize, channel: Channel) -> Self::Client;
 
-    /// SIGKILL.
+    /// Kills a node by SIGKILL.
     fn kill(&self, node: usize) -> Result<()>;
 
     /// Starts a killed node again and waits until it is up to date.
@@ -63,7 +64,7 @@ trait Client: Clone + Send + 'static {
     /// Adds one entry to the log, and returns when it is committed and applied.
     fn commit(&mut self) -> impl Future<Output = Result<()>> + Send;
 
-    /// Reads one value, linearizable.
+    /// Reads one value with a linearizable read.
     fn read(&mut self) -> impl Future<Output = Result<()>> + Send;
 }
 
@@ -81,7 +82,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Clients `0..count` of the leader, over at most eight connections.
+/// The clients `0..count` of the leader, over at most eight connections.
 async fn clients_of_leader<C: RaftCluster>(cluster: &C, count: usize) -> Result<Vec<C::Client>> {
     let leader = cluster.leader().await?;
     let address = &cluster.addresses()[leader];

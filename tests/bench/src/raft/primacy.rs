@@ -1,7 +1,7 @@
-//! Primacy under the same load: what is committed is a pause and a resume of a group, in turns.
+//! Primacy under the same load as etcd. The clients commit commands that pause and resume a group in turns.
 //!
-//! Every call proposes an entry of the log, also where another client has paused the group already; that the log grew
-//! by as many entries is checked.
+//! Every call proposes an entry, even if another client has paused the group already. The benchmark checks
+//! that the log grew by the number of calls.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use super::{Client, ELECTION_MIN, HEARTBEAT, RaftCluster, endpoint};
 use crate::fleet::{Fleet, FleetOptions, cluster_options};
 
-/// Few, because every node asks every server ten times a second meanwhile, which etcd has no counterpart for.
+/// Only a few groups, because every node probes every server ten times a second. etcd has no such work.
 const GROUPS: usize = 4;
 const READY_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -37,7 +37,7 @@ impl PrimacyCluster {
             cluster,
             groups: GROUPS,
             members: 2,
-            // Nothing is to happen but what the clients ask for.
+            // Only the clients cause changes.
             group_settings: vec!["failover = \"manual\"".to_owned()],
             redis_config: Vec::new(),
         };
@@ -74,13 +74,13 @@ impl RaftCluster for PrimacyCluster {
         let leader = self.status().await?.leader.ok_or_else(|| anyhow!("no node leads"))?;
         let nodes = self.fleet.cluster.nodes();
         let index = nodes.iter().position(|node| node.id() == leader.id && node.process().is_running());
-        index.with_context(|| format!("node {} leads and does not run", leader.id))
+        index.with_context(|| format!("node {} leads, but its process does not run", leader.id))
     }
 
     async fn log_index(&self) -> Result<u64> {
         let status = self.status().await?;
         let matched = status.nodes.iter().filter_map(|node| node.matched_index).max();
-        matched.ok_or_else(|| anyhow!("the leader does not say how far its log reaches"))
+        matched.ok_or_else(|| anyhow!("the leader does not report the last index of its log"))
     }
 
     fn client(&self, number: usize, channel: Channel) -> PrimacyClient {

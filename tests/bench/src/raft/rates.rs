@@ -43,7 +43,7 @@ enum Kind {
     Read,
 }
 
-/// Whoever began a round is second in the next one.
+/// The two sides take turns in beginning a round.
 async fn in_turns(
     ours: &impl RaftCluster,
     peer: &impl RaftCluster,
@@ -83,7 +83,7 @@ async fn rate<C: RaftCluster>(cluster: &C, clients: usize, kind: Kind, plan: &Pl
     let entries = cluster.log_index().await?.saturating_sub(before);
     ensure!(
         entries >= round.answered,
-        "{} answered {} commits and has only {entries} more entries in its log",
+        "{} answered {} commits, but its log grew by only {entries} entries",
         C::NAME,
         round.answered
     );

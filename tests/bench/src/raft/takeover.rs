@@ -1,8 +1,9 @@
-//! From the kill of the leader to the first commit through the next one.
+//! The time from the death of the leader to the first commit through the next one.
 //!
-//! A request that a follower passed on to a leader that just died is never answered, so one patient client would
-//! measure its own timeout. Instead a new attempt sets out to each survivor every few milliseconds, whatever became
-//! of the ones before; the first that is committed ends the measurement. The same for both sides.
+//! If a follower forwards a request to a leader that has just died, no answer ever comes. A single client
+//! with a long timeout would therefore measure its own timeout. Instead, every few milliseconds a new attempt
+//! starts at each surviving node, whatever happened to the earlier attempts. The first committed attempt ends
+//! the measurement. Both sides are measured in the same way.
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +37,7 @@ pub(super) async fn figure(
     let samples = |values| Samples::new(values).ok_or_else(|| anyhow!("no leader was killed"));
     Ok(Figure {
         name: "raft.takeover",
-        title: "leader killed to first commit of the next".to_owned(),
+        title: "time from the death of the leader to the next commit".to_owned(),
         unit: "ms",
         ours: samples(ours_ms)?,
         peer: Some(Peer { name: "etcd", samples: samples(peer_ms)? }),
@@ -53,7 +54,7 @@ async fn takeover<C: RaftCluster>(cluster: &mut C) -> Result<Duration> {
         client.read().await.or_else(|_| Ok::<_, anyhow::Error>(()))?;
         clients.push(client);
     }
-    // The first attempts after a start may meet a cluster that still settles.
+    // The first attempts after a start may reach a cluster that is not ready yet.
     let killed_at = Instant::now();
     cluster.kill(leader)?;
     let took = first_commit(&clients, killed_at).await?;

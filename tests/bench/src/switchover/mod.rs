@@ -1,7 +1,7 @@
-//! Switchover under load, beside the fastest sequence of commands that loses nothing.
+//! A switchover under load, compared with the fastest sequence of Redis commands that loses nothing.
 //!
-//! Both sides bear the same writers. They are measured twice on ours: with clients that just try the members in a
-//! circle, as on the other side, and with clients of the SDK.
+//! Both sides have the same writers. Primacy is measured with two kinds of clients: clients that try the
+//! members in turn, as on the other side, and clients of the SDK.
 
 mod raw;
 
@@ -28,7 +28,7 @@ use raw::RawDeployment;
 const SETTLE_DEADLINE: Duration = Duration::from_mins(1);
 const GOAL: Goal = Goal::MedianOrRatioAtMost(5.0, 1.5);
 
-/// Waits of writers in milliseconds, and how many acknowledged records are gone.
+/// The waiting times of writers in milliseconds, and the number of lost acknowledged records.
 #[derive(Default)]
 struct Tally {
     waits_ms: Vec<f64>,
@@ -36,7 +36,7 @@ struct Tally {
     phases: Phases,
 }
 
-/// Measures the wait of writers with both kinds of clients.
+/// Measures the waiting time of writers with both kinds of clients.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("switchover: starting a deployment of primacy and a group without a coordinator");
     let ours = Deployment::start_serving(DeploymentOptions {
@@ -70,7 +70,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 
 fn figure(name: &'static str, title: String, ours: &Tally, peer: &Tally) -> Result<Figure> {
     let samples =
-        |waits: &[f64]| Samples::new(waits.to_vec()).ok_or_else(|| anyhow!("nothing was switched over"));
+        |waits: &[f64]| Samples::new(waits.to_vec()).ok_or_else(|| anyhow!("there was no switchover"));
     let lost = format!("acknowledged records lost: {} of ours, {} of the peer", ours.lost, peer.lost);
     let note = ours.phases.text().map(|phases| format!("{phases}; {lost}"));
     let peer = Some(Peer { name: "raw commands", samples: samples(&peer.waits_ms)? });
@@ -84,7 +84,7 @@ impl Tally {
     }
 }
 
-/// Hands the primary on to the next member, and returns when all is settled.
+/// Switches over to the next member, and returns when the group has settled.
 async fn switch_ours(
     ours: &Deployment,
     locate: impl Locate + 'static,
@@ -129,5 +129,5 @@ async fn switchover(admin: &mut AdminClient<Channel>, group: &str, to: &str) -> 
             };
         }
     }
-    bail!("the switchover to {to} said nothing at its end")
+    bail!("the switchover to {to} ended without an outcome")
 }

@@ -1,7 +1,8 @@
-//! The fastest switchover that loses nothing, with Redis's own commands and nobody who watches over them.
+//! The fastest switchover that loses nothing, by plain Redis commands and without a coordinator.
 //!
-//! Fence with `min-replicas-to-write`, wait for equal offsets, promote, re-point, unset. It keeps no record, checks
-//! nothing, and would leave a group without a primary when it died in between.
+//! It fences the primary with `min-replicas-to-write`, waits for equal offsets, promotes the next member,
+//! points the others at it and resets the setting. It keeps no record and checks nothing. If it died halfway,
+//! the group would have no primary.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ const EQUAL_DEADLINE: Duration = Duration::from_secs(5);
 pub(super) struct RawDeployment {
     group: RedisGroup,
     settle: Duration,
-    // Last, so that the processes are gone before their data is.
+    // The last field, so that the processes end before their data is removed.
     _workdir: Workdir,
 }
 
@@ -32,7 +33,7 @@ impl RawDeployment {
         Ok(Self { group, settle, _workdir: workdir })
     }
 
-    /// The longest wait of a writer, and how many acknowledged records are gone.
+    /// The longest waiting time of a writer, and the number of lost acknowledged records.
     pub(super) async fn switch_under_load(&self, key: String) -> Result<(Duration, u64)> {
         let primary = self.primary().await?;
         let names: Vec<&str> = self.group.servers().map(RedisServer::name).collect();
@@ -57,7 +58,7 @@ impl RawDeployment {
     }
 }
 
-/// Open connections: nothing is set up while writes are refused.
+/// The connections, opened beforehand, so that writes are refused for as short a time as possible.
 struct Switch {
     old: MultiplexedConnection,
     new: MultiplexedConnection,
@@ -120,7 +121,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn it_loses_nothing_and_comes_round() {
+    async fn switchovers_lose_no_acknowledged_record() {
         let raw = RawDeployment::start(Duration::from_secs(30)).await.unwrap();
         for round in 0..4 {
             let (wait, lost) = raw.switch_under_load(format!("raw-{round}")).await.unwrap();

@@ -1,4 +1,5 @@
-//! Once faults stop, the group has one primary, all others follow it, all nodes agree, and writes go on, within a bound.
+//! After the faults have ended, the group must have one primary that all other members follow. All nodes must
+//! agree on it, and writes must continue. All this must happen within a time limit.
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +13,12 @@ use crate::operator;
 use crate::record::Record;
 use crate::world::{GROUP, World};
 
-/// Generous: the machine may have others to serve. What it takes is in the report.
+/// Long, because the machine may be busy. The report has the real time.
 pub(crate) const BOUND: Duration = Duration::from_mins(2);
-/// So many writes of each kind show that they go on.
+/// How many writes of each kind must succeed.
 const WRITES: u64 = 30;
 
-/// Waits until all is well; the answer, or what was not well.
+/// Waits until all this holds. Returns the primary, or what did not hold.
 pub(crate) async fn check(
     world: &World,
     clients: &Clients,
@@ -67,7 +68,7 @@ async fn settle(world: &World, clients: &Clients, record: &Record, began: Instan
         })
         .await?;
     }
-    // Writes may have shown what the group did meanwhile; what is judged next is the primary of now.
+    // The group may have changed its primary during these writes. The next checks need the present one.
     let now = world.d.primary().await.context("the primary is not known any more")?;
     ensure!(now.member == primary.member, "{primary:?} became {now:?} although nothing was wrong");
     Ok(now)

@@ -1,5 +1,5 @@
-//! Nothing piles up: files, sockets and threads of nodes and connections of servers are, at rest, about as many as they
-//! were before the first fault; and no process of an act outlives it.
+//! Finds leaks. At rest, the files, sockets and threads of the nodes, and the connections of the servers,
+//! must be about as many as before the first fault. No process of an act may survive it.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use super::Violation;
 use crate::fault::SITES;
 use crate::world::{MARK, World};
 
-/// Connections are closed lazily by whoever opened them.
+/// Clients may close their connections late.
 const WITHIN: Duration = Duration::from_mins(1);
-/// More than clients of the moment make.
+/// More than short-lived clients need.
 const SLACK: u64 = 40;
 
-/// What the processes of a site hold.
+/// The resources of the processes at one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Held {
     /// Open files and sockets of the node.
     pub(crate) files: u64,
-    /// Its threads.
+    /// Threads of the node.
     pub(crate) threads: u64,
-    /// Its resident memory; reported, not judged.
+    /// Resident memory of the node. It is reported, not checked.
     pub(crate) rss_kib: u64,
-    /// Clients that the Redis server has.
+    /// Connected clients of the Redis server.
     pub(crate) clients: u64,
 }
 
-/// What all hold now, by site.
+/// The present resources of all sites.
 pub(crate) async fn look(world: &World) -> Result<Vec<Held>> {
     let mut all = Vec::new();
     for site in 0..SITES.len() {
@@ -50,11 +50,11 @@ pub(crate) async fn look(world: &World) -> Result<Vec<Held>> {
     Ok(all)
 }
 
-/// Waits until they hold no more than before, about; what they hold, or what was too much.
+/// Waits until the processes use about as much as before. Returns what they use, or what is too much.
 pub(crate) async fn check(world: &World, before: &[Held]) -> Result<Vec<Held>, Violation> {
     let waited = wait_for("what is held to go back to what it was", WITHIN, async || {
         let now = look(world).await?;
-        // A primary has other connections than a standby, and any site may have it.
+        // A primary has more connections than a standby, and any site may have the primary.
         let most = |of: fn(&Held) -> u64| before.iter().map(of).max().unwrap_or(0) + SLACK;
         for (site, held) in SITES.iter().zip(&now) {
             let grown = held.files > most(|held| held.files)
@@ -67,7 +67,7 @@ pub(crate) async fn check(world: &World, before: &[Held]) -> Result<Vec<Held>, V
     waited.await.map_err(|error| Violation::new("leaks", format!("{error:#}")))
 }
 
-/// Processes that carry the mark of an act that is over.
+/// Running processes that have the mark of an act that has ended.
 pub(crate) fn left_behind(mark: &str) -> Vec<Violation> {
     let wanted = format!("{MARK}={mark}");
     let Ok(entries) = std::fs::read_dir("/proc") else { return Vec::new() };

@@ -1,17 +1,17 @@
-//! GetPrimary is a linearizable read of a register.
+//! Checks that GetPrimary is a linearizable read of a register.
 //!
-//! The problem: whether a history is linearizable is hard to decide in general, and the histories here have a hundred
-//! thousand reads. The idea: each answer carries the revision of the state that it was read from, so the order of the
-//! writes is known and only their times are not. Then a history is linearizable exactly if
+//! The problem: in general it is hard to decide whether a history is linearizable, and these histories have a
+//! hundred thousand reads. The idea: each answer has the revision of the state that it was read from. So the
+//! order of the writes is known, and only their times are not. Then a history is linearizable exactly if
 //!
-//! - the same revision is always the same value,
-//! - a read that was asked after another was answered is of no lower revision (and so is a read that was asked after a
-//!   watcher had a revision, for that revision was committed by then),
+//! - one revision always has the same value,
+//! - a read that began after another one was answered has no lower revision. The same holds for a read that
+//!   began after a watcher got a revision, because that revision was committed by then,
 //! - epochs do not fall as revisions rise.
 //!
-//! Tests compare it with stateright's tester on small histories. Reads from the leader's lease promise the same. Local
-//! reads promise less: one process of a node never answers an older state after a newer one, and no answer is older than
-//! its age says.
+//! A test compares this with stateright's tester on small histories. Reads from the leader's lease promise
+//! the same. Local reads promise less: one process of a node never answers with an older state after a newer
+//! one, and no answer is older than its age says.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,11 +19,11 @@ use std::time::{Duration, Instant};
 use super::Violation;
 use crate::record::{Freshness, Pages, Read, Seen};
 
-/// What the age of a local answer may be off by: it is rounded down, and the leader's word of the commit waits for its
-/// turn in the leader's process after the moment that it speaks of, longer on a busy machine.
+/// The possible error of a local answer's age. The age is rounded down. And the leader dates the commit
+/// before it sends it, which takes longer on a busy machine.
 const AGE_SLACK: Duration = Duration::from_millis(500);
 
-/// All that is not as it should be.
+/// All violations by reads of the Directory.
 pub(crate) fn check(pages: &Pages) -> Vec<Violation> {
     let reads = |freshness| pages.reads.iter().filter(move |read| read.freshness == freshness);
     let strong: Vec<&Read> = reads(Freshness::Linearizable).chain(reads(Freshness::Lease)).collect();
@@ -42,14 +42,14 @@ pub(crate) fn check(pages: &Pages) -> Vec<Violation> {
     found
 }
 
-/// A revision was committed at the latest by then.
+/// At this moment the revision was committed.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     at: Instant,
     revision: u64,
 }
 
-/// The same revision is the same value, and epochs do not fall as revisions rise.
+/// Checks that each revision has one value, and that epochs do not fall as revisions rise.
 fn values<'a>(reads: impl Iterator<Item = &'a Read>) -> Vec<Violation> {
     let mut by_revision: BTreeMap<u64, &Read> = BTreeMap::new();
     let mut found = Vec::new();
@@ -70,7 +70,8 @@ fn values<'a>(reads: impl Iterator<Item = &'a Read>) -> Vec<Violation> {
     found
 }
 
-/// Each answer is at least as new as what was known `slack` and its age before it was asked for.
+/// Checks that each answer is at least as new as the revisions that were known `slack` plus its age before
+/// the question.
 fn recent(
     reads: &[&Read],
     mut known: Vec<Known>,
@@ -100,7 +101,7 @@ fn recent(
     found
 }
 
-/// The local answers of one process, asked one after the other, never go back.
+/// Checks that consecutive local answers of one process never go back.
 fn each_node(reads: &[&Read]) -> Vec<Violation> {
     let mut nodes: BTreeMap<(u64, u32), Vec<&Read>> = BTreeMap::new();
     for read in reads {
@@ -142,8 +143,8 @@ mod tests {
         Read(u64),
     }
 
-    /// The verdict of stateright on reads, and on one writer that writes 1, 2, 3, ... at once one after the other; of each
-    /// write it is known that it had ended at `seen`.
+    /// The verdict of stateright on these reads, with writers that write 1, 2, 3 and so on. Each write has
+    /// ended at the time in `seen`.
     fn tester(reads: &[(u64, u64, u64)], seen: &[u64]) -> bool {
         let mut calls: Vec<(u64, u8, usize, bool, Call)> = Vec::new();
         for (client, (asked, answered, revision)) in reads.iter().enumerate() {
@@ -151,7 +152,7 @@ mod tests {
             calls.push((*answered, 1, client, false, Call::Read(*revision)));
         }
         for (write, seen) in seen.iter().enumerate() {
-            // Any of them may have been there from the start: each has a writer of its own.
+            // Each write has a client of its own, because any of them may have happened from the start on.
             let (client, value) = (100 + write, write as u64 + 1);
             calls.push((0, 0, client, true, Call::Write(value)));
             calls.push((*seen, 1, client, false, Call::Write(value)));
@@ -176,7 +177,7 @@ mod tests {
         tester.is_consistent()
     }
 
-    /// A register whose writes are numbered: one out of turn cannot have happened then.
+    /// A register whose writes are numbered: a write out of order is impossible.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
     struct Increasing(u64);
 
@@ -186,7 +187,7 @@ mod tests {
 
         fn invoke(&mut self, op: &Self::Op) -> Self::Ret {
             match op {
-                // Another answer than any client got.
+                // A result that no client got.
                 RegisterOp::Write(value) if *value != self.0 + 1 => RegisterRet::ReadOk(u64::MAX),
                 _ => {
                     let mut register = Register(self.0);
@@ -201,7 +202,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(400))]
         #[test]
-        fn the_verdict_is_that_of_statrights_tester(
+        fn the_verdict_equals_that_of_staterights_tester(
             times in proptest::collection::vec((1_u64..40, 1_u64..12, 0_u64..4), 1..6),
             seen in proptest::collection::vec(1_u64..60, 3),
         ) {
@@ -209,7 +210,8 @@ mod tests {
                 .iter()
                 .map(|(asked, takes, revision)| (*asked * 2, (*asked + *takes) * 2, *revision))
                 .collect();
-            // Committed in this order, so seen by then at the latest; odd, so that nothing happens at the same time.
+            // The writes are committed in this order, so each was seen by then. The times are odd, so that no
+            // two events coincide.
             let mut seen: Vec<u64> = seen.iter().map(|at| at * 2 + 1).collect();
             seen.sort_unstable();
             let origin = Instant::now();
@@ -233,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_answer_may_be_as_old_as_it_says_and_no_older() {
+    fn a_local_answer_is_not_older_than_its_age_says() {
         let origin = Instant::now();
         let mut local = read(origin, 9_000, 9_001, 5);
         local.freshness = Freshness::Local;

@@ -1,8 +1,8 @@
-//! What was acknowledged is there, but for what the history reports; and what a gate acknowledged is there whenever no
-//! more than primaries was struck.
+//! Checks losses. Acknowledged writes may be missing only as far as the history reports. Writes that a gate
+//! acknowledged may not be missing at all if only primaries were killed.
 //!
-//! Judged when a round has come to rest: what is missing now and was not at the end of the last round, against the
-//! transitions since.
+//! This runs when a round has come to rest. It compares the records that are missing now, and were not
+//! missing after the last round, with the transitions since then.
 
 use std::collections::BTreeSet;
 
@@ -14,20 +14,20 @@ use serde_json::Value;
 use super::Violation;
 use crate::world::GROUP;
 
-/// What was missing before, and up to where the history was looked at.
+/// The missing records that are known, and the last epoch that was read from the history.
 #[derive(Debug, Default)]
 pub(crate) struct Account {
     direct: BTreeSet<(usize, u64)>,
     gated: BTreeSet<(usize, u64)>,
     epoch: u64,
-    /// All in all: acknowledged records that are missing, directly and through the gates.
+    /// The number of acknowledged records that are missing: direct, and through the gates.
     pub(crate) lost: (u64, u64),
-    /// All transitions that have ended, as the history tells them.
+    /// All transitions that have ended, from the history.
     pub(crate) transitions: Vec<Value>,
 }
 
 impl Account {
-    /// Looks at the present primary and at the history.
+    /// Reads the present primary and the history, and checks the losses.
     ///
     /// # Errors
     /// When either cannot be read.
@@ -71,7 +71,7 @@ fn epoch(transition: &Value) -> u64 {
     transition["epoch"].as_u64().unwrap_or(0)
 }
 
-/// An amount that nobody knows covers everything.
+/// The reported loss of a transition. An unknown loss covers everything.
 fn bytes(transition: &Value) -> u64 {
     if transition["from"].is_null() { 0 } else { transition["lost"]["bytes"].as_u64().unwrap_or(u64::MAX) }
 }
@@ -80,13 +80,13 @@ async fn history(d: &Deployment) -> Result<Vec<Value>> {
     let output = d.cli(["history", GROUP, "--last", "100", "-o", "json"]).await?.success()?;
     let lines = output.stdout.lines().map(serde_json::from_str);
     let mut all: Vec<Value> = lines.collect::<Result<_, _>>().context("the history is not JSON")?;
-    // One that waits may lose more: it is counted when it has ended.
+    // A transition that still waits may lose more. It counts when it has ended.
     all.retain(|t| t["outcome"] != "waiting");
     all.sort_by_key(epoch);
     Ok(all)
 }
 
-/// Only what was not known to be missing.
+/// The records that were not known to be missing.
 fn news(lost: Lost, known: &mut BTreeSet<(usize, u64)>) -> Lost {
     Lost {
         records: lost.records.into_iter().filter(|record| known.insert((record.writer, record.n))).collect(),

@@ -1,5 +1,5 @@
-//! What must hold, one module each. Each is exact about what clients saw: there is no tolerance but the residue that the
-//! design names, and that is in one place.
+//! The promises that must hold, one module for each. The checks use exactly what clients saw. The only
+//! exception is an effect of frozen Redis servers that the design names; `one_writer` handles it.
 
 pub(crate) mod converges;
 pub(crate) mod leaks;
@@ -13,25 +13,25 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-/// A promise that was broken.
+/// A broken promise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Violation {
-    /// Which checker found it.
+    /// The checker that found it.
     pub(crate) checker: &'static str,
-    /// What was seen.
+    /// What the checker found.
     pub(crate) evidence: String,
-    /// When, where that is known: for the timeline.
+    /// When it happened, if that is known: for the timeline.
     #[serde(skip)]
     pub(crate) at: Option<Instant>,
 }
 
 impl Violation {
-    /// Something seen at a time.
+    /// A violation with a time.
     pub(crate) fn at(checker: &'static str, at: Instant, evidence: impl Into<String>) -> Self {
         Self { checker, evidence: evidence.into(), at: Some(at) }
     }
 
-    /// Something about the whole.
+    /// A violation without a time.
     pub(crate) fn new(checker: &'static str, evidence: impl Into<String>) -> Self {
         Self { checker, evidence: evidence.into(), at: None }
     }

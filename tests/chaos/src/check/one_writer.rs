@@ -1,7 +1,8 @@
-//! No two members ever accept writes at the same time.
+//! Checks that no two members accept writes at the same time.
 //!
-//! The one exemption is here: what a frozen Redis had under way when it went on is the residue of a directly reached
-//! Redis that the design names. It is set aside by that rule, and counted.
+//! There is one exception. When a frozen Redis wakes up, it may acknowledge writes that had arrived before.
+//! This can happen only to clients that reach Redis directly. These acknowledgements are excluded and
+//! counted.
 
 use primacy_testbed::Ledger;
 use primacy_testbed::ledger::Overlap;
@@ -9,7 +10,7 @@ use primacy_testbed::ledger::Overlap;
 use super::Violation;
 use crate::record::Pages;
 
-/// What was found, and how many acknowledgements of frozen servers were set aside.
+/// The overlaps, and how many acknowledgements of frozen servers were excluded.
 pub(crate) fn check(direct: Ledger, gated: &Ledger, pages: &Pages) -> (Vec<Violation>, u64) {
     let mut all = direct.joined(gated);
     let mut set_aside = 0;

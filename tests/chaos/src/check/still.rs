@@ -1,11 +1,12 @@
-//! Nothing automatic happens to a paused group: in the order of revisions, which is exact.
+//! Checks that a paused group has no automatic transition. The order of revisions is exact, so no clock is
+//! needed.
 
 use std::collections::BTreeMap;
 
 use super::Violation;
 use crate::record::{Noted, Seen, WatchLine};
 
-/// Transitions that nobody asked for between a pause and the resumption.
+/// Automatic transitions between a pause and the next resume, and epochs that do not rise.
 pub(crate) fn check(lines: &[WatchLine]) -> Vec<Violation> {
     let batches: BTreeMap<u64, (&WatchLine, &Vec<Noted>)> = lines
         .iter()
@@ -58,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_asked_for_is_found() {
+    fn only_automatic_transitions_of_a_paused_group_are_found() {
         let started = |automatic| Noted::Started { epoch: 3, automatic };
         assert_eq!(found(&[started(true), Noted::Paused, started(false), Noted::Resumed, started(true)]), 0);
         assert_eq!(found(&[Noted::Paused, started(true)]), 1);

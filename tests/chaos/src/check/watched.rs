@@ -1,7 +1,7 @@
-//! A watch shows each revision once, in order, and leaves none out.
+//! Checks that a watch returns each revision once and in order, and leaves none out.
 //!
-//! What one watcher alone cannot know is what it was not shown. So all watchers are laid beside each other: within the
-//! revisions that a watcher covered, it has every batch that any other had, and the same.
+//! One watcher alone cannot know what it missed. So all watchers are compared: within the revisions that a
+//! watcher covered, it must have each batch that any other watcher has, with the same events.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::record::{Seen, WatchLine};
 
 const CHECKER: &str = "watch";
 
-/// All that is not as it should be.
+/// All violations by watches.
 pub(crate) fn check(lines: &[WatchLine]) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut batches: BTreeMap<u64, &WatchLine> = BTreeMap::new();
@@ -37,13 +37,13 @@ pub(crate) fn check(lines: &[WatchLine]) -> Vec<Violation> {
     found
 }
 
-/// A batch is after all that was seen, and a sign of life does not go back.
+/// Checks that each batch is newer than everything before it, and that a progress message does not go back.
 fn in_order(lines: &[&WatchLine]) -> Vec<Violation> {
     let mut found = Vec::new();
     for pair in lines.windows(2) {
         let [before, after] = [pair[0], pair[1]];
         let fell = match after.seen {
-            // What was compacted is looked for anew.
+            // After a compaction the watcher begins again.
             _ if before.seen == Seen::Compacted => false,
             Seen::Batch { .. } => after.revision <= before.revision,
             Seen::Progress => after.revision < before.revision,
@@ -57,7 +57,7 @@ fn in_order(lines: &[&WatchLine]) -> Vec<Violation> {
     found
 }
 
-/// What a watcher covered without a break that it was told of.
+/// Consecutive responses without a compaction between them.
 struct Span<'a> {
     lines: Vec<&'a WatchLine>,
 }
@@ -70,7 +70,7 @@ fn spans<'a>(lines: &[&'a WatchLine]) -> Vec<Span<'a>> {
         .collect()
 }
 
-/// Everything after the first line's revision and up to the last one's is there.
+/// Checks that the span has every known batch after its first revision and up to its last one.
 fn complete(span: &Span<'_>, batches: &BTreeMap<u64, &WatchLine>) -> Vec<Violation> {
     let (Some(first), Some(last)) = (span.lines.first(), span.lines.last()) else { return Vec::new() };
     if first.revision >= last.revision {
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use std::time::Instant;
 
-    /// `p5` is a sign of life, `b6` a batch, `c` a compaction.
+    /// `p5` is a progress message, `b6` a batch, `c` a compaction.
     fn watcher(number: usize, words: &str) -> Vec<WatchLine> {
         let line = |word: &str| {
             let (kind, revision) = word.split_at(1);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_right_passes() {
+    fn complete_watches_pass() {
         assert_eq!(found(&["p3 b4 b6 p6 p6 b9", "p4 b6 b9", "p9"]), 0);
         assert_eq!(found(&["p3 b4 c p8 b9", "p4 b6 b9"]), 0);
     }
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(found(&["p3 b4 b9", "p4 b6 b9"]), 1, "a gap");
         assert_eq!(found(&["p3 b4 b4"]), 1, "a repeat");
         assert_eq!(found(&["p3 b9 b4"]), 1, "a fall");
-        assert_eq!(found(&["p3 b9 p8"]), 1, "a sign of life that falls");
-        assert_eq!(found(&["p3 b4 p9", "p4 b6 b9"]), 2, "signs of life cover what was not shown");
+        assert_eq!(found(&["p3 b9 p8"]), 1, "a progress message that falls");
+        assert_eq!(found(&["p3 b4 p9", "p4 b6 b9"]), 2, "a progress message after missing batches");
     }
 }

@@ -1,4 +1,5 @@
-//! Clients that ask a node for the primary, again and again, at each consistency; and one that asks who leads.
+//! Clients that keep asking the nodes for the primary, at each consistency, and one client that asks for the
+//! leader.
 
 use std::time::{Duration, Instant};
 
@@ -13,28 +14,29 @@ use v1::directory_client::DirectoryClient;
 use super::within;
 use crate::fault::SITES;
 use crate::record::{Answer, Freshness, Led, Read, Record};
-use crate::world::{Entry, GROUP, Phonebook, World};
+use crate::world::{AddressBook, Entry, GROUP, World};
 
 const PAUSE: Duration = Duration::from_millis(40);
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
-/// Long enough to be answered by a node that was frozen in between, which is when an old answer would come.
+/// Long enough to get the answer of a node that was frozen meanwhile. Such an answer is the most likely to be
+/// old.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 const LOOK_PAUSE: Duration = Duration::from_millis(150);
 
 pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
     for site in 0..SITES.len() {
         for freshness in [Freshness::Linearizable, Freshness::Lease, Freshness::Local] {
-            tasks.spawn(ask(site, freshness, world.phonebook.clone(), record.clone()));
+            tasks.spawn(ask(site, freshness, world.address_book.clone(), record.clone()));
         }
     }
-    tasks.spawn(look_for_leader(world.phonebook.clone(), record.clone()));
+    tasks.spawn(look_for_leader(world.address_book.clone(), record.clone()));
 }
 
-async fn ask(site: usize, freshness: Freshness, phonebook: Phonebook, record: Record) {
+async fn ask(site: usize, freshness: Freshness, address_book: AddressBook, record: Record) {
     let mut open: Option<(Entry, DirectoryClient<Channel>)> = None;
     loop {
         sleep(PAUSE).await;
-        let Some(node) = phonebook.at(site) else { continue };
+        let Some(node) = address_book.at(site) else { continue };
         let mut client = match open.take().filter(|(known, _)| *known == node) {
             Some((_, client)) => client,
             None => match connect(&node).await {
@@ -70,11 +72,11 @@ pub(super) async fn connect(node: &Entry) -> Option<DirectoryClient<Channel>> {
     within(CONNECT_WITHIN, endpoint.connect()).await.map(DirectoryClient::new)
 }
 
-async fn look_for_leader(phonebook: Phonebook, record: Record) {
+async fn look_for_leader(address_book: AddressBook, record: Record) {
     loop {
         sleep(LOOK_PAUSE).await;
         let mut newest: Option<(u64, (u64, String))> = None;
-        for node in phonebook.all() {
+        for node in address_book.all() {
             let Some(response) =
                 within(CONNECT_WITHIN, http::get(&node.http, "/v1/status", CONNECT_WITHIN)).await
             else {
@@ -90,7 +92,7 @@ async fn look_for_leader(phonebook: Phonebook, record: Record) {
     }
 }
 
-/// The term and the leader that a node's status names.
+/// The term and the leader in a node's status.
 fn leader(status: &str) -> Option<(u64, (u64, String))> {
     let status: Value = serde_json::from_str(status).ok()?;
     let leader = &status["leader"];

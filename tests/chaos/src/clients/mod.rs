@@ -1,5 +1,5 @@
-//! Those who ask, watch and write while things go wrong. They reach every site whatever is cut, so that what they see is
-//! the service's doing and not the network's.
+//! The clients that read, watch and write during the faults. They reach every site, whatever is cut. So what
+//! they see is caused by the service and not by their network.
 
 mod ask;
 mod watch;
@@ -19,7 +19,7 @@ use crate::world::World;
 /// All clients of an act. Dropping it stops them.
 #[derive(Debug)]
 pub(crate) struct Clients {
-    /// Writers that follow the primary, and one that stays with each member.
+    /// Writers that follow the primary, and one direct writer for each member.
     pub(crate) direct: Load,
     /// Writers that use the gates.
     pub(crate) gated: Load,
@@ -27,7 +27,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    /// Starts them all.
+    /// Starts all clients.
     pub(crate) fn start(world: &World, record: &Record) -> Result<Self> {
         let (direct, gated) = (write::direct(world)?, write::gated(world)?);
         let mut tasks = JoinSet::new();
@@ -36,19 +36,19 @@ impl Clients {
         Ok(Self { direct, gated, tasks })
     }
 
-    /// What the writers saw until now: directly, and through the gates.
+    /// The present ledgers of the writers: direct, and through the gates.
     pub(crate) fn ledgers(&self) -> (Ledger, Ledger) {
         (self.direct.ledger(), self.gated.ledger())
     }
 
-    /// Stops them all.
+    /// Stops all clients, and returns the ledgers.
     pub(crate) async fn stop(mut self) -> (Ledger, Ledger) {
         self.tasks.shutdown().await;
         (self.direct.stop().await, self.gated.stop().await)
     }
 }
 
-/// What a connection that cannot be made, or an answer that does not come, is to a client here: nothing.
+/// The result of `call`; none if it fails or takes longer than `limit`.
 async fn within<T, E>(limit: std::time::Duration, call: impl Future<Output = Result<T, E>>) -> Option<T> {
     tokio::time::timeout(limit, call).await.ok()?.ok()
 }

@@ -1,4 +1,4 @@
-//! Watchers: one at each site's node, each with the bare protocol. The SDK would hide a repeated revision.
+//! Watchers that use the protocol directly: the SDK would hide a repeated revision.
 
 use std::time::{Duration, Instant};
 
@@ -10,20 +10,20 @@ use v1::event::Kind;
 use super::ask::connect;
 use crate::fault::SITES;
 use crate::record::{Noted, Record, Seen, WatchLine};
-use crate::world::{Entry, Phonebook, World};
+use crate::world::{AddressBook, Entry, World};
 
 const PAUSE: Duration = Duration::from_millis(100);
 const OPEN_WITHIN: Duration = Duration::from_secs(2);
-/// Of one that wanders.
+/// How long a watcher that changes nodes stays at one.
 const STAY: Duration = Duration::from_secs(3);
-/// Signs of life come every 5 s; a watcher that misses three goes elsewhere.
+/// Progress messages come every 5 s. After three missing ones the watcher reconnects.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
     for site in 0..SITES.len() {
-        let (phonebook, record) = (world.phonebook.clone(), record.clone());
-        let stays = Watcher { number: site, site, last: None, phonebook, record };
-        // One more that goes from node to node, as clients of nodes that die do.
+        let (address_book, record) = (world.address_book.clone(), record.clone());
+        let stays = Watcher { number: site, site, last: None, address_book, record };
+        // A second watcher that goes from node to node, like a client whose node died.
         let wanders = Watcher { number: SITES.len() + site, ..stays.clone() };
         tasks.spawn(stays.run());
         tasks.spawn(wanders.run());
@@ -34,16 +34,16 @@ pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
 struct Watcher {
     number: usize,
     site: usize,
-    /// Everything up to here was seen.
+    /// The last revision that was seen.
     last: Option<u64>,
-    phonebook: Phonebook,
+    address_book: AddressBook,
     record: Record,
 }
 
 impl Watcher {
     async fn run(mut self) {
         loop {
-            if let Some(node) = self.phonebook.at(self.site) {
+            if let Some(node) = self.address_book.at(self.site) {
                 self.follow(&node).await;
             }
             if self.wanders() {
@@ -57,7 +57,7 @@ impl Watcher {
         self.number >= SITES.len()
     }
 
-    /// Reads until the stream ends, or the node is no longer the one of its site.
+    /// Reads until the stream ends, or until the site has another node.
     async fn follow(&mut self, node: &Entry) {
         let Some(mut client) = connect(node).await else { return };
         let request = v1::WatchRequest { groups: Vec::new(), from_revision: self.last };
@@ -75,7 +75,7 @@ impl Watcher {
                 Ok(Ok(None)) | Err(_) => return,
             }
             first = false;
-            let moved = self.phonebook.at(self.site).as_ref() != Some(node);
+            let moved = self.address_book.at(self.site).as_ref() != Some(node);
             if moved || self.wanders() && began.elapsed() > STAY {
                 return;
             }

@@ -1,6 +1,7 @@
-//! Writers: through the SDK to the primary itself, at each member whoever is primary, and through the gates.
+//! Writers that find the primary through the SDK, writers that each stay with one member, and writers that
+//! use the gates.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -10,12 +11,12 @@ use primacy_client::Client;
 use primacy_testbed::{Load, LoadOptions, Locate, Target};
 
 use crate::fault::SITES;
-use crate::world::{Entry, GROUP, Phonebook, World};
+use crate::world::{AddressBook, Entry, GROUP, World};
 
 const WRITERS: u16 = 3;
 const PACE: Duration = Duration::from_millis(6);
 const RETRY: Duration = Duration::from_millis(10);
-/// A run ends by itself; this ends it when it does not.
+/// Only a safety limit: an act stops its writers earlier.
 const DURATION_MAX: Duration = Duration::from_mins(30);
 const LOOKUP_WITHIN: Duration = Duration::from_secs(2);
 
@@ -33,26 +34,26 @@ fn options(prefix: &str) -> LoadOptions {
 pub(super) fn direct(world: &World) -> Result<Load> {
     let options =
         LoadOptions { strays: world.d.targets(), stray_pace: Duration::from_millis(4), ..options("direct") };
-    Load::start(options, BySdk { phonebook: world.phonebook.clone(), open: Mutex::default() })
+    Load::start(options, BySdk { address_book: world.address_book.clone(), open: Mutex::default() })
 }
 
 pub(super) fn gated(world: &World) -> Result<Load> {
-    // A gate passes each write on over the WAN, and each reply waits for its witness or for another site.
+    // A gate sends each write over the WAN, and each reply waits for the witness or for another site.
     let options = LoadOptions { response_timeout: Duration::from_secs(3), ..options("gated") };
-    Load::start(options, ByGate { phonebook: world.phonebook.clone() })
+    Load::start(options, ByGate { address_book: world.address_book.clone() })
 }
 
-/// The SDK, told of all nodes that there are.
+/// Finds the primary through the SDK, which knows all present nodes.
 struct BySdk {
-    phonebook: Phonebook,
+    address_book: AddressBook,
     open: Mutex<Option<(Vec<String>, Client)>>,
 }
 
 impl BySdk {
     fn client(&self) -> Result<Client> {
         let endpoints: Vec<String> =
-            self.phonebook.all().into_iter().map(|Entry { grpc, .. }| grpc).collect();
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+            self.address_book.all().into_iter().map(|Entry { grpc, .. }| grpc).collect();
+        let mut open = self.open.lock();
         if let Some((_, client)) = open.as_ref().filter(|(known, _)| *known == endpoints) {
             return Ok(client.clone());
         }
@@ -78,12 +79,12 @@ impl Locate for BySdk {
     }
 }
 
-/// The gates, tried in a circle.
+/// Tries the gates in turn.
 struct ByGate {
-    phonebook: Phonebook,
+    address_book: AddressBook,
 }
 
-/// What a ledger calls the gate of a site.
+/// The name of a site's gate in the ledger.
 pub(crate) fn gate_name(site: usize) -> String {
     format!("gate {}", SITES[site % SITES.len()])
 }
@@ -92,7 +93,7 @@ impl Locate for ByGate {
     fn locate<'a>(&'a self, failed: Option<&'a Target>) -> BoxFuture<'a, Result<Target>> {
         let after = |failed: &Target| (0..SITES.len()).find(|site| gate_name(*site) == failed.member);
         let site = failed.and_then(after).map_or(0, |site| (site + 1) % SITES.len());
-        let target = self.phonebook.at(site).map(|node| Target::new(gate_name(site), node.gate));
+        let target = self.address_book.at(site).map(|node| Target::new(gate_name(site), node.gate));
         std::future::ready(target.context("no gate is known")).boxed()
     }
 }

@@ -1,4 +1,4 @@
-//! How processes, links, clocks and disks are, and how the faults in force want them to be.
+//! The present state of processes, links, clocks and disks, and the state that the active faults want.
 
 use std::time::{Duration, Instant};
 
@@ -15,14 +15,15 @@ const COUNT: usize = SITES.len();
 /// One value for each site.
 type Each<T> = [T; COUNT];
 
-/// What holds.
+/// The state of all sites and links.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Force {
     frozen_redis: Each<bool>,
     frozen_node: Each<bool>,
-    /// From, to.
+    /// Indexes: from, to.
     cut: Each<Each<bool>>,
-    /// What is added to a link from and to a site: milliseconds, and packets of a thousand that are lost.
+    /// The additional delay in milliseconds of packets from and to a site, and how many of a thousand are
+    /// lost.
     delay_ms: Each<u64>,
     loss: Each<u64>,
     redis_ahead_ms: Each<i64>,
@@ -48,17 +49,17 @@ impl Default for Force {
 }
 
 impl Force {
-    /// A node was started: it is not frozen, whatever the one before was.
+    /// A node was started, so it is not frozen.
     pub(super) fn forget_node(&mut self, site: usize) {
         self.frozen_node[site] = false;
     }
 
-    /// A server was started.
+    /// A Redis server was started, so it is not frozen.
     pub(super) fn forget_redis(&mut self, site: usize) {
         self.frozen_redis[site] = false;
     }
 
-    /// Makes everything be as the faults want it.
+    /// Applies the state that the active faults want.
     pub(super) fn apply(
         &mut self,
         world: &World,
@@ -134,7 +135,7 @@ impl Force {
     }
 }
 
-/// A process that has ended is neither frozen nor thawed.
+/// Freezes or thaws a process. Does nothing if it has ended.
 fn freeze(process: &Process, frozen: bool) -> Result<()> {
     let done = if frozen { process.stop() } else { process.cont() };
     done.or_else(|error| if process.is_running() { Err(error) } else { Ok(()) })

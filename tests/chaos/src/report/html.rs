@@ -1,4 +1,4 @@
-//! One act on one page: lanes over time, in a file that needs nothing else.
+//! One act as an HTML page with a timeline. The file needs no other files.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -64,7 +64,7 @@ fn render(seed: u64, act: &Act) -> String {
     page + "</table>"
 }
 
-/// The drawing: its height grows with what overlaps.
+/// The timeline. Its height grows with the number of rows.
 struct Drawing {
     body: String,
     y: f64,
@@ -120,7 +120,7 @@ fn timeline(act: &Act) -> String {
     )
 }
 
-/// One lane a site, as many rows as faults overlap there; and one for operators.
+/// One lane for each site, with as many rows as its faults need, and one lane for operators.
 fn faults(drawing: &mut Drawing, act: &Act, end: f64) {
     for site in (0..SITES.len()).map(Some).chain([None]) {
         let name = site.map_or("operators".to_owned(), |site| format!("faults {}", SITES[site]));
@@ -161,7 +161,7 @@ fn leaders(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.next();
 }
 
-/// As first seen by any watcher.
+/// The primaries, each from the moment when a watcher first saw it.
 fn primaries(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.label("primary");
     let mut changes: BTreeMap<u64, (Instant, &str)> = BTreeMap::new();
@@ -190,7 +190,7 @@ fn primaries(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.next();
 }
 
-/// Acknowledgements over time: directly by each member, and by each gate.
+/// Acknowledgements over time: by each member directly, and through each gate.
 fn writers(drawing: &mut Drawing, act: &Act) {
     let (direct, gated) = &act.ledgers;
     for (site, name) in SITES.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What a person reads afterwards.
+//! The reports of a run.
 
 pub(crate) mod html;
 pub(crate) mod text;

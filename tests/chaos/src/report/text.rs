@@ -1,4 +1,4 @@
-//! The report in words and numbers.
+//! The report as text.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -33,7 +33,7 @@ pub(crate) fn render(seed: u64, took: Duration, acts: &[Act]) -> String {
     text
 }
 
-/// How often each fault struck.
+/// How often each fault occurred.
 pub(crate) fn faults(acts: &[Act]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     let other = ["round", "command", "answer", "resume", "restart", "replacing", "ending"];
@@ -49,7 +49,7 @@ fn describe(text: &mut String, act: &Act) {
     let (direct, gated) = &act.ledgers;
     let _ = writeln!(
         text,
-        "\nact {}: {} ms between sites, durability {}, {} faults left out",
+        "\nact {}: {} ms between sites, durability {}, {} faults skipped",
         act.number, setting.rtt_ms, setting.durability, act.skipped
     );
     let transitions = act.account.transitions.len();
@@ -71,8 +71,7 @@ fn describe(text: &mut String, act: &Act) {
         act.pages.reads_failed,
         act.pages.watched.len()
     );
-    let _ =
-        writeln!(text, "  set aside   {} acknowledgements that a frozen Redis had under way", act.set_aside);
+    let _ = writeln!(text, "  excluded    {} acknowledgements of writes to a frozen Redis", act.set_aside);
     let _ = writeln!(text, "  held before {:?}\n  held after  {:?}", act.held.0, act.held.1);
     for (number, round) in act.rounds.iter().enumerate() {
         describe_round(text, act, number, round);

@@ -1,16 +1,18 @@
-//! Servers without nodes, for whoever wants to know how they answer.
+//! Simulated servers without nodes, for tests of the model.
 
 use super::process::Process;
 use super::{Kept, Server};
 use crate::executor::{Clock, Executor, Pace, Step};
 use crate::net::{Net, Weather};
 use crate::world::World;
+use parking_lot::Mutex;
 use primacy_sim::Dice;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-/// Runs `work` in a simulated world beside a simulated Redis server for each of `names`, started with `conf`; it is told their
-/// addresses, `HOST:PORT`. None when nothing could go on any more before it was done.
+/// Runs `work` in a simulated world with one simulated Redis server for each of `names`, started with
+/// the configuration `conf`. `work` receives their addresses as `HOST:PORT`. None if no task could
+/// continue before `work` was done.
 pub fn among_servers<T, F>(
     names: &[&'static str],
     conf: &str,
@@ -31,8 +33,9 @@ where
         let announce = format!("replica-announce-ip 198.51.100.{host}\nreplica-announce-port 6379\n");
         let server =
             Server::boot(&format!("{conf}\n{announce}"), Kept::default(), Dice::new(1, host), 0, None);
-        let door = net.open_door(&address, host);
-        let process = Process::new(net.clone(), host, Arc::new(Mutex::new(server)), door, Dice::new(2, host));
+        let accepted = net.accept_at(&address, host);
+        let process =
+            Process::new(net.clone(), host, Arc::new(Mutex::new(server)), accepted, Dice::new(2, host));
         executor.spawn_at(executor.begin(host, Clock::default()), process.run());
         addresses.insert(*name, address);
     }
@@ -41,11 +44,11 @@ where
     let place = executor.begin(names.len() as u64 + 1, Clock::default());
     executor.spawn_at(place, async move {
         let result = work.await;
-        *telling.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+        *telling.lock() = Some(result);
     });
     let result = loop {
         let stuck = matches!(executor.step(), Step::Dead | Step::Spins);
-        let result = done.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let result = done.lock().take();
         if stuck || result.is_some() {
             break result;
         }

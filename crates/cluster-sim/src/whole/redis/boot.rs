@@ -1,4 +1,4 @@
-//! What a server is when it starts: the lines that `primacy redis-conf` prints, and what its disk has kept.
+//! The state of a starting server: the lines that `primacy redis-conf` prints, and the data on its disk.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -12,7 +12,7 @@ pub(crate) type Data = BTreeMap<Bytes, Bytes>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct User {
     pub(super) on: bool,
-    /// The hash of its password; none for one without.
+    /// The hash of the password. None for a user without a password.
     hash: Option<String>,
 }
 
@@ -30,7 +30,7 @@ fn hashed(password: &[u8]) -> String {
     })
 }
 
-/// A configuration as it is in force.
+/// The configuration in force.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Conf {
     pub(super) settings: BTreeMap<String, String>,
@@ -38,7 +38,7 @@ pub(super) struct Conf {
     pub(super) source: Option<(String, u16)>,
 }
 
-/// What Redis takes where its file says nothing.
+/// The defaults of Redis.
 const DEFAULTS: [(&str, &str); 6] = [
     ("min-replicas-to-write", "0"),
     ("min-replicas-max-lag", "10"),
@@ -81,10 +81,10 @@ impl Conf {
     }
 }
 
-/// What a disk has kept of a server.
+/// The data of a server on its disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Kept {
     pub(crate) data: Data,
-    /// The history that it belongs to, and how far: a dump says so, an append-only file does not.
+    /// The replication id and the offset of the data. A dump contains them, an append-only file does not.
     pub(crate) place: Option<(String, u64)>,
 }

@@ -1,19 +1,19 @@
-//! What a server does when it is told to.
+//! The commands that a server runs.
 
 use super::resp::{Reply, take_command};
 use super::{Accepted, Client, MIN_REPLICAS, Server};
 use crate::defect::Defect;
 use bytes::Bytes;
 
-/// What no number of replicas reaches.
+/// No server ever has this number of replicas, so the value fences it.
 const SHUT: &str = "1000000";
 
-/// What comes of a command.
+/// The result of a command.
 enum Done {
     Answer(Reply),
-    /// It answers by other means, or never.
+    /// The server answers later in another way, or never.
     Silent,
-    /// It waits for the end of a pause, and so does what follows it.
+    /// The command and all later ones wait for the end of a pause.
     Waits,
 }
 
@@ -23,14 +23,14 @@ impl Server {
         self.clients.insert(id, Client { user: "default".to_owned(), ..Client::default() });
     }
 
-    /// A client's connection is gone.
+    /// A client's connection has ended.
     pub(super) fn hung_up(&mut self, id: u64) {
         if self.clients.remove(&id).is_some_and(|client| client.replica.is_some()) {
             self.count_good();
         }
     }
 
-    /// A client has sent this.
+    /// A client has sent these bytes.
     pub(super) fn received(&mut self, id: u64, bytes: &[u8]) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.input.extend_from_slice(bytes);
@@ -38,7 +38,7 @@ impl Server {
         }
     }
 
-    /// Runs the whole commands that a client has sent.
+    /// Runs the complete commands that a client has sent.
     pub(super) fn run_commands(&mut self, id: u64) {
         loop {
             let Some(client) = self.clients.get_mut(&id).filter(|client| !client.waits) else { return };
@@ -58,7 +58,7 @@ impl Server {
         }
     }
 
-    /// Lets those go on who waited for a pause.
+    /// Resumes the clients that waited for the end of a pause.
     pub(super) fn end_pause(&mut self) {
         self.paused_until_us = 0;
         let waiting: Vec<u64> =

@@ -1,15 +1,15 @@
-//! What a server does once a second: count who is there, close who is silent, keep links alive.
+//! What a server does once a second: count its replicas, close silent ones and keep links alive.
 
 use super::link::Phase;
 use super::resp::command;
 use super::{SECOND_US, Server};
 use crate::defect::Defect;
 
-/// Seconds for which a server that makes that mistake says the same of its offset.
+/// With the mistake `StaleOffset` a server reports the same offset for this number of seconds.
 const STALE_FOR: u64 = 4;
 
 impl Server {
-    /// When it has something to do though nobody asks.
+    /// When the server next has something to do without a request.
     pub(super) fn next_timer_us(&self) -> u64 {
         let copies = self.clients.values().filter_map(|client| client.replica.as_ref()?.copy_at_us);
         let pause = Some(self.paused_until_us).filter(|at_us| *at_us > 0);

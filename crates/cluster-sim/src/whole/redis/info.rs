@@ -1,4 +1,4 @@
-//! What a server says of itself, in the words of Redis 7.0.
+//! The output of `INFO`, in the format of Redis 7.0.
 
 use super::boot::Conf;
 use super::{Phase, Server};
@@ -20,7 +20,8 @@ impl Server {
     }
 
     fn info_server(&self) -> String {
-        // Process 0 is nobody's: nodes do not look for it on the machine that this runs on.
+        // No real process has the number 0, so nodes do not look for it on the machine
+        // that runs the simulation.
         format!(
             "# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\nprocess_id:0\r\nrun_id:{}\r\n\
              uptime_in_seconds:{}\r\nexecutable:/usr/bin/redis-server\r\nconfig_file:/etc/redis/redis.conf\r\n",
@@ -74,7 +75,7 @@ impl Server {
 }
 
 impl Conf {
-    /// The settings that a pattern names.
+    /// The settings that match a pattern.
     pub(super) fn matching(&self, pattern: &str) -> Vec<(String, String)> {
         let fits = |name: &str| match pattern.strip_suffix('*') {
             Some(begin) => name.starts_with(begin),

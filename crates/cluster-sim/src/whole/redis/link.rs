@@ -1,21 +1,22 @@
-//! A server as a replica: it dials its source, asks to go on where it is, and runs what it reads.
+//! A server as a replica: it connects to its source, asks to continue at its offset, and runs
+//! the commands that it reads.
 
 use super::resp::{command, take_command, take_line};
 use super::{Data, Server};
 use bytes::{Bytes, BytesMut};
 
-/// How far it has come with its source.
+/// The progress of the connection to its source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It is to dial.
+    /// The server has to connect.
     #[default]
     Down,
     Dialing,
-    /// `PING` is asked.
+    /// It has sent `PING`.
     Greeting,
-    /// So many answers to what it says of itself are awaited.
+    /// It has sent its password, address and capabilities, and waits for this number of answers.
     Introducing(u8),
-    /// `PSYNC` is asked.
+    /// It has sent `PSYNC`.
     Asking,
     Copying,
     Up,
@@ -28,24 +29,24 @@ pub(super) struct Link {
     pub(super) input: BytesMut,
     pub(super) output: BytesMut,
     pub(super) heard_s: u64,
-    /// Whether what it holds is of a history that a source may go on with.
+    /// Whether a source could continue the history of its data.
     pub(super) can_go_on: bool,
-    /// What the copy under way belongs to.
+    /// The replication id and the offset of the copy under way.
     pub(super) copied: (String, u64),
-    /// It dials no sooner.
+    /// It does not connect earlier.
     pub(super) retry_at_us: u64,
-    /// Counts connections, so that a late event of an old one is told apart.
+    /// The number of the connection, which distinguishes late events of an earlier one.
     pub(super) number: u64,
 }
 
 impl Server {
-    /// How far it has read, the beginning of a command included.
+    /// The offset up to which it has read the stream, including an incomplete command.
     pub(super) fn read_offset(&self) -> u64 {
         let begun = if self.link.phase == Phase::Up { self.link.input.len() as u64 } else { 0 };
         self.offset + begun
     }
 
-    /// Whom to dial now.
+    /// The source to connect to now, if there is one.
     pub(super) fn dial(&mut self) -> Option<(String, u16)> {
         if self.link.phase != Phase::Down || self.now_us < self.link.retry_at_us {
             return None;
@@ -57,7 +58,8 @@ impl Server {
         Some(source)
     }
 
-    /// `REPLICAOF`. What it holds stays, and so do its own replicas, until a source says that its history is another.
+    /// `REPLICAOF`. The server keeps its data and its own replicas, until a source
+    /// announces a different history.
     pub(super) fn replicate_from(&mut self, host: &str, port: &str) {
         if host.eq_ignore_ascii_case("no") {
             if self.source.take().is_some() {
@@ -79,13 +81,14 @@ impl Server {
         self.link.retry_at_us = 0;
     }
 
-    /// The connection is over. It is dialled again at once when it had a stream, else by the next timer.
+    /// The connection has ended. The server connects again at once if it was receiving the stream,
+    /// otherwise with the next timer.
     pub(super) fn drop_link(&mut self) {
         if self.link.phase != Phase::Up {
             self.link.retry_at_us = self.cron_at_us;
         }
         self.link.phase = Phase::Down;
-        // The beginning of a command is forgotten with the connection.
+        // A command that was read only in part is lost with the connection.
         self.link.input.clear();
         self.link.output.clear();
     }
@@ -96,14 +99,14 @@ impl Server {
         self.link.output.extend_from_slice(&command(&[b"PING"]));
     }
 
-    /// Its source has sent this.
+    /// The source has sent these bytes.
     pub(super) fn link_received(&mut self, bytes: &[u8]) {
         self.link.heard_s = self.unix_s();
         self.link.input.extend_from_slice(bytes);
         while self.link_steps() {}
     }
 
-    /// Takes one step by what has arrived; false when there is not enough for one.
+    /// Processes the next complete part of the input. Returns false if there is none.
     fn link_steps(&mut self) -> bool {
         match self.link.phase {
             Phase::Down | Phase::Dialing => false,
@@ -125,7 +128,7 @@ impl Server {
     fn link_answers(&mut self, line: &str) {
         match self.link.phase {
             Phase::Greeting => self.introduce(),
-            // The first answer is that to AUTH.
+            // The first answer is the one to AUTH.
             Phase::Introducing(INTRODUCTION) if line.starts_with('-') => self.drop_link(),
             Phase::Introducing(1) => self.ask(),
             Phase::Introducing(left) => self.link.phase = Phase::Introducing(left - 1),
@@ -203,7 +206,7 @@ impl Server {
         true
     }
 
-    /// Says how far it is.
+    /// Sends its offset to the source.
     pub(super) fn acknowledge(&mut self) {
         if self.link.phase == Phase::Up {
             let offset = self.offset.to_string();
@@ -212,7 +215,7 @@ impl Server {
     }
 }
 
-/// How many answers there are to what a replica says of itself.
+/// The number of answers that a replica waits for before `PSYNC`.
 const INTRODUCTION: u8 = 4;
 
 /// Runs a command of a stream.

@@ -1,12 +1,14 @@
-//! A Redis that speaks Redis: bytes in, bytes out, by the rules that `facts` about 7.0 tell and that safety rests on.
+//! A simulated Redis that speaks the Redis protocol. It follows the behaviour of Redis
+//! 7.0 on which safety rests.
 //!
-//! The problem: the hand, the prober and the witness are only simulated as they ship when what answers them is a server's
-//! protocol, its backlog, its ids and its whole seconds, and not somebody's summary of them. The idea: [`Server`] is one
-//! process as a value, without IO and without a clock of its own; [`process`] moves bytes between it and its
-//! connections, one turn of the event loop after the other. `crates/sim` has the same rules for messages instead of
-//! bytes, where a thousand runs a second matter more.
+//! The problem: the simulation runs the actions, the prober and the witness as they ship only if a server
+//! answers them with the real protocol, backlog, replication ids and whole-second timers. A simplified
+//! model would not test them. The idea: [`Server`] is one process as a value, without IO and without a
+//! clock of its own. [`process`] moves bytes between the server and its connections, one turn of the event
+//! loop after the other. `crates/sim` models the same rules with messages instead of bytes, because it
+//! needs a thousand runs a second.
 //!
-//! It must not know groups, epochs or leases.
+//! This module must not know groups, epochs or leases.
 
 pub(crate) mod alone;
 mod boot;
@@ -32,28 +34,28 @@ const SECOND_US: u64 = 1_000_000;
 
 const MIN_REPLICAS: &str = "min-replicas-to-write";
 
-/// A connection that somebody opened to a server.
+/// A connection to the server.
 #[derive(Debug, Default)]
 struct Client {
     input: BytesMut,
     output: BytesMut,
     user: String,
     name: String,
-    /// Host and port under which it wants to be listed.
+    /// The host and port under which a replica wants to be listed.
     announced: (String, u16),
-    /// Set once it has asked for the stream.
+    /// Set once the client has asked for the stream.
     replica: Option<Replica>,
-    /// What it is to be sent when its copy is ready.
+    /// The full copy to send once it is ready.
     copy: Option<Bytes>,
-    /// Its next command waits for the end of a pause.
+    /// Whether its next command waits for the end of a pause.
     waits: bool,
 }
 
-/// A write of a client that was accepted.
+/// An accepted write of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Accepted {
     pub(crate) key: Bytes,
-    /// The history into which it went, and where it ends there.
+    /// The replication id and the end of the write in that history.
     pub(crate) replid: String,
     pub(crate) end: u64,
     pub(crate) bytes: u64,
@@ -66,40 +68,40 @@ pub(crate) struct Server {
     dice: Dice,
     now_us: u64,
     began_us: u64,
-    /// How far its wall clock is into a second when the run begins, in microseconds.
+    /// The microseconds by which its wall clock is past a full second when the run begins.
     skew_us: u64,
     run_id: String,
-    /// Who it replicates from; none: it is a primary.
+    /// The source that it replicates from. None for a primary.
     source: Option<(String, u16)>,
     link: Link,
     replid: String,
-    /// The history before, and the first byte that is no part of it.
+    /// The previous replication id, and the first offset that is not part of that history.
     replid2: Option<(String, u64)>,
     offset: u64,
     backlog: Option<Backlog>,
     data: Data,
     clients: BTreeMap<u64, Client>,
-    /// Connections that it has closed.
+    /// Connections that the server has closed.
     closed: Vec<u64>,
-    /// As counted last.
+    /// The number of replicas with a small lag at the last count.
     good: u64,
     paused_until_us: u64,
     cron_at_us: u64,
     cron_loops: u64,
-    /// It was thawed, and has not come to its timers yet.
+    /// The server was thawed and has not run its timers yet.
     first_turn: bool,
-    /// A mistake that it makes.
+    /// The deliberate mistake of this server, if there is one.
     defect: Option<Defect>,
-    /// It says that it is fenced, and is not.
+    /// The server reports that it is fenced, but accepts writes.
     claims_shut: bool,
-    /// How far it says it is, where that is a mistake.
+    /// The outdated offset that the mistake `StaleOffset` reports.
     stale_offset: u64,
-    /// For whoever follows the run.
+    /// Accepted writes that the checker has not taken yet.
     accepted: Vec<Accepted>,
 }
 
 impl Server {
-    /// A process that starts from its file and its disk.
+    /// A process that starts with its configuration file and its disk.
     pub(crate) fn boot(
         conf: &str,
         kept: Kept,
@@ -144,7 +146,7 @@ impl Server {
         }
     }
 
-    /// Tells it the time.
+    /// Sets the time.
     fn at(&mut self, now_us: u64) {
         self.now_us = now_us;
     }
@@ -157,17 +159,17 @@ impl Server {
         self.now_us < self.paused_until_us
     }
 
-    /// Whether it is nobody's replica.
+    /// Whether it has no source.
     pub(crate) fn is_primary(&self) -> bool {
         self.source.is_none()
     }
 
-    /// Whether it would accept a write of a client at `now_us`.
+    /// Whether it would accept a client's write at `now_us`.
     pub(crate) fn is_open(&self, now_us: u64) -> bool {
         now_us >= self.paused_until_us && self.refusal().is_none()
     }
 
-    /// Why a write is refused, if it is.
+    /// Why it would refuse a write. None if it would accept one.
     fn refusal(&self) -> Option<&'static str> {
         let wanted = self.conf.number(MIN_REPLICAS);
         let counts = wanted > 0 && self.conf.number("min-replicas-max-lag") > 0;
@@ -178,30 +180,30 @@ impl Server {
         read_only.then_some("READONLY You can't write against a read only replica.")
     }
 
-    /// Whether what it accepts now is owed to its having been frozen: in its first turn, or by what its replicas had said
-    /// before; design.md names that residue.
+    /// Whether the server accepts writes only because it was frozen: it is in its first turn, or it counts
+    /// acknowledgements that arrived while it was frozen. The design permits these writes.
     pub(crate) fn is_of_a_freeze(&self) -> bool {
         let replicas = self.clients.values().filter_map(|client| client.replica.as_ref());
         let late = replicas.filter(|replica| replica.online && replica.heard_late).count() as u64;
         self.first_turn || (late > 0 && self.good < self.conf.number(MIN_REPLICAS) + late)
     }
 
-    /// Who it follows, when its link is up.
+    /// The source that it follows over an established link.
     pub(crate) fn follows(&self) -> Option<&(String, u16)> {
         self.source.as_ref().filter(|_| self.link.phase == Phase::Up)
     }
 
-    /// What it holds.
+    /// Its data.
     pub(crate) fn data(&self) -> &Data {
         &self.data
     }
 
-    /// Its history, and how far it has run it.
+    /// Its replication id and its offset.
     pub(crate) fn place(&self) -> (&str, u64) {
         (&self.replid, self.offset)
     }
 
-    /// In one line, for a transcript.
+    /// The state of the server on one line, for a transcript.
     pub(crate) fn describe(&self) -> String {
         let role = match &self.source {
             None => "primary".to_owned(),
@@ -212,17 +214,17 @@ impl Server {
         format!("{role}, {id}:{}, good {} of {m}, {} keys", self.offset, self.good, self.data.len())
     }
 
-    /// The writes that it has accepted since the last look.
+    /// Takes the writes that the server has accepted since the last call.
     pub(crate) fn take_accepted(&mut self) -> Vec<Accepted> {
         std::mem::take(&mut self.accepted)
     }
 
-    /// It was frozen and goes on.
+    /// The server was frozen and resumes.
     pub(crate) fn thawed(&mut self) {
         self.first_turn = true;
     }
 
-    /// What its disk would have of it: a dump with the name of its history, a file of commands, or nothing.
+    /// What its disk has after its death: a dump with the replication id, an append-only file, or nothing.
     pub(crate) fn kept(&mut self) -> Kept {
         match self.dice.below(3) {
             0 => Kept { data: self.data.clone(), place: Some((self.replid.clone(), self.offset)) },
@@ -231,7 +233,7 @@ impl Server {
         }
     }
 
-    /// Closes a connection from its own side.
+    /// Closes a connection.
     fn close(&mut self, id: u64) {
         if let Some(client) = self.clients.remove(&id) {
             self.closed.push(id);
@@ -242,7 +244,7 @@ impl Server {
     }
 }
 
-/// Forty digits, as run ids and replication ids are.
+/// Forty digits, like run ids and replication ids.
 fn hex_id(dice: &mut Dice) -> String {
     format!("{:016x}{:016x}{:08x}", dice.below(u64::MAX), dice.below(u64::MAX), dice.below(1 << 32))
 }

@@ -1,34 +1,37 @@
-//! The event loop around a [`Server`]: what has arrived is run, the replies are written, and then the stream.
+//! The event loop around a [`Server`]. It runs the commands that have arrived, writes the replies,
+//! and then sends the stream.
 //!
-//! Whoever kills the process between the two has answered what nobody else ever receives.
+//! If the process dies between the last two steps, a client has an answer for a write
+//! that no replica receives.
 
 use super::Server;
 use super::link::Phase;
 use crate::executor::Executor;
-use crate::net::{Door, Net, Socket};
+use crate::net::{Accepted, Net, Socket};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use primacy_sim::Dice;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// How long a turn may be, in microseconds.
+/// The longest duration of a turn in microseconds.
 const TURN_MAX_US: u64 = 2_000;
 
-/// Of a hundred turns with something for replicas, so many take their time before they send it.
+/// The percentage of turns that wait before they send the stream.
 const LONG_TURNS_PERCENT: u64 = 20;
 
-/// What a process holds.
+/// A process with its connections.
 pub(crate) struct Process {
     executor: Executor,
     net: Net,
     host: u64,
     server: Arc<Mutex<Server>>,
-    door: Door,
+    accepted: Accepted,
     dice: Dice,
     sockets: BTreeMap<u64, Socket>,
     opened: u64,
@@ -37,18 +40,24 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// The process of `server` on `host`, which listens at `door`.
-    pub(crate) fn new(net: Net, host: u64, server: Arc<Mutex<Server>>, door: Door, dice: Dice) -> Process {
+    /// The process of `server` on `host`, which listens at `accepted`.
+    pub(crate) fn new(
+        net: Net,
+        host: u64,
+        server: Arc<Mutex<Server>>,
+        accepted: Accepted,
+        dice: Dice,
+    ) -> Process {
         let executor = net.executor().clone();
         let (sockets, opened) = (BTreeMap::new(), 0);
-        Process { executor, net, host, server, door, dice, sockets, opened, dialing: None, link: None }
+        Process { executor, net, host, server, accepted, dice, sockets, opened, dialing: None, link: None }
     }
 
     fn server(&self) -> MutexGuard<'_, Server> {
-        locked(&self.server)
+        self.server.lock()
     }
 
-    /// Runs until it is killed.
+    /// Runs until the process is killed.
     pub(crate) async fn run(mut self) {
         loop {
             let timer_us = self.server().next_timer_us();
@@ -72,13 +81,13 @@ impl Process {
         }
     }
 
-    /// Runs what has arrived, in the order of the connections; false when nothing has.
+    /// Runs what has arrived, in the order of the connections. Returns false if nothing has arrived.
     fn take_in(&mut self, cx: &mut Context<'_>) -> bool {
         let server = self.server.clone();
-        let mut server = locked(&server);
+        let mut server = server.lock();
         server.at(self.executor.now_us());
         let mut any = false;
-        while let Poll::Ready(Some(socket)) = self.door.poll_recv(cx) {
+        while let Poll::Ready(Some(socket)) = self.accepted.poll_recv(cx) {
             any = true;
             self.opened += 1;
             self.sockets.insert(self.opened, socket);
@@ -130,7 +139,7 @@ impl Process {
         any
     }
 
-    /// Makes the connection to the source what the server wants it to be.
+    /// Opens or closes the connection to the source, as the server requires.
     fn tend_link(&mut self, to_dial: Option<(u64, (String, u16))>) {
         let (number, phase) = {
             let server = self.server();
@@ -145,10 +154,10 @@ impl Process {
         }
     }
 
-    /// Writes the replies, and closes what is to be closed.
+    /// Writes the replies, and closes connections that the server has given up.
     fn answer(&mut self) {
         let server = self.server.clone();
-        let mut server = locked(&server);
+        let mut server = server.lock();
         for id in std::mem::take(&mut server.closed) {
             self.sockets.remove(&id);
         }
@@ -162,7 +171,7 @@ impl Process {
         }
     }
 
-    /// Sends the replicas what is new in the stream.
+    /// Sends the new part of the stream to the replicas.
     async fn stream(&mut self) {
         let due: Vec<(u64, Bytes)> = {
             let mut server = self.server();
@@ -182,8 +191,4 @@ impl Process {
             }
         }
     }
-}
-
-fn locked(server: &Mutex<Server>) -> MutexGuard<'_, Server> {
-    server.lock().unwrap_or_else(PoisonError::into_inner)
 }

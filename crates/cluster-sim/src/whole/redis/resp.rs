@@ -1,23 +1,23 @@
-//! Redis' protocol, as far as replicas, nodes and clients speak it: commands in, replies out.
+//! The Redis protocol, as far as replicas, nodes and clients use it: commands in, replies out.
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// An answer.
+/// A reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     /// `+OK`.
     Ok,
-    /// A line without spaces of its own.
+    /// A status line.
     Line(&'static str),
-    /// A refusal, with its code.
+    /// An error line with its code.
     Error(String),
     /// A number.
     Int(u64),
-    /// Any bytes.
+    /// A bulk string.
     Bulk(Bytes),
-    /// Nothing there.
+    /// A null bulk string.
     Nil,
-    /// Several.
+    /// An array.
     Array(Vec<Reply>),
 }
 
@@ -52,7 +52,7 @@ impl Reply {
     }
 }
 
-/// A command as it is sent.
+/// A command in the format of the protocol.
 pub(crate) fn command(words: &[&[u8]]) -> Bytes {
     let mut bytes = BytesMut::new();
     Reply::Array(words.iter().map(|word| Reply::Bulk(Bytes::copy_from_slice(word))).collect())
@@ -60,7 +60,7 @@ pub(crate) fn command(words: &[&[u8]]) -> Bytes {
     bytes.freeze()
 }
 
-/// The next command, once all of it is there: its words, and the bytes that it was.
+/// The next complete command: its words and its original bytes.
 pub(super) fn take_command(input: &mut BytesMut) -> Option<(Vec<Bytes>, Bytes)> {
     let mut at = 0;
     let count = number(input, &mut at, b'*')?;
@@ -85,7 +85,7 @@ fn number(input: &[u8], at: &mut usize, kind: u8) -> Option<usize> {
     line.strip_prefix(char::from(kind))?.parse().ok()
 }
 
-/// The next line, without its end; empty ones are left out.
+/// The next line that is not empty, without its line break.
 pub(super) fn take_line(input: &mut BytesMut) -> Option<String> {
     loop {
         let end = input.iter().position(|byte| *byte == b'\n')?;
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_taken_once_all_of_it_is_there() {
+    fn an_incomplete_command_stays_in_the_input() {
         let sent = command(&[b"SET", b"a\r\n", b""]);
         for cut in 0..sent.len() {
             let mut input = BytesMut::from(&sent[..cut]);

@@ -1,4 +1,4 @@
-//! A server as the source of a stream: its backlog, who may go on and who must copy, and who counts as there.
+//! A server as the source of a stream: its backlog, partial and full resyncs, and the count of its replicas.
 
 use super::Server;
 use super::resp::{Reply, take_command};
@@ -6,10 +6,10 @@ use crate::defect::Defect;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 
-/// What a full copy takes at most, in microseconds.
+/// The longest duration of a full copy in microseconds.
 const COPY_MAX_US: u64 = 400_000;
 
-/// The end of the stream, kept for those who come back.
+/// The last part of the stream, kept for replicas that reconnect.
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// The offset of its first byte.
@@ -17,25 +17,25 @@ pub(super) struct Backlog {
     bytes: VecDeque<u8>,
 }
 
-/// Somebody who reads the stream.
+/// A connection that receives the stream.
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) online: bool,
-    /// The second, by the server's wall clock, in which it was heard last.
+    /// The second, by the server's wall clock, in which the replica last sent something.
     pub(super) heard_s: u64,
-    /// Whether what was heard last had arrived while the server was frozen.
+    /// Whether its last message arrived while the server was frozen.
     pub(super) heard_late: bool,
     pub(super) acknowledged: u64,
-    /// When its full copy is ready, while it has none.
+    /// When its full copy is ready. None if it needs no copy or has received it.
     pub(super) copy_at_us: Option<u64>,
-    /// The stream on its way to it.
+    /// The part of the stream that is still to be sent to it.
     pub(super) stream: BytesMut,
 }
 
 impl Server {
-    /// Counts anew who is there, and was heard lately.
+    /// Counts the replicas that are attached and were not silent for long.
     pub(super) fn count_good(&mut self) {
         let (at, mut lag) = (self.unix_s(), self.conf.number("min-replicas-max-lag"));
         if self.defect == Some(Defect::SilenceCounts) {
@@ -46,10 +46,10 @@ impl Server {
         self.good = good.count() as u64;
     }
 
-    /// Puts bytes into the stream; they leave when the turn is over.
+    /// Appends bytes to the stream. The replicas receive them at the end of the turn.
     pub(super) fn feed(&mut self, bytes: &Bytes) {
         let Some(backlog) = &mut self.backlog else {
-            // As Redis does: it moves, and nobody could follow.
+            // Like Redis: the offset rises, but no replica could continue from here.
             self.offset += 1;
             return;
         };
@@ -60,7 +60,7 @@ impl Server {
         }
     }
 
-    /// Somebody asks for the stream from `first` on. Returns why it gets none.
+    /// A client asks for the stream from `first` on. Returns the reason of a refusal.
     pub(super) fn begin_stream(&mut self, id: u64, replid: &str, first: Option<u64>) -> Option<String> {
         if !self.is_primary() && self.follows().is_none() {
             return Some("NOMASTERLINK Can't SYNC while not connected with my master".to_owned());
@@ -91,7 +91,7 @@ impl Server {
             copy_at_us,
             stream: rest.unwrap_or_default(),
         };
-        // What a copy has is what the data was when it was asked for; the stream goes on from there.
+        // The copy contains the data at the time of the request. The stream continues from there.
         let copy = copy_at_us.map(|_| self.copy());
         let client = self.clients.get_mut(&id)?;
         client.output.extend_from_slice(line.as_bytes());
@@ -101,7 +101,7 @@ impl Server {
         None
     }
 
-    /// The stream from `first` on, where it is of that history and still there.
+    /// The stream from `first` on, if it belongs to that history and is still in the backlog.
     fn rest_of(&self, replid: &str, first: u64) -> Option<BytesMut> {
         let before = self.replid2.as_ref().is_some_and(|(id, end)| id == replid && first <= *end);
         let backlog = self.backlog.as_ref().filter(|_| replid == self.replid || before)?;
@@ -109,7 +109,7 @@ impl Server {
         let mut rest: Option<BytesMut> =
             (skipped <= backlog.bytes.len()).then(|| backlog.bytes.iter().skip(skipped).copied().collect());
         if self.defect == Some(Defect::GapInStream) {
-            // What follows is read from its begin on.
+            // The replica reads the next command from its beginning on.
             let _ = rest.as_mut().and_then(take_command);
         }
         rest
@@ -142,7 +142,7 @@ impl Server {
         }
     }
 
-    /// A replica says how far it is. After a copy that is when its stream begins.
+    /// A replica reports its offset. After a copy its stream begins with the first report.
     pub(super) fn acknowledged(&mut self, id: u64, offset: u64) {
         let (heard_s, late) = (self.unix_s(), self.first_turn);
         let replica = self.clients.get_mut(&id).and_then(|client| client.replica.as_mut());
@@ -155,7 +155,7 @@ impl Server {
         }
     }
 
-    /// Closes the connections of all its replicas: they must ask anew what it is.
+    /// Closes the connections of all replicas. They must connect again and ask for the current history.
     pub(super) fn disconnect_replicas(&mut self) {
         let all = self.clients.iter().filter(|(_, client)| client.replica.is_some());
         let all: Vec<u64> = all.map(|(id, _)| *id).collect();

@@ -31,7 +31,7 @@ pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
         ));
     }
     let Some(mirror) = &spec.mirror else {
-        let reason = "it says nothing of what is mirrored";
+        let reason = "no topics are configured";
         return Err(invalid(of(spec, ".topics"), reason, "name topics, such as topics = [\".*\"]"));
     };
     if mirror.topics.is_empty() {

@@ -1,7 +1,7 @@
-//! To the target: what is sent to which broker, and what its answers mean.
+//! Sends batches to the target's brokers, and judges their answers.
 
 use super::{Ended, Engine, READING, REST, WRITING};
-use crate::mirror::judge::{self, Ack};
+use crate::mirror::decisions::{self, Ack};
 use crate::mirror::part::Part;
 use crate::mirror::push::{IN_FLIGHT_MAX, Job, Push, Pushed, Sent, TIMEOUT_MS};
 use crate::wire::produce;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// What is sent in one request, unless one batch is larger.
+/// The most bytes of one request, unless a single batch is larger.
 const PUSH_BYTES: usize = 2 << 20;
 
 impl Engine {
@@ -46,11 +46,11 @@ impl Engine {
         }
     }
 
-    /// Asks whether writing is allowed, and says so if it is not.
+    /// Checks whether the mirror may write, and reports in the status if it may not.
     fn may_write(&self) -> bool {
         let holds = self.context.plan.authority.holds();
         self.context.status.send_if_modified(|status| {
-            let stopped = (!holds).then(|| "it holds no lease to write".to_owned());
+            let stopped = (!holds).then(|| "this node holds no lease to write".to_owned());
             let changed = status.stopped != stopped;
             status.stopped = stopped;
             changed
@@ -88,19 +88,25 @@ impl Engine {
             if self.parts[sent.part].generation != sent.generation {
                 continue;
             }
-            let too_large = matches!(
-                ResponseError::try_from_code(answer.error),
-                Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge)
-            );
+            let error = ResponseError::try_from_code(answer.error);
+            let too_large =
+                matches!(error, Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge));
             let part = &mut self.parts[sent.part];
+            if error == Some(ResponseError::InvalidRecord) && part.reached >= part.keyless_before {
+                // A topic that is compacted refuses records without a key. The preparation finds out whether
+                // that is the reason.
+                part.refusals += 1;
+                part.restart(now);
+                continue;
+            }
             if too_large && part.joins {
-                // This topic takes less than others do: batches go as they are.
+                // This topic accepts smaller batches than others do: send them as they are.
                 part.joins = false;
                 part.restart(now);
                 continue;
             }
             let words = answer.message.as_deref();
-            match judge::acknowledged(place.1, sent.base, answer.error, answer.base_offset, words) {
+            match decisions::acknowledged(place.1, sent.base, answer.error, answer.base_offset, words) {
                 Ack::Taken => {
                     self.parts[sent.part].taken(sent.base);
                     self.troubles.remove(&(WRITING, sent.part));
@@ -112,7 +118,7 @@ impl Engine {
                     self.again(sent, now);
                     self.context.look.notify_one();
                 }
-                // It follows one that failed, and is sent again with it.
+                // The batch follows one that failed, and is sent again with it.
                 Ack::Resync if self.parts[sent.part].is_failed() => self.again(sent, now),
                 Ack::Resync => self.parts[sent.part].restart(now + REST),
                 Ack::Fenced => return Some(Ended::Fenced),
@@ -122,7 +128,7 @@ impl Engine {
         None
     }
 
-    /// Remembers what a partition suffers from, unless it is only that leaders move.
+    /// Records a problem of a partition, unless only its leader has moved.
     pub(super) fn suffer(&mut self, doing: &'static str, part: usize, error: ResponseError) {
         let topic = &self.parts[part].place.0;
         let remedy = match error {
@@ -143,14 +149,13 @@ impl Engine {
             ResponseError::NotEnoughReplicas | ResponseError::NotEnoughReplicasAfterAppend => {
                 "bring the standby's missing brokers back".into()
             }
-            ResponseError::MessageTooLarge => {
-                // It may be that the topic's limit was raised at the source just now.
-                self.context.compare_settings.store(true, Ordering::Relaxed);
-                "raise max.message.bytes of the topic, or message.max.bytes of the standby's brokers".into()
-            }
-            ResponseError::InvalidTimestamp => {
-                self.context.compare_settings.store(true, Ordering::Relaxed);
-                "relax message.timestamp.before.max.ms and after.max.ms on the standby".into()
+            ResponseError::MessageTooLarge | ResponseError::InvalidTimestamp => {
+                // The record was written under other limits than the topic has now.
+                let known = self.context.refused_by_limit.lock().insert(topic.clone(), Instant::now());
+                if known.is_none() {
+                    self.context.compare_settings.store(true, Ordering::Relaxed);
+                }
+                "the mirror lifts this limit of the topic, for which it needs AlterConfigs".into()
             }
             _ => "look into the broker's log".into(),
         };
@@ -165,7 +170,7 @@ impl Engine {
     }
 }
 
-/// One batch of each partition that has one, in one request.
+/// Builds one request with one batch of each partition that has one.
 fn gather(parts: &mut [Part], ready: &[usize], now: Instant) -> Option<Job> {
     let mut batches: BTreeMap<Arc<str>, Vec<(i32, Bytes)>> = BTreeMap::new();
     let mut sent = Vec::new();

@@ -1,9 +1,13 @@
-//! Takes note of what there is: topics that are meant, their partitions, who leads them, and whether a topic is still the
-//! one that it was.
+//! Takes over the results of a survey: the selected topics, their partitions and leaders.
+//!
+//! A topic that is left alone is examined again when it is created again or has a new leader on one of the
+//! clusters, because the verdict was about the log of the former one.
 
 use super::{Copied, Engine};
+use crate::link::Topology;
+use crate::mirror::Gaps;
+use crate::mirror::context::Surveyed;
 use crate::mirror::part::Part;
-use crate::mirror::{Gaps, judge};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,7 +16,7 @@ use uuid::Uuid;
 impl Engine {
     pub(super) fn on_survey(&mut self) {
         let Some(surveyed) = self.surveyed.borrow_and_update().clone() else { return };
-        // It was made before the claim that holds.
+        // The survey was made before the current claim to write.
         if surveyed.turn != self.context.turn() {
             return;
         }
@@ -21,22 +25,25 @@ impl Engine {
         let meant = surveyed.source.topics.iter().filter(|(name, _)| context.plan.topics.match_topic(name));
         let mut seen = BTreeSet::new();
         for (name, source) in meant {
-            let Some(target) = surveyed.target.topics.get(name) else { continue };
+            let target = surveyed.target.topics.get(name);
             let name: Arc<str> = name.as_str().into();
-            seen.insert(name.clone());
-            self.recognise(&name, source.id, target.id, now);
-            for partition in source.partitions.keys().filter(|p| target.partitions.contains_key(p)) {
+            if target.is_some() {
+                seen.insert(name.clone());
+            }
+            self.recognise(&name, source.id, target.map(|target| target.id), now);
+            for partition in source.partitions.keys() {
                 let part = match self.part_of(&name, *partition) {
                     Some(part) => part,
                     None => self.add_part(&name, *partition, now),
                 };
                 let part = &mut self.parts[part];
+                part.is_missing = target.is_none_or(|target| !target.partitions.contains_key(partition));
                 part.source_leader = surveyed.source.leader(&name, *partition);
                 part.led(source.partitions.get(partition).map(|p| p.leader_epoch), now);
                 part.target_leader = surveyed.target.leader(&name, *partition);
             }
         }
-        // What is gone on either side is left alone; the target keeps what it has.
+        // A topic that is gone on either cluster is no longer copied. The target keeps its records.
         for (name, topic) in &self.topics {
             if seen.contains(name) {
                 continue;
@@ -53,30 +60,47 @@ impl Engine {
                 }
             }
         }
-        self.latest = Some(surveyed);
+        if let Some(before) = self.latest.replace(surveyed.clone()) {
+            self.reconsider(&before, &surveyed, now);
+        }
         self.prepare(now);
     }
 
-    /// Notices a topic that is not the one it was.
-    fn recognise(&mut self, name: &Arc<str>, source_id: Uuid, target_id: Uuid, now: Instant) {
+    /// Detects a topic that was deleted and created again. Without a `target_id` the target has no such topic
+    /// yet. Its records count as missing.
+    fn recognise(&mut self, name: &Arc<str>, source_id: Uuid, target_id: Option<Uuid>, now: Instant) {
         let topic = self.topics.entry(name.clone()).or_insert_with(|| Copied {
             source_id,
-            target_id,
+            target_id: target_id.unwrap_or_default(),
+            copy_of: None,
             unaligned: None,
             parts: BTreeMap::new(),
         });
-        if topic.target_id != target_id {
-            // It was deleted on the standby and is copied anew.
-            topic.target_id = target_id;
-            topic.source_id = source_id;
+        let Some(target_id) = target_id else { return };
+        let is_emptied = topic.target_id != target_id;
+        if is_emptied || topic.source_id != source_id {
+            (topic.source_id, topic.target_id) = (source_id, target_id);
             topic.unaligned = None;
             for part in topic.parts.values() {
-                self.parts[*part].kept = None;
+                if is_emptied {
+                    self.parts[*part].kept = None;
+                }
                 self.parts[*part].restart(now);
             }
-        } else if topic.source_id != source_id {
-            topic.source_id = source_id;
-            self.refuse(name, judge::recreated(None));
+        }
+    }
+
+    /// Examines topics again that are left alone, and whose leaders have changed since the last survey.
+    fn reconsider(&mut self, before: &Surveyed, latest: &Surveyed, now: Instant) {
+        let is_led_anew = |name: &str| {
+            leader_epochs(&before.source, name) != leader_epochs(&latest.source, name)
+                || leader_epochs(&before.target, name) != leader_epochs(&latest.target, name)
+        };
+        for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.unaligned.is_some()) {
+            if is_led_anew(name) {
+                topic.unaligned = None;
+                topic.parts.values().for_each(|part| self.parts[*part].restart(now));
+            }
         }
     }
 
@@ -85,7 +109,7 @@ impl Engine {
         let place = (name.clone(), partition);
         let mut new = Part::new(place.clone(), now);
         new.kept = self.ledger.kept(&place);
-        // Fillers are told from records by the batches that they are in.
+        // A later comparison tells fillers from records by their batches, so these must not be joined.
         new.joins = self.context.plan.gaps != Gaps::Fill;
         self.parts.push(new);
         if let Some(topic) = self.topics.get_mut(name) {
@@ -96,4 +120,8 @@ impl Engine {
         }
         part
     }
+}
+
+fn leader_epochs(topology: &Topology, topic: &str) -> Option<Vec<i32>> {
+    Some(topology.topics.get(topic)?.partitions.values().map(|partition| partition.leader_epoch).collect())
 }

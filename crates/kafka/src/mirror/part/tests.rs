@@ -39,7 +39,7 @@ fn sent(part: &mut Part, now: Instant) -> Vec<i64> {
 }
 
 #[test]
-fn five_are_under_way_and_acknowledged_in_order() {
+fn five_batches_are_in_flight_and_acknowledged_in_order() {
     let (mut part, now) = running(100, &[10, 5, 1, 1, 1, 1]);
     assert_eq!(sent(&mut part, now), [100, 110, 115, 116, 117]);
     part.taken(100);
@@ -48,7 +48,7 @@ fn five_are_under_way_and_acknowledged_in_order() {
 }
 
 #[test]
-fn the_first_goes_alone() {
+fn the_first_batch_is_sent_alone() {
     let (mut part, now) = running(100, &[10, 5, 1]);
     part.known = false;
     assert_eq!(sent(&mut part, now), [100]);
@@ -58,7 +58,7 @@ fn the_first_goes_alone() {
 }
 
 #[test]
-fn after_a_long_pause_the_first_goes_alone_again() {
+fn after_a_long_pause_the_first_batch_is_sent_alone_again() {
     let (mut part, now) = running(100, &[10, 5, 1]);
     let later = now + REMEMBERED_FOR;
     assert_eq!(sent(&mut part, later), [100]);
@@ -67,7 +67,7 @@ fn after_a_long_pause_the_first_goes_alone_again() {
 }
 
 #[test]
-fn where_copying_goes_on_is_found_out_anew_with_another_leader_of_the_source() {
+fn a_new_leader_of_the_source_restarts_the_partition() {
     let (mut part, now) = running(100, &[10]);
     part.led(Some(3), now);
     part.led(Some(3), now);
@@ -80,7 +80,7 @@ fn where_copying_goes_on_is_found_out_anew_with_another_leader_of_the_source() {
 }
 
 #[test]
-fn what_was_sent_before_a_restart_is_awaited() {
+fn a_restart_waits_for_answers_to_batches_sent_before() {
     let (mut part, now) = running(100, &[10, 5]);
     sent(&mut part, now);
     part.restart(now);
@@ -91,10 +91,10 @@ fn what_was_sent_before_a_restart_is_awaited() {
 }
 
 #[test]
-fn small_batches_that_wait_become_one_and_stay_so() {
+fn small_waiting_batches_are_joined_and_stay_joined() {
     let (mut part, now) = running(100, &[10, 5, 20_000, 20_000, 1]);
     part.joins = true;
-    // Two of the large ones are more than goes into one.
+    // Two of the large batches are more than fits into one.
     assert_eq!(sent(&mut part, now), [100, 20_115]);
     part.again(now);
     part.again(now);
@@ -107,7 +107,7 @@ fn small_batches_that_wait_become_one_and_stay_so() {
 }
 
 #[test]
-fn what_is_before_the_first_gap_is_written_down_as_equal() {
+fn progress_before_the_first_gap_is_saved_as_equal() {
     let (mut part, now) = running(100, &[10, 10]);
     part.kept = Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 100, moved: None });
     part.leave_out(121);
@@ -120,7 +120,7 @@ fn what_is_before_the_first_gap_is_written_down_as_equal() {
 }
 
 #[test]
-fn after_a_failure_all_are_sent_again_once_all_are_answered() {
+fn after_a_failure_all_batches_are_sent_again_once_all_are_answered() {
     let (mut part, now) = running(0, &[1, 1, 1]);
     assert_eq!(sent(&mut part, now), [0, 1, 2]);
     part.again(now);
@@ -137,7 +137,7 @@ fn after_a_failure_all_are_sent_again_once_all_are_answered() {
 }
 
 #[test]
-fn answers_that_overtake_each_other_are_as_good_as_none() {
+fn after_answers_out_of_order_all_batches_are_sent_again() {
     let (mut part, now) = running(0, &[1, 1]);
     assert_eq!(sent(&mut part, now), [0, 1]);
     part.taken(1);
@@ -149,7 +149,7 @@ fn answers_that_overtake_each_other_are_as_good_as_none() {
 }
 
 #[test]
-fn behind_a_gap_records_come_to_other_offsets_and_lag_counts_those_of_the_source() {
+fn behind_a_gap_the_lag_counts_offsets_of_the_source() {
     let (mut part, now) = running(100, &[10]);
     part.leave_out(111);
     let share = Arc::new(Arc::new(Semaphore::new(10)).try_acquire_many_owned(1).unwrap());
@@ -163,12 +163,12 @@ fn behind_a_gap_records_come_to_other_offsets_and_lag_counts_those_of_the_source
     part.leave_out(120);
     assert_eq!((part.acked, part.reached, part.lag(1.0, now).records), (115, 120, 0));
     let translation = part.translation.clone().unwrap();
-    let floor = |offset| translation.lock().unwrap().floor(offset);
+    let floor = |offset| translation.lock().floor(offset);
     assert_eq!([109, 110, 111, 115, 120].map(floor), [109, 110, 110, 114, 115]);
 }
 
 #[test]
-fn lag_is_as_old_as_the_oldest_record_that_is_missing() {
+fn the_lag_is_as_old_as_the_oldest_missing_record() {
     let (mut part, now) = running(0, &[10, 10]);
     let later = |seconds| now + Duration::from_secs(seconds);
     part.heard(10, now);
@@ -183,4 +183,37 @@ fn lag_is_as_old_as_the_oldest_record_that_is_missing() {
     part.heard(30, later(4));
     part.source_is_gone();
     assert_eq!(part.lag(2.0, later(9)), Lag::default());
+}
+
+#[test]
+fn records_that_the_source_deleted_before_they_were_copied_are_not_missing() {
+    let (mut part, now) = running(0, &[]);
+    part.restart(now);
+    part.begins_at(990);
+    part.heard(1010, now);
+    assert_eq!(part.lag(1.0, now).records, 20);
+    part.begins_at(1010);
+    assert_eq!(part.lag(1.0, now + Duration::from_secs(9)), Lag::default());
+}
+
+#[test]
+fn the_target_deletes_only_what_the_source_has_deleted_for_certain() {
+    let (mut part, now) = running(100, &[10]);
+    assert_eq!(part.deleted_before(60), None, "the source has not told its end");
+    part.heard(110, now);
+    assert_eq!([60, 100, 101].map(|start| part.deleted_before(start)), [Some(60), Some(100), None]);
+    // Behind a gap, the same record has another offset.
+    part.leave_out(115);
+    sent(&mut part, now);
+    part.taken(100);
+    part.heard(115, now);
+    assert_eq!([109, 112, 115].map(|start| part.deleted_before(start)), [Some(109), Some(110), Some(110)]);
+    part.heard(40, now);
+    assert_eq!(part.deleted_before(20), None, "the source lost its end");
+    part.heard(115, now);
+    part.catches_up_to = 116;
+    assert_eq!(part.deleted_before(20), None, "the target lacks newer records");
+    part.catches_up_to = 0;
+    part.stop();
+    assert_eq!(part.deleted_before(20), None, "the topic is left alone");
 }

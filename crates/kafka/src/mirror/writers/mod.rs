@@ -1,39 +1,40 @@
-//! As whom an owner of the mirror writes, so that brokers refuse whoever wrote before it.
+//! Gives each owner of a mirror a user of its own, so that brokers refuse earlier owners.
 //!
-//! The problem: a process that was frozen between its look at the lease and its write, and a packet that was long on its
-//! way, are stopped by no lease. The idea: an owner writes as another user than the owner before it. It first has every
-//! other user of the mirror denied to write, and has each broker say so before anything goes to a partition that this
-//! broker leads: what an older owner still sends is refused by the broker that would have taken it.
+//! The problem: a lease does not stop a process that was frozen between its check of the lease and its write,
+//! nor a packet that was delayed on its way. The idea: an owner writes as another user than the owner before
+//! it. First it denies write access to every other user of the mirror. Then each broker must confirm this
+//! before the owner writes to a partition that this broker leads. So the broker refuses whatever an older
+//! owner still sends.
 //!
-//! A claim begins and ends with a question to the target's transaction coordinator, which counts: who is overtaken by
-//! another claim finds out before it writes, and whoever is shut out asks there who is right before it changes anything.
-//! It must not know what is copied.
+//! A claim begins and ends with a request to the target's transaction coordinator, which counts these
+//! requests. An owner that another claim has overtaken learns this before it writes. An owner that lost write
+//! access asks the coordinator before it changes any ACL. This module must not know what is copied.
 
 mod proof;
 
 use super::context::{Context, Surveyed};
 use crate::batch::Producer;
-use crate::calls::{Pattern, WriteAcls, allow_write, deny_write, init_producer, renew_producer};
+use crate::calls::{Pattern, WriteAcls, allow_write, deny_write};
 use crate::link::{Cluster, LinkError, Topology};
 use crate::{ClusterAccess, Sasl};
+use parking_lot::{Mutex, MutexGuard};
 use proof::Proofs;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How often it is looked whether the rights are still as they were claimed.
+/// How often to check that the ACLs are still as claimed.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// So many looks in a row must see a change: the broker that is asked may be behind.
+/// This many checks in a row must see a change, because the broker that answers may be behind.
 const LOOKS_MIN: u32 = 2;
 
-/// A change is told for so many looks.
+/// A change stays in the status for this many checks.
 const TOLD_FOR: u32 = 30;
 
-/// What is being done, in the words of the status.
+/// The names of the operations in the status.
 const CHANGED: &str = "rights of the mirror's users";
 const LOOKING: &str = "looking at the rights of the mirror's users";
 
-/// The users of a mirror into one cluster, and which of them is ours.
+/// The users of a mirror into one cluster, and the one that this owner writes as.
 pub(super) struct Writers {
     access: ClusterAccess,
     users: Vec<Sasl>,
@@ -42,51 +43,44 @@ pub(super) struct Writers {
 
 #[derive(Default)]
 struct State {
-    /// What the coordinator gave this owner last.
-    producer: Option<Producer>,
-    /// Chosen, and not yet claimed.
+    /// The chosen user, until it is claimed.
     chosen: Option<usize>,
-    /// Claims that this owner completed.
+    /// How many claims this owner has completed.
     turn: u64,
-    seat: Option<Seat>,
+    claimed: Option<WriterClaim>,
 }
 
-/// What was claimed.
+/// A completed claim.
 #[derive(Clone)]
-struct Seat {
+struct WriterClaim {
     user: usize,
     writer: Cluster,
 }
 
 impl Writers {
-    /// None where all owners write as the same user.
+    /// None if all owners write as the same user.
     pub(super) fn of(target: &ClusterAccess) -> Option<Writers> {
         let security = &target.security;
         if security.writers.is_empty() {
             return None;
         }
-        // Our own user is one of those who are shut out: nodes that know of no others write as it.
+        // Our own user loses write access as well: nodes that know no other users write as it.
         let users = security.writers.iter().chain(&security.sasl).cloned().collect();
         Some(Writers { access: target.clone(), users, state: Mutex::default() })
     }
 
-    /// Takes a user that did not write last, and has all others denied to write.
+    /// Chooses a user that did not write last, and denies write access to all others.
     ///
     /// # Errors
-    /// Those of the link, and a missing right by name. A newer claim is told by `calls::is_superseded`.
+    /// Those of the link; a missing right, which the error names. `calls::is_superseded` recognises a newer
+    /// claim.
     pub(super) async fn claim(&self, context: &Context) -> Result<Producer, LinkError> {
-        let (target, name) = (&context.target, context.own_name());
-        let last = {
-            let mut state = self.state();
-            state.seat = None;
-            state.producer
+        let target = &context.target;
+        self.state().claimed = None;
+        let begun = match context.producers.last() {
+            Some(last) => context.new_epoch_after(last).await?,
+            None => context.new_epoch().await?,
         };
-        context.may_write()?;
-        let begun = match last {
-            Some(last) => renew_producer(target, &name, last).await?,
-            None => init_producer(target, &name).await?,
-        };
-        self.note(begun);
         let acls = WriteAcls::read(target).await?;
         let chosen = *self.state().chosen.get_or_insert_with(|| self.choose(&acls, begun.epoch));
         let denials: Vec<(String, Pattern)> = self
@@ -94,7 +88,8 @@ impl Writers {
             .map(principal)
             .flat_map(|who| acls.open_to(&who).cloned().map(|p| (who.clone(), p)).collect::<Vec<_>>())
             .collect();
-        // First this: an owner that dies in between leaves behind which users were taken last.
+        // This comes before the denials: if the owner dies in between, the ACLs still show which users wrote
+        // last.
         if acls.denies(&principal(&self.users[chosen])) {
             context.may_write()?;
             allow_write(target, &principal(&self.users[chosen])).await?;
@@ -103,24 +98,22 @@ impl Writers {
             context.may_write()?;
             deny_write(target, &denials).await?;
         }
-        context.may_write()?;
-        let producer = renew_producer(target, &name, begun).await?;
+        let producer = context.new_epoch_after(begun).await?;
         let writer = Cluster::new(self.access_as(&self.users[chosen]))?;
         let mut state = self.state();
-        state.producer = Some(producer);
         state.chosen = None;
         state.turn += 1;
-        state.seat = Some(Seat { user: chosen, writer });
+        state.claimed = Some(WriterClaim { user: chosen, writer });
         drop(state);
         let user = self.users[chosen].username.clone();
-        tracing::info!(group = context.plan.group, user, "writes as this user; all others are denied to");
+        tracing::info!(group = context.plan.group, user, "writes as this user; ACLs deny all others");
         context.status.send_modify(|status| status.writes_as = Some(user));
         context.look.notify_one();
         Ok(producer)
     }
 
-    /// The user behind those who could write last, in the order of the configuration; by the coordinator's count where
-    /// nothing is denied yet, or everything.
+    /// The user behind those that could write last, in the order of the configuration. If ACLs deny none of
+    /// them or all, the coordinator's epoch decides.
     fn choose(&self, acls: &WriteAcls, epoch: i16) -> usize {
         let count = self.access.security.writers.len();
         let open = |user: usize| acls.open_to(&principal(&self.users[user])).next().is_some();
@@ -132,48 +125,39 @@ impl Writers {
         self.users.iter().enumerate().filter(move |(user, _)| *user != chosen).map(|(_, sasl)| sasl)
     }
 
-    /// What the coordinator gave this owner: the next claim asks whether somebody else asked since.
-    pub(super) fn note(&self, producer: Producer) {
-        let mut state = self.state();
-        let older = |known: Producer| known.id != producer.id || known.epoch < producer.epoch;
-        if state.producer.is_none_or(older) {
-            state.producer = Some(producer);
-        }
-    }
-
-    /// The target as the user that writes; none before the first claim.
+    /// The target, logged in as the user that writes. None before the first claim.
     pub(super) fn writer(&self) -> Option<Cluster> {
-        self.state().seat.as_ref().map(|seat| seat.writer.clone())
+        self.state().claimed.as_ref().map(|claimed| claimed.writer.clone())
     }
 
-    /// Which claim holds: none while one is under way.
+    /// The number of the current claim. None while a claim is in progress.
     pub(super) fn turn(&self) -> Option<u64> {
         let state = self.state();
-        state.seat.as_ref().map(|_| state.turn)
+        state.claimed.as_ref().map(|_| state.turn)
     }
 
-    /// Takes the leaders of those partitions out of `target` whose brokers have not said that all others are shut out.
+    /// Removes those leaders from `target` whose brokers have not confirmed that they refuse all other users.
     async fn prove(&self, context: &Context, target: &mut Topology, proofs: &mut Proofs) {
         let claimed = {
             let state = self.state();
-            state.seat.clone().map(|seat| (seat, state.turn))
+            state.claimed.clone().map(|claimed| (claimed, state.turn))
         };
-        let Some((seat, turn)) = claimed else {
+        let Some((claimed, turn)) = claimed else {
             proofs.forget();
             return proofs.hide(&context.plan.topics, target);
         };
-        seat.writer.learn(target);
+        claimed.writer.learn(target);
         let asking = proof::Asking {
             turn,
             patterns: &context.plan.topics,
-            others: self.others(seat.user).map(|sasl| (principal(sasl), self.access_as(sasl))).collect(),
+            others: self.others(claimed.user).map(|sasl| (principal(sasl), self.access_as(sasl))).collect(),
         };
         let missing = proofs.ask(asking, target).await;
         context.tell_words(proof::SHUTTING_OUT, missing);
         proofs.hide(&context.plan.topics, target);
     }
 
-    /// Returns when the rights are not as they were claimed: somebody else may write, or our user may not.
+    /// Returns when the ACLs are not as claimed: another user may write, or the user of this owner may not.
     pub(super) async fn until_disturbed(&self, context: &Context) -> String {
         let (mut seen, mut quiet) = (0, 0);
         loop {
@@ -192,7 +176,7 @@ impl Writers {
                     seen += 1;
                     if seen == LOOKS_MIN {
                         let told = format!(
-                            "{what}: claimed anew; leave ACLs that deny Write to users of the mirror to the mirror"
+                            "{what}: the ACLs are set again; let only the mirror deny Write to its users"
                         );
                         context.tell_words(CHANGED, Some(told));
                         return what;
@@ -203,7 +187,7 @@ impl Writers {
     }
 
     fn disturbance(&self, acls: &WriteAcls) -> Option<String> {
-        let own = self.state().seat.as_ref().map(|seat| seat.user)?;
+        let own = self.state().claimed.as_ref().map(|claimed| claimed.user)?;
         if acls.denies(&principal(&self.users[own])) {
             return Some(format!("{} was denied to write", principal(&self.users[own])));
         }
@@ -218,16 +202,16 @@ impl Writers {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
-/// What proofs a survey goes by; kept by whoever surveys.
+/// The confirmations that a survey relies on. The task that surveys keeps them.
 #[derive(Default)]
 pub(super) struct Prover(Proofs);
 
 impl Prover {
-    /// Both clusters as the owner may use them.
+    /// Both clusters, without the leaders that this owner may not write to yet.
     pub(super) async fn look(
         &mut self,
         context: &Context,
@@ -242,7 +226,7 @@ impl Prover {
     }
 }
 
-/// How the authorizer calls a user.
+/// The name of a user in ACLs.
 fn principal(user: &Sasl) -> String {
     format!("User:{}", user.username)
 }
@@ -258,18 +242,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_user_behind_the_last_one_is_next() {
+    fn the_next_user_is_the_one_behind_the_last() {
         assert_eq!(next_user(&[true, false, false], 7), 1);
         assert_eq!(next_user(&[false, false, true], 7), 0);
-        // An owner died in its claim: the first user's owner wrote, the second's was about to.
+        // An owner died during its claim: the first user wrote last, and the second one was about to.
         assert_eq!(next_user(&[true, true, false], 7), 2);
-        // Nothing is known of who wrote last.
+        // The ACLs do not show which user wrote last.
         assert_eq!(next_user(&[true, true, true], 7), 1);
         assert_eq!(next_user(&[false, false, false], 8), 2);
     }
 
     #[test]
-    fn users_come_round_only_after_all_others() {
+    fn a_user_is_chosen_again_only_after_all_others() {
         let mut open = vec![true, false, false, false];
         let mut taken = Vec::new();
         for epoch in 0..8 {

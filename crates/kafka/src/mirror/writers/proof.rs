@@ -1,7 +1,8 @@
-//! Each broker's own word that nobody else writes to the partitions it leads.
+//! Has each broker confirm that no other user of the mirror may write to the partitions that it leads.
 //!
-//! An acknowledged denial is in the log of the controllers; a broker refuses by it when it has read that far. So each
-//! broker is asked, as each of those who are shut out, what they may do on the topics it leads.
+//! An acknowledged deny ACL is in the log of the controllers, but a broker applies it only once it has read
+//! that far. So the mirror asks each broker, logged in as each denied user, what this user may do on the
+//! topics that the broker leads.
 
 use crate::calls::{Place, permitted};
 use crate::link::{Cluster, LinkError, Topology};
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long one broker may take, logins included.
+/// The time limit for one broker, logins included.
 const WITHIN: Duration = Duration::from_secs(3);
 
 /// How long a survey waits for brokers to catch up, and how often it asks.
@@ -22,17 +23,17 @@ const AGAIN_EVERY: Duration = Duration::from_millis(50);
 /// The bit of Write among a topic's operations.
 const WRITE: i32 = 1 << 4;
 
-/// What is being done, in the words of the status.
-pub(super) const SHUTTING_OUT: &str = "shutting out earlier owners";
+/// The name of the operation in the status.
+pub(super) const SHUTTING_OUT: &str = "fencing earlier owners";
 
-/// Whom to ask as, for which claim.
+/// The users to ask as, and the claim to confirm.
 pub(super) struct Asking<'a> {
     pub(super) turn: u64,
     pub(super) patterns: &'a Patterns,
     pub(super) others: Vec<(String, ClusterAccess)>,
 }
 
-/// Which brokers said so of which topics they lead, since a claim.
+/// The topics that each broker has confirmed since a claim.
 #[derive(Default)]
 pub(super) struct Proofs {
     turn: u64,
@@ -45,7 +46,7 @@ impl Proofs {
         self.shut.clear();
     }
 
-    /// Asks what is not known yet; why it is not, if it stays so.
+    /// Asks for the missing confirmations. Returns why one is still missing.
     pub(super) async fn ask(&mut self, asking: Asking<'_>, target: &Topology) -> Option<String> {
         if self.turn != asking.turn {
             self.turn = asking.turn;
@@ -80,7 +81,7 @@ impl Proofs {
         }
     }
 
-    /// Topics by the brokers that lead some of their partitions and have not said so of them.
+    /// The topics that each broker leads and has not confirmed.
     fn unknown(&self, patterns: &Patterns, target: &Topology) -> BTreeMap<i32, BTreeSet<Arc<str>>> {
         let mut unknown: BTreeMap<i32, BTreeSet<Arc<str>>> = BTreeMap::new();
         for (name, topic) in target.topics.iter().filter(|(name, _)| patterns.match_topic(name)) {
@@ -94,7 +95,7 @@ impl Proofs {
         unknown
     }
 
-    /// Takes away leaders that are not known to refuse everybody else.
+    /// Removes leaders that have not confirmed that they refuse all other users.
     pub(super) fn hide(&mut self, patterns: &Patterns, target: &mut Topology) {
         for (name, topic) in target.topics.iter_mut().filter(|(name, _)| patterns.match_topic(name)) {
             let name: Arc<str> = name.as_str().into();
@@ -122,7 +123,7 @@ fn open(others: &[(String, ClusterAccess)], target: &Topology) -> Result<Vec<(St
     opened.collect()
 }
 
-/// What one broker said.
+/// What one broker confirmed.
 struct Answer {
     shut: Vec<(i32, Arc<str>)>,
     why: Option<String>,
@@ -139,7 +140,7 @@ async fn ask_broker(clusters: &[(String, Cluster)], broker: i32, topics: BTreeSe
     Answer { shut: shut.into_iter().map(|topic| (broker, topic)).collect(), why }
 }
 
-/// The topics to which this user is not known to be denied, and why not.
+/// The topics that this user may still write to, as far as is known, and why.
 async fn ask_as(
     who: &str,
     cluster: &Cluster,
@@ -182,8 +183,8 @@ async fn ask_as(
 
 fn still_open(who: &str, topic: &str, broker: i32) -> String {
     format!(
-        "{who} may still write to {topic} at broker {broker}; when this stays, denials do not hold for it: take it out \
-         of super.users, and where allow.everyone.if.no.acl.found is set give it Write on the topics by an ACL"
+        "{who} may still write to {topic} at broker {broker}; if this stays, deny ACLs do not apply to it: take it \
+         out of super.users, and if allow.everyone.if.no.acl.found is set, give it Write on the topics"
     )
 }
 
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_counts_only_when_it_said_so_of_the_topic() -> Result<(), crate::PatternError> {
+    fn a_leader_is_used_only_after_it_confirmed_the_topic() -> Result<(), crate::PatternError> {
         let patterns = Patterns::new(["orders", "clicks"])?;
         let mut target = topology(&[("orders", 1), ("orders", 2), ("clicks", 1), ("others", 3)]);
         let mut proofs = Proofs::default();

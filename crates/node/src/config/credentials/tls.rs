@@ -1,4 +1,4 @@
-//! PEM files into the TLS settings for `rediss://` members and for Kafka's brokers.
+//! Converts PEM files into the TLS settings for `rediss://` members and for Kafka brokers.
 
 use super::super::section::Wrong;
 use rustls::crypto::CryptoProvider;
@@ -49,7 +49,7 @@ pub(in crate::config) fn client(roots: RootCertStore, shown: Option<Shown>) -> R
     }
 }
 
-/// Shows the same certificate to those who connect; with `needs_certificate` they must show one too.
+/// Presents the same certificate to clients. With `needs_certificate`, clients must present one, too.
 pub(in crate::config) fn server(
     roots: &RootCertStore,
     (chain, key): &Shown,
@@ -71,7 +71,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as map_err hands it over")]
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
 fn wrong(error: rustls::Error) -> Wrong {
     Wrong::new(format!("certificate and key do not work: {error}"), "give a pair that belongs together")
 }

@@ -1,6 +1,6 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
 //!
-//! What the contract promises and this version does not do is refused by name, so that nobody counts on it.
+//! Features that this version does not have are refused by name, so that operators do not rely on them.
 
 use super::{Shape, read_common, read_members};
 use crate::config::section::{Section, Wrong, parsed, string, word};
@@ -11,7 +11,7 @@ use primacy_core::{
 use primacy_kafka::Patterns;
 use toml::Value;
 
-/// Nothing may be lost unless the operator says so.
+/// No record may be lost unless the operator permits it.
 const MAX_LAG: LagBudget = LagBudget::Records(0);
 const ALL: &str = ".*";
 
@@ -33,6 +33,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
         fence: FencePolicy::Witness,
         tail_max_bytes: 0,
         may_kill: false,
+        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability,
         on_no_site: OnNoSite::Refuse,
         mirror: Some(mirror?),
@@ -54,7 +55,7 @@ fn read_mirror(section: &Section<'_>) -> Option<MirrorSpec> {
     Some(MirrorSpec { engine, topics: topics?, groups, rate_max_bytes, gaps, max_lag })
 }
 
-/// Some brokers of the cluster.
+/// The addresses of some brokers of the cluster.
 fn bootstrap(section: &Section<'_>) -> Option<Vec<Address>> {
     section.required("bootstrap", "bootstrap = [\"10.0.0.1:9092\"]", |v| {
         let texts = texts(v, "addresses", "[\"10.0.0.1:9092\"]")?;
@@ -62,7 +63,7 @@ fn bootstrap(section: &Section<'_>) -> Option<Vec<Address>> {
     })
 }
 
-/// Addresses of brokers have no scheme: TLS is a matter of the node's file.
+/// Reads the address of a broker, which has no scheme: the node's own file configures TLS.
 fn broker(text: &str) -> Result<Address, Wrong> {
     const REMEDY: &str = "write HOST:PORT, and TLS as [kafka.NAME] in node.toml";
     if text.contains("://") {
@@ -83,7 +84,7 @@ fn entrance(value: &Value) -> Result<(), Wrong> {
     }
 }
 
-/// A list of strings, at least one.
+/// Reads a list of at least one string.
 fn texts<'v>(value: &'v Value, what: &str, example: &str) -> Result<Vec<&'v str>, Wrong> {
     let remedy = || format!("write a list of {what}, such as {example}");
     let items = value.as_array().ok_or_else(|| Wrong::new("it is not a list", remedy()))?;
@@ -96,7 +97,7 @@ fn texts<'v>(value: &'v Value, what: &str, example: &str) -> Result<Vec<&'v str>
     items.iter().map(text).collect()
 }
 
-/// Regular expressions, each for a whole name.
+/// Reads regular expressions. Each must match a whole name.
 fn patterns(value: &Value) -> Result<Vec<String>, Wrong> {
     let texts = texts(value, "patterns", "[\"orders\", \"clicks-.*\"]")?;
     for text in &texts {
@@ -108,7 +109,7 @@ fn patterns(value: &Value) -> Result<Vec<String>, Wrong> {
     Ok(texts.into_iter().map(str::to_owned).collect())
 }
 
-/// `"50 MiB/s"`.
+/// Reads a rate such as `"50 MiB/s"`.
 fn rate(value: &Value) -> Result<u64, Wrong> {
     const EXAMPLE: &str = "\"50 MiB/s\"";
     let text = string(value, "a rate", EXAMPLE)?;

@@ -1,4 +1,4 @@
-//! groups.toml, good and bad.
+//! Valid and invalid groups.toml files.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::super::GroupsFile;

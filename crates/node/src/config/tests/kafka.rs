@@ -1,4 +1,4 @@
-//! `[[kafka]]` in groups.toml and `[kafka.*]` in node.toml, good and bad.
+//! Valid and invalid `[[kafka]]` in groups.toml and `[kafka.*]` in node.toml.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::super::GroupsFile;
@@ -121,7 +121,7 @@ fn every_bad_key_of_a_kafka_group_is_named() {
 }
 
 #[test]
-fn how_clusters_are_reached_comes_from_files_that_must_be_there() {
+fn kafka_credentials_are_read_from_files_that_must_exist() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("password"), "s3cret\n").unwrap();
     let certified = rcgen::generate_simple_self_signed(vec!["east".to_owned()]).unwrap();

@@ -1,4 +1,5 @@
-//! Apply: the rules first, then the servers themselves, and only then the log. Nothing is changed while a problem is left.
+//! Applies groups.toml. First the rules are checked, then the servers are inspected, and only then a command
+//! goes into the log. Nothing changes while a problem is left.
 
 use super::super::{Shared, refuse};
 use super::{diff, members};
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
-/// More groups than one node can watch in earnest.
+/// More groups than one node can watch.
 const GROUPS_MAX: usize = 1_000;
 
 impl Shared {
@@ -51,7 +52,7 @@ impl Shared {
         Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision: committed.revision.0 })
     }
 
-    /// Members at sites where no node is: nobody there could ever see them.
+    /// Members at sites without a node: no node there could observe them.
     fn unknown_sites(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let nodes = self.consensus.membership().nodes;
         let sites: BTreeSet<&SiteName> = nodes.values().map(|n| &n.site).collect();

@@ -1,4 +1,4 @@
-//! What an apply would change, in lines a person reads.
+//! Describes what an apply would change, in readable lines.
 
 use primacy_core::{
     FailoverMode, FencePolicy, Group, GroupSpec, LossBudget, MemberSpec, MirrorSpec, OnNoSite, Probe, State,
@@ -6,7 +6,7 @@ use primacy_core::{
 use primacy_wire::v1;
 use std::time::Duration;
 
-/// One change a group that is named or removed.
+/// One change for each group that is named or removed.
 pub(super) fn changes(state: &State, wanted: &[GroupSpec], prune: bool) -> Vec<v1::Change> {
     let mut all: Vec<v1::Change> =
         wanted.iter().map(|spec| one(state.groups.get(&spec.name), spec)).collect();
@@ -22,7 +22,7 @@ fn change(spec: &GroupSpec, kind: v1::ChangeKind, lines: Vec<String>) -> v1::Cha
 }
 
 fn removed(group: &Group) -> v1::Change {
-    let lines = group.primary.iter().map(|p| format!("{} goes on serving, and nobody watches it", p.member));
+    let lines = group.primary.iter().map(|p| format!("{} goes on serving, but no node watches it", p.member));
     change(&group.spec, v1::ChangeKind::Removed, lines.collect())
 }
 
@@ -42,6 +42,7 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
         ("fence", fence(known.spec.fence).to_owned(), fence(wanted.fence).to_owned()),
         ("tail_max", size(known.spec.tail_max_bytes), size(wanted.tail_max_bytes)),
         ("may_kill", known.spec.may_kill.to_string(), wanted.may_kill.to_string()),
+        ("busy_max", time(known.spec.busy_max_ms), time(wanted.busy_max_ms)),
         ("durability", known.spec.durability.word().to_owned(), wanted.durability.word().to_owned()),
         ("on_no_site", answer(known.spec.on_no_site).to_owned(), answer(wanted.on_no_site).to_owned()),
     ];
@@ -71,7 +72,7 @@ fn mirror_lines(known: Option<&MirrorSpec>, wanted: Option<&MirrorSpec>) -> Vec<
     changed(pairs.map(|((key, a), (_, b))| (key, a, b))).collect()
 }
 
-/// The settings whose two values differ, a line each.
+/// One line for each setting whose two values differ.
 fn changed(
     settings: impl IntoIterator<Item = (&'static str, String, String)>,
 ) -> impl Iterator<Item = String> {
@@ -167,7 +168,7 @@ address = "10.0.0.2:6379"
     }
 
     #[test]
-    fn changes_read_as_a_person_would_say_them() {
+    fn changes_are_described_in_readable_lines() {
         let mut state = State::default();
         assert_eq!(
             told(&state, FILE),

@@ -1,5 +1,5 @@
-//! Looks over the servers that are to become members: each new one, each whose address changed, and all of a group that
-//! asks for a witness from now on.
+//! Inspects the servers that are to become members: each new one, each one whose address changed, and all
+//! servers of a group that changes to `fence = "witness"`.
 
 mod kafka;
 
@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long one server may take to answer everything.
+/// How long the whole inspection of one server may take.
 const WITHIN: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 32;
 
-/// The addresses of the members that are committed already, and how their groups are fenced.
+/// The addresses of the committed members, and how their groups are fenced.
 pub(super) type Known = BTreeMap<(GroupName, MemberName), (Address, FencePolicy)>;
 
 pub(super) fn known(state: &State) -> Known {
@@ -33,15 +33,15 @@ pub(super) fn known(state: &State) -> Known {
     state.groups.values().flat_map(|group| of(&group.spec)).collect()
 }
 
-/// What was found.
+/// The result of the inspections.
 #[derive(Default)]
 pub(super) struct Looked {
     pub(super) problems: Vec<Problem>,
-    /// What is not wrong and should be known, by group.
+    /// Notes on each group, which are no problems.
     pub(super) notes: Vec<(GroupName, String)>,
 }
 
-/// Inspects the new and the moved members of all groups.
+/// Inspects the new members of all groups, and those with a new address.
 pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known: &Known) -> Looked {
     let (mut looks, mut looked) = (Vec::new(), Looked::default());
     for group in groups.iter().filter(|g| g.kind == GroupKind::Redis) {
@@ -57,12 +57,13 @@ pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known:
                     let names = group.members.iter().map(|m| &m.name);
                     tail_access(redis, &group.name, names, &member.address)
                 }
-                // Nobody keeps its stream.
-                FencePolicy::None => TailAccess::anybody(),
+                // No node keeps a tail for such a group.
+                FencePolicy::None => TailAccess::any_client(),
             };
             looks.push(look(group, member, access_for(redis, &group.name), tails, addresses.clone()));
         }
     }
+    looked.problems.extend(shared.config.unusable_gates(groups));
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let mut servers: BTreeMap<String, String> = running(shared, groups, known);
     for (group, member, found) in found {
@@ -77,6 +78,9 @@ pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known:
                     key,
                 ));
                 looked.problems.extend(inspection.unknown_as.map(|user| unknown(group, member, &user)));
+                let mut nodes = inspection.controllers.iter();
+                let unknown = nodes.find(|node| !shared.consensus.knows_store(node.store_id));
+                looked.problems.extend(unknown.map(|node| other_cluster(group, member, &node.address)));
                 match boot(group, member, inspection.boot) {
                     Some(Boot::Refused(problem)) => looked.problems.push(problem),
                     Some(Boot::Noted(text)) => {
@@ -102,46 +106,58 @@ fn is_new(known: &Known, group: &GroupSpec, m: &MemberSpec) -> bool {
     })
 }
 
-/// A standby that speaks TLS reads from a node only what that one can show a certificate for.
+/// A standby that uses TLS reads a tail only from a node that has a certificate.
 fn without_certificate(redis: &RedisAccess, group: &GroupName) -> Option<Problem> {
     redis.of(group).tls.as_ref().filter(|tls| tls.server.is_none())?;
     let section = if redis.groups.contains_key(group) { group.as_str() } else { "default" };
     Some(Problem {
         key: format!("redis.{section}.cert_file"),
-        reason: "it is missing in node.toml: standbys could not read over TLS what a lost primary had sent"
+        reason: "it is missing in node.toml: standbys that use TLS could not read the tail of a lost primary"
             .to_owned(),
         remedy: NAME_CERTIFICATE.to_owned(),
     })
 }
 
-/// What a lost primary had sent is lost too when its successor may not read it.
+/// Each of two clusters would fence the primary that the other one has promoted.
+fn other_cluster(group: &GroupSpec, member: &MemberSpec, address: &str) -> Problem {
+    Problem {
+        key: format!("redis.{}.member.{}", group.name, member.name),
+        reason: format!("another Primacy cluster manages this server: its node at {address} is connected to it"),
+        remedy: "stop the nodes of that cluster, or remove the group there: take its section out of that cluster's \
+                 groups.toml, and run `primacy apply --prune`"
+            .to_owned(),
+    }
+}
+
+/// The tail of a lost primary is lost if the new primary may not read it.
 fn unknown(group: &GroupSpec, member: &MemberSpec, user: &str) -> Problem {
     Problem {
         key: format!("redis.{}.member.{}", group.name, member.name),
         reason: format!(
-            "it replicates as the user {user}, whom nodes do not know by this password: it could not read from them what a \
-             lost primary had sent"
+            "it replicates as the user {user} with a password that the nodes do not accept, so it could not read the \
+             tail of a lost primary from them"
         ),
         remedy: format!(
-            "give all servers of the group the lines that `{}` prints for them, the primary first; how, while they run, is in \
-             the README",
+            "give all servers of the group the lines that `{}` prints for them, the primary first; step 4 of \
+             deploy/manual/adopt.md does that without a restart",
             lines_for(group, member)
         ),
     }
 }
 
-/// Prints what its redis.conf lacks; from the files, because the cluster may not know the member yet.
+/// Prints the lines that the member's redis.conf lacks. Reads the files, because the cluster may not know the
+/// member yet.
 fn lines_for(group: &GroupSpec, member: &MemberSpec) -> String {
     format!("primacy redis-conf --group {} --member {} -f groups.toml -c node.toml", group.name, member.name)
 }
 
-/// What follows from how a member would restart.
+/// What follows from the way in which a member would restart.
 enum Boot {
     Refused(Problem),
     Noted(String),
 }
 
-/// A primary that restarts writable is a second writer, or an empty one that wipes its replicas.
+/// A primary that restarts writable is a second primary, or an empty one whose replicas drop their data.
 fn boot(group: &GroupSpec, member: &MemberSpec, fence: BootFence) -> Option<Boot> {
     let lines = lines_for(group, member);
     match (fence, group.fence) {
@@ -174,9 +190,9 @@ async fn look<'a>(
     (group, member, found)
 }
 
-/// Which process is which member, as far as it was seen.
+/// Maps the run id of each known server to its member.
 fn running(shared: &Shared, wanted: &[GroupSpec], known: &Known) -> BTreeMap<String, String> {
-    // A member that goes with this change, or gets another name, stands in nobody's way.
+    // A member that this change removes or renames causes no conflict.
     let stays = |(group, member): &&(GroupName, MemberName)| {
         wanted.iter().find(|g| g.name == *group).is_none_or(|g| g.member(member).is_some())
     };
@@ -189,7 +205,7 @@ fn running(shared: &Shared, wanted: &[GroupSpec], known: &Known) -> BTreeMap<Str
     })
 }
 
-/// Two addresses may lead to one server.
+/// Reports a problem if the server is already another member: two addresses may lead to one server.
 fn shared_server(
     servers: &mut BTreeMap<String, String>,
     group: &GroupName,
@@ -232,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_could_restart_writable_is_refused_unless_nobody_fences() {
+    fn a_member_that_could_restart_writable_is_refused_unless_fence_is_none() {
         let open = || BootFence::Open { why: "redis.conf has no replicaof".to_owned() };
         let unproven = || BootFence::Unproven { why: "it is on another host".to_owned() };
         assert_eq!(
@@ -255,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn all_members_are_looked_at_when_a_group_asks_for_a_witness() {
+    fn all_members_are_inspected_when_a_group_changes_to_fence_witness() {
         let (lax, strict) = (group("fence = \"none\""), group(""));
         let known = |spec: &GroupSpec| -> Known {
             let of = |m: &MemberSpec| ((spec.name.clone(), m.name.clone()), (m.address.clone(), spec.fence));

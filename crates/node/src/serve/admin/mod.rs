@@ -1,5 +1,5 @@
-//! `primacy.v1.Admin`: the operator's side. What changes anything is done by the leader; any node takes the request and
-//! passes it on once.
+//! `primacy.v1.Admin`: the service for operators. The leader makes all changes. Any node takes a request and
+//! forwards it to the leader, once.
 
 mod apply;
 mod diff;
@@ -27,7 +27,7 @@ pub(crate) struct AdminService(pub(crate) Arc<Shared>);
 
 type Progress = BoxStream<'static, Result<v1::TransitionProgress, Status>>;
 
-/// Answers here when this node leads, else asks the leader for the same method.
+/// Answers here if this node leads. Otherwise asks the leader for the same method.
 macro_rules! at_leader {
     ($self:ident, $request:ident, $method:ident, $here:expr) => {{
         let (metadata, _, message) = $request.into_parts();
@@ -46,7 +46,7 @@ macro_rules! at_leader {
     }};
 }
 
-/// The same for streams of progress.
+/// `at_leader` for streams of progress.
 macro_rules! streamed_at_leader {
     ($self:ident, $request:ident, $method:ident, $here:expr) => {{
         let (metadata, _, message) = $request.into_parts();
@@ -104,7 +104,7 @@ impl Admin for AdminService {
             let committed = self.0.consensus.propose(command, within).await.map_err(refuse::propose)?;
             let already = self.0.consensus.read(|state| {
                 let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
-                // The same question may come twice, when the first answer was lost.
+                // The client may have sent the same request before and lost the answer.
                 let is_this = group.paused.as_ref().is_some_and(|p| p.by == by && p.reason == reason);
                 answer::paused(group).filter(|_| !is_this)
             });
@@ -147,7 +147,8 @@ impl Admin for AdminService {
         if let Some(answer) = self.0.ask_leader_first(&metadata, message.clone(), call).await {
             return answer;
         }
-        // Without a leader this node says what it knows and sees by itself, and that there is no leader.
+        // Without a leader, this node answers with what it knows and sees itself, and says that there is no
+        // leader.
         self.0.belongs()?;
         let group = message.group.map(|g| refuse::name::<GroupName>(&g, "group")).transpose()?;
         Ok(Response::new(self.0.status(group.as_ref())?))
@@ -219,7 +220,7 @@ impl Admin for AdminService {
 }
 
 impl Shared {
-    /// A node that was removed, or not added yet, knows nothing of the cluster that is still true.
+    /// Refuses if this node was removed, or not added yet: its copy of the state is outdated.
     fn belongs(&self) -> Result<(), Refusal> {
         if self.consensus.membership().nodes.contains_key(&self.me) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The coordinator nodes: who there is, and changes of who there is.
+//! The coordinator nodes: their status, and changes of the membership.
 
 use super::super::{Shared, refuse};
 use crate::peers::Channel;
@@ -12,20 +12,20 @@ use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-/// How long a new leader may take to hear of all nodes, until it is shown without them.
+/// How long to wait until a new leader has reports from all nodes.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 
 impl Shared {
-    /// The nodes as this node knows them; what only the leader knows is unset elsewhere.
+    /// The nodes as this node knows them. Fields that only the leader knows are unset on other nodes.
     pub(crate) fn cluster_status(&self) -> v1::ClusterStatusResponse {
         let at = now();
         let leader = self.leader();
-        let heard = self.board.read(|view| view.heard.clone()).unwrap_or_default();
-        let mut versions = self.board.versions();
+        let heard = self.cluster_view.read(|view| view.heard.clone()).unwrap_or_default();
+        let mut versions = self.cluster_view.versions();
         versions.insert(self.me, env!("CARGO_PKG_VERSION").to_owned());
         let nodes = self.consensus.membership().nodes.into_iter().map(|(id, node)| {
             let me = id == self.me;
-            // A report and an acknowledgement of the log are both signs of life.
+            // A report and an acknowledgement of the log both show that the node is alive.
             let ages = [heard.get(&id).map(|heard| at.since(*heard)), node.last_ack_age];
             let age = if me { Some(Duration::ZERO) } else { ages.into_iter().flatten().min() };
             v1::NodeStatus {
@@ -109,7 +109,7 @@ impl Shared {
         };
         let (deadline, before) = (now().after(within), heard(&self.cluster_status()));
         let leader = self.consensus.transfer(to, within).await.map_err(refuse::change)?;
-        // Whom it hears only the new leader can tell, a moment after it was elected.
+        // Only the new leader knows which nodes answer it, a moment after its election.
         let patience = now().after(SETTLED_WITHIN).min(deadline);
         loop {
             let status = self.status_at(&leader.address).await;
@@ -121,7 +121,7 @@ impl Shared {
         }
     }
 
-    /// The nodes as the one at `address` knows them; as this one does, when that does not answer.
+    /// The nodes as the node at `address` knows them, or as this node does if that one does not answer.
     async fn status_at(&self, address: &str) -> v1::ClusterStatusResponse {
         let Some(channel) = self.peers.channel(address) else { return self.cluster_status() };
         let call =
@@ -132,7 +132,7 @@ impl Shared {
 
     pub(super) async fn snapshot(&self, within: Duration) -> Result<v1::SnapshotResponse, Status> {
         let log_index = self.consensus.snapshot(within).await.map_err(refuse::change)?;
-        // The state is what a snapshot is made of; what is kept beside it is a few bytes a node.
+        // The snapshot consists of the state and a few bytes for each node.
         let size_bytes = self.consensus.read(|state| primacy_wire::encode_state(state).len() as u64);
         Ok(v1::SnapshotResponse { log_index, size_bytes })
     }

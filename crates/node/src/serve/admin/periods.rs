@@ -1,4 +1,4 @@
-//! What the mirrors of a Kafka group did lately, as the nodes that run them remember.
+//! The recent activity of the mirrors of a Kafka group, as reported by the nodes that run them.
 
 use super::super::Shared;
 use primacy_core::view::{MirrorPeriod, View};
@@ -7,11 +7,11 @@ use primacy_runtime::now;
 use primacy_wire::{mirror, v1};
 use std::time::Duration;
 
-/// Who has not spoken for longer does nothing any more.
+/// After this long without a report, the node's mirror counts as stopped.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 impl Shared {
-    /// By member and node, whoever is still known to this one.
+    /// The history of each member's mirror on each node that this node still knows.
     pub(super) fn mirror_histories(&self, group: &GroupName) -> Vec<v1::MirrorHistory> {
         let at = now();
         self.with_view(at, |view| histories(view, group, at))
@@ -42,7 +42,7 @@ mod tests {
     use primacy_core::{Epoch, MemberName, NodeId};
 
     #[test]
-    fn what_a_silent_node_did_ended_when_it_was_heard_last() {
+    fn the_period_of_a_silent_node_ends_at_its_last_report() {
         let (events, west) = (GroupName::new("events").unwrap(), MemberName::new("west").unwrap());
         let report = |at: u64| MirrorReport {
             running: true,

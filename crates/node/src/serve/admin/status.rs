@@ -1,22 +1,24 @@
-//! Status: everything this node knows and sees of the groups, and why one is not healthy.
+//! The status: everything that this node knows and sees of the groups, and why a group is not healthy.
 
 mod boot;
 mod kafka;
+mod refusals;
 
 use super::super::answer::{self, Fresh};
 use super::super::{Shared, refuse};
 use primacy_core::detect::{self, CURRENT_WITHIN, Health, Verdict};
+use primacy_core::plan::{self, Wait};
 use primacy_core::view::{MemberRole, MemberStatus, View, WitnessReport};
 use primacy_core::{
     Durability, FencePolicy, Group, GroupKind, GroupName, GroupState, MemberSpec, Moment, Primary, Revision,
     SiteName,
 };
-use primacy_runtime::now;
+use primacy_runtime::{now, wall};
 use primacy_wire::{Refusal, v1};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A witness whose node has said nothing for so long is not taken to be attached.
+/// A witness counts as detached when its node has sent no report for this long.
 const WITNESS_REPORTS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Shared {
@@ -25,10 +27,16 @@ impl Shared {
         let at = now();
         let age_ms = self.consensus.staleness().map_or(0, |age| age.as_millis() as u64);
         let fresh = Fresh { consistency: v1::Consistency::Local, age_ms };
+        let (leads, wall) = (self.cluster_view.read(|_| ()).is_some(), wall());
         let groups = self.with_view(at, |view| {
             self.consensus.read(|state| {
                 let wanted = state.groups.values().filter(|g| group.is_none_or(|name| g.spec.name == *name));
-                wanted.map(|g| Seen { group: g, view, at }.status(state.revision, fresh)).collect::<Vec<_>>()
+                let status = |group| {
+                    let wait = plan::wait(group, view, at, wall).filter(|_| leads);
+                    let status = Seen { group, view, at }.status(state.revision, fresh);
+                    v1::GroupStatus { wait: wait.map(|wait| wait_status(wait, at)), ..status }
+                };
+                wanted.map(status).collect::<Vec<_>>()
             })
         });
         match group {
@@ -38,7 +46,15 @@ impl Shared {
     }
 }
 
-/// A group and what is seen of it.
+fn wait_status(wait: Wait, at: Moment) -> v1::WaitStatus {
+    v1::WaitStatus {
+        reason: wait.reason,
+        for_ms: at.since(wait.since).as_millis() as u64,
+        left_ms: wait.until.map(|until| until.since(at).as_millis() as u64),
+    }
+}
+
+/// A group with the view of its members.
 struct Seen<'a> {
     group: &'a Group,
     view: &'a View,
@@ -73,6 +89,7 @@ impl Seen<'_> {
             }),
             notes: self.notes(&verdicts),
             fence: group.primary.as_ref().map(|primary| self.fence(primary)),
+            wait: None,
         }
     }
 
@@ -80,7 +97,7 @@ impl Seen<'_> {
         let (group, view) = (self.group, self.view);
         let last = view.last_of_primary(group).map(|(_, status)| status);
         let witness = view.witness(group).map(|(_, report)| report);
-        // What a node that is gone said last stays.
+        // The view keeps the last report of a node that is gone, so the age of the report counts.
         let is_attached =
             |report: &WitnessReport| report.attached && self.at.since(report.at) <= WITNESS_REPORTS_WITHIN;
         let counted = |status: &MemberStatus| {
@@ -96,7 +113,7 @@ impl Seen<'_> {
             min_replicas_in_force: last.map(|status| status.min_replicas),
             replicas: primary.fence.replicas.iter().map(ToString::to_string).collect(),
             attached: last.map(counted),
-            strangers: detect::strangers(group, view),
+            strangers: detect::unmanaged_replicas(group, view),
             witness_node: primary.witness.map(|node| node.0),
             witness: witness.map(|report| v1::WitnessStatus {
                 attached: is_attached(report),
@@ -106,7 +123,7 @@ impl Seen<'_> {
                 age_ms: self.at.since(report.at).as_millis() as u64,
             }),
             lease_left_ms: granted.max().map(lease_left),
-            holder_node: primary.holder.map(|node| node.0),
+            holder_node: primary.copy_node.map(|node| node.0),
             degraded: primary.degraded,
         }
     }
@@ -139,11 +156,12 @@ impl Seen<'_> {
             priority: m.priority,
             cluster: last.and_then(kafka::cluster),
             mirror: self.mirror(m),
+            syncing: fresh.is_some_and(|status| status.condition.syncing),
             boot: self.boot(m).filter(|_| redis).map(Into::into),
         }
     }
 
-    /// The sites whose nodes have an answer of the member that is current, or have none.
+    /// The sites with a current observation of the member: those that had an answer, or those that had none.
     fn sites(&self, m: &MemberSpec, answered: bool) -> BTreeSet<&SiteName> {
         let current = |at: Moment| self.at.since(at) <= CURRENT_WITHIN;
         let seen = self.view.of(&self.group.spec.name, &m.name);
@@ -152,7 +170,7 @@ impl Seen<'_> {
             .collect()
     }
 
-    /// What the member said last, however long ago.
+    /// The last answer of the member, however old.
     fn last_answer(&self, m: &MemberSpec) -> Option<&MemberStatus> {
         let answers = self.view.of(&self.group.spec.name, &m.name).filter_map(|(_, _, o)| o.last_answer());
         answers.max_by_key(|(at, _)| *at).map(|(_, status)| &**status)
@@ -165,7 +183,7 @@ impl Seen<'_> {
         same_history.then(|| at_primary.offset_bytes.saturating_sub(standby.reach_bytes()))
     }
 
-    /// From its own site's node, else the fastest.
+    /// The round-trip time from the member's own site, else the shortest.
     fn rtt_us(&self, m: &MemberSpec) -> Option<u64> {
         let seen = self.view.of(&self.group.spec.name, &m.name);
         let answers = seen.filter_map(|(_, site, o)| Some((*site != m.site, o.status()?.rtt_us)));
@@ -177,15 +195,16 @@ impl Seen<'_> {
         let mut notes = Vec::new();
         let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect();
         if sites.len() < 2 {
-            notes.push("all members are at one site: its loss leaves nobody to fail over to".to_owned());
+            notes.push("all members are at one site: its loss leaves no member to fail over to".to_owned());
         }
         notes.extend(self.sentinel_notes());
         notes.extend(self.boot_notes());
+        notes.extend(self.refusal_notes());
         match spec.fence {
             FencePolicy::Witness => notes.extend(self.fence_notes().into_iter().chain(self.gate_note())),
             FencePolicy::None => {
                 notes.push(
-                    "fence = \"none\": a silent primary is replaced unproven, and two may accept writes"
+                    "fence = \"none\": a silent primary is replaced without a fence, and two may accept writes"
                         .to_owned(),
                 );
             }
@@ -195,7 +214,7 @@ impl Seen<'_> {
             let (without, with) = (self.sites(m, false), self.sites(m, true));
             if verdict.health == Health::Suspected && !without.is_empty() && !with.is_empty() {
                 notes.push(format!(
-                    "{} is not reached from {}, and is from {}: no failover while a quorum of sites reaches it",
+                    "{} is not reached from {}, but is from {}: no failover while a quorum of sites reaches it",
                     m.name,
                     join(&without),
                     join(&with)
@@ -209,42 +228,49 @@ impl Seen<'_> {
 }
 
 impl Seen<'_> {
-    /// Gates are all that fences an endpoint: without any, nothing does.
+    /// Gates are the only fence of an endpoint: without a gate it has none.
     fn gate_note(&self) -> Option<String> {
         let serves = self.group.state() == GroupState::Serving && self.group.spec.kind == GroupKind::Endpoint;
         let reports = self.view.gates.iter().filter(|((name, _), _)| *name == self.group.spec.name);
         let known = reports.clone().count() >= self.view.nodes.len();
         let none = serves && known && !reports.clone().any(|(_, report)| report.open);
         none.then(|| {
-            "no node has a gate to it ([[gate]] in node.toml): whoever dials a member directly is not fenced"
+            "no node has a gate to it ([[gate]] in node.toml): clients that connect directly are not fenced"
                 .to_owned()
         })
     }
 
-    /// Where a node of another site stands in.
+    /// A note while a node at another site is the witness.
     fn witness_note(&self, primary: &Primary) -> Option<String> {
         let site = &self.group.spec.member(&primary.member)?.site;
         let node = primary.witness?;
         let stands_in = self.view.nodes.get(&node).filter(|at| *at != site)?;
+        let mut beside = self.view.nodes.iter().filter(|(_, at)| *at == site).map(|(id, _)| *id);
+        let is_heard = beside.any(|id| self.at.since(self.view.heard_at(id)) <= detect::CURRENT_WITHIN);
+        let (does, remedy) = if is_heard {
+            (format!("reaches {}", primary.member), "see why in the other notes".to_owned())
+        } else {
+            ("answers".to_owned(), format!("start a node at {site}"))
+        };
         Some(format!(
-            "no node at {site} answers: n{node} at {stands_in} is the witness meanwhile, and replies through gates take the \
-             way there and back; start a node at {site}"
+            "no node at {site} {does}: n{node} at {stands_in} is the witness until one does, and each reply through a \
+             gate waits for a round trip to it; {remedy}"
         ))
     }
 
-    /// Why replies wait for another site, or do not.
-    fn holder_note(&self, primary: &Primary) -> Option<String> {
+    /// Why replies wait for another site, or do not wait.
+    fn remote_copy_note(&self, primary: &Primary) -> Option<String> {
         if self.group.spec.durability != Durability::Site {
             return None;
         }
-        // A node that does not lead has no report but its own.
-        let idle = self.view.holder(self.group).is_some_and(|(_, report)| !report.covers);
-        match primary.holder {
+        // On a node that does not lead, the view has only the node's own report.
+        let idle = self.view.copy_node(self.group).is_some_and(|(_, report)| !report.covers);
+        match primary.copy_node {
             _ if primary.degraded => {
                 Some("no other site holds the stream: gates go on as with durability = \"local\"".to_owned())
             }
             Some(node) => idle
-                .then(|| format!("n{node} acknowledges nothing at the moment: replies at the gates wait")),
+                .then(|| format!("n{node} acknowledges no copy at the moment: replies at the gates wait")),
             None => Some(
                 "no other site holds the stream: replies at the gates wait, and after 5 s the gates close; bring back a \
                  standby at another site than the primary's and a node beside it, or set on_no_site = \"degrade\""
@@ -253,7 +279,7 @@ impl Seen<'_> {
         }
     }
 
-    /// Members that somebody else's failover may change at any moment.
+    /// Members that Redis Sentinel watches: it may start a failover of its own at any moment.
     fn sentinel_notes(&self) -> Vec<String> {
         let watched = self.group.spec.members.iter().filter_map(|member| {
             let (_, status) = self.view.freshest(&self.group.spec.name, &member.name)?;
@@ -270,28 +296,28 @@ impl Seen<'_> {
         )]
     }
 
-    /// What weakens the fence of the present primary.
+    /// Reasons why the fence of the current primary is weak.
     fn fence_notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let Some(primary) = self.group.primary.as_ref().filter(|_| self.group.spec.kind == GroupKind::Redis)
         else {
             return notes;
         };
-        let strangers = detect::strangers(self.group, self.view);
-        if strangers > 0 {
+        let unmanaged_replicas = detect::unmanaged_replicas(self.group, self.view);
+        if unmanaged_replicas > 0 {
             notes.push(format!(
-                "{} counts {strangers} replica(s) that are neither members nor its witness, so its silence may prove \
-                 nothing; find them by CLIENT LIST TYPE replica and stop them",
+                "{} counts {unmanaged_replicas} replica(s) that are neither members nor its witness, so it may accept writes \
+                 when it is cut off; find them by CLIENT LIST TYPE replica and stop them",
                 primary.member
             ));
         }
         if primary.fence.min_replicas == 0 {
             notes.push(format!(
-                "nobody needs to be attached to {} (min-replicas-to-write 0): its silence proves nothing",
+                "{} accepts writes without replicas (min-replicas-to-write 0), even when it is cut off",
                 primary.member
             ));
         }
-        notes.extend(self.witness_note(primary).into_iter().chain(self.holder_note(primary)));
+        notes.extend(self.witness_note(primary).into_iter().chain(self.remote_copy_note(primary)));
         notes
     }
 }

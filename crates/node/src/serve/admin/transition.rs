@@ -1,7 +1,9 @@
-//! Switchover and failover as an operator asks for them: the checks, the intent, then each phase as it passes.
+//! Switchovers and failovers that an operator requests: the checks, the start of the transition, then each
+//! phase.
 //!
-//! The stream reads the replicated state, so it tells the same story whoever leads meanwhile; when this node loses touch
-//! with the cluster, or the transition takes longer than anybody waits, it ends by saying how to find out.
+//! The stream of progress reads the replicated state, so it is the same whichever node leads meanwhile. It
+//! ends early if this node loses its connection to the leader, or if the transition takes too long. The last
+//! message then says how to find out the result.
 
 use super::super::{Shared, refuse};
 use super::Progress;
@@ -18,9 +20,9 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 const PROPOSE_WITHIN: Duration = Duration::from_secs(5);
-/// A transition that has not ended by then is left to itself.
+/// The stream does not follow a transition for longer.
 const FOLLOW_WITHIN: Duration = Duration::from_mins(1);
-/// A node out of touch with the leader for longer cannot tell how it goes on.
+/// A node without contact to the leader for longer cannot tell how the transition goes on.
 const IN_TOUCH_WITHIN: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const WAITING_MAX: usize = 32;
@@ -72,12 +74,12 @@ fn run(shared: &Arc<Shared>, kind: Kind, request: Request, dry_run: bool) -> Pro
     let story = Story { shared: shared.clone(), sink };
     let task: Task<()> = spawn(async move {
         if let Err(refusal) = story.tell(kind, request, dry_run).await {
-            // The client may be gone.
+            // Fails only if the client is gone.
             let _ = story.sink.send(Err(refusal.into())).await;
         }
     });
     let answers = tokio_stream::wrappers::ReceiverStream::new(answers);
-    // The task lives as long as somebody listens; the transition goes on without it.
+    // The task lives as long as the client reads the stream. The transition does not depend on it.
     answers
         .map(move |answer| {
             let _ = &task;
@@ -115,7 +117,7 @@ impl Story {
 
     fn check(&self, kind: &Kind, request: &Request) -> Result<Checked, Refusal> {
         let (at, stamp) = (now(), wall());
-        let checked = self.shared.board.read(|view| {
+        let checked = self.shared.cluster_view.read(|view| {
             self.shared.consensus.read(|state| match kind {
                 Kind::Switchover => check::switchover(state, view, request, at, stamp),
                 Kind::Failover => check::failover(state, view, request, at, stamp),
@@ -127,7 +129,7 @@ impl Story {
         }
     }
 
-    /// Tells each phase once, whichever node moves it on.
+    /// Sends each phase once, whichever node performs it.
     async fn follow(&self, group: &GroupName, epoch: Epoch) -> Result<(), Refusal> {
         let mut revisions = self.shared.consensus.revision_watch();
         let mut stopping = self.shared.stopping.clone();
@@ -140,7 +142,7 @@ impl Story {
                 all.filter(|t| t.epoch == epoch).map(Transition::clone).next()
             });
             let Some(transition) = found else {
-                return Err(lost(group, "the transition is no longer kept"));
+                return Err(lost(group, "the transition is no longer in the history"));
             };
             if self.tell_news(&transition, &mut told).await {
                 return Ok(());
@@ -149,7 +151,7 @@ impl Story {
                 return Err(lost(group, "it has not ended within a minute"));
             }
             if self.shared.consensus.staleness().is_none_or(|age| age > IN_TOUCH_WITHIN) {
-                return Err(lost(group, "this node lost touch with the leader"));
+                return Err(lost(group, "this node lost its connection to the leader"));
             }
             tokio::select! {
                 biased;
@@ -163,7 +165,7 @@ impl Story {
         }
     }
 
-    /// Tells what is new of it. True once it has ended.
+    /// Sends the phases that were not sent yet. Returns true once the transition has ended.
     async fn tell_news(&self, transition: &Transition, told: &mut Option<usize>) -> bool {
         if told.is_none() {
             self.say(News::Started(transition.into())).await;
@@ -181,15 +183,15 @@ impl Story {
     }
 
     async fn say(&self, news: News) {
-        // Nobody may be listening; the transition goes on all the same.
+        // Fails if the client is gone. The transition goes on all the same.
         let _ = self.sink.send(Ok(v1::TransitionProgress { news: Some(news) })).await;
     }
 }
 
 fn lost(group: &GroupName, why: &str) -> Refusal {
     let message = format!(
-        "{why}; the transition goes on or is rolled back without us: `primacy history {group} --last 1` and `primacy status \
-         {group}` show what came of it"
+        "{why}; the cluster goes on with the transition or rolls it back: `primacy history {group} --last 1` and \
+         `primacy status {group}` show the result"
     );
     Refusal::OutcomeUnknown { message }
 }

@@ -1,5 +1,6 @@
-//! Who may have a tail: whoever may replicate from the group's primary.
+//! Who may read a tail: each user that may replicate from the group's primary.
 
+use crate::Passwords;
 use crate::conf::{replication_password, replication_user};
 use primacy_core::{GroupName, MemberName};
 use sha2::{Digest, Sha256};
@@ -9,7 +10,7 @@ use std::sync::Arc;
 
 type Hash = [u8; 32];
 
-/// Who may have the tail of a group, and how it is sent. Holds hashes, no passwords.
+/// The users that may read the tail of a group, and how it is sent. Stores hashes, not passwords.
 #[derive(Clone)]
 pub struct TailAccess {
     who: Who,
@@ -18,18 +19,20 @@ pub struct TailAccess {
 
 #[derive(Clone)]
 enum Who {
-    Anybody,
-    /// Replication users by name, and the hash of the password that opens everything in the group anyway.
+    AnyClient,
+    /// The replication users by name, and the hash of the group's password, which gives access to all its
+    /// members anyway.
     Known {
-        users: BTreeMap<String, Hash>,
-        password: Hash,
+        users: BTreeMap<String, Vec<Hash>>,
+        passwords: Vec<Hash>,
     },
 }
 
-/// A replica that asks for a tail.
+/// A replica that requests a tail.
 #[derive(Default)]
 pub(super) struct Caller {
-    /// What it was greeted with, which decides what it had to show.
+    /// The TLS configuration of its connection: which certificate this node showed, and which one the replica
+    /// had to show.
     tls: Option<Arc<rustls::ServerConfig>>,
     pub(super) login: Option<Login>,
 }
@@ -40,7 +43,7 @@ impl Caller {
     }
 }
 
-/// What it says of itself.
+/// The user and the password that a replica sends.
 pub(super) struct Login {
     user: String,
     password: Hash,
@@ -54,33 +57,37 @@ impl Login {
 
 impl TailAccess {
     /// For a group without a password.
-    pub fn anybody() -> Self {
-        TailAccess { who: Who::Anybody, tls: None }
+    pub fn any_client() -> Self {
+        TailAccess { who: Who::AnyClient, tls: None }
     }
 
-    /// Over TLS alone: for replicas of a group whose members have `rediss://` addresses.
+    /// Requires TLS: for replicas of a group whose members have `rediss://` addresses.
     #[must_use]
     pub fn over_tls(self, config: Arc<rustls::ServerConfig>) -> Self {
         TailAccess { tls: Some(config), ..self }
     }
 
-    /// For the replication users of `members`, with the passwords that are derived from the group's `password`; and
-    /// for whoever knows that one.
+    /// Admits the replication users of `members`, with the passwords that are derived from the group's
+    /// `passwords`. Also admits any user with one of the group's passwords.
     pub fn members<'a>(
         group: &GroupName,
         members: impl IntoIterator<Item = &'a MemberName>,
-        password: &str,
+        passwords: impl Into<Passwords>,
     ) -> Self {
-        let user = |m: &MemberName| (replication_user(m), hash(&replication_password(password, group, m)));
-        let users = members.into_iter().map(user).collect();
-        TailAccess { who: Who::Known { users, password: hash(password) }, tls: None }
+        let passwords = passwords.into();
+        let derived = |m: &MemberName| {
+            let each = passwords.all().map(|password| hash(&replication_password(password, group, m)));
+            (replication_user(m), each.collect())
+        };
+        let users = members.into_iter().map(derived).collect();
+        TailAccess { who: Who::Known { users, passwords: passwords.all().map(hash).collect() }, tls: None }
     }
 
     pub(super) fn tls(&self) -> Option<&Arc<rustls::ServerConfig>> {
         self.tls.as_ref()
     }
 
-    /// Whether a replica that logs in like this may have the tail.
+    /// Whether a replica with this login may read the tail.
     pub(crate) fn knows(&self, user: &str, password: &str) -> bool {
         let login = Some(Login::new(user, password));
         self.admits(&Caller { tls: self.tls.clone(), login })
@@ -92,11 +99,12 @@ impl TailAccess {
             return false;
         }
         match (&self.who, &caller.login) {
-            (Who::Anybody, _) => true,
+            (Who::AnyClient, _) => true,
             (Who::Known { .. }, None) => false,
-            // Hashes: how long they take to compare says nothing of a password.
-            (Who::Known { users, password }, Some(login)) => {
-                login.password == *password || users.get(&login.user) == Some(&login.password)
+            // These are hashes, so the duration of the comparison reveals nothing about a password.
+            (Who::Known { users, passwords }, Some(login)) => {
+                let own = users.get(&login.user).into_iter().flatten();
+                passwords.iter().chain(own).any(|password| *password == login.password)
             }
         }
     }
@@ -105,7 +113,7 @@ impl TailAccess {
 impl fmt::Debug for TailAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.who {
-            Who::Anybody => f.write_str("Anybody"),
+            Who::AnyClient => f.write_str("AnyClient"),
             Who::Known { users, .. } => f.debug_set().entries(users.keys()).finish(),
         }
     }
@@ -121,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_have_passwords_of_their_own() {
+    fn each_member_has_a_password_of_its_own() {
         let (group, a) = (GroupName::new("features").unwrap(), MemberName::new("a").unwrap());
         let access = TailAccess::members(&group, [&a], "s3cret");
         let own = replication_password("s3cret", &group, &a);
@@ -132,7 +140,10 @@ mod tests {
                 && !admits("primacy-repl-a", "other")
                 && !access.admits(&Caller::default())
         );
-        assert!(TailAccess::anybody().admits(&Caller::default()));
+        let changed = TailAccess::members(&group, [&a], Passwords::from("new").or(Some("s3cret".into())));
+        let new = replication_password("new", &group, &a);
+        assert!(changed.knows("primacy-repl-a", &own) && changed.knows("primacy-repl-a", &new));
+        assert!(TailAccess::any_client().admits(&Caller::default()));
         assert!(!format!("{access:?}").contains("s3cret"));
     }
 }

@@ -1,4 +1,4 @@
-//! One replica: its greeting, its PSYNC, and then the stream.
+//! The connection of one replica: its greeting, its PSYNC, and then the stream.
 
 use super::access::{Caller, Login};
 use super::request;
@@ -12,26 +12,26 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info};
 
-/// From the connection to an accepted PSYNC.
+/// The time from the connection to an accepted PSYNC.
 const GREETING_WITHIN: Duration = Duration::from_secs(10);
-/// A tail that is still on its way may not have reached the replica's offset yet.
+/// How long to wait for a tail that has not reached the replica's offset yet.
 const ARRIVAL_WITHIN: Duration = Duration::from_secs(5);
-/// An empty line keeps a replica waiting for the answer to its PSYNC.
+/// An empty line keeps the replica waiting for the answer to its PSYNC.
 const ARRIVAL_LINE_EVERY: Duration = Duration::from_millis(500);
 const CHUNK_BYTES: usize = 256 * 1024;
-/// A chunk that is not taken by then never is.
+/// If the replica does not take a chunk within this time, the connection is closed.
 const CHUNK_WITHIN: Duration = Duration::from_secs(10);
 const TLS_HANDSHAKE: u8 = 0x16;
-/// The one refusal after which a replica keeps its data, its place, and asks again.
+/// After this refusal, and no other, a replica keeps its data and its offset, and asks again.
 const TRY_LATER: &[u8] = b"-NOMASTERLINK this source only continues streams that it has\r\n";
 
-/// A replica that may go on after `from`.
+/// A replica whose stream continues after `from`.
 struct Accepted {
     source: Source,
     from: u64,
 }
 
-/// Until the connection ends, or is of no more use.
+/// Serves one connection until it ends or is no longer of use.
 pub(super) async fn hold(server: TailServer, stream: TcpStream) {
     let peer = stream.peer_addr().map(|a| a.to_string()).unwrap_or_default();
     if let Err(error) = speak(server, stream, &peer).await {
@@ -77,7 +77,7 @@ pub(super) async fn converse(
     let Accepted { source: Source { tail, mut live }, from } = accepted;
     tokio::select! {
         biased;
-        // Withdrawn.
+        // The tail is no longer offered.
         _ = live.changed() => Ok(()),
         gone = discard(&mut reader) => gone,
         sent = pour(&tail, from, &mut writer) => sent,
@@ -134,7 +134,7 @@ fn authenticate(server: &TailServer, said: Login, caller: &mut Caller) -> &'stat
     b"-WRONGPASS no replication user of a group whose stream is offered here\r\n"
 }
 
-/// The tail from which `offset`, the first byte that the replica lacks, can be sent.
+/// The tail that has the bytes from `offset` on, the first one that the replica lacks.
 async fn find(
     server: &TailServer,
     replid: &str,
@@ -160,7 +160,7 @@ async fn find(
     }
 }
 
-/// Sends what is there and what arrives, for as long as the replica stays.
+/// Sends the tail, and the bytes that still arrive, until the connection ends.
 async fn pour(tail: &super::Tail, mut from: u64, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     let mut progress = tail.progress();
     loop {
@@ -173,19 +173,20 @@ async fn pour(tail: &super::Tail, mut from: u64, writer: &mut (impl AsyncWrite +
                 timeout(CHUNK_WITHIN, send).await.map_err(late)??;
                 from += bytes.len() as u64;
             }
-            // Sealed: the replica stays until it is promoted, or the tail is withdrawn.
+            // Sealed: the replica stays attached until it is promoted, or until the tail is no longer
+            // offered.
             Read::AtEnd | Read::Sealed => {
                 tail.want(from + 1);
                 let _ = progress.changed().await;
             }
             Read::Gone { .. } | Read::Ahead { .. } => {
-                return Err(io::Error::other("it is too slow for the tail"));
+                return Err(io::Error::other("the replica is too slow: the tail dropped its next bytes"));
             }
         }
     }
 }
 
-/// A replica acknowledges; nobody needs to know.
+/// Reads the replica's acknowledgements and ignores them.
 async fn discard(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     let mut bytes = [0; 1024];
     while reader.read(&mut bytes).await? > 0 {}

@@ -1,12 +1,12 @@
-//! Serves tails to replicas that are to be promoted.
+//! Sends tails to replicas that are to be promoted.
 //!
-//! The problem: what a dead primary had sent is in a [`Tail`], and only replication brings it into a replica so that
-//! its history goes on. The idea: a source that can do nothing but continue. A replica that asks for what the tail has
-//! gets the rest of the stream and what still arrives; any other is told to try later, which keeps its data and its
-//! place: it never gets a full copy.
+//! The problem: the last bytes of a dead primary are in a [`Tail`], and only replication brings them into a
+//! replica without changing its history. The idea: a replication source that can only continue a stream. A
+//! replica whose next offset is in the tail gets the rest of the stream and what still arrives. Any other
+//! replica is told to try later: so it keeps its data and its offset, and never gets a full copy.
 //!
-//! Nothing but the stream is sent on it, not even what keeps a connection alive: a replica counts every byte as one of
-//! the history. One that hears nothing for its `repl-timeout` asks again from where it is.
+//! The connection carries only the stream, not even pings: a replica counts every byte as part of the
+//! history. A replica that gets nothing for its `repl-timeout` reconnects and continues from its offset.
 
 mod access;
 mod dialogue;
@@ -18,30 +18,31 @@ use super::tail::{Read, Tail};
 use access::Caller;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{GroupName, Moment};
 use primacy_runtime::{now, watch};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tracing::warn;
 
 const CONNECTIONS_MAX: usize = 256;
-/// Of these from one address, so that nobody who holds connections keeps a candidate out.
+/// At most this many of them from one address, so that one host cannot keep a candidate out.
 const OF_ONE_MAX: usize = 32;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A source of replication that has tails and nothing else. A cheap handle.
+/// A replication source that only has tails. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct TailServer {
     offers: Arc<Mutex<BTreeMap<GroupName, Offer>>>,
 }
 
-/// A tail that is served for as long as this is held, and no other is offered for the group.
+/// Keeps a tail on offer until it is dropped, or until another tail is offered for the group.
 #[must_use = "dropping it ends the connections of those who read the tail"]
 #[derive(Debug)]
 pub struct Offered {
@@ -61,31 +62,31 @@ impl Drop for Offered {
 }
 
 struct Offer {
-    /// What tells it from a later one.
+    /// Tells this offer from a later one for the same group.
     mark: Arc<()>,
     tail: Tail,
     access: TailAccess,
     since: Moment,
-    /// Dropped with the offer, which those who are served from it notice.
+    /// Dropped with the offer. That ends the connections that read the tail.
     live: watch::Sender<()>,
 }
 
-/// What one replica is served from.
+/// The tail for one replica.
 struct Source {
     tail: Tail,
     live: watch::Receiver<()>,
 }
 
 impl TailServer {
-    /// One that offers nothing yet.
+    /// A server without any tail.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Answers those who connect. Dropping it closes all of them.
+    /// Serves the connections of `listener`. Dropping the future closes all of them.
     ///
     /// # Errors
-    /// None at present: what fails with one connection is no reason to turn others away.
+    /// None at present: an error on one connection does not affect the others.
     pub async fn serve(&self, listener: TcpListener) -> io::Result<()> {
         let mut open = FuturesUnordered::new();
         let mut by_address: BTreeMap<IpAddr, usize> = BTreeMap::new();
@@ -101,7 +102,7 @@ impl TailServer {
                     Ok((stream, peer)) => {
                         let of_one = by_address.get(&peer.ip()).copied().unwrap_or(0);
                         if open.len() >= CONNECTIONS_MAX || of_one >= OF_ONE_MAX {
-                            warn!(%peer, "too many connections to the tail server: one is turned away");
+                            warn!(%peer, "too many connections to the tail server: one is closed");
                             continue;
                         }
                         by_address.insert(peer.ip(), of_one + 1);
@@ -120,15 +121,15 @@ impl TailServer {
         }
     }
 
-    /// Answers one replica over a stream that is open already, until either ends it.
+    /// Serves one replica over an open stream, until either side ends it.
     ///
     /// # Errors
-    /// How the connection ended, also when that was in order.
+    /// How the connection ended, even if it ended normally.
     pub async fn answer(&self, stream: impl AsyncRead + AsyncWrite, peer: &str) -> io::Result<()> {
         dialogue::converse(self, stream, peer, Caller::default()).await
     }
 
-    /// Serves the group's replicas from `tail`, and no longer from the one before.
+    /// Offers `tail` to the group's replicas, in place of the tail that was offered before.
     pub fn offer(&self, group: &GroupName, tail: Tail, access: TailAccess) -> Offered {
         let (live, _) = watch::channel(());
         let mark = Arc::new(());
@@ -138,20 +139,20 @@ impl TailServer {
         Offered { server: self.clone(), group: group.clone(), mark }
     }
 
-    /// What is shown to those who begin with TLS. Nobody knows yet which group they are of, so it is that of the latest
-    /// offer; whoever does not trust it comes again.
+    /// The TLS configuration for a replica that begins with TLS. Its group is still unknown, so the latest
+    /// offer decides. A replica that does not trust the certificate reconnects.
     fn tls(&self) -> Option<Arc<rustls::ServerConfig>> {
         let offers = self.offers();
         let with_tls = offers.values().filter_map(|offer| Some((offer.since, offer.access.tls()?)));
         with_tls.max_by_key(|(since, _)| *since).map(|(_, tls)| tls.clone())
     }
 
-    /// Whether somebody who says this may have any of the tails.
+    /// Whether a replica with this login may read any of the tails.
     fn knows(&self, caller: &Caller) -> bool {
         self.offers().values().any(|offer| offer.access.admits(caller))
     }
 
-    /// The tail of that history, for those who may have it.
+    /// The tail of that history, if the replica may read it.
     fn find(&self, replid: &str, caller: &Caller) -> Option<Source> {
         let offers = self.offers();
         let fits = |offer: &&Offer| offer.access.admits(caller) && offer.tail.replid() == replid;
@@ -160,7 +161,7 @@ impl TailServer {
     }
 
     fn offers(&self) -> MutexGuard<'_, BTreeMap<GroupName, Offer>> {
-        self.offers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.offers.lock()
     }
 }
 

@@ -1,16 +1,17 @@
-//! What a replica sends before the stream: short commands, as arrays or as lines.
+//! Parses what a replica sends before the stream: short commands, as arrays or as lines.
 
 use bytes::{Buf, BytesMut};
 
-/// A command with its arguments is not longer.
+/// The largest command, with its arguments.
 pub(super) const BYTES_MAX: usize = 4 * 1024;
 const WORDS_MAX: usize = 16;
 
-/// No command, or too long.
+/// The bytes are no command, or too many.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Garbage;
 
-/// Takes the first command off `buffer`; none while it is incomplete. An empty line has no words.
+/// Takes the first command from `buffer`; none while it is incomplete. An empty line is a command without
+/// words.
 pub(super) fn take(buffer: &mut BytesMut) -> Result<Option<Vec<String>>, Garbage> {
     let mut cursor = Cursor { bytes: buffer, at: 0 };
     let taken = match cursor.bytes.first() {
@@ -89,10 +90,10 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever comes, in whatever pieces: it ends, it never takes more than there is, and what it takes from one
-        /// piece it takes from many.
+        /// For any bytes, in pieces of any size: parsing ends, it takes no more than there is, and the size
+        /// of the pieces does not matter.
         #[test]
-        fn any_bytes_are_commands_or_garbage_however_they_are_cut(
+        fn the_size_of_the_pieces_does_not_change_the_commands(
             bytes in prop_oneof![
                 vec(any::<u8>(), 0..600),
                 "(\\*[0-9-]{0,3}\r\n|\\$[0-9]{0,6}\r\n|[A-Z ]{0,9}\r?\n|PING|\r\n){0,40}".prop_map(String::into_bytes),
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_command_or_has_no_end_is_garbage() {
+    fn malformed_and_endless_commands_are_garbage() {
         assert_eq!(all(b"*99\r\n").1, Err(Garbage));
         assert_eq!(all(b"*-1\r\n").1, Err(Garbage));
         assert_eq!(all(b"*1\r\n$99999999999\r\n").1, Err(Garbage));

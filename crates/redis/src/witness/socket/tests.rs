@@ -12,7 +12,7 @@ fn raw(stream: impl Stream + 'static) -> Raw {
     Raw { stream: Box::new(stream), inbox: None, ending: Arc::default() }
 }
 
-/// A socket that fills a tail over TCP, and the other side.
+/// A socket that fills a tail over TCP, and the other end of its connection.
 async fn over_tcp() -> (Socket, Tail, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let authority = listener.local_addr().unwrap().to_string();
@@ -27,7 +27,7 @@ async fn over_tcp() -> (Socket, Tail, TcpStream) {
     (socket, tail, listener.accept().await.unwrap().0)
 }
 
-/// Reads whenever it is woken, and only then, until the end.
+/// Reads until the end, and only when it is woken.
 fn keep_reading(socket: &Socket) -> Task<(usize, Option<LinkEnd>)> {
     let socket = socket.clone();
     primacy_runtime::spawn(async move {
@@ -46,12 +46,12 @@ async fn reached(tail: &Tail, offset: u64) {
 }
 
 #[tokio::test]
-async fn whoever_wakes_up_after_its_time_sends_nothing() {
+async fn a_socket_sends_nothing_after_its_time_is_over() {
     let (ours, mut theirs) = tokio::io::duplex(64);
     let mut socket = Socket::open_until(now().after(Duration::from_millis(20)), None);
     assert!(socket.install(raw(ours)));
     socket.write_all(b"in time").await.unwrap();
-    // No timer runs meanwhile, as in a process that is stopped.
+    // No timer runs meanwhile, as in a stopped process.
     while now() < socket.until() {
         std::thread::yield_now();
     }
@@ -65,7 +65,7 @@ async fn whoever_wakes_up_after_its_time_sends_nothing() {
 }
 
 #[tokio::test]
-async fn what_had_arrived_is_kept_when_it_is_shut() {
+async fn bytes_that_arrived_are_in_the_tail_after_shut() {
     let (ours, mut theirs) = tokio::io::duplex(64);
     let socket = Socket::open_until(now().after(Duration::from_mins(1)), None);
     let tail = Tail::new("a".into(), 0, 1000);
@@ -77,9 +77,9 @@ async fn what_had_arrived_is_kept_when_it_is_shut() {
     assert!(!socket.install(raw(ours)));
 }
 
-/// No timer looks after the socket here: a wake-up that is lost stays lost.
+/// No timer reads the socket in this test, so a lost wake-up shows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_waits_for_an_offset_is_served_without_a_look() {
+async fn a_reader_that_waits_for_an_offset_is_woken_without_a_timer() {
     let (socket, tail, mut theirs) = over_tcp().await;
     let reading = keep_reading(&socket);
     let (mut sent, mut seed) = (0, 1_u64);
@@ -87,7 +87,7 @@ async fn whoever_waits_for_an_offset_is_served_without_a_look() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let bytes = 1 + (seed >> 33) as usize % if round % 50 == 0 { 300_000 } else { 700 };
         let waited = sent + 1 + (seed >> 20) % bytes as u64;
-        // Said before the bytes come, while they come, or after.
+        // The reader asks before the bytes come, while they come, or after.
         if round % 3 == 0 {
             tail.want(waited);
         }
@@ -114,7 +114,7 @@ async fn whoever_waits_for_an_offset_is_served_without_a_look() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_is_woken_for_what_nobody_waits_for() {
+async fn the_reader_is_seldom_woken_while_no_offset_is_awaited() {
     let (socket, tail, mut theirs) = over_tcp().await;
     let reading = keep_reading(&socket);
     for _ in 0..2_000 {
@@ -127,15 +127,16 @@ async fn nobody_is_woken_for_what_nobody_waits_for() {
 }
 
 #[tokio::test]
-async fn what_nobody_was_woken_for_is_kept_when_it_is_shut() {
+async fn bytes_that_woke_no_reader_are_in_the_tail_after_shut() {
     let (socket, tail, mut theirs) = over_tcp().await;
     theirs.write_all(b"last words").await.unwrap();
     assert_eq!((socket.shut(), tail.end()), (None, 10));
 }
 
-/// A reset is no proof of a death, and the kernel reports it only once: whoever hears of it first must say so.
+/// A reset does not prove a death. The kernel reports it only once, so the first read that gets it must
+/// record it.
 #[tokio::test]
-async fn a_reset_stays_one_and_what_came_before_it_is_kept() {
+async fn a_reset_is_recorded_and_the_bytes_before_it_are_kept() {
     for looks in [false, true] {
         let (socket, tail, mut theirs) = over_tcp().await;
         theirs.write_all(b"last words").await.unwrap();

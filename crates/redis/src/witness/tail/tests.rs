@@ -21,7 +21,7 @@ fn all_after(tail: &Tail, mut from: u64, step: usize) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_come_back_as_they_came_and_the_oldest_go() {
+fn a_tail_returns_its_bytes_and_drops_the_oldest() {
     let max = 3 * BLOCK_BYTES as u64;
     let tail = Tail::new("a".into(), 1000, max);
     let mut end = 1000;
@@ -40,7 +40,7 @@ fn bytes_come_back_as_they_came_and_the_oldest_go() {
 }
 
 #[test]
-fn what_does_not_follow_is_refused() {
+fn bytes_that_do_not_continue_the_tail_are_refused() {
     let tail = Tail::new("a".into(), 10, 100);
     assert_eq!(tail.append(9, b"x"), Err(TailGap::Elsewhere { at: 9, end: 10 }));
     assert_eq!(tail.append(11, b"x"), Err(TailGap::Elsewhere { at: 11, end: 10 }));
@@ -55,7 +55,7 @@ fn what_does_not_follow_is_refused() {
 }
 
 #[test]
-fn another_history_is_another_tail() {
+fn a_new_history_gets_a_new_tail_with_the_old_bytes() {
     let old = Tail::new("a".into(), 0, 1000);
     old.append(0, b"common").unwrap();
     let new = old.continued_as("b".into());
@@ -67,7 +67,7 @@ fn another_history_is_another_tail() {
 }
 
 #[tokio::test]
-async fn a_socket_is_read_into_it() {
+async fn a_tail_is_filled_from_a_socket() {
     use std::future::poll_fn;
     use tokio::io::AsyncWriteExt;
     let (mut ours, mut theirs) = tokio::io::duplex(1 << 20);

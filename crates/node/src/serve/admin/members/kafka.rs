@@ -1,4 +1,5 @@
-//! Looks over the Kafka clusters that are to become members: that each answers, is new enough, and is nobody else's.
+//! Inspects the Kafka clusters that are to become members: each must answer, be new enough, and be no other
+//! member.
 
 use super::{AT_ONCE, Known, Looked, WITHIN, is_new, shared_server};
 use crate::config::Problem;
@@ -41,7 +42,7 @@ pub(super) async fn look_over(
     }
 }
 
-/// What a cluster answers, or why it does not and what to do.
+/// The answer of a cluster, or the reason why there is none and its remedy.
 async fn look(
     shared: &Shared,
     group: &GroupSpec,
@@ -55,7 +56,7 @@ async fn look(
     let mut probe = ClusterProbe::new(access, topics);
     let refused = |error: LinkError| (error.to_string(), error.remedy().to_owned());
     let mut answer = None;
-    // One of its brokers may be down.
+    // One of the brokers may be down, so each address gets a turn.
     for _ in bootstrap {
         match timeout(WITHIN, probe.ask()).await {
             Ok(Ok(_)) => {

@@ -1,13 +1,14 @@
-//! What becomes of the members that restart, as far as any node can tell.
+//! Whether each member would restart fenced, as far as any node can tell.
 //!
-//! A node reads the configuration of servers on its own host alone, so of several verdicts the one that was read counts,
-//! and of those that were not, the one from the member's own site says why.
+//! A node can read the configuration of servers only on its own host. So a verdict from a node that has read
+//! the file outranks the others. If there is none, the verdict from the member's own site gives the reason.
 
 use super::Seen;
 use primacy_core::view::BootFence;
 use primacy_core::{FencePolicy, GroupKind, MemberSpec, Moment};
 
-/// Of what nodes say: whether they are at the member's site, when they were told, and what they found.
+/// The verdict that counts. Each entry says whether its node is at the member's site, when it was reported,
+/// and what the node found.
 fn verdict<'a>(told: impl Iterator<Item = (bool, Moment, &'a BootFence)>) -> Option<&'a BootFence> {
     let rank = |(near, at, boot): &(bool, Moment, &BootFence)| {
         (!matches!(boot, BootFence::Unproven { .. }), *near, *at)
@@ -16,7 +17,7 @@ fn verdict<'a>(told: impl Iterator<Item = (bool, Moment, &'a BootFence)>) -> Opt
 }
 
 impl Seen<'_> {
-    /// The verdict on a member; none when no node has an answer of it.
+    /// The verdict on a member; `None` if no node has an answer of it.
     pub(super) fn boot(&self, m: &MemberSpec) -> Option<&BootFence> {
         let seen = self.view.of(&self.group.spec.name, &m.name);
         let told = seen.filter_map(|(_, site, o)| {
@@ -29,7 +30,7 @@ impl Seen<'_> {
         verdict(told)
     }
 
-    /// A line for each way in which members may restart other than fenced.
+    /// One line for each member that may not restart fenced.
     pub(super) fn boot_notes(&self) -> Vec<String> {
         let spec = &self.group.spec;
         if spec.kind != GroupKind::Redis || spec.fence == FencePolicy::None {
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_read_counts_and_else_the_nearest_says_why() {
+    fn a_verdict_from_the_file_outranks_others_and_then_the_nearest_node_counts() {
         let open = BootFence::Open { why: "its file".to_owned() };
         let unproven = |why: &str| BootFence::Unproven { why: why.to_owned() };
         let (far, near) = (unproven("it is on another host"), unproven("its file cannot be read"));

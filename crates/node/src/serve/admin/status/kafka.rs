@@ -1,4 +1,4 @@
-//! What status says of Kafka clusters and of the mirrors between them.
+//! The status of Kafka clusters and of the mirrors between them.
 
 use super::Seen;
 use primacy_core::view::{ClusterStatus, MemberStatus, MirrorReport};
@@ -8,24 +8,25 @@ use primacy_wire::{mirror, v1};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A sample that is older is told with its age.
+/// The age of an older sample is shown.
 const SAMPLE_GOOD_FOR: Duration = Duration::from_secs(3);
 
-/// What a member answered as a Kafka cluster.
+/// The answer of a member that is a Kafka cluster.
 pub(super) fn cluster(status: &MemberStatus) -> Option<v1::ClusterMemberStatus> {
     let answer: Cluster = status.as_cluster()?.into();
     Some(v1::ClusterMemberStatus { cluster_id: status.run_id.clone(), answer: Some(answer) })
 }
 
 impl Seen<'_> {
-    /// The mirror into a member.
+    /// The status of the mirror into a member.
     pub(super) fn mirror(&self, m: &MemberSpec) -> Option<v1::MirrorStatus> {
         let (node, report) = self.mirror_report(&m.name)?;
         let report = mirror::to_wire(&self.group.spec.name, &m.name, report, self.at);
         Some(v1::MirrorStatus { node_id: node.0, report: Some(report) })
     }
 
-    /// What the node says that runs the mirror into a standby; else what was heard last of the source.
+    /// The report of the node that runs the mirror into a standby. Without one, the report with the latest
+    /// sample.
     fn mirror_report(&self, member: &MemberName) -> Option<(NodeId, &MirrorReport)> {
         let primary = self.group.primary.as_ref().filter(|p| p.member != *member)?;
         let reports = self.view.mirrors.get(&(self.group.spec.name.clone(), member.clone()))?;
@@ -33,7 +34,7 @@ impl Seen<'_> {
         of_epoch.map(|(node, r)| (*node, r)).max_by_key(|(_, r)| (r.running, r.sampled_at, r.at))
     }
 
-    /// What an operator should know of clusters and mirrors, a line each.
+    /// One line for each thing that an operator should know about clusters and mirrors.
     pub(super) fn kafka_notes(&self) -> Vec<String> {
         let spec = &self.group.spec;
         let Some(mirror) = spec.mirror.as_ref().filter(|_| spec.kind == GroupKind::Kafka) else {
@@ -62,7 +63,7 @@ impl Seen<'_> {
         notes
     }
 
-    /// The active cluster's addresses lead to another cluster than the one that was made active.
+    /// Reports that the active cluster's addresses lead to another cluster than the one that was made active.
     fn stranger(&self) -> Option<String> {
         let primary = self.group.primary.as_ref()?;
         let member = self.group.spec.member(&primary.member)?;
@@ -86,7 +87,7 @@ impl Seen<'_> {
                 continue;
             };
             if !report.running {
-                notes.push(format!("nobody mirrors to {} at the moment; n{node} did last", m.name));
+                notes.push(format!("no node mirrors to {} at the moment; n{node} did last", m.name));
             }
             if let Some(trouble) = &report.trouble {
                 notes.push(format!("mirror to {}: {trouble}", m.name));
@@ -101,7 +102,8 @@ impl Seen<'_> {
         notes
     }
 
-    /// A live mirror is always a few records behind; what counts is what it lacked when the source was last heard.
+    /// A live mirror is always a few records behind. So only the lag at the last contact with the source
+    /// counts.
     fn over_budget(&self, m: &MemberSpec, report: &MirrorReport, budget: LagBudget) -> Option<String> {
         let age = report.sampled_at.map(|at| self.at.since(at)).filter(|age| *age > SAMPLE_GOOD_FOR)?;
         let over = match budget {
@@ -120,12 +122,12 @@ fn cluster_notes(member: &MemberName, cluster: &ClusterStatus) -> Vec<String> {
     let mut notes = Vec::new();
     if cluster.leaderless.count > 0 {
         let partitions = cluster.leaderless.words();
-        notes.push(format!("{member} is degraded: nobody leads {partitions}; bring its brokers back"));
+        notes.push(format!("{member} is degraded: {partitions} have no leader; bring its brokers back"));
     }
     if cluster.under_replicated.count > 0 {
         let partitions = cluster.under_replicated.words();
         notes.push(format!(
-            "{member} is degraded: {partitions} have fewer replicas in step than they should; bring its brokers back"
+            "{member} is degraded: {partitions} have too few in-sync replicas; bring its brokers back"
         ));
     }
     if cluster.controller.is_none() && cluster.brokers > 0 {

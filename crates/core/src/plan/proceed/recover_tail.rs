@@ -1,0 +1,158 @@
+//! The phase `rescue`: the candidate reads the tail, the last writes that no standby has.
+//!
+//! The problem: the node that keeps the tail may be gone, and so may the node that serves it. The idea: each
+//! attempt may ask other nodes, and the transition goes on without the tail only if the group may lose that
+//! much.
+
+use super::{
+    RESCUE_WITHIN, TRIES_MAX, better, died_at, give_up, hopeless_after, is_back, is_open_after_all,
+    over_budget, promotion, restarted, silent_for, without_candidate,
+};
+use crate::detect::{self, Health, Until};
+use crate::plan::{Context, Step};
+use crate::{ActionKey, ActionKind, Command, Loss, MemberSpec, NodeId, Primary, Proof, Transition};
+use std::time::Duration;
+
+/// While the node with the tail reports, the time limit does not end a rescue before this many attempts. The
+/// first one may have failed together with the node that served the tail.
+const RESCUES_MIN: u32 = 2;
+/// After this many attempts the candidate reads the tail from another node that has it, if there is one.
+const RESCUES_BEFORE_ANOTHER: u32 = 2;
+/// How long the next attempt waits after a failed rescue without which too much would be lost.
+const RESCUE_AGAIN: Duration = Duration::from_secs(5);
+
+/// The candidate reads the tail, within a time limit. It reads from the committed node, or from another node
+/// that has the tail if the committed one does not answer.
+pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
+    const RULE: &str = "rescue";
+    let (Some(to), Some(committed), Some(primary)) = (c.group.spec.member(&t.to), t.rescue, &c.group.primary)
+    else {
+        return give_up(c, t, RULE, format!("{} is no longer a member", t.to));
+    };
+    if detect::verdict(c.group, &to.name, c.view, c.now).health == Health::Dead {
+        return give_up(c, t, RULE, format!("{} died before it was promoted", t.to));
+    }
+    if let Some(why) = restarted(c, t, to).or_else(|| is_open_after_all(c, t)) {
+        return give_up(c, t, RULE, why);
+    }
+    let away = c.now.since(c.view.heard_at(committed)) > detect::CURRENT_WITHIN;
+    let key = ActionKey { group: t.group.clone(), epoch: t.epoch, member: to.name.clone(), word: "rescue" };
+    let tried = c.view.failures.get(&key).map_or(0, |f| f.count);
+    let instead = detect::copy(c.group, c.view, &to.name, c.now).map(|(node, _)| node);
+    let instead = instead.filter(|node| *node != committed && (away || tried >= RESCUES_BEFORE_ANOTHER));
+    let times = if instead.is_some() { 2 } else { 1 };
+    let tries_min = match instead {
+        // Allow at least one attempt at the other node, however many have failed: the committed node may be
+        // gone only now.
+        Some(_) => RESCUES_BEFORE_ANOTHER + 1,
+        None if away => 0,
+        None => RESCUES_MIN,
+    };
+    let why = hopeless_after(c, t, &to.name, "rescue", RESCUE_WITHIN * times, tries_min..TRIES_MAX * times);
+    let tail_node = instead.unwrap_or(committed);
+    let read = || -> Vec<Step> {
+        c.perform(RULE, t.epoch, to, read_from(c, t, primary, to, tail_node, tried)).into_iter().collect()
+    };
+    if let Some(why) = why {
+        if c.has_just_woken() {
+            return vec![];
+        }
+        if let Some(silent) = silent_for(c, t) {
+            return without_candidate(c, t, RULE, silent);
+        }
+        let lost = without_tail(c, t, 0);
+        let tried_at = c.view.failures.get(&key).map(|f| f.at);
+        if !t.may_lose(lost, c.group.spec.max_loss) {
+            let until = died_at(c, t).map_or(Until::Shut(c.now), Until::Gone);
+            if let Some(why) = is_back(c, t).or_else(|| better(c, t, until)) {
+                return give_up(c, t, RULE, why);
+            }
+            let blocked = over_budget(c, RULE, lost);
+            if !blocked.is_empty() {
+                return blocked;
+            }
+            if tried_at.is_some_and(|at| c.now.since(at) < RESCUE_AGAIN) {
+                return vec![];
+            }
+            return read();
+        }
+        // What prevented the rescue may be over, for instance a frozen candidate: it has answered since the
+        // last attempt.
+        let answered_at = c.view.freshest(&t.group, &t.to).map(|(at, _)| at);
+        if tried_at.is_some_and(|tried_at| answered_at > Some(tried_at)) {
+            return read();
+        }
+        let command = Command::ConfirmRescue {
+            group: t.group.clone(),
+            epoch: t.epoch,
+            end: None,
+            fetched_bytes: 0,
+            lost,
+            note: format!("the tail of n{tail_node} could not be read: {why}"),
+            at: c.wall,
+        };
+        return Context::propose(RULE, command);
+    }
+    read()
+}
+
+fn read_from(
+    c: &Context<'_>,
+    t: &Transition,
+    primary: &Primary,
+    to: &MemberSpec,
+    tail_node: NodeId,
+    tried: u32,
+) -> ActionKind {
+    // A leader that never reached the old primary uses the committed estimate. That also assumes that the
+    // tail is read.
+    let residue = match detect::residue(c.group, c.view) {
+        known @ (Loss::Exact(_) | Loss::AtMost(_)) if detect::witness_saw_the_end(c.group, c.view) => known,
+        _ => t.lost,
+    };
+    // If the old primary is proven dead, the loss after a complete tail is known now. Then the promotion
+    // follows at once.
+    let decided = primary.witness == Some(tail_node)
+        && matches!(t.proof, Some(Proof::ProcessDead { .. }))
+        && residue != Loss::Unknown
+        && t.may_lose(residue, c.group.spec.max_loss);
+    // The committed estimate assumes the tail of the committed node.
+    let counted_on = t.rescue == Some(tail_node);
+    let lost =
+        if counted_on { t.lost } else { without_tail(c, t, detect::copied_to(c.group, c.view, tail_node)) };
+    ActionKind::RecoverTail {
+        tail_node,
+        by: beside(c, to, tried),
+        of: primary.epoch,
+        within: RESCUE_WITHIN,
+        residue,
+        lost,
+        then: decided.then(|| promotion(c, t, to)),
+    }
+}
+
+/// The node that serves the tail to a member: one at its site that reported lately. The leader comes first.
+/// Each attempt asks the next node, because a node that reports may still not reach the candidate.
+fn beside(c: &Context<'_>, m: &MemberSpec, tried: u32) -> Option<NodeId> {
+    let nodes = c.view.nodes.iter().chain(&c.view.learners);
+    let at_site = nodes.filter(|(_, site)| **site == m.site).map(|(id, _)| *id);
+    let heard = at_site.filter(|id| c.now.since(c.view.heard_at(*id)) <= detect::CURRENT_WITHIN);
+    let mut heard: Vec<NodeId> = heard.collect();
+    // Nodes that have not reported to this leader yet come last.
+    heard.sort_by_key(|id| (*id != c.view.me, !c.view.heard.contains_key(id)));
+    heard.get(tried as usize % heard.len().max(1)).copied()
+}
+
+/// The loss if the expected tail cannot be read, and the candidate has only its own data, or data up to
+/// `copied_to`.
+fn without_tail(c: &Context<'_>, t: &Transition, copied_to: u64) -> Loss {
+    let Some((_, status)) = c.view.freshest(&t.group, &t.to) else { return Loss::Unknown };
+    let reach_bytes = status.reach_bytes().max(copied_to);
+    let ended = died_at(c, t).unwrap_or(c.now);
+    match (t.lost, detect::estimate(c.group, c.view, reach_bytes, ended)) {
+        (Loss::Unknown, _) | (_, Loss::Unknown) => Loss::Unknown,
+        (with, without) => {
+            Loss::AtMost(with.bytes().unwrap_or_default().max(without.bytes().unwrap_or_default()))
+        }
+    }
+}

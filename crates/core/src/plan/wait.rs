@@ -1,0 +1,26 @@
+//! Why a group waits: a rule that does nothing yet says what it waits for.
+//!
+//! `status` shows the reason, and the leader logs it once. If several rules wait, the reason of the first is
+//! shown.
+
+use super::Context;
+use crate::Moment;
+
+/// What a group waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wait {
+    /// The condition in words, without numbers that change from one look to the next.
+    pub reason: String,
+    /// Since when.
+    pub since: Moment,
+    /// When the group may go on, where that is known.
+    pub until: Option<Moment>,
+}
+
+impl Context<'_> {
+    /// Notes what is waited for, unless an earlier rule waits already.
+    pub(super) fn wait(&self, reason: impl Into<String>, since: Moment, until: Option<Moment>) {
+        let until = until.filter(|until| *until > self.now);
+        self.waits.borrow_mut().get_or_insert_with(|| Wait { reason: reason.into(), since, until });
+    }
+}

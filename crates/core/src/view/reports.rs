@@ -1,0 +1,74 @@
+//! What nodes report of the things that they keep for a primary, and what a leader remembers of the leases
+//! for them.
+
+use super::LinkEnd;
+use crate::{Epoch, Moment};
+
+/// What a node reports of its witness connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WitnessReport {
+    /// When the report was made, by the leader's clock.
+    pub at: Moment,
+    /// The epoch of the primary whose witness it is.
+    pub epoch: Epoch,
+    /// Whether the primary streams to it and it acknowledges.
+    pub attached: bool,
+    /// How the last connection ended; none while it is open, or if there never was one.
+    pub ended: Option<LinkEnd>,
+    /// When its node closed it, by the clock of that node; none while it may attach.
+    pub closed_at: Option<Moment>,
+    /// The replication id of the tail; none before the first attachment.
+    pub replid: Option<String>,
+    /// The offset before the first byte that it keeps.
+    pub start_bytes: u64,
+    /// The offset of the last byte that it received.
+    pub end_bytes: u64,
+    /// When that byte arrived, by the leader's clock.
+    pub heard_at: Moment,
+    /// How many full copies it had to receive and discard.
+    pub copies: u64,
+}
+
+/// A lease for the witness, as the leader that granted it remembers it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WitnessGrant {
+    /// The epoch of the primary.
+    pub epoch: Epoch,
+    /// When it was last granted.
+    pub at: Moment,
+    /// When the node had last closed its witness before the request, by the clock of that node.
+    pub closed_before: Moment,
+}
+
+/// What a node at another site than the primary's reports of the remote copy that it keeps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteCopyReport {
+    /// When the report was made, by the leader's clock.
+    pub at: Moment,
+    /// The epoch of the primary that wrote the stream.
+    pub epoch: Epoch,
+    /// The replication id of the copy; none before its first byte.
+    pub replid: Option<String>,
+    /// The offset before the first byte that it keeps.
+    pub start_bytes: u64,
+    /// The offset of the last byte that it has.
+    pub end_bytes: u64,
+    /// Whether the copy is closed and receives nothing more.
+    pub sealed: bool,
+    /// Whether it acknowledges what it receives: the witness feeds it, and it joins the data of a candidate.
+    pub covers: bool,
+    /// Since when `covers` has its present value.
+    pub since: Moment,
+}
+
+/// What a node reports of its gates, in a group whose only fence is the gates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GateReport {
+    /// When the report was made, by the leader's clock.
+    pub at: Moment,
+    /// The last epoch of the group that the node knows.
+    pub epoch: Epoch,
+    /// Whether anything may still pass through them. If a node that knows of a transition reports its gates
+    /// closed, they stay closed until the transition is over.
+    pub open: bool,
+}

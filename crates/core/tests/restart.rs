@@ -1,0 +1,251 @@
+//! After a restart of the primary: which member takes over, and what the leader waits for.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod common;
+#[allow(dead_code)]
+#[path = "rules/scene.rs"]
+mod scene;
+#[path = "rules/words.rs"]
+mod words;
+
+use primacy_core::plan::StepKind;
+use primacy_core::view::{Condition, DataMark, MemberStatus, Persistence};
+use primacy_core::{Command, Epoch, Loss, LossBudget, NodeId, StartTransition};
+use scene::{EPOCH, NOW, Scene, ago, member, reads_to, redis, replica_of};
+
+const GOES_ON: [&str; 1] = ["start east -> east (death)"];
+
+fn marked(epoch: Epoch, persistence: Persistence) -> Condition {
+    let mark = Some(DataMark { epoch, replid: "h1".to_owned() });
+    Condition { persistence, mark, markable: true, from_disk: true, ..Condition::default() }
+}
+
+/// The server has loaded its append-only file, and has lost its replication id.
+fn restarted(epoch: Epoch, persistence: Persistence) -> impl FnOnce(&mut MemberStatus) {
+    move |s| {
+        s.run_id.push_str("-2");
+        s.replid = format!("of {}", s.run_id);
+        s.offset_bytes = 1;
+        s.role = replica_of("127.0.0.1", 1, false, 1);
+        s.min_replicas = 1_000_000;
+        s.condition = marked(epoch, persistence);
+    }
+}
+
+/// The same with a snapshot, which keeps the replication id and the offset.
+fn with_snapshot(offset_bytes: u64) -> impl FnOnce(&mut MemberStatus) {
+    move |s| {
+        restarted(EPOCH, Persistence::Snapshots)(s);
+        "h1".clone_into(&mut s.replid);
+        reads_to(offset_bytes)(s);
+    }
+}
+
+fn empty(s: &mut MemberStatus) {
+    restarted(EPOCH, Persistence::Snapshots)(s);
+    (s.keys, s.condition.mark) = (0, None);
+}
+
+/// All nodes were down as well: none has reached the process that was the primary.
+fn after_a_power_cut() -> Scene {
+    let mut scene = redis();
+    scene.view.witnesses.clear();
+    scene.view.last_of_primary.clear();
+    scene.view.seen.clear();
+    scene
+}
+
+impl Scene {
+    fn all(&mut self, persistence: Persistence) {
+        for name in ["east", "north", "west"] {
+            self.answers(name, NOW, restarted(EPOCH, persistence));
+        }
+    }
+
+    fn begun(&self) -> StartTransition {
+        match self.plan().steps.remove(0).kind {
+            StepKind::Propose(Command::StartTransition(start)) => *start,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_primary_whose_disk_has_each_write_continues_at_once() {
+    let mut scene = after_a_power_cut();
+    scene.group.spec.max_loss = LossBudget::Bytes(0);
+    scene.answers("east", NOW, restarted(EPOCH, Persistence::EveryWrite));
+    assert_eq!(scene.steps(), GOES_ON);
+    assert_eq!((scene.begun().lost, scene.begun().proof), (Loss::Exact(0), None), "it is fenced first");
+    scene.answers("east", NOW, |s| {
+        restarted(EPOCH, Persistence::EveryWrite)(s);
+        s.loading = true;
+    });
+    assert_ne!(scene.steps(), GOES_ON, "it still loads");
+}
+
+#[test]
+fn any_other_primary_waits_until_every_member_has_loaded_its_data() {
+    for persistence in [Persistence::Log, Persistence::Snapshots] {
+        let mut scene = after_a_power_cut();
+        scene.answers("east", NOW, restarted(EPOCH, persistence));
+        scene.answers("north", NOW, restarted(EPOCH, persistence));
+        let waits =
+            "block: no member can be promoted: west may hold newer data, and has not reported its data yet";
+        assert_eq!(scene.steps(), [waits]);
+        scene.answers("west", NOW, |s| {
+            restarted(EPOCH, persistence)(s);
+            s.loading = true;
+        });
+        assert_eq!(scene.steps(), [waits]);
+        scene.all(persistence);
+        assert_eq!(scene.steps(), GOES_ON);
+        assert_eq!((scene.begun().lost, scene.begun().loss_accepted), (Loss::Unknown, true));
+        scene.group.spec.max_loss = LossBudget::Bytes(0);
+        assert_eq!(scene.steps().len(), 1);
+        assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
+    }
+}
+
+/// The order in which the members come back makes no difference.
+#[test]
+fn the_newest_data_replaces_a_primary_that_lost_its_disk() {
+    for order in [["east", "north", "west"], ["west", "north", "east"], ["north", "east", "west"]] {
+        let mut scene = after_a_power_cut();
+        for name in order {
+            assert!(!scene.steps().iter().any(|step| step.starts_with("start")), "{order:?}");
+            match name {
+                "east" => scene.answers(name, NOW, empty),
+                "north" => scene.answers(name, NOW, restarted(Epoch(EPOCH.0 - 1), Persistence::Log)),
+                _ => scene.answers(name, NOW, restarted(EPOCH, Persistence::Log)),
+            }
+        }
+        assert_eq!(scene.steps(), ["start east -> west (death)"], "{order:?}");
+    }
+}
+
+/// A node that was the witness may have more of the stream than any disk.
+#[test]
+fn the_leader_waits_for_the_node_that_kept_the_stream() {
+    let mut scene = after_a_power_cut();
+    scene.all(Persistence::Log);
+    scene.view.heard.insert(NodeId(1), ago(9_900));
+    let waits = "block: no member can be promoted: n1 may have the end of the stream, and does not report";
+    assert_eq!(scene.steps(), [waits]);
+    scene.view.heard.insert(NodeId(1), ago(10_000));
+    assert_eq!(scene.steps(), GOES_ON);
+}
+
+#[test]
+fn snapshots_of_one_lineage_are_compared_by_their_offsets() {
+    let reach = |east, north, west| {
+        let mut scene = after_a_power_cut();
+        for (name, offset_bytes) in [("east", east), ("north", north), ("west", west)] {
+            scene.answers(name, NOW, with_snapshot(offset_bytes));
+        }
+        scene.begun().to
+    };
+    assert_eq!(reach(5_000, 5_000, 5_000), member("east"));
+    assert_eq!(reach(3_000, 4_000, 5_000), member("west"));
+}
+
+#[test]
+fn a_standby_that_never_restarted_is_better_than_an_old_snapshot() {
+    let mut scene = after_a_power_cut();
+    scene.answers("east", NOW, with_snapshot(2_000));
+    let runs = |s: &mut MemberStatus| s.condition.markable = true;
+    scene.answers("north", NOW, runs);
+    scene.answers("west", NOW, |s| {
+        runs(s);
+        reads_to(4_000)(s);
+    });
+    assert_eq!(scene.steps(), ["start east -> north (death)"]);
+}
+
+#[test]
+fn a_standby_that_never_restarted_takes_over_at_once_where_the_loss_is_known() {
+    let mut scene = redis();
+    scene.answers("east", NOW, restarted(EPOCH, Persistence::Log));
+    assert_eq!(scene.steps(), ["start east -> north (death)"]);
+    scene.answers("east", NOW, restarted(EPOCH, Persistence::EveryWrite));
+    assert_eq!(scene.steps(), GOES_ON, "its disk has each write");
+}
+
+#[test]
+fn an_empty_server_never_replaces_one_that_has_data() {
+    let mut scene = after_a_power_cut();
+    let emptied = |s: &mut MemberStatus| {
+        restarted(EPOCH, Persistence::EveryWrite)(s);
+        s.keys = 0;
+    };
+    scene.answers("east", NOW, emptied);
+    for name in ["north", "west"] {
+        scene.answers(name, NOW, restarted(Epoch(EPOCH.0 - 1), Persistence::Log));
+    }
+    assert_eq!(scene.steps(), ["block: no member can be promoted: east is empty, and north has data"]);
+    scene.answers("north", NOW, emptied);
+    scene.answers("west", NOW, emptied);
+    assert_eq!(scene.steps(), GOES_ON, "its clients had deleted everything");
+    for name in ["east", "north", "west"] {
+        scene.answers(name, NOW, empty);
+    }
+    assert_eq!(scene.steps(), GOES_ON, "there is nothing to lose");
+}
+
+#[test]
+fn data_of_unknown_origin_is_not_overwritten_unasked() {
+    let mut scene = after_a_power_cut();
+    scene.all(Persistence::Log);
+    for (name, mark) in [("east", None), ("north", Some(EPOCH.0 - 1)), ("west", Some(EPOCH.0 - 1))] {
+        scene.answers(name, NOW, |s| {
+            restarted(Epoch(mark.unwrap_or(0)), Persistence::Log)(s);
+            s.condition.mark = s.condition.mark.take().filter(|_| mark.is_some());
+        });
+    }
+    assert_eq!(scene.steps(), ["block: no member can be promoted: east holds data that no promotion marked"]);
+}
+
+#[test]
+fn a_group_that_may_lose_anything_promotes_no_old_snapshot() {
+    let mut scene = after_a_power_cut();
+    scene.group.spec.max_loss = LossBudget::Any;
+    scene.answers("east", NOW, |_| {});
+    for name in ["north", "west"] {
+        scene.answers(name, NOW, with_snapshot(2_000));
+    }
+    scene.dead("east", ago(300));
+    let waits =
+        "block: no member can be promoted: north was restarted, and another member may hold newer data";
+    assert_eq!(scene.steps(), [waits]);
+    scene.answers("north", NOW, |_| {});
+    scene.dead("east", ago(300));
+    assert_eq!(scene.steps(), ["start east -> north (death)"], "it never restarted");
+}
+
+#[test]
+fn servers_that_cannot_be_marked_wait_for_an_operator() {
+    let mut scene = after_a_power_cut();
+    scene.all(Persistence::EveryWrite);
+    for name in ["east", "north", "west"] {
+        scene.answers(name, NOW, |s| {
+            restarted(EPOCH, Persistence::EveryWrite)(s);
+            (s.condition.mark, s.condition.markable) = (None, false);
+        });
+    }
+    assert!(scene.steps()[0].contains("never completed its link"), "{:?}", scene.steps());
+}
+
+/// The mark is part of the data. The leader writes it once the primary accepts writes, and again if it is
+/// missing.
+#[test]
+fn the_data_of_a_primary_that_accepts_writes_is_marked() {
+    let mut scene = redis();
+    assert!(scene.steps().is_empty(), "a server without functions is left alone");
+    let unmarked = |s: &mut MemberStatus| s.condition.markable = true;
+    scene.answers("east", NOW, unmarked);
+    assert_eq!(scene.steps(), ["mark east"]);
+    scene.answers("east", NOW, |s| s.condition = marked(Epoch(EPOCH.0 - 1), Persistence::Log));
+    assert_eq!(scene.steps(), ["mark east"], "its mark is that of an earlier primary");
+    scene.answers("east", NOW, |s| s.condition = marked(EPOCH, Persistence::Log));
+    assert!(scene.steps().is_empty());
+}

@@ -1,0 +1,46 @@
+//! What a group waits for, in the words that `status` and the log have.
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+mod common;
+#[allow(dead_code)]
+#[path = "rules/scene.rs"]
+mod scene;
+#[allow(dead_code)]
+#[path = "rules/words.rs"]
+mod words;
+
+use primacy_core::plan::{Wait, wait};
+use primacy_core::{Cause, Moment, NodeId, Phase};
+use scene::{NOW, Scene, WALL, ago, member, redis};
+
+fn waits(scene: &Scene) -> Option<(String, Moment)> {
+    let told = wait(&scene.group, &scene.view, NOW, WALL);
+    assert_eq!(scene.plan().wait, told, "status and plan say the same");
+    told.map(|Wait { reason, since, .. }| (reason, since))
+}
+
+#[test]
+fn a_healthy_group_waits_for_nothing() {
+    assert_eq!(waits(&redis()), None);
+}
+
+#[test]
+fn a_primary_that_one_site_misses_is_left_to_a_quorum() {
+    let mut scene = redis();
+    let reports = scene.view.seen.get_mut(&(scene.group.spec.name.clone(), member("east"))).unwrap();
+    reports.retain(|node, _| *node == NodeId(3));
+    scene.misses(3, "east", 1_500);
+    let (reason, _) = waits(&scene).unwrap();
+    assert_eq!(reason, "east does not answer, and a quorum of sites has not confirmed that yet");
+}
+
+#[test]
+fn a_silent_primary_is_waited_for_until_the_passive_bound() {
+    let mut scene = redis();
+    scene.silent("east", ago(1_500));
+    scene.in_phase(Phase::Fence, Cause::Silence);
+    let told = wait(&scene.group, &scene.view, NOW, WALL).unwrap();
+    assert_eq!(told.reason, "east does not answer, and may accept writes until its replicas are missed");
+    assert_eq!(told.since, ago(1_000));
+    assert_eq!(told.until, None, "its replicas are not detached yet");
+}

@@ -1,0 +1,142 @@
+//! Durability trackers: one that a test controls, and one that asks a real Redis.
+
+use super::resp::{Reply, Resp};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use primacy_gate::{DurabilityTracker, StreamEnd};
+use primacy_runtime::watch;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::{Mutex, mpsc, oneshot};
+
+/// Longer than any test.
+const PATIENCE: Duration = Duration::from_hours(1);
+
+/// A barrier that waits for the test's answer.
+pub type Asked = oneshot::Sender<io::Result<StreamEnd>>;
+
+/// A tracker whose every answer comes from the test.
+pub struct Steered {
+    asked: mpsc::UnboundedSender<Asked>,
+    covered: watch::Sender<u64>,
+    in_flight: Arc<AtomicUsize>,
+    pub in_flight_max: Arc<AtomicUsize>,
+    patience: Duration,
+}
+
+impl Steered {
+    pub fn new() -> (Arc<Steered>, mpsc::UnboundedReceiver<Asked>) {
+        Self::patient_for(PATIENCE)
+    }
+
+    pub fn patient_for(patience: Duration) -> (Arc<Steered>, mpsc::UnboundedReceiver<Asked>) {
+        let (asked, questions) = mpsc::unbounded_channel();
+        let covered = watch::channel(0).0;
+        let steered =
+            Steered { asked, covered, in_flight: Arc::default(), in_flight_max: Arc::default(), patience };
+        (Arc::new(steered), questions)
+    }
+
+    pub fn cover_up_to(&self, offset: u64) {
+        self.covered.send(offset);
+    }
+}
+
+impl DurabilityTracker for Steered {
+    fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
+        let (answer, answered) = oneshot::channel();
+        let in_flight = self.in_flight.clone();
+        self.in_flight_max.fetch_max(in_flight.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+        let _ = self.asked.send(answer);
+        async move {
+            let answer = answered.await.unwrap_or_else(|_| Err(io::Error::other("the test gave up")));
+            in_flight.fetch_sub(1, Ordering::SeqCst);
+            answer
+        }
+        .boxed()
+    }
+
+    fn covered(&self) -> watch::Receiver<u64> {
+        self.covered.subscribe()
+    }
+
+    fn needs_none(&self, said: &[u8]) -> bool {
+        said.starts_with(b"free")
+    }
+
+    fn refusal(&self, said: &[u8]) -> Option<usize> {
+        said.windows(7).position(|at| at == b"refused")
+    }
+
+    fn want(&self, _: u64) {}
+
+    fn patience(&self) -> Duration {
+        self.patience
+    }
+}
+
+/// Asks a Redis for its offset over its own connection. The test sets the durable offset.
+pub struct Asking {
+    connection: Arc<Mutex<Resp>>,
+    pub covered: watch::Sender<u64>,
+    /// Marks each answered offset as durable at once, like a copy of the stream that never lags.
+    covers_itself: bool,
+}
+
+impl Asking {
+    pub async fn new(redis: SocketAddr, covers_itself: bool) -> Arc<Asking> {
+        let connection = Arc::new(Mutex::new(Resp::connect(redis).await.expect("Redis is there")));
+        Arc::new(Asking { connection, covered: watch::channel(0).0, covers_itself })
+    }
+
+    /// The current end of the stream.
+    pub async fn offset(&self) -> u64 {
+        ask(&self.connection).await.expect("Redis answers")
+    }
+}
+
+async fn ask(connection: &Mutex<Resp>) -> io::Result<u64> {
+    match connection.lock().await.call(&["ROLE"]).await? {
+        Reply::Array(role) => match role.get(1) {
+            Some(Reply::Number(offset)) => Ok(*offset as u64),
+            other => Err(io::Error::other(format!("{other:?} is no offset"))),
+        },
+        other => Err(io::Error::other(format!("{other:?} is no role"))),
+    }
+}
+
+impl DurabilityTracker for Asking {
+    fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
+        let connection = self.connection.clone();
+        let covered = self.covers_itself.then(|| self.covered.clone());
+        async move {
+            let offset = ask(&connection).await?;
+            if let Some(covered) = covered {
+                covered.send(offset);
+            }
+            Ok(StreamEnd::At(offset))
+        }
+        .boxed()
+    }
+
+    fn covered(&self) -> watch::Receiver<u64> {
+        self.covered.subscribe()
+    }
+
+    fn needs_none(&self, said: &[u8]) -> bool {
+        said.starts_with(b"free")
+    }
+
+    fn refusal(&self, said: &[u8]) -> Option<usize> {
+        said.windows(7).position(|at| at == b"refused")
+    }
+
+    fn want(&self, _: u64) {}
+
+    fn patience(&self) -> Duration {
+        PATIENCE
+    }
+}

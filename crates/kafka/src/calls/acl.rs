@@ -1,0 +1,220 @@
+//! Single ACLs of topics and groups, to compare and copy them.
+
+use super::acls::{ALL_OPERATIONS, DENY, EVERYBODY, EVERYWHERE, Pattern, TOPIC, all_of};
+use super::{WITHIN, text};
+use crate::link::{Cluster, LinkError};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::CreateAclsRequest;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// Numbers of the protocol: a resource type, and operations.
+const GROUP: i8 = 3;
+const ANY_OPERATION: i8 = 1;
+const READ: i8 = 3;
+const DESCRIBE: i8 = 8;
+const DESCRIBE_CONFIGS: i8 = 10;
+
+/// The names of the operations, by number.
+const OPERATIONS: [(i8, &str); 10] = [
+    (ALL_OPERATIONS, "All"),
+    (READ, "Read"),
+    (4, "Write"),
+    (5, "Create"),
+    (6, "Delete"),
+    (7, "Alter"),
+    (DESCRIBE, "Describe"),
+    (9, "ClusterAction"),
+    (DESCRIBE_CONFIGS, "DescribeConfigs"),
+    (11, "AlterConfigs"),
+];
+
+/// An ACL of a topic or a group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Acl {
+    pub(crate) principal: String,
+    pub(crate) pattern: Pattern,
+    resource: i8,
+    operation: i8,
+    permission: i8,
+    host: String,
+}
+
+impl Acl {
+    /// Whether it is about a topic, not a group.
+    pub(crate) fn is_of_topic(&self) -> bool {
+        self.resource == TOPIC
+    }
+
+    /// Whether it takes a right away.
+    pub(crate) fn denies(&self) -> bool {
+        self.permission == DENY
+    }
+
+    /// Whether it holds for all users.
+    pub(crate) fn is_for_everybody(&self) -> bool {
+        self.principal == EVERYBODY
+    }
+
+    /// Whether it allows changes of a topic, or denies only those: of its records, its settings or its existence.
+    pub(crate) fn is_about_changes(&self) -> bool {
+        let reads = [READ, DESCRIBE, DESCRIBE_CONFIGS].contains(&self.operation);
+        let denies_all = self.denies() && self.operation == ALL_OPERATIONS;
+        self.is_of_topic() && !reads && !denies_all
+    }
+
+    /// Whether the other one adds nothing to this one.
+    pub(crate) fn includes(&self, other: &Acl) -> bool {
+        (self.resource, self.permission) == (other.resource, other.permission)
+            && (self.principal == other.principal || self.is_for_everybody())
+            && (self.host == other.host || self.host == EVERYWHERE)
+            && (self.operation == other.operation || self.operation == ALL_OPERATIONS)
+            && self.pattern.covers(&other.pattern)
+    }
+
+    /// Whether it is about every topic or group that the other one is about.
+    pub(crate) fn covers(&self, other: &Acl) -> bool {
+        self.resource == other.resource && self.pattern.covers(&other.pattern)
+    }
+
+    /// Whether this denial takes away a part of the other one, which is a right.
+    pub(crate) fn limits(&self, right: &Acl) -> bool {
+        let everything = [self.operation, right.operation].contains(&ALL_OPERATIONS);
+        self.resource == right.resource
+            && self.pattern.meets(&right.pattern)
+            && (everything || self.operation == right.operation)
+            && (self.principal == right.principal || self.is_for_everybody() || right.is_for_everybody())
+    }
+}
+
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let operation = OPERATIONS.iter().find(|(number, _)| *number == self.operation);
+        let operation = operation.map_or("an operation", |(_, name)| name);
+        let no = if self.denies() { "no " } else { "" };
+        let resource = if self.is_of_topic() { "topic" } else { "group" };
+        let prefixed = if self.pattern.literal().is_none() && self.pattern.name != "*" { "*" } else { "" };
+        write!(f, "{no}{operation} on {resource} {}{prefixed} for {}", self.pattern.name, self.principal)?;
+        if self.host == EVERYWHERE { Ok(()) } else { write!(f, " from {}", self.host) }
+    }
+}
+
+/// Reads all ACLs of topics and groups. None if the cluster has no authorizer.
+///
+/// # Errors
+/// Those of the link; a missing right, which the error names.
+pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSet<Acl>>, LinkError> {
+    let connection = cluster.any().await?;
+    let mut found = BTreeSet::new();
+    for resource in [TOPIC, GROUP] {
+        let answer = connection.call(&all_of(resource, ANY_OPERATION), WITHIN).await?;
+        if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
+            return Ok(None);
+        }
+        let doing = format!("reading ACLs {side}");
+        LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
+        for of in answer.resources {
+            let pattern = Pattern { name: of.resource_name.to_string(), kind: of.pattern_type };
+            found.extend(of.acls.into_iter().map(|acl| Acl {
+                principal: acl.principal.to_string(),
+                pattern: pattern.clone(),
+                resource,
+                operation: acl.operation,
+                permission: acl.permission_type,
+                host: acl.host.to_string(),
+            }));
+        }
+    }
+    Ok(Some(found))
+}
+
+/// Creates ACLs.
+///
+/// # Errors
+/// Those of the link; a missing right, which the error names.
+pub(crate) async fn create_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
+    if acls.is_empty() {
+        return Ok(());
+    }
+    let creations = acls.iter().map(|acl| {
+        AclCreation::default()
+            .with_resource_type(acl.resource)
+            .with_resource_name(text(&acl.pattern.name))
+            .with_resource_pattern_type(acl.pattern.kind)
+            .with_principal(text(&acl.principal))
+            .with_host(text(&acl.host))
+            .with_operation(acl.operation)
+            .with_permission_type(acl.permission)
+    });
+    let request = CreateAclsRequest::default().with_creations(creations.collect());
+    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+    answer.results.iter().zip(acls).try_for_each(|(result, acl)| {
+        let doing = format!("creating the ACL \"{acl}\" on the standby");
+        LinkError::check_right(result.error_code, doing, "Alter on cluster kafka-cluster")
+    })
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::super::acls::ALLOW;
+    use super::*;
+
+    /// An ACL from words like those that it is shown with: "no Write on topic clicks-* for User:app".
+    pub(crate) fn acl(words: &str) -> Acl {
+        let (permission, rest) = words.strip_prefix("no ").map_or((ALLOW, words), |rest| (DENY, rest));
+        let words: Vec<&str> = rest.split(' ').collect();
+        let name = words[3].strip_suffix('*').filter(|name| !name.is_empty());
+        let operation = OPERATIONS.iter().find(|(_, name)| *name == words[0]);
+        Acl {
+            principal: words[5].to_owned(),
+            pattern: Pattern {
+                name: name.unwrap_or(words[3]).to_owned(),
+                kind: if name.is_some() { 4 } else { 3 },
+            },
+            resource: if words[2] == "topic" { TOPIC } else { GROUP },
+            operation: operation.map_or(0, |(number, _)| *number),
+            permission,
+            host: words.get(7).unwrap_or(&EVERYWHERE).to_string(),
+        }
+    }
+
+    #[test]
+    fn a_broader_acl_includes_a_narrower_one() {
+        for (broad, narrow, included) in [
+            ("Read on topic orders for User:a", "Read on topic orders for User:a", true),
+            ("All on topic * for User:*", "Write on topic clicks-* for User:a from 10.0.0.1", true),
+            ("Read on topic clicks-* for User:a", "Read on topic clicks-eu for User:a", true),
+            ("Read on topic clicks-* for User:a", "Read on topic click* for User:a", false),
+            ("Read on topic orders for User:a", "Read on topic * for User:a", false),
+            ("Read on topic orders for User:a", "Write on topic orders for User:a", false),
+            ("Read on topic orders for User:a", "Read on group orders for User:a", false),
+            ("no Read on topic orders for User:a", "Read on topic orders for User:a", false),
+        ] {
+            let (broad, narrow) = (acl(broad), acl(narrow));
+            assert_eq!(broad.includes(&narrow), included, "{broad} / {narrow}");
+        }
+    }
+
+    #[test]
+    fn only_reading_changes_nothing() {
+        assert!(acl("All on topic orders for User:a").is_about_changes());
+        assert!(acl("no Write on topic orders for User:a").is_about_changes());
+        for other in ["Read on topic orders", "no All on topic orders", "All on group billing"] {
+            assert!(!acl(&format!("{other} for User:a")).is_about_changes(), "{other}");
+        }
+    }
+
+    #[test]
+    fn a_denial_limits_the_rights_of_the_same_user_to_the_same_operation() {
+        let denial = acl("no Write on topic clicks-* for User:a");
+        for (right, limited) in [
+            ("All on topic clicks-eu for User:a", true),
+            ("Write on topic * for User:*", true),
+            ("Read on topic clicks-eu for User:a", false),
+            ("Write on topic clicks-eu for User:b", false),
+        ] {
+            assert_eq!(denial.limits(&acl(right)), limited, "{right}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Logs in, and logs in again on the open connection before the session ends (KIP-368).
+//!
+//! The problem: brokers may limit how long a login is valid (`connections.max.reauth.ms`). They close a
+//! connection that sends an ordinary request later. The idea: the first request after most of that time waits
+//! until the connection has logged in again. Between the messages of a login a broker accepts no other
+//! request, so all others wait too.
+
+use super::connection::Wire;
+use super::error::LinkError;
+use super::scram::Scram;
+use crate::{Mechanism, Sasl};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
+use kafka_protocol::protocol::StrBytes;
+use primacy_core::Moment;
+use std::time::Duration;
+use tokio::sync::{RwLock, RwLockReadGuard};
+
+/// The part of a session after which to log in again. Requests that wait at the broker then still arrive
+/// before its end.
+const RENEWED_AFTER: f64 = 0.8;
+
+/// When to log in again. None if the session has no end.
+type RenewAt = Option<Moment>;
+
+/// The login of one connection.
+pub(super) struct Login {
+    sasl: Sasl,
+    renew_at: RwLock<RenewAt>,
+}
+
+/// While it exists, the connection does not log in again.
+pub(super) type Session<'a> = RwLockReadGuard<'a, RenewAt>;
+
+impl Login {
+    /// Logs in for the first time.
+    pub(super) async fn start(wire: &Wire, sasl: &Sasl, within: Duration) -> Result<Login, LinkError> {
+        let renew_at = log_in(wire, sasl, within).await?;
+        Ok(Login { sasl: sasl.clone(), renew_at: RwLock::new(renew_at) })
+    }
+
+    /// Logs in again if it is time. Hold the session until the request is sent.
+    pub(super) async fn session(&self, wire: &Wire, within: Duration) -> Result<Session<'_>, LinkError> {
+        let is_due = |renew_at: RenewAt| renew_at.is_some_and(|at| at <= primacy_runtime::now());
+        let session = self.renew_at.read().await;
+        if !is_due(*session) {
+            return Ok(session);
+        }
+        drop(session);
+        let mut renew_at = self.renew_at.write().await;
+        // Another request may have done it meanwhile.
+        if is_due(*renew_at) {
+            *renew_at = log_in(wire, &self.sasl, within).await?;
+        }
+        Ok(renew_at.downgrade())
+    }
+}
+
+async fn log_in(wire: &Wire, sasl: &Sasl, within: Duration) -> Result<RenewAt, LinkError> {
+    let refused = |reason: String| LinkError::Authentication { address: wire.address().to_owned(), reason };
+    let begun = primacy_runtime::now();
+    let mechanism = StrBytes::from_static_str(sasl.mechanism.name());
+    let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism);
+    let answer = wire.call_version(&handshake, 1, within).await?;
+    if answer.error_code != 0 {
+        let offered: Vec<_> = answer.mechanisms.iter().map(ToString::to_string).collect();
+        return Err(refused(format!(
+            "{} is not offered, only {}",
+            sasl.mechanism.name(),
+            offered.join(", ")
+        )));
+    }
+    let last = match sasl.mechanism {
+        Mechanism::Plain => {
+            let token = format!("\0{}\0{}", sasl.username, sasl.password);
+            present(wire, token, within).await?
+        }
+        Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
+            let nonce = STANDARD_NO_PAD.encode(rand::random::<[u8; 24]>());
+            let (scram, first) = Scram::start(sasl.mechanism, &sasl.username, &sasl.password, &nonce);
+            let challenge = words(&present(wire, first, within).await?).map_err(refused)?;
+            let (proof, expected) = scram.answer(&challenge).map_err(refused)?;
+            let verdict = present(wire, proof, within).await?;
+            expected.verify(&words(&verdict).map_err(refused)?).map_err(refused)?;
+            verdict
+        }
+    };
+    let lifetime = u64::try_from(last.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+    Ok(lifetime.map(|ms| begun.after(Duration::from_millis(ms).mul_f64(RENEWED_AFTER))))
+}
+
+/// Sends one message of the login and returns the broker's answer.
+async fn present(
+    wire: &Wire,
+    message: String,
+    within: Duration,
+) -> Result<SaslAuthenticateResponse, LinkError> {
+    let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into_bytes().into());
+    let answer = wire.call_version(&request, 1, within).await?;
+    if answer.error_code != 0 {
+        let reason = answer.error_message.map(|m| m.to_string()).unwrap_or_default();
+        return Err(LinkError::Authentication { address: wire.address().to_owned(), reason });
+    }
+    Ok(answer)
+}
+
+fn words(answer: &SaslAuthenticateResponse) -> Result<String, String> {
+    String::from_utf8(answer.auth_bytes.to_vec()).map_err(|e| e.to_string())
+}

@@ -1,0 +1,62 @@
+//! The nodes' reports of the mirrors that they run.
+
+use super::{ClusterView, LeaderState};
+use primacy_core::view::MirrorReport;
+use primacy_core::{GroupName, MemberName, NodeId};
+
+/// A report with its group and member.
+pub(crate) type Mirrored = (GroupName, MemberName, MirrorReport);
+
+impl ClusterView {
+    /// Takes in a report of a mirror on this node. True if it has news.
+    pub(crate) fn note_mirror(&self, group: &GroupName, member: &MemberName, report: MirrorReport) -> bool {
+        let mut view_state = self.lock();
+        let key = (group.clone(), member.clone());
+        let before = view_state.mirrors.get(&key);
+        let report = report.following(before);
+        let is_news = before.is_none_or(|before| report.is_news_after(before));
+        if let Some(leader_state) = view_state.leader_state.as_mut() {
+            leader_state.take_in_mirror(self.me, group, member, report.clone());
+        }
+        view_state.mirrors.insert(key, report);
+        is_news
+    }
+
+    /// Forgets the mirrors that can no longer run on this node.
+    pub(crate) fn keep_mirrors(&self, kept: impl Fn(&GroupName, &MemberName) -> bool) {
+        self.lock().mirrors.retain(|(group, member), _| kept(group, member));
+    }
+
+    /// The reports of this node's mirrors, to be sent.
+    pub(crate) fn own_mirrors<R>(
+        &self,
+        each: impl Fn(&GroupName, &MemberName, &MirrorReport) -> R,
+    ) -> Vec<R> {
+        self.lock().mirrors.iter().map(|((group, member), report)| each(group, member, report)).collect()
+    }
+
+    /// Takes in a node's reports of its mirrors, while this node leads.
+    pub(crate) fn report_mirrors(&self, from: NodeId, mirrors: Vec<Mirrored>) {
+        let mut view_state = self.lock();
+        let Some(leader_state) = view_state.leader_state.as_mut() else { return };
+        for (group, member, report) in mirrors {
+            leader_state.take_in_mirror(from, &group, &member, report);
+        }
+    }
+}
+
+impl LeaderState {
+    /// Keeps the newest report of a node. No plan depends on it.
+    pub(super) fn take_in_mirror(
+        &mut self,
+        from: NodeId,
+        group: &GroupName,
+        member: &MemberName,
+        report: MirrorReport,
+    ) {
+        let reports = self.view.mirrors.entry((group.clone(), member.clone())).or_default();
+        if reports.get(&from).is_none_or(|before| before.at <= report.at) {
+            reports.insert(from, report);
+        }
+    }
+}

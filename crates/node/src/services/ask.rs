@@ -1,0 +1,151 @@
+//! Work that the leader delegates to the node at a member's site.
+
+use super::SiteServices;
+use super::tails::{Asked, Rescued};
+use crate::peers::Channel;
+use primacy_core::{Action, ActionKind, NodeId, Outcome, Position, SiteName};
+use primacy_redis::ActionError;
+use primacy_runtime::timeout;
+use primacy_wire::v1::site_client::SiteClient;
+use primacy_wire::{rescue, v1};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LEADS_NO_MORE: &str = "this node is no longer the leader: its quorum lease has expired";
+
+impl SiteServices {
+    /// Has the candidate read the tail, and promotes it afterwards if the action asks for that. The node at
+    /// the candidate's site does the work, so that no Redis handshake crosses between sites. This node does
+    /// it when there is no such node, or when that one fails.
+    pub(crate) async fn have_rescued(
+        self: &Arc<Self>,
+        action: &Action,
+        within: Duration,
+    ) -> Result<Outcome, ActionError> {
+        let ActionKind::RecoverTail { tail_node, by, of, then, .. } = &action.kind else {
+            return Err(failed(action, "the action is not a rescue"));
+        };
+        let mut failures = Vec::new();
+        if let Some(node) = by.filter(|node| *node != self.me) {
+            match self.ask_rescue(action, node, within).await {
+                Ok(rescued) => return Ok(rescued.outcome()),
+                Err(why) => failures.push(format!("n{node}: {why}")),
+            }
+        }
+        // The other node may have taken long, and there may be another leader by now.
+        let rescued = if self.consensus.has_authority() {
+            let asked = Asked { of: *of, then: then.as_ref(), leads: true };
+            let tail_node = self.address_of(*tail_node).filter(|_| *tail_node != self.me);
+            self.rescue(action, &asked, tail_node, within).await.map_err(|e| e.to_string())
+        } else {
+            Err(LEADS_NO_MORE.to_owned())
+        };
+        rescued.map(Rescued::outcome).map_err(|why| {
+            failures.push(format!("n{}: {why}", self.me));
+            failed(action, &failures.join("; "))
+        })
+    }
+
+    /// Has the node on a member's host end the member's process.
+    pub(crate) async fn have_killed(
+        self: &Arc<Self>,
+        action: &Action,
+        run_id: &str,
+        pid: u32,
+        within: Duration,
+    ) -> Result<Outcome, ActionError> {
+        let site = self.consensus.read(|state| {
+            let group = state.groups.get(&action.group)?;
+            group.spec.member(&action.member).map(|m| m.site.clone())
+        });
+        let site = site.ok_or_else(|| failed(action, "the server is no longer a member"))?;
+        let mut why = "no node is at the member's site".to_owned();
+        for (node, address) in self.at_site(&site) {
+            if !self.consensus.has_authority() {
+                return Err(failed(action, LEADS_NO_MORE));
+            }
+            let killed = if node == self.me {
+                self.kill(&action.group, action.epoch, &action.member, run_id, pid).await
+            } else {
+                self.ask_kill(action, &address, run_id, pid, within).await
+            };
+            match killed {
+                Ok(()) => return Ok(Outcome::Killed),
+                Err(reason) => why = reason,
+            }
+        }
+        Err(failed(action, &why))
+    }
+
+    async fn ask_rescue(&self, action: &Action, node: NodeId, within: Duration) -> Result<Rescued, String> {
+        let ActionKind::RecoverTail { tail_node, of, then, .. } = &action.kind else {
+            return Err("the action is not a rescue".to_owned());
+        };
+        let channel = self.channel_to(node).ok_or("it is not in the cluster, or its address is invalid")?;
+        let request = v1::RescueRequest {
+            group: action.group.as_str().to_owned(),
+            epoch: action.epoch.0,
+            of_epoch: of.0,
+            member: action.member.as_str().to_owned(),
+            address: action.address.to_string(),
+            replid: String::new(),
+            holder_node: tail_node.0,
+            holder_address: self.address_of(*tail_node).unwrap_or_default(),
+            // Shorter than this node's own deadline, so that the other node's reason arrives before this one
+            // gives up.
+            within_us: (within * 9 / 10).as_micros() as u64,
+            then: then.as_ref().map(rescue::promotion_to),
+        };
+        let mut client = SiteClient::new(channel);
+        let answer = timeout(within, client.rescue(request)).await;
+        let answer = answer.map_err(|_| "no answer in time".to_owned())?;
+        let rescued = answer.map_err(|status| status.message().to_owned())?.into_inner();
+        let end = Position { replid: rescued.replid, offset_bytes: rescued.end_bytes };
+        let promoted = rescued.promoted.map(rescue::promoted_from).transpose().map_err(|e| e.to_string())?;
+        Ok(Rescued { end, fetched_bytes: rescued.fetched_bytes, complete: rescued.complete, promoted })
+    }
+
+    async fn ask_kill(
+        &self,
+        action: &Action,
+        address: &str,
+        run_id: &str,
+        pid: u32,
+        within: Duration,
+    ) -> Result<(), String> {
+        let channel = self.peers.channel(address).ok_or_else(|| format!("{address} is no address"))?;
+        let request = v1::KillRequest {
+            group: action.group.as_str().to_owned(),
+            epoch: action.epoch.0,
+            member: action.member.as_str().to_owned(),
+            run_id: run_id.to_owned(),
+            pid,
+        };
+        let mut client = SiteClient::new(channel);
+        match timeout(within, client.kill(request)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(status)) => Err(status.message().to_owned()),
+            Err(_) => Err("no answer in time".to_owned()),
+        }
+    }
+
+    fn at_site(&self, site: &SiteName) -> Vec<(NodeId, String)> {
+        let nodes = self.consensus.membership().nodes;
+        nodes.into_iter().filter(|(_, m)| m.site == *site).map(|(id, m)| (id, m.address)).collect()
+    }
+
+    /// A connection to another node; `None` if it is not in the cluster.
+    pub(super) fn channel_to(&self, node: NodeId) -> Option<Channel> {
+        self.peers.channel(&self.address_of(node)?)
+    }
+
+    fn address_of(&self, node: NodeId) -> Option<String> {
+        self.consensus.membership().nodes.get(&node).map(|m| m.address.clone())
+    }
+}
+
+fn failed(action: &Action, why: &str) -> ActionError {
+    let Action { group, member, kind, .. } = action;
+    let message = format!("{group}: cannot {} {member}: {why}", kind.word());
+    ActionError { message, permanent: false }
+}

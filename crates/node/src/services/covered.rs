@@ -1,0 +1,110 @@
+//! The durable offset of one epoch's stream: how far the node that replies rely on has a copy.
+//!
+//! The problem: this node's own witness leaves the stream in the kernel's buffers while no reply waits for
+//! it, and a held reply needs it at once. The idea: the gate tells this module which offset its replies wait
+//! for, and the module passes that on to the tail that it follows.
+
+use parking_lot::{Mutex, MutexGuard};
+use primacy_redis::Tail;
+use primacy_runtime::watch;
+
+/// The durable offset, which never falls.
+pub(super) struct Covered {
+    to: watch::Sender<u64>,
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// The last offset that a reply waited for.
+    wanted: u64,
+    /// The followed tail, while that is a tail of this node.
+    tail: Option<Tail>,
+}
+
+impl Covered {
+    pub(super) fn new() -> Self {
+        Covered { to: watch::channel(0).0, waiting: Mutex::default() }
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
+        self.to.subscribe()
+    }
+
+    pub(super) fn raise(&self, to: u64) {
+        self.to.send_if_modified(|at| {
+            let news = to > *at;
+            *at = to.max(*at);
+            news
+        });
+    }
+
+    /// Has the stream copied up to `offset` as soon as possible.
+    pub(super) fn want(&self, offset: u64) {
+        let mut waiting = self.waiting();
+        waiting.wanted = offset;
+        let tail = waiting.tail.clone();
+        drop(waiting);
+        if let Some(tail) = tail {
+            tail.want(offset);
+            self.raise(tail.end());
+        }
+    }
+
+    /// Follows a tail of this node until it is sealed. Another tail may go on from there.
+    pub(super) async fn follow(&self, tail: Tail) {
+        let mut progress = tail.progress();
+        let _until_it_ends = Followed::begin(self, &tail);
+        loop {
+            let ended = tail.sealed();
+            self.raise(*progress.borrow_and_update());
+            if ended || progress.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock()
+    }
+}
+
+/// Registers a tail, so that it is told which offset replies wait for. Dropping this unregisters it.
+struct Followed<'a>(&'a Covered);
+
+impl<'a> Followed<'a> {
+    fn begin(covered: &'a Covered, tail: &Tail) -> Self {
+        let mut waiting = covered.waiting();
+        waiting.tail = Some(tail.clone());
+        let wanted = waiting.wanted;
+        drop(waiting);
+        tail.want(wanted);
+        Followed(covered)
+    }
+}
+
+impl Drop for Followed<'_> {
+    fn drop(&mut self) {
+        self.0.waiting().tail = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tail_is_followed_until_it_is_sealed() {
+        let (covered, tail) = (Covered::new(), Tail::new("h".to_owned(), 0, 1 << 20));
+        let feed = async {
+            tail.append(0, b"abc").unwrap();
+            let mut known = covered.subscribe();
+            known.wait_for(|to| *to == 3).await.unwrap();
+            tail.append(3, b"d").unwrap();
+            tail.seal();
+        };
+        futures::join!(covered.follow(tail.clone()), feed);
+        assert_eq!(*covered.subscribe().borrow(), 4, "the last byte counts as well");
+    }
+}

@@ -1,0 +1,123 @@
+//! A candidate reads the tail that a witness kept, as it would read its primary's stream.
+//!
+//! The candidate's own read offset tells when it has reached the end, even if the tail ends inside a command.
+
+use super::settings::Commands;
+use super::{ActionError, ActionExecutor, Attempt, Fault};
+use crate::link::Session;
+use primacy_core::{Action, Address, Position};
+use primacy_runtime::{now, sleep};
+use redis::{Pipeline, Value};
+use std::time::Duration;
+
+const POLL_PAUSE: Duration = Duration::from_millis(1);
+
+impl ActionExecutor {
+    /// How far the member's data reaches, and in which history. For a promoted member this is the history
+    /// before its promotion.
+    ///
+    /// # Errors
+    /// When it does not answer, or is a primary that was not promoted from another history.
+    pub async fn reach(&self, action: &Action, within: Duration) -> Result<Reached, ActionError> {
+        let attempt = self.attempt(action, within);
+        reach(&attempt).await.map_err(|fault| attempt.report(fault))
+    }
+
+    /// Points the member at `source` and waits until it has read up to `end`.
+    ///
+    /// # Errors
+    /// When it does not get there in time, or reads another history.
+    pub async fn read_tail(
+        &self,
+        action: &Action,
+        source: &Address,
+        end: &Position,
+        within: Duration,
+    ) -> Result<(), ActionError> {
+        let attempt = self.attempt(action, within);
+        read(&attempt, source, end).await.map_err(|fault| attempt.report(fault))
+    }
+}
+
+/// How far a member's data reaches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reached {
+    /// The history, and the offset in it.
+    pub position: Position,
+    /// Whether the member was promoted at that offset. It must not read a tail then.
+    pub promoted: bool,
+}
+
+impl Reached {
+    fn of_replica(self) -> Result<Position, Fault> {
+        if self.promoted {
+            return Err(Fault::passing("it was promoted meanwhile", "nothing: the leader decides anew"));
+        }
+        Ok(self.position)
+    }
+}
+
+/// Re-points a replica, over the connection on which it has just said that it is one. This process may freeze
+/// between the two, and another node may promote the member meanwhile. A promotion closes this connection,
+/// where Primacy has a user of its own. So a primary is never pointed at a tail.
+async fn redirect(attempt: &Attempt<'_>, pipeline: &Pipeline) -> Result<Vec<Value>, Fault> {
+    loop {
+        let session = attempt.session().await?;
+        let told = async {
+            reach_over(attempt, &session).await?.of_replica()?;
+            attempt.permitted()?;
+            Ok(session.ask_until(pipeline, attempt.deadline).await?)
+        };
+        match told.await {
+            Err(_) if now() < attempt.deadline && session.ended().is_some() => {}
+            told => return told,
+        }
+    }
+}
+
+async fn reach(attempt: &Attempt<'_>) -> Result<Reached, Fault> {
+    reach_over(attempt, &*attempt.session().await?).await
+}
+
+async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<Reached, Fault> {
+    let mut look = Commands::default();
+    look.info("replication");
+    let replies = session.ask_until(look.pipeline(), attempt.deadline).await?;
+    let replication = look.answers(replies).replication()?;
+    if replication.is_primary() {
+        let already = || Fault::passing("it is a primary already", "nothing: the leader decides anew");
+        let replid = replication.replid2.ok_or_else(already)?;
+        let offset_bytes = replication.second_offset_bytes.saturating_sub(1);
+        return Ok(Reached { position: Position { replid, offset_bytes }, promoted: true });
+    }
+    let offset_bytes = super::fence::end_of(&replication).offset_bytes;
+    Ok(Reached { position: Position { replid: replication.replid, offset_bytes }, promoted: false })
+}
+
+async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result<(), Fault> {
+    let mut point = Commands::default();
+    point.shut();
+    if source.tls {
+        point.set("tls-replication", "yes");
+    }
+    point.add(&["REPLICAOF", &source.host, &source.port.to_string()]);
+    let answers = point.answers(redirect(attempt, point.pipeline()).await?);
+    answers.all_accepted("CONFIG SET")?;
+    answers.all_accepted("REPLICAOF")?;
+    loop {
+        let at = reach(attempt).await?.of_replica()?;
+        if at.replid != end.replid {
+            let what = format!("it holds history {} and not {}", at.replid, end.replid);
+            return Err(Fault::permanent(what, "promote another member"));
+        }
+        if at.offset_bytes >= end.offset_bytes {
+            return Ok(());
+        }
+        if now() >= attempt.deadline {
+            let what =
+                format!("it has read up to {} of {} in the time given", at.offset_bytes, end.offset_bytes);
+            return Err(Fault::passing(what, "see the member's log for what keeps it from the tail"));
+        }
+        sleep(POLL_PAUSE).await;
+    }
+}

@@ -1,0 +1,48 @@
+//! Calls sled and turns its errors and its panics into [`StorageError`]. sled reports damage by both.
+
+use crate::StorageError;
+use crate::files::Context;
+use crate::record::Fault;
+use std::panic::{self, AssertUnwindSafe};
+use std::path::{Path, PathBuf};
+
+/// sled's cache of pages. Small, because this crate caches the latest entries itself.
+const SLED_CACHE_BYTES: u64 = 8 << 20;
+
+/// The data file in a sled directory.
+pub(crate) fn data_file(dir: &Path) -> PathBuf {
+    dir.join("db")
+}
+
+/// Opens the sled database in `dir`.
+pub(crate) fn open_sled(dir: &Path) -> Result<sled::Db, StorageError> {
+    let config = sled::Config::new().path(dir).flush_every_ms(None).cache_capacity(SLED_CACHE_BYTES);
+    guarded(&data_file(dir), "open", || config.open())
+}
+
+/// The only tree of the database.
+pub(crate) fn tree(db: &sled::Db, path: &Path) -> Result<sled::Tree, StorageError> {
+    guarded(path, "open", || db.open_tree("log"))
+}
+
+/// Runs a call of sled and converts its errors and panics.
+pub(crate) fn guarded<T>(
+    path: &Path,
+    doing: &'static str,
+    call: impl FnOnce() -> sled::Result<T>,
+) -> Result<T, StorageError> {
+    match panic::catch_unwind(AssertUnwindSafe(call)) {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(sled::Error::Io(source))) => Err(source).context(path, doing),
+        Ok(Err(sled::Error::Corruption { .. })) => {
+            Err(Fault::new("database", "sled reads damaged data").at(path))
+        }
+        Ok(Err(error)) => Err(Fault::new("database", error.to_string()).at(path)),
+        Err(panic) => Err(Fault::new("database", panic_text(&*panic)).at(path)),
+    }
+}
+
+fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    format!("sled panicked: {}", text.unwrap_or("no reason given"))
+}

@@ -1,0 +1,70 @@
+//! Opens a data directory that version 0.1.0 wrote when the log was a sled database (`data/format-1.tar.gz`).
+//! It holds entries of all kinds in two terms, a vote, a snapshot, a purge and a truncation.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod common;
+
+use common::{all, append, assorted, content, marked, reopen, snapshot_meta};
+use openraft::RaftLogReader;
+use openraft::storage::{LogState, RaftLogStorage};
+use primacy_storage::{Entry, Vote, log_id};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use tempfile::TempDir;
+
+fn written_by_version_1() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1.tar.gz");
+    assert!(
+        Command::new("tar").arg("xzf").arg(archive).arg("-C").arg(dir.path()).status().unwrap().success()
+    );
+    dir
+}
+
+/// The schema version in the identity file: the first field after the frame.
+fn schema(dir: &Path) -> u8 {
+    fs::read(dir.join("log/identity")).unwrap()[6]
+}
+
+#[tokio::test]
+async fn a_log_of_schema_version_1_is_converted() {
+    let dir = written_by_version_1();
+    assert_eq!(schema(dir.path()), 1);
+    let entry = |index| assorted(log_id(if index < 440 { 2 } else { 3 }, index));
+    let mut entries: Vec<Entry> = (100..445).map(entry).collect();
+    let mut store_ids = Vec::new();
+    for next in 445..448 {
+        let mut opened = reopen(dir.path()).unwrap();
+        store_ids.push(opened.store_id);
+        assert!(!opened.fresh);
+        assert_eq!(all(&mut opened.log).await, entries);
+        assert_eq!(opened.log.read_vote().await.unwrap(), Some(Vote::new_committed(3, 7)));
+        assert_eq!(opened.log.read_committed().await.unwrap(), Some(log_id(2, 430)));
+        let last = entries.last().map(|entry| entry.log_id);
+        let state = LogState { last_purged_log_id: Some(log_id(2, 99)), last_log_id: last };
+        assert_eq!(opened.log.get_log_state().await.unwrap(), state);
+        let snapshot = opened.snapshots.load().await.unwrap();
+        assert_eq!(snapshot, Some((snapshot_meta(log_id(2, 99)), "the state machine".into())));
+        entries.push(marked(log_id(3, next), next));
+        append(&mut opened.log, entries[entries.len() - 1..].to_vec()).await.unwrap();
+    }
+    assert!(store_ids.iter().all(|id| *id == store_ids[0]));
+    // An older version reads this field first, and refuses an unknown version.
+    assert_eq!(schema(dir.path()), 2);
+    assert!(!dir.path().join("log/sled").exists());
+}
+
+#[tokio::test]
+async fn a_damaged_log_of_schema_version_1_is_refused_unchanged() {
+    let dir = written_by_version_1();
+    let database = dir.path().join("log/sled/db");
+    let mut bytes = fs::read(&database).unwrap();
+    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    bytes.truncate(used / 2);
+    fs::write(&database, bytes).unwrap();
+    let before = content(dir.path());
+    let error = reopen(dir.path()).unwrap_err().to_string();
+    assert!(error.contains("log/sled/db") && error.contains("set the data directory aside"), "{error}");
+    assert_eq!(content(dir.path()), before);
+}

@@ -1,0 +1,56 @@
+//! Converts the condition of a server for the leader. A value that only a later version knows counts as
+//! unset.
+
+use crate::convert::hindrance::obstacle;
+use crate::v1;
+use primacy_core::Epoch;
+use primacy_core::view::{Condition, DataMark, Persistence};
+
+fn persistence(value: i32) -> Persistence {
+    match v1::Persistence::try_from(value) {
+        Ok(v1::Persistence::Nothing) => Persistence::Nothing,
+        Ok(v1::Persistence::Snapshots) => Persistence::Snapshots,
+        Ok(v1::Persistence::Log) => Persistence::Log,
+        Ok(v1::Persistence::EveryWrite) => Persistence::EveryWrite,
+        Ok(v1::Persistence::Unspecified) | Err(_) => Persistence::Unknown,
+    }
+}
+
+impl From<Persistence> for v1::Persistence {
+    fn from(persistence: Persistence) -> Self {
+        match persistence {
+            Persistence::Unknown => Self::Unspecified,
+            Persistence::Nothing => Self::Nothing,
+            Persistence::Snapshots => Self::Snapshots,
+            Persistence::Log => Self::Log,
+            Persistence::EveryWrite => Self::EveryWrite,
+        }
+    }
+}
+
+impl From<&Condition> for v1::Condition {
+    fn from(condition: &Condition) -> Self {
+        let mark = |mark: &DataMark| v1::DataMark { epoch: mark.epoch.0, replid: mark.replid.clone() };
+        Self {
+            syncing: condition.syncing,
+            obstacle: condition.obstacle.map(|o| v1::WriteObstacle::from(o).into()),
+            persistence: v1::Persistence::from(condition.persistence).into(),
+            mark: condition.mark.as_ref().map(mark),
+            markable: condition.markable,
+            from_disk: condition.from_disk,
+        }
+    }
+}
+
+impl From<v1::Condition> for Condition {
+    fn from(condition: v1::Condition) -> Self {
+        Self {
+            syncing: condition.syncing,
+            obstacle: condition.obstacle.and_then(obstacle),
+            persistence: persistence(condition.persistence),
+            mark: condition.mark.map(|mark| DataMark { epoch: Epoch(mark.epoch), replid: mark.replid }),
+            markable: condition.markable,
+            from_disk: condition.from_disk,
+        }
+    }
+}

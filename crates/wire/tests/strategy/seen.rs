@@ -1,0 +1,125 @@
+//! Generates any observation or report of a node.
+
+use super::{access, epoch, number, obstacle, text};
+use primacy_core::Moment;
+use primacy_core::view::{
+    AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport, LinkEnd, MemberRole,
+    MemberStatus, Observation, Persistence, Reach, WitnessReport,
+};
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+use std::sync::Arc;
+
+fn member_role() -> impl Strategy<Value = MemberRole> {
+    let attached = (text(), any::<u16>(), any::<bool>(), number())
+        .prop_map(|(host, port, online, offset_bytes)| AttachedReplica { host, port, online, offset_bytes });
+    prop_oneof![
+        Just(MemberRole::Endpoint),
+        vec(attached, 0..3).prop_map(|replicas| MemberRole::Primary { replicas }),
+        (text(), any::<u16>(), any::<bool>(), number(), any::<bool>()).prop_map(
+            |(host, port, link_up, read_offset_bytes, read_only)| MemberRole::Replica {
+                host,
+                port,
+                link_up,
+                read_offset_bytes,
+                read_only
+            }
+        ),
+    ]
+}
+
+fn boot() -> impl Strategy<Value = BootFence> {
+    prop_oneof![
+        Just(BootFence::Fenced),
+        text().prop_map(|why| BootFence::Open { why }),
+        text().prop_map(|why| BootFence::Unproven { why }),
+    ]
+}
+
+fn condition() -> impl Strategy<Value = Condition> {
+    let persistence = proptest::sample::select(vec![
+        Persistence::Unknown,
+        Persistence::Nothing,
+        Persistence::Snapshots,
+        Persistence::Log,
+        Persistence::EveryWrite,
+    ]);
+    let mark = option::of((epoch(), text()).prop_map(|(epoch, replid)| DataMark { epoch, replid }));
+    (any::<[bool; 3]>(), option::of(obstacle()), persistence, mark).prop_map(
+        |([syncing, markable, from_disk], obstacle, persistence, mark)| Condition {
+            syncing,
+            obstacle,
+            persistence,
+            mark,
+            markable,
+            from_disk,
+        },
+    )
+}
+
+prop_compose! {
+    fn member_status()(
+        (run_id, pid, uptime_s, version, role) in (text(), any::<u32>(), number(), text(), member_role()),
+        (replid, replid2, second_offset_bytes, offset_bytes) in (text(), option::of(text()), number(), number()),
+        (min_replicas, notices_silence, loading, keys, clients, sentinels, rtt_us) in
+            (number(), any::<bool>(), any::<bool>(), number(), number(), number(), number()),
+        (boot, condition) in (boot(), condition()),
+    ) -> MemberStatus {
+        MemberStatus {
+            run_id, pid, uptime_s, version, role, replid, replid2, second_offset_bytes, offset_bytes, min_replicas,
+            notices_silence, loading, keys, clients, sentinels, boot, condition, rtt_us,
+        }
+    }
+}
+
+/// An observation made at or before `now`.
+pub(crate) fn observation(now: Moment) -> impl Strategy<Value = Observation> {
+    let past = move || (0..=now.0).prop_map(Moment);
+    let ended = option::of(proptest::sample::select(vec![LinkEnd::Eof, LinkEnd::Reset, LinkEnd::Unanswered]));
+    let connect = option::of(proptest::sample::select(vec![
+        ConnectFailure::Refused,
+        ConnectFailure::Unreachable,
+        ConnectFailure::NameUnknown,
+        ConnectFailure::Protocol,
+    ]));
+    let busy = option::of(past());
+    let down = (past(), ended, connect, option::of(any::<u32>()), option::of(access()), busy, text())
+        .prop_map(|(since, ended, connect, exited_pid, access, busy_since, detail)| Reach::Down {
+            since,
+            ended,
+            connect,
+            exited_pid,
+            access,
+            busy_since,
+            detail,
+        });
+    let status = member_status().prop_map(Arc::new).boxed();
+    let reach = prop_oneof![status.clone().prop_map(Reach::Up), down.boxed()].boxed();
+    (past(), reach, option::of((past(), status)), option::of(number()))
+        .prop_map(|(at, reach, last_up, rate_peak_bytes)| Observation { at, reach, last_up, rate_peak_bytes })
+}
+
+prop_compose! {
+    /// A report made at or before `now`.
+    pub(crate) fn witness_report(now: Moment)(
+        (at, heard_at, epoch) in ((0..=now.0).prop_map(Moment), (0..=now.0).prop_map(Moment), epoch()),
+        (attached, copies, replid) in (any::<bool>(), number(), option::of(text())),
+        closed_at in option::of(number().prop_map(Moment)),
+        ended in option::of(proptest::sample::select(vec![LinkEnd::Eof, LinkEnd::Reset, LinkEnd::Unanswered])),
+        (a, b) in (number(), number()),
+    ) -> WitnessReport {
+        WitnessReport {
+            at, epoch, attached, ended, closed_at, replid, start_bytes: a.min(b), end_bytes: a.max(b), heard_at, copies,
+        }
+    }
+}
+
+prop_compose! {
+    /// A report made at or before `now`.
+    pub(crate) fn gate_report(now: Moment)(
+        at in (0..=now.0).prop_map(Moment), epoch in epoch(), open in any::<bool>(),
+    ) -> GateReport {
+        GateReport { at, epoch, open }
+    }
+}

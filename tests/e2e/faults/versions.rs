@@ -1,0 +1,46 @@
+//! The basic cycle with each kind of server: switchover, kill, and a return with a full copy, while clients
+//! write through a gate.
+
+use crate::harness::{GROUP, PATIENCE, can_go_to, ok, options, reckon, wait_other, writes_go_on};
+use primacy_testbed::load::StaticLocate;
+use primacy_testbed::{
+    Deployment, DeploymentOptions, Load, LoadOptions, Target, VALKEY_VERSION, valkey_server,
+};
+
+async fn goes_through_the_cycle(mut options: DeploymentOptions) {
+    options.cluster.gates = vec![GROUP.to_owned()];
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    let gate = Target::new("gate", d.cluster.node(3).unwrap().gate(GROUP).unwrap());
+    let through_gate = LoadOptions { response_timeout: PATIENCE, ..LoadOptions::default() };
+    let load = Load::start(through_gate, StaticLocate::new([gate])).unwrap();
+    writes_go_on(&load, 200).await;
+
+    can_go_to(&d, "north-a").await;
+    ok(&d, &format!("switchover {GROUP} --to north-a")).await;
+    writes_go_on(&load, 200).await;
+
+    d.group.member("north-a").unwrap().kill().unwrap();
+    wait_other(&d, "north-a").await;
+    writes_go_on(&load, 200).await;
+    // The member has no data on disk, so it takes a full copy.
+    d.group.member_mut("north-a").unwrap().restart().await.unwrap();
+    d.wait_settled(PATIENCE).await.unwrap();
+    reckon(&d, load, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_basic_cycle_works_on_the_installed_redis() {
+    goes_through_the_cycle(options()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_basic_cycle_works_on_the_newest_valkey_with_two_channels_for_a_copy() {
+    let Some(program) = valkey_server() else {
+        eprintln!("left out: Valkey {VALKEY_VERSION} could not be installed");
+        return;
+    };
+    let mut options = options();
+    options.member_program = Some(program);
+    options.member_lines = vec!["dual-channel-replication-enabled yes".to_owned()];
+    goes_through_the_cycle(options).await;
+}

@@ -1,0 +1,74 @@
+//! Members with host names, while the name service does not answer.
+//!
+//! The test starts itself again, with a hosts file of its own and a name service that never answers.
+
+use crate::harness::{PATIENCE, ok, options, wait_other};
+use primacy_testbed::{Deployment, wait_for};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tokio::net::UdpSocket;
+
+/// The variable with the path of the hosts file. Set for the second process.
+const HOSTS: &str = "PRIMACY_TEST_HOSTS";
+const NAME_SERVICE: &str = "127.9.9.9";
+const NAMES: [(&str, &str); 3] =
+    [("east-a", "redis-0.east.test"), ("north-a", "redis-0.north.test"), ("west-a", "redis-0.west.test")];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_primary_is_replaced_while_names_cannot_be_looked_up() {
+    if let Some(hosts) = std::env::var_os(HOSTS) {
+        replace(&PathBuf::from(hosts)).await;
+    } else {
+        let this = "names::a_dead_primary_is_replaced_while_names_cannot_be_looked_up";
+        tokio::task::spawn_blocking(move || with_own_names(this)).await.unwrap();
+    }
+}
+
+/// Runs a test of this program with another `/etc/hosts` and `/etc/resolv.conf`.
+fn with_own_names(test: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let (hosts, resolv) = (dir.path().join("hosts"), dir.path().join("resolv.conf"));
+    let names = NAMES.map(|(_, name)| format!("127.0.0.1 {name}\n")).concat();
+    std::fs::write(&hosts, format!("127.0.0.1 localhost\n{names}")).unwrap();
+    std::fs::write(&resolv, format!("nameserver {NAME_SERVICE}\noptions timeout:5 attempts:1\n")).unwrap();
+    let mount = "mount --bind \"$0\" /etc/hosts && mount --bind \"$1\" \"$(readlink -f /etc/resolv.conf)\" \
+                 && shift && exec \"$@\"";
+    let output = Command::new("unshare")
+        .args(["--mount", "--propagation", "private", "sh", "-c", mount])
+        .args([&hosts, &resolv, &std::env::current_exe().unwrap()])
+        .args(["--exact", test, "--nocapture"])
+        .env(HOSTS, &hosts)
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && said.contains("1 passed"), "{output:?}");
+}
+
+async fn replace(hosts: &Path) {
+    let silent = UdpSocket::bind((NAME_SERVICE, 53)).await.unwrap();
+    let d = Deployment::start(options()).await.unwrap();
+    let path = d.groups_toml().unwrap();
+    let mut groups = std::fs::read_to_string(&path).unwrap();
+    for (member, name) in NAMES {
+        let server = d.group.member(member).unwrap();
+        let mut connection = server.connection().await.unwrap();
+        let mut announce = redis::cmd("CONFIG");
+        announce.arg("SET").arg("replica-announce-ip").arg(name);
+        announce.exec_async(&mut connection).await.unwrap();
+        groups = groups.replace(server.address(), &format!("{name}:{}", server.port()));
+    }
+    std::fs::write(&path, groups).unwrap();
+    ok(&d, &format!("apply -f {}", path.display())).await;
+    d.wait_settled(PATIENCE).await.unwrap();
+
+    std::fs::write(hosts, "127.0.0.1 localhost\n").unwrap();
+    d.group.member("east-a").unwrap().kill().unwrap();
+    let next = wait_other(&d, "east-a").await;
+    wait_for("a write to be accepted", PATIENCE, || async {
+        let mut connection = d.group.member(&next)?.connection().await?;
+        Ok(redis::cmd("SET").arg("k").arg("v").exec_async(&mut connection).await.ok())
+    })
+    .await
+    .unwrap();
+    drop(silent);
+}

@@ -1,0 +1,97 @@
+//! All servers and nodes are killed at once, and restart with the data on their disks.
+
+use crate::harness::{GROUP, PATIENCE, at_rest, last_transition, ok, options};
+use primacy_testbed::{Deployment, RedisAddress, wait_for};
+use redis::aio::MultiplexedConnection;
+
+const KEYS: usize = 50;
+
+async fn application(d: &Deployment, member: &str) -> MultiplexedConnection {
+    let server = d.group.member(member).unwrap();
+    RedisAddress::new(server.address()).connect().await.unwrap()
+}
+
+/// A deployment whose members use an append-only file. The primary is north-a, and the data of all members
+/// has its mark.
+async fn logging(appendfsync: &str) -> Deployment {
+    let mut options = options();
+    options.member_lines = vec!["appendonly yes".to_owned(), format!("appendfsync {appendfsync}")];
+    let d = Deployment::start_serving(options).await.unwrap();
+    at_rest(&d).await;
+    ok(&d, &format!("switchover {GROUP} --to north-a")).await;
+    let epoch = d.wait_settled(PATIENCE).await.unwrap().epoch;
+    for member in ["east-a", "north-a", "west-a"] {
+        wait_for(&format!("the mark in the data of {member}"), PATIENCE, async || {
+            let mut server = application(&d, member).await;
+            let mut question = redis::cmd("FUNCTION");
+            question.arg("LIST").arg("LIBRARYNAME").arg("primacy");
+            let found = format!("{:?}", question.query_async::<redis::Value>(&mut server).await?);
+            anyhow::ensure!(found.contains(&format!("{epoch} ")), "{found}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+    d
+}
+
+async fn write(d: &Deployment) {
+    let mut primary = application(d, "north-a").await;
+    for key in 0..KEYS {
+        redis::cmd("SET").arg(key).arg("kept").query_async::<()>(&mut primary).await.unwrap();
+    }
+}
+
+async fn found(d: &Deployment, member: &str) -> usize {
+    let mut server = application(d, member).await;
+    redis::cmd("EXISTS").arg((0..KEYS).collect::<Vec<_>>()).query_async(&mut server).await.unwrap()
+}
+
+fn cut_power(d: &mut Deployment) {
+    for id in 1..=3 {
+        d.cluster.node(id).unwrap().kill().unwrap();
+    }
+    for member in ["east-a", "north-a", "west-a"] {
+        d.group.member(member).unwrap().kill().unwrap();
+    }
+    for id in 1..=3 {
+        d.cluster.node_mut(id).unwrap().respawn().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_power_cut_the_primary_has_all_writes() {
+    let mut d = logging("always").await;
+    write(&d).await;
+    cut_power(&mut d);
+    for member in ["east-a", "west-a", "north-a"] {
+        d.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
+    let primary = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
+    assert_eq!((primary.as_str(), found(&d, &primary).await), ("north-a", KEYS));
+    let restarted = last_transition(&d, 3).await;
+    assert_eq!(restarted["lost"]["bytes"], 0, "{restarted}");
+}
+
+/// The append-only file may lack the last second, which another member may have.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_power_cut_a_primary_with_everysec_waits_for_all_members() {
+    let mut d = logging("everysec").await;
+    write(&d).await;
+    cut_power(&mut d);
+    for member in ["north-a", "west-a"] {
+        d.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
+    wait_for("the group to wait for east-a", PATIENCE, async || {
+        let primary = d.primary().await?;
+        let reason = primary.reason.as_deref().unwrap_or_default();
+        anyhow::ensure!(reason.contains("east-a may hold newer data"), "{primary:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    d.group.member_mut("east-a").unwrap().restart().await.unwrap();
+    let primary = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
+    // A killed process loses none of its writes. Only a host without power does.
+    assert_eq!(found(&d, &primary).await, KEYS, "{primary}");
+}
