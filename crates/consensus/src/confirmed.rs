@@ -55,7 +55,9 @@ mod tests {
 
     fn noted(answers: &[(u64, u64, u64)]) -> Confirmations {
         let confirmations = Confirmations::default();
-        answers.iter().for_each(|(id, term, at)| confirmations.note(NodeId(*id), *term, Moment(*at)));
+        for (id, term, at) in answers {
+            confirmations.note(NodeId(*id), *term, Moment(*at));
+        }
         confirmations
     }
 

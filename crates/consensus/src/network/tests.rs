@@ -100,7 +100,7 @@ async fn a_late_answer_confirms_nothing_about_newer_requests() {
     let (send, mut requests) = mpsc::unbounded_channel();
     let requests = futures::stream::poll_fn(move |cx| requests.poll_recv(cx));
     send.send(request()).unwrap();
-    let mut stream = lane.stream_append(requests, RPCOption::new(Duration::from_secs(60))).await.unwrap();
+    let mut stream = lane.stream_append(requests, RPCOption::new(Duration::from_mins(1))).await.unwrap();
 
     let between = async {
         arrivals.recv().await.unwrap();
