@@ -1,6 +1,6 @@
 //! The operator's requests, typed.
 
-use crate::call::{Nature, answer};
+use crate::call::{RetryPolicy, answer};
 use crate::endpoint::Endpoint;
 use crate::error::Failed;
 use crate::pool::Pool;
@@ -25,7 +25,7 @@ type Node = AdminClient<Channel>;
 
 /// A request, whether it may be repeated, and its answer.
 macro_rules! unary {
-    ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident, $nature:ident, $what:literal;)+) => {
+    ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident, $policy:ident, $what:literal;)+) => {
         impl Admin {
             $(
                 $(#[$doc])*
@@ -34,7 +34,7 @@ macro_rules! unary {
                 /// A refusal of the cluster, or a cluster that cannot be reached: see [`ClientError`].
                 pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, ClientError> {
                     let ask = |mut node: Node, request| async move { node.$name(request).await };
-                    self.unary(Nature::$nature, $what, request, ask).await
+                    self.unary(RetryPolicy::$policy, $what, request, ask).await
                 }
             )+
         }
@@ -80,9 +80,9 @@ impl Admin {
         request: v1::SwitchoverRequest,
     ) -> Result<impl Stream<Item = Result<v1::TransitionProgress, ClientError>> + Send + 'static, ClientError>
     {
-        let nature = of_transition(request.dry_run);
+        let policy = of_transition(request.dry_run);
         let ask = |mut node: Node, request| async move { node.switchover(request).await };
-        self.progress(nature, "switchover", request, ask).await
+        self.progress(policy, "switchover", request, ask).await
     }
 
     /// Starts a failover and streams its progress, like [`Admin::switchover`].
@@ -94,9 +94,9 @@ impl Admin {
         request: v1::FailoverRequest,
     ) -> Result<impl Stream<Item = Result<v1::TransitionProgress, ClientError>> + Send + 'static, ClientError>
     {
-        let nature = of_transition(request.dry_run);
+        let policy = of_transition(request.dry_run);
         let ask = |mut node: Node, request| async move { node.failover(request).await };
-        self.progress(nature, "failover", request, ask).await
+        self.progress(policy, "failover", request, ask).await
     }
 
     /// Nodes, groups and members, with the latest observations of them.
@@ -146,12 +146,12 @@ impl Admin {
             }
             Err(Failed::Later(format!("{} knows no leader", endpoint.address())))
         };
-        self.pool.call(Nature::Read, what, ask).await
+        self.pool.call(RetryPolicy::Read, what, ask).await
     }
 
     async fn unary<Q, A, F, Fut>(
         &self,
-        nature: Nature,
+        policy: RetryPolicy,
         what: &str,
         request: Q,
         ask: F,
@@ -161,17 +161,17 @@ impl Admin {
         F: Fn(Node, Q) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        self.aim(nature).await?;
+        self.locate_leader(policy).await?;
         let (request, ask) = (&request, &ask);
         let ask = |endpoint: Arc<Endpoint>| async move {
             answer(ask(AdminClient::new(endpoint.channel()?), request.clone()).await)
         };
-        self.pool.call(nature, what, ask).await
+        self.pool.call(policy, what, ask).await
     }
 
     async fn progress<Q, F, Fut>(
         &self,
-        nature: Nature,
+        policy: RetryPolicy,
         what: &str,
         request: Q,
         ask: F,
@@ -184,14 +184,14 @@ impl Admin {
         F: Fn(Node, Q) -> Fut,
         Fut: Future<Output = Result<Response<Streaming<v1::TransitionProgress>>, Status>>,
     {
-        self.aim(nature).await?;
+        self.locate_leader(policy).await?;
         let (request, ask) = (&request, &ask);
         let ask = |endpoint: Arc<Endpoint>| async move {
             let mut news = answer(ask(AdminClient::new(endpoint.channel()?), request.clone()).await)?;
             let first = news.message().await?;
             Ok((first, news))
         };
-        let (first, rest) = self.pool.call(nature, what, ask).await?;
+        let (first, rest) = self.pool.call(policy, what, ask).await?;
         let rest = stream::unfold(Some(rest), |rest| async move {
             let mut rest = rest?;
             match rest.message().await.transpose()? {
@@ -204,10 +204,10 @@ impl Admin {
 
     /// Finds the leader for a request that must not be repeated. A follower that hangs at the first attempt
     /// would leave the outcome unknown.
-    async fn aim(&self, nature: Nature) -> Result<(), ClientError> {
-        match nature {
-            Nature::Read | Nature::Repeatable => return Ok(()),
-            Nature::Once => {}
+    async fn locate_leader(&self, policy: RetryPolicy) -> Result<(), ClientError> {
+        match policy {
+            RetryPolicy::Read | RetryPolicy::Repeatable => return Ok(()),
+            RetryPolicy::Once => {}
         }
         let status = self.cluster_status(v1::ClusterStatusRequest {}).await?;
         if let Some(leader) = status.leader.and_then(|leader| self.pool.known(&leader.address)) {
@@ -217,6 +217,6 @@ impl Admin {
     }
 }
 
-fn of_transition(dry_run: bool) -> Nature {
-    if dry_run { Nature::Read } else { Nature::Once }
+fn of_transition(dry_run: bool) -> RetryPolicy {
+    if dry_run { RetryPolicy::Read } else { RetryPolicy::Once }
 }

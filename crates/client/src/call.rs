@@ -20,7 +20,7 @@ use tonic::Status;
 
 /// What it means to repeat a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Nature {
+pub(crate) enum RetryPolicy {
     /// It changes nothing.
     Read,
     /// Executed twice, it has the same effect as once.
@@ -35,14 +35,19 @@ struct Record {
     /// A request was sent whose outcome is unknown.
     in_doubt: bool,
     /// The last failure that a node answered with.
-    said: Option<Failed>,
+    last_answered: Option<Failed>,
     /// The last failure without an answer from a node.
-    unheard: Option<Failed>,
+    last_unanswered: Option<Failed>,
 }
 
 impl Pool {
     /// Runs `ask` against one node after the other.
-    pub(crate) async fn call<T, F, Fut>(&self, nature: Nature, what: &str, ask: F) -> Result<T, ClientError>
+    pub(crate) async fn call<T, F, Fut>(
+        &self,
+        policy: RetryPolicy,
+        what: &str,
+        ask: F,
+    ) -> Result<T, ClientError>
     where
         F: Fn(Arc<Endpoint>) -> Fut,
         Fut: Future<Output = Result<T, Failed>>,
@@ -56,12 +61,12 @@ impl Pool {
             .build();
         let mut record = Record::default();
         loop {
-            if let Some(done) = self.round(nature, &ask, deadline, &mut record).await? {
+            if let Some(done) = self.round(policy, &ask, deadline, &mut record).await? {
                 return Ok(done);
             }
             let pause = pauses.next().unwrap_or(self.settings.backoff_max);
             if Instant::now() + pause >= deadline {
-                return Err(self.time_is_over(nature, what, record));
+                return Err(self.deadline_error(policy, what, record));
             }
             sleep(pause).await;
         }
@@ -73,7 +78,7 @@ impl Pool {
     /// last.
     async fn round<T, F, Fut>(
         &self,
-        nature: Nature,
+        policy: RetryPolicy,
         ask: &F,
         deadline: Instant,
         record: &mut Record,
@@ -91,9 +96,9 @@ impl Pool {
                 if left.is_zero() {
                     return Ok(None);
                 }
-                let within = match nature {
-                    Nature::Read => left.min(self.settings.attempt_max),
-                    Nature::Repeatable | Nature::Once => left,
+                let within = match policy {
+                    RetryPolicy::Read => left.min(self.settings.attempt_max),
+                    RetryPolicy::Repeatable | RetryPolicy::Once => left,
                 };
                 let question = bounded(within, ask(Arc::clone(&endpoint)));
                 asked.push(async move {
@@ -102,9 +107,11 @@ impl Pool {
                 });
             }
             let patience = async {
-                match nature {
-                    Nature::Read if !waiting.is_empty() => sleep(self.settings.hedge_after).await,
-                    Nature::Read | Nature::Repeatable | Nature::Once => std::future::pending().await,
+                match policy {
+                    RetryPolicy::Read if !waiting.is_empty() => sleep(self.settings.hedge_after).await,
+                    RetryPolicy::Read | RetryPolicy::Repeatable | RetryPolicy::Once => {
+                        std::future::pending::<()>().await;
+                    }
                 }
             };
             let (endpoint, came) = tokio::select! {
@@ -134,22 +141,23 @@ impl Pool {
                 waiting.retain(|e| !Arc::ptr_eq(e, &leader));
                 waiting.push_front(leader);
             }
-            record.note(nature, failed)?;
+            record.note(policy, failed)?;
         }
     }
 
-    fn time_is_over(&self, nature: Nature, what: &str, record: Record) -> ClientError {
+    fn deadline_error(&self, policy: RetryPolicy, what: &str, record: Record) -> ClientError {
         let nodes: Vec<String> = self.endpoints().iter().map(|e| e.address().to_owned()).collect();
         let nodes = nodes.join(", ");
         let within = self.settings.deadline;
-        if record.in_doubt && nature != Nature::Read {
-            let last = record.unheard.or(record.said).map(|f| ClientError::from(f).to_string());
+        if record.in_doubt && policy != RetryPolicy::Read {
+            let last =
+                record.last_unanswered.or(record.last_answered).map(|f| ClientError::from(f).to_string());
             let last = last.unwrap_or_default();
             let detail = format!("{what} was sent and not answered within {within:?} ({last})");
             return ClientError::TimedOut { outcome_unknown: true, detail };
         }
         // An answer of one node says more than the silence of another.
-        match record.said.or(record.unheard) {
+        match record.last_answered.or(record.last_unanswered) {
             Some(Failed::Stale { age_ms, bound_ms }) => ClientError::Stale { age_ms, bound_ms },
             Some(Failed::Elsewhere(Some(hint))) => ClientError::NoLeader {
                 detail: format!("n{} at {} was named as leader, but refused {what}", hint.id, hint.address),
@@ -173,7 +181,7 @@ impl Pool {
 
 impl Record {
     /// Records a failed attempt. Returns an error when another attempt is not allowed.
-    fn note(&mut self, nature: Nature, failed: Failed) -> Result<(), ClientError> {
+    fn note(&mut self, policy: RetryPolicy, failed: Failed) -> Result<(), ClientError> {
         let (in_doubt, answered) = match &failed {
             Failed::Lost(_) => (true, false),
             Failed::Unknown(_) => (true, true),
@@ -182,11 +190,11 @@ impl Record {
                 (false, true)
             }
         };
-        if in_doubt && nature == Nature::Once {
+        if in_doubt && policy == RetryPolicy::Once {
             return Err(failed.into());
         }
         self.in_doubt |= in_doubt;
-        let last = if answered { &mut self.said } else { &mut self.unheard };
+        let last = if answered { &mut self.last_answered } else { &mut self.last_unanswered };
         *last = Some(failed);
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Lookups and watches.
 
-use crate::call::{Nature, answer};
+use crate::call::{RetryPolicy, answer};
 use crate::follow::{self, Follow, WatchItem};
 use crate::{Client, ClientError, v1};
 use futures::Stream;
@@ -64,7 +64,7 @@ impl Client {
             let request = request.clone();
             async move { answer(DirectoryClient::new(endpoint.channel()?).get_primary(request).await) }
         };
-        self.pool.call(Nature::Read, "the lookup", ask).await
+        self.pool.call(RetryPolicy::Read, "the lookup", ask).await
     }
 
     /// Lists all groups, with a summary of each.

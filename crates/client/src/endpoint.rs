@@ -68,7 +68,7 @@ impl Endpoint {
 
     /// Runs `attempt` unless the breaker skips this node, and records the result.
     pub(crate) async fn attempt<T>(&self, attempt: impl Future<Output = Result<T, Failed>>) -> Attempt<T> {
-        match self.breaker.call_with(Failed::speaks_against_the_node, attempt).await {
+        match self.breaker.call_with(Failed::is_node_fault, attempt).await {
             Ok(done) => Attempt::Done(done),
             Err(recloser::Error::Inner(failed)) => Attempt::Failed(failed),
             Err(recloser::Error::Rejected) => Attempt::LeftAlone,

@@ -98,7 +98,7 @@ pub(crate) enum Failed {
 
 impl Failed {
     /// Whether the failure counts against the node, and not only against the request or the moment.
-    pub(crate) fn speaks_against_the_node(&self) -> bool {
+    pub(crate) fn is_node_fault(&self) -> bool {
         match self {
             Failed::Unreached(_) | Failed::Lost(_) => true,
             Failed::Final(_)

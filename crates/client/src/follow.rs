@@ -1,7 +1,7 @@
 //! A watch that survives broken connections. It remembers the last revision that it delivered, and continues
 //! from there at any node that answers.
 
-use crate::call::{Nature, answer};
+use crate::call::{RetryPolicy, answer};
 use crate::endpoint::Endpoint;
 use crate::error::Failed;
 use crate::pool::Pool;
@@ -132,7 +132,7 @@ impl Follow {
                 Ok(source)
             }
         };
-        self.pool.call(Nature::Read, "the watch", ask).await
+        self.pool.call(RetryPolicy::Read, "the watch", ask).await
     }
 }
 
@@ -158,7 +158,7 @@ pub(crate) async fn list_groups(
     let ask = |endpoint: Arc<Endpoint>| async move {
         answer(DirectoryClient::new(endpoint.channel()?).list_groups(request).await)
     };
-    pool.call(Nature::Read, "the list of groups", ask).await
+    pool.call(RetryPolicy::Read, "the list of groups", ask).await
 }
 
 /// Whether the watch can continue after this error.

@@ -114,7 +114,7 @@ async fn without_a_leader_the_error_is_no_leader() {
 
 #[tokio::test]
 async fn status_prefers_the_answer_of_a_node_that_knows_a_leader() {
-    // Two worlds: the first node was removed from its cluster and knows no leader.
+    // Two separate states: the first node was removed from its cluster and knows no leader.
     let (removed, leader) = (Node::follower(&World::new(), 9), Node::leader(&World::new(), 1));
     let ask =
         async |client: Client| client.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap();

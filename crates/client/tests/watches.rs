@@ -196,7 +196,7 @@ async fn without_a_leader_a_lookup_returns_the_last_known_primary() {
     let after = client.primary("features").await.unwrap();
     assert_eq!((&after.member, after.epoch), (&before.member, before.epoch));
     assert_eq!(after.consistency(), v1::Consistency::Local);
-    let error = client.primary("nobody-asked-before").await.unwrap_err();
+    let error = client.primary("not-cached").await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. } | ClientError::TimedOut { .. }), "{error}");
 }
 
