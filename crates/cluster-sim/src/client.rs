@@ -2,7 +2,7 @@
 //! that promise fresh data.
 
 use crate::check::Kind;
-use crate::cluster::{Cluster, Living};
+use crate::cluster::{Cluster, RunningNode};
 use primacy_core::{Command, NodeId, Term, WallTime};
 use primacy_sim::Dice;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn marked(mark: u64) -> Command {
 
 /// What a client does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Habit {
+pub(crate) enum Workload {
     /// It proposes changes and reads.
     Writes,
     /// It only reads, because whole nodes propose changes themselves.
@@ -31,16 +31,16 @@ pub(crate) enum Habit {
 }
 
 /// Runs client number `client` until `until_us`.
-pub(crate) async fn run(cluster: Cluster, client: u64, habit: Habit, until_us: u64) {
+pub(crate) async fn run(cluster: Cluster, client: u64, workload: Workload, until_us: u64) {
     let mut dice = Dice::new(cluster.setup().seed, 400 + client);
     let mut written = 0;
     while cluster.executor().now_us() < until_us {
         let pause_ms = dice.range(1, cluster.setup().pause_max_ms);
         primacy_runtime::sleep(Duration::from_millis(pause_ms)).await;
-        let Some(node) = whom(&cluster, &mut dice) else { continue };
+        let Some(node) = choose_node(&cluster, &mut dice) else { continue };
         let within = Duration::from_millis(dice.range(20, 2_000));
         let asked = match dice.below(10) {
-            0..6 if habit == Habit::Writes => {
+            0..6 if workload == Workload::Writes => {
                 written += 1;
                 let mark = (client + 1) * 1_000_000 + written;
                 primacy_runtime::timeout(PATIENCE, propose(&cluster, &node, mark, within)).await
@@ -55,21 +55,21 @@ pub(crate) async fn run(cluster: Cluster, client: u64, habit: Habit, until_us: u
 }
 
 /// The node to ask: usually one that claims to lead, otherwise a random one.
-fn whom(cluster: &Cluster, dice: &mut Dice) -> Option<Living> {
-    let living = cluster.living();
+fn choose_node(cluster: &Cluster, dice: &mut Dice) -> Option<RunningNode> {
+    let running_node = cluster.running_node();
     if dice.chance(75) {
-        let leads = |node: &&Living| node.consensus.leadership().borrow().leading;
-        let leading: Vec<&Living> = living.iter().filter(leads).collect();
+        let leads = |node: &&RunningNode| node.consensus.leadership().borrow().leading;
+        let leading: Vec<&RunningNode> = running_node.iter().filter(leads).collect();
         if !leading.is_empty() {
             return Some(leading[dice.index(leading.len())].clone());
         }
     }
-    if living.is_empty() { None } else { Some(living[dice.index(living.len())].clone()) }
+    if running_node.is_empty() { None } else { Some(running_node[dice.index(running_node.len())].clone()) }
 }
 
 /// Proposes `mark` at `node`. The checker records the result at the node, even if the
 /// client no longer waits for it.
-pub(crate) async fn propose(cluster: &Cluster, node: &Living, mark: u64, within: Duration) -> bool {
+pub(crate) async fn propose(cluster: &Cluster, node: &RunningNode, mark: u64, within: Duration) -> bool {
     let (there, consensus, at) = (cluster.clone(), node.consensus.clone(), node.place.node);
     let asked = cluster.within(node, async move {
         let outcome = consensus.propose(marked(mark), within).await;
@@ -83,7 +83,7 @@ pub(crate) async fn propose(cluster: &Cluster, node: &Living, mark: u64, within:
     asked.await.unwrap_or(false)
 }
 
-async fn read_by_quorum(cluster: &Cluster, node: &Living, within: Duration) -> bool {
+async fn read_by_quorum(cluster: &Cluster, node: &RunningNode, within: Duration) -> bool {
     let (there, consensus, at) = (cluster.clone(), node.consensus.clone(), node.place.node);
     let asked = cluster.within(node, async move {
         let floor = there.checker().applied();
@@ -99,7 +99,7 @@ async fn read_by_quorum(cluster: &Cluster, node: &Living, within: Duration) -> b
     asked.await.unwrap_or(false)
 }
 
-async fn read_by_lease(cluster: &Cluster, node: &Living) -> bool {
+async fn read_by_lease(cluster: &Cluster, node: &RunningNode) -> bool {
     let (there, consensus, at) = (cluster.clone(), node.consensus.clone(), node.place.node);
     let asked = cluster.within(node, async move {
         let floor = there.checker().applied();

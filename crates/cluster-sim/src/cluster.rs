@@ -2,7 +2,7 @@
 
 use crate::check::Checker;
 use crate::defect::Defect;
-use crate::disk::Platter;
+use crate::disk::SimulatedDisk;
 use crate::executor::{Clock, Executor, Place, WORLD};
 use crate::net::Net;
 use crate::setup::Setup;
@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 
 /// A process that has started completely.
 #[derive(Clone)]
-pub(crate) struct Living {
+pub(crate) struct RunningNode {
     /// Its node, and the number of the process.
     pub(crate) place: Place,
     /// Its consensus.
@@ -44,8 +44,8 @@ struct Shared {
 
 struct Nodes {
     dice: Dice,
-    disks: BTreeMap<u64, Platter>,
-    living: BTreeMap<u64, Living>,
+    disks: BTreeMap<u64, SimulatedDisk>,
+    running_node: BTreeMap<u64, RunningNode>,
     /// Nodes whose process was started and has not ended, whether or not it has started completely.
     running: BTreeSet<u64>,
     /// Nodes that must never start again.
@@ -70,7 +70,7 @@ impl Cluster {
         let nodes = Nodes {
             dice: Dice::new(setup.seed, 104),
             disks: BTreeMap::new(),
-            living: BTreeMap::new(),
+            running_node: BTreeMap::new(),
             running: BTreeSet::new(),
             retired: BTreeSet::new(),
             emptied: BTreeSet::new(),
@@ -105,7 +105,7 @@ impl Cluster {
         &self.0.setup
     }
 
-    /// The deliberate mistake of this run, if there is one.
+    /// The deliberate defect of this run, if there is one.
     pub(crate) fn defect(&self) -> Option<Defect> {
         self.0.defect
     }
@@ -128,9 +128,10 @@ impl Cluster {
     }
 
     /// The disk of `node`.
-    pub(crate) fn disk(&self, node: u64) -> Platter {
+    pub(crate) fn disk(&self, node: u64) -> SimulatedDisk {
         let Shared { executor, setup, .. } = &*self.0;
-        let fresh = || Platter::new(executor.clone(), setup.seed, node, setup.speed, setup.lies);
+        let fresh =
+            || SimulatedDisk::new(executor.clone(), setup.seed, node, setup.speed, setup.disk_defects);
         self.nodes().disks.entry(node).or_insert_with(fresh).clone()
     }
 
@@ -172,7 +173,7 @@ impl Cluster {
     fn come_up(&self, place: Place, consensus: Consensus) {
         self.net().listen(place, &consensus);
         let halted = consensus.halted();
-        self.nodes().living.insert(place.node, Living { place, consensus, halted });
+        self.nodes().running_node.insert(place.node, RunningNode { place, consensus, halted });
     }
 
     fn refused(&self, node: u64, error: &StartError) {
@@ -184,23 +185,23 @@ impl Cluster {
         }
     }
 
-    /// Kills the process of `node`. With `dark` its host loses power as well.
-    pub(crate) fn kill(&self, node: u64, dark: bool) {
+    /// Kills the process of `node`. With `power_lost` its host loses power as well.
+    pub(crate) fn kill(&self, node: u64, power_lost: bool) {
         let mut nodes = self.nodes();
         if !nodes.running.remove(&node) {
             return;
         }
         nodes.frozen_us.remove(&node);
-        let living = nodes.living.remove(&node);
+        let running_node = nodes.running_node.remove(&node);
         let disk = nodes.disks.get(&node).cloned();
         drop(nodes);
-        self.tell(|| format!("node {node} {}", if dark { "loses its power" } else { "is killed" }));
-        self.net().gone(node, dark);
+        self.tell(|| format!("node {node} {}", if power_lost { "loses its power" } else { "is killed" }));
+        self.net().gone(node, power_lost);
         self.executor().kill(node);
         self.checker().forget(node);
-        if let Some(living) = living {
+        if let Some(running_node) = running_node {
             // Tasks that wake up when the handle is dropped belong to the ended process.
-            self.executor().at(living.place, || drop(living.consensus));
+            self.executor().at(running_node.place, || drop(running_node.consensus));
         }
         if disk.is_some_and(|disk| disk.crash()) {
             self.checker().count("batches_lost");
@@ -274,35 +275,35 @@ impl Cluster {
     }
 
     /// The processes that have started completely.
-    pub(crate) fn living(&self) -> Vec<Living> {
-        self.nodes().living.values().cloned().collect()
+    pub(crate) fn running_node(&self) -> Vec<RunningNode> {
+        self.nodes().running_node.values().cloned().collect()
     }
 
     /// The process of `node`, if it has started completely.
-    pub(crate) fn process(&self, node: u64) -> Option<Living> {
-        self.nodes().living.get(&node).cloned()
+    pub(crate) fn process(&self, node: u64) -> Option<RunningNode> {
+        self.nodes().running_node.get(&node).cloned()
     }
 
     /// The process that leads with a valid quorum lease.
-    pub(crate) fn leader(&self) -> Option<Living> {
-        self.living()
-            .into_iter()
-            .find(|living| self.executor().at(living.place, || living.consensus.has_authority()))
+    pub(crate) fn leader(&self) -> Option<RunningNode> {
+        self.running_node().into_iter().find(|running_node| {
+            self.executor().at(running_node.place, || running_node.consensus.has_authority())
+        })
     }
 
     /// The id of the node that leads with a valid quorum lease.
     pub(crate) fn leading(&self) -> Option<NodeId> {
-        self.leader().map(|living| NodeId(living.place.node))
+        self.leader().map(|running_node| NodeId(running_node.place.node))
     }
 
-    /// Runs `work` in the process of `living`. None if that process ends first.
+    /// Runs `work` in the process of `running_node`. None if that process ends first.
     pub(crate) async fn within<T: Send + 'static>(
         &self,
-        living: &Living,
+        running_node: &RunningNode,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let (tell, told) = oneshot::channel();
-        self.executor().spawn_at(living.place, async move {
+        self.executor().spawn_at(running_node.place, async move {
             // The asking task may have ended.
             let _ = tell.send(work.await);
         });

@@ -58,8 +58,8 @@ fn behind(cluster: &Cluster) -> Option<String> {
         if cluster.is_emptied(id.0) {
             continue;
         }
-        let Some(living) = cluster.process(id.0) else { return Some(format!("node {id} is not up")) };
-        if let Some(why) = &*living.halted.borrow() {
+        let Some(running_node) = cluster.process(id.0) else { return Some(format!("node {id} is not up")) };
+        if let Some(why) = &*running_node.halted.borrow() {
             return Some(format!("node {id} has halted: {why}"));
         }
         let (holds, of) = cluster.checker().holds(id.0);

@@ -1,11 +1,11 @@
-//! Deliberate mistakes around the code that ships. An invariant must find each of them.
+//! Deliberate defects around the code that ships. An invariant must find each of them.
 
 use crate::net::Net;
 use primacy_core::NodeId;
 use primacy_wire::v1;
 use std::time::Duration;
 
-/// A deliberate mistake.
+/// A deliberate defect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
     /// A leader calls its followers fresh after a quorum has answered, before an entry of
@@ -49,7 +49,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// The mistakes around whole nodes.
+    /// The defects around whole nodes.
     pub const OF_WHOLE_NODES: [Defect; 6] = [
         Defect::LongLease,
         Defect::FenceMadeUp,
@@ -59,7 +59,7 @@ impl Defect {
         Defect::StaleOffset,
     ];
 
-    /// The mistakes around consensus.
+    /// The defects around consensus.
     pub const ALL: [Defect; 11] = [
         Defect::FreshBeforeCommit,
         Defect::OlderCommit,

@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What a deliberate mistake does to a disk.
+/// What a deliberate defect does to a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lies {
+pub(crate) struct DiskDefects {
     /// The disk acknowledges a vote before it is written.
     pub(crate) about_votes: bool,
     /// The disk acknowledges an entry before it is written.
@@ -35,13 +35,13 @@ pub(crate) struct Speed {
 
 /// One disk. It outlives the processes that use it.
 #[derive(Clone)]
-pub(crate) struct Platter(Arc<Mutex<Content>>);
+pub(crate) struct SimulatedDisk(Arc<Mutex<Content>>);
 
 struct Content {
     executor: Executor,
     dice: Dice,
     speed: Speed,
-    lies: Lies,
+    disk_defects: DiskDefects,
     log: Log,
     /// Batches that the disk has received and not written yet.
     under_way: Vec<Change>,
@@ -70,7 +70,7 @@ enum Change {
 /// The number of acknowledged changes that a faulty disk keeps in its cache.
 const CACHED_MAX: usize = 8;
 
-impl Lies {
+impl DiskDefects {
     fn affects(self, change: &Change) -> bool {
         match change {
             Change::Vote(_) => self.about_votes,
@@ -105,16 +105,22 @@ impl Log {
     }
 }
 
-impl Platter {
+impl SimulatedDisk {
     /// An empty disk. Its random numbers depend on the seed and on `node`.
-    pub(crate) fn new(executor: Executor, seed: u64, node: u64, speed: Speed, lies: Lies) -> Self {
+    pub(crate) fn new(
+        executor: Executor,
+        seed: u64,
+        node: u64,
+        speed: Speed,
+        disk_defects: DiskDefects,
+    ) -> Self {
         let mut dice = Dice::new(seed, 200 + node);
         let store_id = 1 + dice.below(1 << 40);
         Self(Arc::new(Mutex::new(Content {
             executor,
             dice,
             speed,
-            lies,
+            disk_defects,
             log: Log::default(),
             under_way: Vec::new(),
             cached: Vec::new(),
@@ -180,7 +186,7 @@ impl Platter {
         let store_id = content.store_id;
         drop(content);
         Mounted {
-            disk: Box::new(Writer { platter: self.clone(), batch: Vec::new(), bytes: 0 }),
+            disk: Box::new(Writer { disk: self.clone(), batch: Vec::new(), bytes: 0 }),
             reader: Box::new(self.clone()),
             snapshots: Box::new(self.clone()),
             found,
@@ -199,7 +205,7 @@ impl Platter {
 
 /// The writes of one process.
 struct Writer {
-    platter: Platter,
+    disk: SimulatedDisk,
     batch: Vec<Change>,
     bytes: usize,
 }
@@ -243,23 +249,23 @@ impl Disk for Writer {
     fn wait(&mut self) -> Wait {
         self.bytes = 0;
         let batch = std::mem::take(&mut self.batch);
-        let mut content = self.platter.content();
-        let told_early = batch.iter().all(|change| content.lies.affects(change));
+        let mut content = self.disk.content();
+        let told_early = batch.iter().all(|change| content.disk_defects.affects(change));
         content.under_way.extend(batch);
         drop(content);
         if told_early {
             return Box::pin(std::future::ready(()));
         }
-        self.platter.sleep()
+        self.disk.sleep()
     }
 
     fn commit(&mut self) -> Result<(), StorageError> {
         self.bytes = 0;
         let batch = std::mem::take(&mut self.batch);
-        let mut content = self.platter.content();
+        let mut content = self.disk.content();
         content.under_way.extend(batch);
         for change in std::mem::take(&mut content.under_way) {
-            if content.lies.affects(&change) {
+            if content.disk_defects.affects(&change) {
                 content.cached.push(change);
             } else {
                 content.log.apply(&change);
@@ -275,7 +281,7 @@ impl Disk for Writer {
     }
 }
 
-impl DiskReader for Platter {
+impl DiskReader for SimulatedDisk {
     fn fetch(&self, range: Range<u64>) -> Result<Vec<Entry>, StorageError> {
         let content = self.content();
         let mut entries = Vec::new();
@@ -289,7 +295,7 @@ impl DiskReader for Platter {
     }
 }
 
-impl SnapshotDisk for Platter {
+impl SnapshotDisk for SimulatedDisk {
     fn wait(&self, _: usize) -> Wait {
         self.sleep()
     }

@@ -3,7 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::disk::Speed;
-use crate::net::Weather;
+use crate::net::LinkQuality;
 use crate::operator;
 use crate::setup::Setup;
 use crate::whole;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The target of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Whom {
+pub(crate) enum FaultTarget {
     /// The current leader, or the first node if there is none.
     Leader,
     /// This founding node.
@@ -28,7 +28,7 @@ pub(crate) struct Fault {
     /// How long it lasts, in microseconds.
     pub(crate) lasts_us: u64,
     /// Its target.
-    pub(crate) whom: Whom,
+    pub(crate) target: FaultTarget,
     /// The kind of the fault.
     pub(crate) kind: Kind,
 }
@@ -106,7 +106,7 @@ pub(crate) enum Kind {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (at, lasts) = (self.at_us as f64 / 1e6, self.lasts_us as f64 / 1e6);
-        write!(f, "{at:.3} s for {lasts:.3} s, {:?}: {:?}", self.whom, self.kind)
+        write!(f, "{at:.3} s for {lasts:.3} s, {:?}: {:?}", self.target, self.kind)
     }
 }
 
@@ -178,10 +178,14 @@ pub(crate) fn plan(setup: &Setup) -> Vec<Fault> {
         .map(|_| {
             let at_us = dice.range(QUIET_US, setup.calm_us);
             let lasts_us = dice.pick(&[30_000, 500_000, 1_500_000, 4_000_000]) * dice.range(50, 150) / 100;
-            let whom = if dice.chance(50) { Whom::Leader } else { Whom::Node(1 + dice.below(setup.nodes)) };
+            let target = if dice.chance(50) {
+                FaultTarget::Leader
+            } else {
+                FaultTarget::Node(1 + dice.below(setup.nodes))
+            };
             let number = dice.pick(&allowed);
             let kind = Kind::draw(&mut dice, number);
-            Fault { at_us, lasts_us: lasts_us.min(setup.calm_us - at_us), whom, kind }
+            Fault { at_us, lasts_us: lasts_us.min(setup.calm_us - at_us), target, kind }
         })
         .collect();
     faults.sort_by_key(|fault| fault.at_us);
@@ -192,9 +196,9 @@ pub(crate) fn plan(setup: &Setup) -> Vec<Fault> {
 pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
     let executor = cluster.executor().clone();
     executor.sleep_until_us(fault.at_us).await;
-    let node = match fault.whom {
-        Whom::Node(node) => node,
-        Whom::Leader => cluster.leading().map_or(1, |leader| leader.0),
+    let node = match fault.target {
+        FaultTarget::Node(node) => node,
+        FaultTarget::Leader => cluster.leading().map_or(1, |leader| leader.0),
     };
     cluster.checker().count(fault.kind.name());
     cluster.tell(|| format!("-- node {node}: {:?}", fault.kind));
@@ -239,12 +243,12 @@ pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
             }
         }
         Kind::Slow { ms } => {
-            let weather = Weather { delay_max_us: ms * 1_000, ..cluster.setup().weather };
-            weathered(&cluster, node, &others, weather, over).await;
+            let link_quality = LinkQuality { delay_max_us: ms * 1_000, ..cluster.setup().link_quality };
+            degrade_links(&cluster, node, &others, link_quality, over).await;
         }
         Kind::Loss { percent } => {
-            let weather = Weather { loss_percent: percent, ..cluster.setup().weather };
-            weathered(&cluster, node, &others, weather, over).await;
+            let link_quality = LinkQuality { loss_percent: percent, ..cluster.setup().link_quality };
+            degrade_links(&cluster, node, &others, link_quality, over).await;
         }
         Kind::Kill | Kind::PowerLoss => {
             cluster.kill(node, fault.kind == Kind::PowerLoss);
@@ -277,12 +281,12 @@ pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
                 cluster.disk(*node).set_speed(cluster.setup().speed);
             }
         }
-        Kind::EndLines => cluster.net().end_lines(),
+        Kind::EndLines => cluster.net().close_idle_connections(),
         Kind::Transfer { named } => operator::transfer(&cluster, named.then_some(node)).await,
         Kind::Snapshot => {
-            for living in cluster.living() {
+            for running_node in cluster.running_node() {
                 let taking = cluster.clone();
-                cluster.beside(async move { operator::snapshot(&taking, &living).await });
+                cluster.beside(async move { operator::snapshot(&taking, &running_node).await });
             }
         }
         Kind::Replace => operator::replace(&cluster, node).await,
@@ -303,17 +307,17 @@ fn mend(cluster: &Cluster, ways: &[(u64, u64)]) {
     }
 }
 
-async fn weathered(
+async fn degrade_links(
     cluster: &Cluster,
     node: u64,
     others: &[u64],
-    weather: Weather,
+    link_quality: LinkQuality,
     over: impl Future<Output = ()>,
 ) {
     let ways = || others.iter().flat_map(|other| [(node, *other), (*other, node)]);
-    ways().for_each(|(from, to)| cluster.net().set_weather(from, to, Some(weather)));
+    ways().for_each(|(from, to)| cluster.net().set_link_quality(from, to, Some(link_quality)));
     over.await;
-    ways().for_each(|(from, to)| cluster.net().set_weather(from, to, None));
+    ways().for_each(|(from, to)| cluster.net().set_link_quality(from, to, None));
 }
 
 /// Empties the disk of only one node in a run, and only if the cluster has registered that node. Otherwise

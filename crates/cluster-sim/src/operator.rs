@@ -1,6 +1,6 @@
 //! Commands of an operator at random moments: transfers of leadership, snapshots and replacements of nodes.
 
-use crate::cluster::{Cluster, Living};
+use crate::cluster::{Cluster, RunningNode};
 use crate::setup::peer;
 use primacy_consensus::{ChangeError, Consensus};
 use primacy_core::NodeId;
@@ -34,7 +34,7 @@ pub(crate) async fn transfer(cluster: &Cluster, to: Option<u64>) {
 }
 
 /// Makes `node` take a snapshot.
-pub(crate) async fn snapshot(cluster: &Cluster, node: &Living) {
+pub(crate) async fn snapshot(cluster: &Cluster, node: &RunningNode) {
     let consensus = node.consensus.clone();
     let taken = cluster.within(node, async move { consensus.snapshot(WITHIN).await.is_ok() });
     if taken.await == Some(true) {

@@ -1,7 +1,7 @@
 //! One run of a seed, from the first step to the result.
 
 use crate::check::Checker;
-use crate::client::{self, Habit};
+use crate::client::{self, Workload};
 use crate::cluster::Cluster;
 use crate::converge;
 use crate::defect::Defect;
@@ -21,7 +21,7 @@ use std::sync::{Arc, Once};
 /// Simulates clusters of the consensus that ships, or whole nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClusterSimulator {
-    /// A deliberate mistake that an invariant must find.
+    /// A deliberate defect that an invariant must find.
     pub defect: Option<Defect>,
     /// Whether to run whole nodes with Redis servers, instead of consensus alone.
     pub whole: bool,
@@ -87,7 +87,7 @@ fn run_watched(seed: u64, simulator: ClusterSimulator, options: &Options) -> Out
     let setup = Setup::new(seed, whole, defect);
     let executor = Executor::new(seed, setup.pace);
     let checker = Arc::new(Mutex::new(Checker::new(options.told)));
-    let net = Net::new(executor.clone(), seed, setup.weather, defect);
+    let net = Net::new(executor.clone(), seed, setup.link_quality, defect);
     let world = World { executor: executor.clone(), net: net.clone() };
     let _installed = primacy_runtime::install(Arc::new(world));
     let cluster = Cluster::new(executor.clone(), net.clone(), setup.clone(), defect, checker.clone());
@@ -121,14 +121,14 @@ fn begin(cluster: &Cluster, faults: &[(usize, Fault)], done: &Arc<AtomicBool>) {
         cluster.beside(fault::strike(cluster.clone(), *fault));
     }
     let calm_us = cluster.setup().calm_us;
-    let (clients, habit) = if cluster.setup().whole {
+    let (clients, workload) = if cluster.setup().whole {
         whole::begin(cluster);
-        (1, Habit::Reads)
+        (1, Workload::Reads)
     } else {
-        (cluster.setup().clients, Habit::Writes)
+        (cluster.setup().clients, Workload::Writes)
     };
     for client in 0..clients {
-        cluster.beside(client::run(cluster.clone(), client, habit, calm_us + converge::WITHIN_US));
+        cluster.beside(client::run(cluster.clone(), client, workload, calm_us + converge::WITHIN_US));
     }
     let (ending, done) = (cluster.clone(), done.clone());
     cluster.beside(async move {
@@ -149,11 +149,13 @@ fn drive(cluster: &Cluster, checker: &Arc<Mutex<Checker>>, done: &AtomicBool) {
         let now_us = executor.now_us();
         let mut found = match step {
             Step::Ran(place) if place.node != WORLD => {
-                if let Some(living) = cluster.process(place.node).filter(|living| living.place == place) {
+                if let Some(running_node) =
+                    cluster.process(place.node).filter(|running_node| running_node.place == place)
+                {
                     let mut checker = checker.lock();
-                    checker.look(&executor, &living, || cluster.living());
+                    checker.look(&executor, &running_node, || cluster.running_node());
                     if let Some(servers) = cluster.servers() {
-                        living.consensus.read(|state| checker.follow_group(now_us, servers, state));
+                        running_node.consensus.read(|state| checker.follow_group(now_us, servers, state));
                     }
                 } else if let Some(servers) = cluster.servers().filter(|_| place.node > SITES_MAX) {
                     let mut checker = checker.lock();

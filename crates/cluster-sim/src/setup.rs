@@ -2,9 +2,9 @@
 //! the drift of their clocks, and how the executor chooses tasks.
 
 use crate::defect::Defect;
-use crate::disk::{Lies, Speed};
+use crate::disk::{DiskDefects, Speed};
 use crate::executor::Pace;
-use crate::net::Weather;
+use crate::net::LinkQuality;
 use primacy_consensus::{Config, Peer, Timings};
 use primacy_core::{NodeId, SiteName};
 use primacy_node::config::NodeConfig;
@@ -35,11 +35,11 @@ pub(crate) struct Setup {
     /// How the executor chooses tasks.
     pub(crate) pace: Pace,
     /// The network without faults.
-    pub(crate) weather: Weather,
+    pub(crate) link_quality: LinkQuality,
     /// The disks without faults.
     pub(crate) speed: Speed,
-    /// The deliberate mistakes of the disks.
-    pub(crate) lies: Lies,
+    /// The deliberate defects of the disks.
+    pub(crate) disk_defects: DiskDefects,
     /// The number of entries after which a node takes a snapshot.
     pub(crate) snapshot_every: u64,
     /// The number of clients.
@@ -61,13 +61,13 @@ impl Setup {
             whole,
             nodes: dice.pick(&[3, 3, 5]),
             pace: Pace { in_order: dice.chance(20), step_us: dice.pick(&[0, 0, 1, 7]) },
-            weather: Weather {
+            link_quality: LinkQuality {
                 delay_min_us,
                 delay_max_us: delay_min_us * dice.range(1, 3),
                 loss_percent: dice.pick(&[0, 0, 1]),
             },
             speed: Speed { sync_min_us, sync_max_us: sync_min_us * dice.range(1, 10) },
-            lies: Lies {
+            disk_defects: DiskDefects {
                 about_votes: defect == Some(Defect::LostVote),
                 about_entries: defect == Some(Defect::LostEntry),
             },

@@ -1,16 +1,16 @@
-//! Deliberate mistakes around the consensus that ships violate an invariant within a few seeds. Every change
+//! Deliberate defects around the consensus that ships violate an invariant within a few seeds. Every change
 //! of the shipped code changes the runs of all seeds, so the test searches a range of seeds instead of known
-//! ones. `seeds.rs` checks that the code without a mistake passes.
+//! ones. `seeds.rs` checks that the code without a defect passes.
 
 use primacy_cluster_sim::{ClusterSimulator, Defect};
 use primacy_sim::driver::Options;
 use primacy_sim::many::{Span, many};
 
-/// The number of seeds that may be needed to find each mistake.
+/// The number of seeds that may be needed to find each defect.
 const SEEDS: u64 = 150;
 
 /// Not found within that number of seeds, because no seed draws the necessary situation yet.
-/// These mistakes prove nothing.
+/// These defects prove nothing.
 const NOT_FOUND_YET: [Defect; 1] = [Defect::PromiseBroken];
 
 #[test]

@@ -1,4 +1,4 @@
-//! Seeds without a deliberate mistake pass, and a seed always gives the same run.
+//! Seeds without a deliberate defect pass, and a seed always gives the same run.
 #![allow(clippy::print_stdout)]
 
 use primacy_cluster_sim::ClusterSimulator;

@@ -1,4 +1,4 @@
-//! Whole nodes with Redis servers: seeds without a deliberate mistake pass, and a seed
+//! Whole nodes with Redis servers: seeds without a deliberate defect pass, and a seed
 //! always gives the same run.
 #![allow(clippy::print_stdout)]
 
@@ -19,7 +19,7 @@ fn seeds_violate_no_invariant() {
     assert!(summary.counts.get("writes_acknowledged").is_some_and(|count| *count > 0), "{summary}");
 }
 
-/// Seeds that once found a mistake in the shipped code:
+/// Seeds that once found a defect in the shipped code:
 /// - 137: a group was due while it rested after a refused command. The leader's loop then ran without a pause
 ///   until the rest was over. In virtual time that never ends, because time stands still while a task runs.
 const FOUND: [u64; 1] = [137];

@@ -1,15 +1,15 @@
-//! Deliberate mistakes around whole nodes violate an invariant within a few seeds. `whole.rs` checks that the
-//! nodes without a mistake pass.
+//! Deliberate defects around whole nodes violate an invariant within a few seeds. `whole.rs` checks that the
+//! nodes without a defect pass.
 
 use primacy_cluster_sim::{ClusterSimulator, Defect};
 use primacy_sim::driver::Options;
 use primacy_sim::many::{Span, many};
 
-/// The number of seeds that may be needed to find each mistake.
+/// The number of seeds that may be needed to find each defect.
 const SEEDS: u64 = 25;
 
-/// Not found within that number of seeds, because the nodes have a second guard against each.
-/// These mistakes prove nothing.
+/// Not found within that number of seeds, because the nodes have a second safeguard against each.
+/// These defects prove nothing.
 const NOT_FOUND_YET: [Defect; 3] = [Defect::LongLease, Defect::SilenceCounts, Defect::StaleOffset];
 
 #[test]

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a leader that shuts down tries to transfer leadership.
-const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
+const TRANSFER_WITHIN: Duration = Duration::from_secs(2);
 
 /// How long to wait for a snapshot before requesting it again.
 const SNAPSHOT_AGAIN: Duration = Duration::from_millis(100);
@@ -272,7 +272,7 @@ impl Consensus {
         if core.lease().is_ok() && core.membership().nodes.values().filter(|member| member.voter).count() > 1
         {
             // `transfer` logs a failure. The other nodes then elect a leader after their timeout.
-            let _ = core.transfer(None, HAND_OVER_WITHIN).await;
+            let _ = core.transfer(None, TRANSFER_WITHIN).await;
         }
         self.stop().await;
     }

@@ -2,9 +2,9 @@
 
 use crate::authority::{Knowledge, knowledge};
 use crate::confirmed::Confirmations;
-use crate::echo::{Echo, Heard};
+use crate::echo::{Echo, FollowerAnswer};
 use crate::machine::{Machine, Replica};
-use crate::transport::Line;
+use crate::transport::IdleConnection;
 use crate::{Config, Halted, LeaderHint, Link, Peer, Transport};
 use openraft::Raft;
 use openraft::alias::WatchReceiverOf;
@@ -35,7 +35,7 @@ pub(crate) struct Identity {
     links: Mutex<Links>,
     pub(crate) echo: Echo,
     /// The newest answer of each follower.
-    heard: Mutex<BTreeMap<NodeId, Heard>>,
+    heard: Mutex<BTreeMap<NodeId, FollowerAnswer>>,
     pub(crate) confirmed: Confirmations,
     /// The metrics of openraft, once openraft runs.
     metrics: OnceLock<WatchReceiverOf<TypeConfig, Metrics>>,
@@ -65,7 +65,7 @@ impl Identity {
     pub(crate) fn hear(&self, follower: NodeId, answer: &v1::AppendResponse) {
         if let Some(time) = answer.time {
             let mut heard = self.heard.lock();
-            heard.insert(follower, Heard::new(time, answer.patience_us, primacy_runtime::now()));
+            heard.insert(follower, FollowerAnswer::new(time, answer.patience_us, primacy_runtime::now()));
         }
     }
 
@@ -73,12 +73,12 @@ impl Identity {
     /// candidates for the time that it reports, by its own clock. That clock may run one percent faster.
     pub(crate) fn lease(&self) -> Duration {
         let heard = self.heard.lock();
-        let patience = heard.values().filter_map(Heard::patience);
+        let patience = heard.values().filter_map(FollowerAnswer::patience);
         patience.fold(self.config.timings.election_max, Duration::min) * 99 / 100
     }
 
     /// The newest answer of a follower.
-    pub(crate) fn heard(&self, follower: NodeId) -> Option<Heard> {
+    pub(crate) fn heard(&self, follower: NodeId) -> Option<FollowerAnswer> {
         self.heard.lock().get(&follower).copied()
     }
 
@@ -104,14 +104,14 @@ impl Identity {
         }
     }
 
-    /// Opens a silent connection to `peer`; none when that fails. See [`Transport::line`].
-    pub(crate) async fn line(&self, peer: &Peer) -> Option<Line> {
-        self.transport.line(peer).await
+    /// Opens an idle connection to `peer`; none when that fails. See [`Transport::idle_connection`].
+    pub(crate) async fn idle_connection(&self, peer: &Peer) -> Option<IdleConnection> {
+        self.transport.idle_connection(peer).await
     }
 
     /// Whether the host of `peer` answers and refuses a connection, because no process listens there.
-    pub(crate) async fn nobody_listens(&self, peer: &Peer) -> bool {
-        self.transport.nobody_listens(peer).await
+    pub(crate) async fn refuses_connections(&self, peer: &Peer) -> bool {
+        self.transport.refuses_connections(peer).await
     }
 
     pub(crate) fn header(&self, to: NodeId) -> v1::RaftHeader {
@@ -143,9 +143,9 @@ pub(crate) struct Core {
     waits_for: Mutex<Option<String>>,
     /// The term whose leadership this node is transferring. Its lease no longer counts in that term.
     pub(crate) handing_over: AtomicU64,
-    /// The leader that closed its silent connection to this node by EOF; none once another such connection is
+    /// The leader that closed its idle connection to this node by EOF; none once another such connection is
     /// open.
-    pub(crate) line_lost: Mutex<Option<LeaderHint>>,
+    pub(crate) disconnected_leader: Mutex<Option<LeaderHint>>,
     /// Allows one membership change at a time.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }
@@ -163,7 +163,7 @@ impl Core {
             halted: watch::channel(None).0,
             waits_for: Mutex::default(),
             handing_over: AtomicU64::new(u64::MAX),
-            line_lost: Mutex::default(),
+            disconnected_leader: Mutex::default(),
             changing: tokio::sync::Mutex::new(()),
         }
     }

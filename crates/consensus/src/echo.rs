@@ -37,13 +37,13 @@ impl Echo {
 
 /// The leader's side: the time that a follower sent, and when the leader received it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct FollowerAnswer {
     time: FollowerTime,
     patience_us: u64,
     received: Moment,
 }
 
-impl Heard {
+impl FollowerAnswer {
     pub(crate) fn new(time: FollowerTime, patience_us: u64, now: Moment) -> Self {
         Self { time, patience_us, received: now }
     }
@@ -79,7 +79,7 @@ mod tests {
         let follower = Echo::new();
         // The follower answers at 1,000 ms by its own clock. The leader receives the answer at 70 ms by its
         // clock, and sends its next request at 95 ms.
-        let heard = Heard::new(follower.time(at(1_000)), 0, at(70));
+        let heard = FollowerAnswer::new(follower.time(at(1_000)), 0, at(70));
         let (time, age) = (heard.time(), heard.age(at(95)));
         assert_eq!(age, ms(25));
         for received in [at(1_030), at(6_000)] {

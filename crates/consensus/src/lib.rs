@@ -44,4 +44,4 @@ pub use leadership::LeadershipView;
 pub use membership::{Member, Membership};
 pub use propose::Committed;
 pub use service::RaftService;
-pub use transport::{Grpc, Line, Link, Replies, Reply, Requests, Transport, connector};
+pub use transport::{Grpc, IdleConnection, Link, Replies, Reply, Requests, Transport, connector};

@@ -41,24 +41,24 @@ type AppendResult = Result<StreamAppendResult<TypeConfig>, Failure>;
 pub(crate) struct Network(pub(crate) Arc<Identity>);
 
 impl RaftNetworkFactory<TypeConfig> for Network {
-    type Network = Lane;
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, node: &NodeInfo) -> Lane {
+    async fn new_client(&mut self, target: u64, node: &NodeInfo) -> PeerClient {
         let to = NodeId(target);
         let link = peer(target, node).map(|peer| self.0.link(&peer));
-        Lane { identity: self.0.clone(), to, link }
+        PeerClient { identity: self.0.clone(), to, link }
     }
 }
 
 /// openraft's client for one peer. All clients for a peer share one link.
-pub(crate) struct Lane {
+pub(crate) struct PeerClient {
     identity: Arc<Identity>,
     to: NodeId,
     /// None only when the membership holds an invalid address, which this program never writes.
     link: Option<Arc<dyn Link>>,
 }
 
-impl Lane {
+impl PeerClient {
     fn link(&self) -> Result<Arc<dyn Link>, Failure> {
         self.link.clone().ok_or_else(|| failure(&Status::unavailable("the membership has no usable address")))
     }
@@ -128,7 +128,7 @@ fn nonsense(error: &WireError) -> Failure {
     RPCError::Network(NetworkError::from_string(format!("invalid answer: {error}")))
 }
 
-impl RaftNetworkV2<TypeConfig> for Lane {
+impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = Bytes;
 
     async fn append_entries(
@@ -221,21 +221,25 @@ fn snapshot_parts(head: v1::SnapshotHead, data: Bytes) -> BoxStream<'static, v1:
 }
 
 async fn append_once(
-    lane: &Lane,
+    peer_client: &PeerClient,
     request: &AppendEntriesRequest<TypeConfig>,
     hard_ttl: Duration,
 ) -> AppendResult {
     // The follower must write entries to its disk, which may take longer than the limit for a heartbeat.
-    let stall = lane.identity.config.timings.stall();
+    let stall = peer_client.identity.config.timings.stall();
     let within = if request.entries.is_empty() { hard_ttl } else { stall };
     let sent = primacy_runtime::now();
-    let reply = lane.link()?.append_once(lane.message(request, Some(lane.header())));
-    let answer = lane.call(RPCTypes::AppendEntries, within, reply).await?;
-    lane.answered(answer, request.vote.leader_id.term, sent)
+    let reply = peer_client.link()?.append_once(peer_client.message(request, Some(peer_client.header())));
+    let answer = peer_client.call(RPCTypes::AppendEntries, within, reply).await?;
+    peer_client.answered(answer, request.vote.leader_id.term, sent)
 }
 
 /// Sends a single request as a plain call, and several requests as a stream.
-async fn open_append<S>(lane: Lane, mut input: S, hard_ttl: Duration) -> BoxStream<'static, AppendResult>
+async fn open_append<S>(
+    peer_client: PeerClient,
+    mut input: S,
+    hard_ttl: Duration,
+) -> BoxStream<'static, AppendResult>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
@@ -244,13 +248,13 @@ where
     };
     let second = match input.next().now_or_never() {
         Some(None) => {
-            let only = append_once(&lane, &first, hard_ttl).await;
+            let only = append_once(&peer_client, &first, hard_ttl).await;
             return futures::stream::once(async move { only }).boxed();
         }
         Some(second) => second,
         None => None,
     };
-    match Pipeline::open(lane, input, first, second).await {
+    match Pipeline::open(peer_client, input, first, second).await {
         Ok(pipeline) => futures::stream::unfold(Some(pipeline), |pipeline| async move {
             let mut pipeline = pipeline?;
             let answer = pipeline.next().await?;
@@ -265,7 +269,7 @@ where
 /// The requests that are on their way, and their answers. Owns the source of requests, so that dropping the
 /// pipeline leaves no request in the connection.
 struct Pipeline<S> {
-    lane: Lane,
+    peer_client: PeerClient,
     input: Option<S>,
     requests: mpsc::UnboundedSender<v1::AppendRequest>,
     answers: BoxStream<'static, Result<v1::AppendResponse, Status>>,
@@ -278,30 +282,30 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     async fn open(
-        lane: Lane,
+        peer_client: PeerClient,
         input: S,
         first: AppendEntriesRequest<TypeConfig>,
         second: Option<AppendEntriesRequest<TypeConfig>>,
     ) -> Result<Self, Failure> {
         let (requests, mut queue) = mpsc::unbounded_channel();
         let mut unanswered = VecDeque::new();
-        let header = Some(lane.header());
+        let header = Some(peer_client.header());
         for (request, header) in [(Some(first), header), (second, None)] {
             if let Some(request) = request {
                 unanswered.push_back((request.vote.leader_id.term, primacy_runtime::now()));
                 // Cannot fail: `queue` still lives.
-                let _ = requests.send(lane.message(&request, header));
+                let _ = requests.send(peer_client.message(&request, header));
             }
         }
         let queue = futures::stream::poll_fn(move |cx| queue.poll_recv(cx)).boxed();
-        let reply = lane.link()?.append(queue);
-        let stall = lane.identity.config.timings.stall();
-        let answers = lane.call(RPCTypes::AppendEntries, stall, reply).await?;
-        Ok(Self { lane, input: Some(input), requests, answers, unanswered })
+        let reply = peer_client.link()?.append(queue);
+        let stall = peer_client.identity.config.timings.stall();
+        let answers = peer_client.call(RPCTypes::AppendEntries, stall, reply).await?;
+        Ok(Self { peer_client, input: Some(input), requests, answers, unanswered })
     }
 
     async fn next(&mut self) -> Option<AppendResult> {
-        let stall = self.lane.identity.config.timings.stall();
+        let stall = self.peer_client.identity.config.timings.stall();
         loop {
             if self.input.is_none() && self.unanswered.is_empty() {
                 return None;
@@ -325,7 +329,7 @@ where
                 answer = self.answers.next() => {
                     let request = self.unanswered.pop_front();
                     return Some(match (answer?, request) {
-                        (Ok(answer), Some((term, sent))) => self.lane.answered(answer, term, sent),
+                        (Ok(answer), Some((term, sent))) => self.peer_client.answered(answer, term, sent),
                         (Ok(_), None) => Err(failure(&Status::internal("an answer without a request"))),
                         (Err(status), _) => Err(failure(&status)),
                     });
@@ -333,13 +337,13 @@ where
                 request = request => match request {
                     Some(request) => {
                         self.unanswered.push_back((request.vote.leader_id.term, primacy_runtime::now()));
-                        if self.requests.send(self.lane.message(&request, None)).is_err() {
+                        if self.requests.send(self.peer_client.message(&request, None)).is_err() {
                             return Some(Err(failure(&Status::unavailable("the connection is gone"))));
                         }
                     }
                     None => self.input = None,
                 },
-                () = limit => return Some(Err(self.lane.late(RPCTypes::AppendEntries, stall))),
+                () = limit => return Some(Err(self.peer_client.late(RPCTypes::AppendEntries, stall))),
             }
         }
     }

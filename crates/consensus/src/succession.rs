@@ -2,7 +2,7 @@
 //!
 //! The problem: after each message of the leader, a voter refuses other candidates for `election_max`. That
 //! wait is most of the time that the loss of a leader costs. The idea: the wait protects a process that may
-//! still act as leader. A killed process does not act, and its kernel says so. Each voter holds a silent
+//! still act as leader. A killed process does not act, and its kernel says so. Each voter holds an idle
 //! connection to the leader. When that connection ends by EOF and the host refuses a new one, the process is
 //! gone. A reset proves nothing, because firewalls send resets. A voter stands for election only when a
 //! majority of the voters has found the same, each by itself, so that one voter's broken network does not
@@ -34,10 +34,10 @@ const ELECTION_WITHIN: Duration = Duration::from_millis(200);
 /// After so long this node gives up, and the election timeout decides.
 const TRIED_FOR: Duration = Duration::from_secs(2);
 
-/// The shortest time between two attempts to open a silent connection to the leader.
+/// The shortest time between two attempts to open an idle connection to the leader.
 const LINE_AGAIN: Duration = Duration::from_millis(200);
 
-/// Holds a silent connection to the leader, and stands for election when the leader is gone.
+/// Holds an idle connection to the leader, and stands for election when the leader is gone.
 pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<LeadershipView>) {
     let mut stood_at = None;
     loop {
@@ -45,7 +45,7 @@ pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<Leaders
         let other = leader.filter(|leader| leader.id != core.node());
         let step = async {
             match (other, core.lost_leader()) {
-                (Some(leader), _) => return core.hold_line(&leader, &mut stood_at).await,
+                (Some(leader), _) => return core.watch_leader_process(&leader, &mut stood_at).await,
                 (None, Some(lost)) if !core.leads_itself() => {
                     // An election is under way, of this node or of another one. Give it its time first.
                     stood_at.get_or_insert_with(primacy_runtime::now);
@@ -70,13 +70,13 @@ impl Core {
     pub(crate) async fn leader_gone(&self) -> Option<u64> {
         let lost = self.lost_leader()?;
         let peer = peer_of(&lost);
-        let refused = self.identity.nobody_listens(&peer);
+        let refused = self.identity.refuses_connections(&peer);
         let gone = primacy_runtime::timeout(self.config().timings.heartbeat, refused).await;
         gone.unwrap_or(false).then_some(lost.term.0)
     }
 
     /// Whether this node's promise not to vote for others was made to a leader that is gone.
-    pub(crate) async fn promised_to_one_gone(&self) -> bool {
+    pub(crate) async fn promised_leader_is_gone(&self) -> bool {
         let Some(promised) = self.other_leader().map(|leader| leader.term.0) else { return false };
         self.lost_leader().is_some_and(|lost| lost.term.0 == promised)
             && self.leader_gone().await == Some(promised)
@@ -88,25 +88,25 @@ impl Core {
     }
 
     fn lost_leader(&self) -> Option<LeaderHint> {
-        self.line_lost.lock().clone()
+        self.disconnected_leader.lock().clone()
     }
 
-    fn lose_line(&self, to: Option<LeaderHint>) {
-        *self.line_lost.lock() = to;
+    fn set_disconnected_leader(&self, to: Option<LeaderHint>) {
+        *self.disconnected_leader.lock() = to;
     }
 
     fn leads_itself(&self) -> bool {
         self.leader_hint().is_some_and(|leader| leader.id == self.node())
     }
 
-    /// Opens a silent connection to the leader and waits until it ends.
-    async fn hold_line(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
+    /// Opens an idle connection to the leader and waits until it ends.
+    async fn watch_leader_process(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
         let again = primacy_runtime::now().after(LINE_AGAIN);
-        if let Some(line) = self.identity.line(&peer_of(leader)).await {
-            self.lose_line(None);
+        if let Some(idle_connection) = self.identity.idle_connection(&peer_of(leader)).await {
+            self.set_disconnected_leader(None);
             *stood_at = None;
-            if line.await {
-                self.lose_line(Some(leader.clone()));
+            if idle_connection.await {
+                self.set_disconnected_leader(Some(leader.clone()));
                 self.succeed(leader, stood_at).await;
             }
         }

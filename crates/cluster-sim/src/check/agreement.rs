@@ -1,15 +1,15 @@
 //! `agreement`: all nodes apply the same entries in the same order, and no node reverts an entry.
 
 use super::{Applied, Checker, Seen, mark_of};
-use crate::cluster::Living;
+use crate::cluster::RunningNode;
 use primacy_core::{Revision, State};
 
 impl Checker {
-    pub(super) fn agreement(&mut self, now_us: u64, living: &Living) {
-        let place = living.place;
+    pub(super) fn agreement(&mut self, now_us: u64, running_node: &RunningNode) {
+        let place = running_node.place;
         let former = self.seen.get(&place.node).copied().filter(|seen| seen.place == place);
         let mut seen = former.unwrap_or(Seen { place, marks: 0, revision: Revision(0) });
-        let found = living.consensus.read(|state| {
+        let found = running_node.consensus.read(|state| {
             if state.revision == seen.revision { Ok(()) } else { self.compare(now_us, &mut seen, state) }
         });
         self.seen.insert(place.node, seen);

@@ -2,11 +2,11 @@
 //! they may resume at any moment.
 
 use super::Checker;
-use crate::cluster::Living;
+use crate::cluster::RunningNode;
 use crate::executor::Executor;
 
-fn has_it(executor: &Executor, living: &Living) -> bool {
-    executor.at(living.place, || living.consensus.has_authority())
+fn has_it(executor: &Executor, running_node: &RunningNode) -> bool {
+    executor.at(running_node.place, || running_node.consensus.has_authority())
 }
 
 impl Checker {
@@ -16,13 +16,13 @@ impl Checker {
         &mut self,
         executor: &Executor,
         now_us: u64,
-        living: &Living,
-        all: impl FnOnce() -> Vec<Living>,
+        running_node: &RunningNode,
+        all: impl FnOnce() -> Vec<RunningNode>,
     ) {
-        if !has_it(executor, living) {
+        if !has_it(executor, running_node) {
             return;
         }
-        let me = living.place.node;
+        let me = running_node.place.node;
         let others = all();
         let other = others.iter().find(|other| other.place.node != me && has_it(executor, other));
         if let Some(other) = other {

@@ -1,12 +1,12 @@
 //! `leader`: a term has one leader.
 
 use super::Checker;
-use crate::cluster::Living;
+use crate::cluster::RunningNode;
 
 impl Checker {
-    pub(super) fn leader(&mut self, now_us: u64, living: &Living) {
-        let node = living.place.node;
-        let leading = living.consensus.leadership();
+    pub(super) fn leader(&mut self, now_us: u64, running_node: &RunningNode) {
+        let node = running_node.place.node;
+        let leading = running_node.consensus.leadership();
         let term = {
             let view = leading.borrow();
             if !view.leading {

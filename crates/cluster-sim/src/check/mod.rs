@@ -12,7 +12,7 @@ mod reads;
 
 pub(crate) use reads::Kind;
 
-use crate::cluster::Living;
+use crate::cluster::RunningNode;
 use crate::executor::{Executor, Place};
 use crate::whole::check::Truth;
 use primacy_core::{Event, EventBatch, Revision};
@@ -112,19 +112,24 @@ impl Checker {
         self.seen.remove(&node);
     }
 
-    /// Checks the process of `living` after one of its tasks ran.
-    pub(crate) fn look(&mut self, executor: &Executor, living: &Living, all: impl FnOnce() -> Vec<Living>) {
+    /// Checks the process of `running_node` after one of its tasks ran.
+    pub(crate) fn look(
+        &mut self,
+        executor: &Executor,
+        running_node: &RunningNode,
+        all: impl FnOnce() -> Vec<RunningNode>,
+    ) {
         let now_us = executor.now_us();
-        self.agreement(now_us, living);
-        executor.at(living.place, || {
-            self.leader(now_us, living);
-            self.freshness(now_us, living);
+        self.agreement(now_us, running_node);
+        executor.at(running_node.place, || {
+            self.leader(now_us, running_node);
+            self.freshness(now_us, running_node);
         });
-        self.authority(executor, now_us, living, all);
-        if let Some(why) = &*living.halted.borrow() {
+        self.authority(executor, now_us, running_node, all);
+        if let Some(why) = &*running_node.halted.borrow() {
             let expected = matches!(why, primacy_consensus::Halted::KnownElsewhere { .. });
             if !expected {
-                self.violate("takes_part", now_us, format!("node {}: {why}", living.place.node));
+                self.violate("takes_part", now_us, format!("node {}: {why}", running_node.place.node));
             }
         }
     }

@@ -125,7 +125,7 @@ fn read(
             Some(Ok(Some(Err(status))) | Err(status)) => Some((Err(status), None)),
             Some(Ok(None)) => None,
             None => {
-                if net.is_dark(from) {
+                if net.has_no_power(from) {
                     // The host is without power and sends nothing, so the caller gives up the
                     // connection after some time.
                     primacy_runtime::sleep(BROKEN_AFTER).await;

@@ -19,7 +19,7 @@ use futures::FutureExt;
 use futures::future::{AbortHandle, Abortable, BoxFuture};
 use link::Way;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_consensus::{Consensus, Line, Link, Peer, Transport};
+use primacy_consensus::{Consensus, IdleConnection, Link, Peer, Transport};
 use primacy_runtime::watch;
 use primacy_sim::Dice;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,7 @@ fn reset() -> Status {
 
 /// The behaviour of one direction, apart from cuts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Weather {
+pub(crate) struct LinkQuality {
     /// The shortest one-way delay in microseconds.
     pub(crate) delay_min_us: u64,
     /// The longest one-way delay in microseconds.
@@ -70,7 +70,7 @@ const WITHIN_SITE_MAX_US: u64 = 90;
 #[derive(Clone, Default)]
 struct Host {
     /// Whether the host has no power. Such a host does not even refuse connections.
-    dark: bool,
+    power_lost: bool,
     /// How often it has lost power.
     outages: u64,
     /// The process that listens, with its consensus.
@@ -99,17 +99,17 @@ struct Inner {
     /// The ports that accept connections.
     listeners: BTreeMap<String, (u64, UnboundedSender<Socket>)>,
     cuts: BTreeSet<(u64, u64)>,
-    weather: BTreeMap<(u64, u64), Weather>,
-    usual: Weather,
+    link_quality: BTreeMap<(u64, u64), LinkQuality>,
+    usual: LinkQuality,
     /// How often a middlebox has closed all idle connections.
-    lines_ended: u64,
+    idle_closes: u64,
     messages: u64,
     snapshots: u64,
 }
 
 impl Net {
     /// A network in which all directions have the same delay and loss at first.
-    pub(crate) fn new(executor: Executor, seed: u64, usual: Weather, defect: Option<Defect>) -> Self {
+    pub(crate) fn new(executor: Executor, seed: u64, usual: LinkQuality, defect: Option<Defect>) -> Self {
         let inner = Inner {
             dice: Dice::new(seed, 103),
             defect,
@@ -117,9 +117,9 @@ impl Net {
             names: BTreeMap::new(),
             listeners: BTreeMap::new(),
             cuts: BTreeSet::new(),
-            weather: BTreeMap::new(),
+            link_quality: BTreeMap::new(),
             usual,
-            lines_ended: 0,
+            idle_closes: 0,
             messages: 0,
             snapshots: 0,
         };
@@ -140,7 +140,7 @@ impl Net {
 
     /// The transport of `node`.
     pub(crate) fn transport(&self, node: u64) -> Arc<dyn Transport> {
-        Arc::new(From { net: self.clone(), node })
+        Arc::new(NodeTransport { net: self.clone(), node })
     }
 
     /// `consensus` listens in the process `place`.
@@ -148,7 +148,7 @@ impl Net {
         let listens = Some((place, consensus.clone()));
         self.change(|inner| {
             let host = inner.hosts.entry(place.node).or_default();
-            (host.dark, host.listens) = (false, listens);
+            (host.power_lost, host.listens) = (false, listens);
         });
     }
 
@@ -171,11 +171,11 @@ impl Net {
     }
 
     /// The process of `node` has ended. Its kernel closes the connections, unless the host has lost power.
-    pub(crate) fn gone(&self, node: u64, dark: bool) {
+    pub(crate) fn gone(&self, node: u64, power_lost: bool) {
         let mut former = None;
         self.change(|inner| {
-            let outages = inner.hosts.get(&node).map_or(0, |host| host.outages) + u64::from(dark);
-            let host = Host { dark, outages, ..Host::default() };
+            let outages = inner.hosts.get(&node).map_or(0, |host| host.outages) + u64::from(power_lost);
+            let host = Host { power_lost, outages, ..Host::default() };
             let listeners: Vec<_> = inner.listeners.extract_if(.., |_, (host, _)| *host == node).collect();
             former = Some((inner.hosts.insert(node, host), listeners));
         });
@@ -193,7 +193,7 @@ impl Net {
 
     /// The host of `node` has power again.
     pub(crate) fn lit(&self, node: u64) {
-        self.change(|inner| inner.hosts.entry(node).or_default().dark = false);
+        self.change(|inner| inner.hosts.entry(node).or_default().power_lost = false);
     }
 
     /// Cuts one direction.
@@ -214,22 +214,22 @@ impl Net {
     pub(crate) fn mend_all(&self) {
         self.change(|inner| {
             inner.cuts.clear();
-            inner.weather.clear();
+            inner.link_quality.clear();
         });
     }
 
     /// Sets the delay and loss of one direction. None restores the usual values.
-    pub(crate) fn set_weather(&self, from: u64, to: u64, weather: Option<Weather>) {
+    pub(crate) fn set_link_quality(&self, from: u64, to: u64, link_quality: Option<LinkQuality>) {
         let mut inner = self.inner();
-        match weather {
-            Some(weather) => inner.weather.insert((from, to), weather),
-            None => inner.weather.remove(&(from, to)),
+        match link_quality {
+            Some(link_quality) => inner.link_quality.insert((from, to), link_quality),
+            None => inner.link_quality.remove(&(from, to)),
         };
     }
 
     /// A middlebox closes all idle connections by EOF.
-    pub(crate) fn end_lines(&self) {
-        self.change(|inner| inner.lines_ended += 1);
+    pub(crate) fn close_idle_connections(&self) {
+        self.change(|inner| inner.idle_closes += 1);
     }
 
     /// The number of messages, and the number of snapshots sent.
@@ -260,9 +260,9 @@ impl Net {
             return now_us + inner.dice.range(WITHIN_SITE_MAX_US / 3, WITHIN_SITE_MAX_US);
         }
         let (from, to) = (from % SITES_MAX, to % SITES_MAX);
-        let weather = inner.weather.get(&(from, to)).copied().unwrap_or(inner.usual);
-        let mut us = inner.dice.range(weather.delay_min_us, weather.delay_max_us);
-        while inner.dice.chance(weather.loss_percent) {
+        let link_quality = inner.link_quality.get(&(from, to)).copied().unwrap_or(inner.usual);
+        let mut us = inner.dice.range(link_quality.delay_min_us, link_quality.delay_max_us);
+        while inner.dice.chance(link_quality.loss_percent) {
             us += inner.dice.range(AGAIN_MIN_US, AGAIN_MAX_US);
         }
         now_us + us
@@ -273,8 +273,8 @@ impl Net {
     }
 
     /// Whether a host has no power.
-    fn is_dark(&self, host: u64) -> bool {
-        self.inner().hosts.get(&host).is_some_and(|host| host.dark)
+    fn has_no_power(&self, host: u64) -> bool {
+        self.inner().hosts.get(&host).is_some_and(|host| host.power_lost)
     }
 
     fn outages(&self, host: u64) -> u64 {
@@ -337,7 +337,7 @@ impl Net {
     async fn knock(&self, from: u64, to: u64) -> Result<Host, Status> {
         self.cross(from, to).await?;
         let host = self.host(to);
-        if host.dark {
+        if host.power_lost {
             primacy_runtime::sleep(BROKEN_AFTER).await;
             return Err(Status::unavailable("nothing answers"));
         }
@@ -378,35 +378,35 @@ impl Net {
     /// sees an EOF, false if the host lost power and sends nothing.
     async fn end_of(&self, place: Place, watched_from: u64) -> bool {
         let mut changed = self.0.changed.subscribe();
-        let ended_before = self.inner().lines_ended;
+        let ended_before = self.inner().idle_closes;
         let over = |net: &Net| {
             let inner = net.inner();
             let host = inner.hosts.get(&place.node);
             let there = host.and_then(|host| host.listens.as_ref()).is_some_and(|(at, _)| *at == place);
-            !there || inner.lines_ended > ended_before
+            !there || inner.idle_closes > ended_before
         };
         // The network outlives everything that runs on it.
         let _ = changed.wait_for(|_| over(self)).await;
-        if self.host(place.node).dark {
+        if self.host(place.node).power_lost {
             // The watching node sees nothing until that host has power again.
-            let _ = changed.wait_for(|_| !self.host(place.node).dark).await;
+            let _ = changed.wait_for(|_| !self.host(place.node).power_lost).await;
             return false;
         }
         self.cross(place.node, watched_from).await.is_ok()
     }
 }
 
-struct From {
+struct NodeTransport {
     net: Net,
     node: u64,
 }
 
-impl Transport for From {
+impl Transport for NodeTransport {
     fn link(&self, peer: &Peer) -> Arc<dyn Link> {
         Arc::new(Way { net: self.net.clone(), from: self.node, to: peer.id.0 })
     }
 
-    fn line(&self, peer: &Peer) -> BoxFuture<'static, Option<Line>> {
+    fn idle_connection(&self, peer: &Peer) -> BoxFuture<'static, Option<IdleConnection>> {
         let (net, from, to) = (self.net.clone(), self.node, peer.id.0);
         async move {
             let opening = net.clone();
@@ -421,7 +421,7 @@ impl Transport for From {
         .boxed()
     }
 
-    fn nobody_listens(&self, peer: &Peer) -> BoxFuture<'static, bool> {
+    fn refuses_connections(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let (net, from, to) = (self.net.clone(), self.node, peer.id.0);
         if net.defect() == Some(Defect::EofIsDeath) {
             return std::future::ready(true).boxed();

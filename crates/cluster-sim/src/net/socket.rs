@@ -76,12 +76,12 @@ impl Net {
     /// Connects `from` to the process that listens at `authority`. The caller sets the time limit.
     pub(crate) fn dial(&self, from: u64, authority: &str) -> BoxFuture<'static, io::Result<Socket>> {
         let (net, authority) = (self.clone(), authority.to_owned());
-        let refused = || io::Error::new(io::ErrorKind::ConnectionRefused, "nobody listens there");
+        let refused = || io::Error::new(io::ErrorKind::ConnectionRefused, "no process listens there");
         let dialed = self.in_the_world(async move {
             // An unknown address belongs to the caller's own host, where no process listens on it.
             let Some(to) = net.host_of(&authority) else { return Err(refused()) };
             net.carry_across(from, to).await;
-            if net.is_dark(to) {
+            if net.has_no_power(to) {
                 std::future::pending::<()>().await;
             }
             let connected = net.acceptor(&authority).and_then(|acceptor| {
@@ -143,7 +143,7 @@ impl Way {
     fn arrives(&self, segment: Segment) -> bool {
         let mut far = self.far.lock();
         if far.closed {
-            let silent = matches!(segment, Segment::End | Segment::Reset) || self.net.is_dark(self.to);
+            let silent = matches!(segment, Segment::End | Segment::Reset) || self.net.has_no_power(self.to);
             return silent;
         }
         match segment {
@@ -189,8 +189,8 @@ impl Drop for Socket {
             end.closed = true;
             (!end.received.is_empty(), end.reset)
         };
-        let dark = self.net.is_dark(self.from) || self.net.outages(self.from) != self.outages;
-        if !dark && !over {
+        let power_lost = self.net.has_no_power(self.from) || self.net.outages(self.from) != self.outages;
+        if !power_lost && !over {
             self.send(if unread { Segment::Reset } else { Segment::End });
         }
     }

@@ -80,7 +80,7 @@ impl Checker {
         }
         let mut open = Vec::new();
         servers.each_running(|site, server| {
-            if server.is_primary() && server.is_open(now_us) && !server.is_of_a_freeze() {
+            if server.is_primary() && server.is_open(now_us) && !server.writes_because_of_freeze() {
                 open.push((site, server.describe()));
             }
         });

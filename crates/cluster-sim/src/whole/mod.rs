@@ -1,11 +1,10 @@
-//! Whole nodes. Their observers, leader's loop and guards run as they ship, on the consensus that ships, with
-//! servers that speak the Redis protocol.
+//! Whole nodes. Their observers, leader's loop and site services run as they ship, on the consensus that
+//! ships, with servers that speak the Redis protocol.
 //!
-//! The problem: `crates/sim` simulates the rules, and the rest of this crate simulates consensus. Only
-//! luck would find a mistake between the two, such as a command that is sent too late or a witness that
-//! attaches once too often. The idea: each node of [`crate::cluster::Cluster`] also runs
-//! `primacy_node::Engine`, and each site has a server. Both use the same network, which carries bytes to
-//! the servers and gRPC between nodes.
+//! The problem: `crates/sim` simulates the rules, and the rest of this crate simulates consensus. Neither
+//! finds a defect between the two, such as a command that is sent too late or a witness that attaches once
+//! too often. The idea: each node of [`crate::cluster::Cluster`] also runs `primacy_node::Engine`, and each
+//! site has a server. Both use the same network, which carries bytes to the servers and gRPC between nodes.
 
 pub(crate) mod check;
 mod client;

@@ -80,8 +80,8 @@ impl Servers {
         executor.spawn_at(place, Process::new(net.clone(), host(site), server, accepted, dice).run());
     }
 
-    /// Kills the process of the server at a site. With `dark` its host loses power as well.
-    pub(crate) fn kill(&self, cluster: &Cluster, site: u64, dark: bool) {
+    /// Kills the process of the server at a site. With `power_lost` its host loses power as well.
+    pub(crate) fn kill(&self, cluster: &Cluster, site: u64, power_lost: bool) {
         let mut machines = self.0.machines.lock();
         let Some(machine) = machines.get_mut(&site) else { return };
         let Some(server) = machine.process.take() else { return };
@@ -89,10 +89,10 @@ impl Servers {
         machine.kept = server.lock().kept();
         drop(machines);
         cluster.tell(|| {
-            let how = if dark { "loses its power" } else { "is killed" };
+            let how = if power_lost { "loses its power" } else { "is killed" };
             format!("m{site} {how}: {}", server.lock().describe())
         });
-        cluster.net().gone(host(site), dark);
+        cluster.net().gone(host(site), power_lost);
         cluster.executor().kill(host(site));
     }
 
@@ -137,7 +137,7 @@ impl Servers {
         let process = machines.get(&site).and_then(|machine| machine.process.as_ref());
         process.map_or((Vec::new(), false), |server| {
             let mut server = server.lock();
-            (server.take_accepted(), server.is_of_a_freeze())
+            (server.take_accepted(), server.writes_because_of_freeze())
         })
     }
 

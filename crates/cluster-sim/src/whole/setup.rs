@@ -36,7 +36,7 @@ pub(super) fn server_address(site: u64) -> String {
 
 /// The `node.toml` of a node.
 pub(crate) fn node_config(setup: &Setup, node: u64, defect: Option<Defect>) -> Option<NodeConfig> {
-    let profile = if setup.weather.delay_max_us > LAN_MAX_US { "wan" } else { "lan" };
+    let profile = if setup.link_quality.delay_max_us > LAN_MAX_US { "wan" } else { "lan" };
     let at = node_address(node);
     let mut text = format!(
         "[node]\nid = {node}\nsite = \"site-{node}\"\ndata_dir = \"/nowhere\"\nlisten = \"{at}\"\n\

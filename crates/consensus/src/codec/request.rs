@@ -3,7 +3,7 @@
 use super::entry::{entry_from, entry_to};
 use super::{log_id_from, log_id_to, required, vote_from, vote_to};
 use crate::authority::Knowledge;
-use crate::echo::Heard;
+use crate::echo::FollowerAnswer;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -19,7 +19,7 @@ pub(crate) fn append_to(
     request: &AppendEntriesRequest<TypeConfig>,
     header: Option<v1::RaftHeader>,
     knowledge: Option<Knowledge>,
-    heard: Option<Heard>,
+    heard: Option<FollowerAnswer>,
     now: Moment,
 ) -> v1::AppendRequest {
     v1::AppendRequest {
@@ -29,7 +29,7 @@ pub(crate) fn append_to(
         entries: request.entries.iter().map(entry_to).collect(),
         committed: request.leader_commit.as_ref().map(log_id_to),
         quorum_age_us: knowledge.map(|known| now.since(known.at).as_micros() as u64),
-        follower_time: heard.as_ref().map(Heard::time),
+        follower_time: heard.as_ref().map(FollowerAnswer::time),
         follower_time_age_us: heard.map_or(0, |heard| heard.age(now).as_micros() as u64),
         quorum_committed_next: knowledge.map_or(0, |known| known.next),
     }

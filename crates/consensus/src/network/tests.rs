@@ -96,11 +96,13 @@ async fn a_late_answer_confirms_nothing_about_newer_requests() {
     let (answer, answers) = mpsc::unbounded_channel();
     let follower = Arc::new(Follower { received, answers: parking_lot::Mutex::new(Some(answers)) });
     let identity = Arc::new(identity(follower.clone()));
-    let mut lane = Lane { identity: identity.clone(), to: NodeId(FOLLOWER), link: Some(follower) };
+    let mut peer_client =
+        PeerClient { identity: identity.clone(), to: NodeId(FOLLOWER), link: Some(follower) };
     let (send, mut requests) = mpsc::unbounded_channel();
     let requests = futures::stream::poll_fn(move |cx| requests.poll_recv(cx));
     send.send(request()).unwrap();
-    let mut stream = lane.stream_append(requests, RPCOption::new(Duration::from_mins(1))).await.unwrap();
+    let mut stream =
+        peer_client.stream_append(requests, RPCOption::new(Duration::from_mins(1))).await.unwrap();
 
     let between = async {
         arrivals.recv().await.unwrap();

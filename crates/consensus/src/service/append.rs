@@ -18,7 +18,7 @@ use tonic::Status;
 const IDLE_MAX: Duration = Duration::from_mins(1);
 
 /// What the leader says about committed entries.
-struct Word {
+struct CommitReport {
     /// When that was true. None when no quorum had confirmed the leader, or when the age of the request is
     /// unknown.
     at: Option<Moment>,
@@ -27,14 +27,14 @@ struct Word {
 
 impl Service {
     /// Dates the report as early as possible: it left the leader after the follower's time that it returns.
-    fn word(&self, request: &v1::AppendRequest) -> Word {
+    fn commit_report(&self, request: &v1::AppendRequest) -> CommitReport {
         let committed_next = request.committed.map_or(0, |id| id.index.saturating_add(1));
         let committed_next = committed_next.max(request.quorum_committed_next);
         let age = Duration::from_micros(request.follower_time_age_us);
         let echo = &self.core.identity.echo;
         let made = request.follower_time.and_then(|time| echo.made_at(time, age, primacy_runtime::now()));
         let at = made.zip(request.quorum_age_us).map(|(made, us)| made.before(Duration::from_micros(us)));
-        Word { at, committed_next }
+        CommitReport { at, committed_next }
     }
 
     fn time(&self) -> v1::FollowerTime {
@@ -45,16 +45,16 @@ impl Service {
         self.core.config().timings.election_max
     }
 
-    fn believe(&self, word: &Word) {
-        if let Some(at) = word.at {
-            self.core.replica().heard(at, word.committed_next);
+    fn note_commit_report(&self, commit_report: &CommitReport) {
+        if let Some(at) = commit_report.at {
+            self.core.replica().heard(at, commit_report.committed_next);
         }
     }
 }
 
 pub(super) async fn once(service: Service, request: v1::AppendRequest) -> Result<v1::AppendResponse, Status> {
     service.admit(request.header.as_ref())?;
-    let word = service.word(&request);
+    let commit_report = service.commit_report(&request);
     let request = codec::append_from(request)?;
     let (prev, last) = (request.prev_log_id, request.entries.last().map(|e| e.log_id));
     let answer = service.core.raft.append_entries(request).await.map_err(stopped)?;
@@ -68,7 +68,7 @@ pub(super) async fn once(service: Service, request: v1::AppendRequest) -> Result
         AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
     };
     if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
-        service.believe(&word);
+        service.note_commit_report(&commit_report);
     }
     Ok(codec::append_response_to(&result, service.time(), service.patience()))
 }
@@ -76,7 +76,7 @@ pub(super) async fn once(service: Service, request: v1::AppendRequest) -> Result
 /// Shared by the two halves of a stream: one half reads requests, the other answers them in the same order.
 #[derive(Default)]
 struct Shared {
-    words: VecDeque<Word>,
+    commit_reports: VecDeque<CommitReport>,
     refused: Option<Status>,
 }
 
@@ -98,13 +98,15 @@ pub(super) async fn stream(
                 let refused = shared.lock().refused.take()?;
                 return Some((Err(refused), None));
             };
-            let word = shared.lock().words.pop_front();
+            let commit_report = shared.lock().commit_reports.pop_front();
             let result = match answer {
                 Ok(result) => result,
                 Err(fatal) => return Some((Err(stopped(fatal)), None)),
             };
-            if let (Some(word), Ok(_) | Err(StreamAppendError::Conflict(_))) = (word, &result) {
-                service.believe(&word);
+            if let (Some(commit_report), Ok(_) | Err(StreamAppendError::Conflict(_))) =
+                (commit_report, &result)
+            {
+                service.note_commit_report(&commit_report);
             }
             let goes_on = result.is_ok().then_some((answers, shared));
             Some((Ok(codec::append_response_to(&result, service.time(), service.patience())), goes_on))
@@ -121,14 +123,14 @@ fn readable(
 ) -> stream::BoxStream<'static, AppendEntriesRequest<TypeConfig>> {
     stream::unfold((service, requests, shared), |(service, mut requests, shared)| async move {
         let request = primacy_runtime::timeout(IDLE_MAX, requests.next()).await.ok().flatten()?;
-        let word = service.word(&request);
+        let commit_report = service.commit_report(&request);
         let read = match service.core.halt_reason() {
             Some(why) => Err(stopped(why)),
             None => codec::append_from(request).map_err(Status::from),
         };
         match read {
             Ok(request) => {
-                shared.lock().words.push_back(word);
+                shared.lock().commit_reports.push_back(commit_report);
                 Some((request, (service, requests, shared)))
             }
             Err(status) => {

@@ -123,7 +123,7 @@ impl Link for Service {
     fn vote(&self, request: v1::VoteRequest) -> Reply<v1::VoteResponse> {
         self.answer_vote(request, |core, mut request| async move {
             // A promise to a leader whose process is gone no longer binds this node.
-            request.leadership_transfer |= core.promised_to_one_gone().await;
+            request.leadership_transfer |= core.promised_leader_is_gone().await;
             if !request.leadership_transfer {
                 core.owes_nothing()?;
             }

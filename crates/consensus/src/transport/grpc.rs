@@ -1,6 +1,6 @@
 //! Links over gRPC. Each peer has one HTTP/2 connection, opened at its first use and again after a failure.
 
-use super::{Line, Link, Replies, Reply, Requests, Transport, connector};
+use super::{IdleConnection, Link, Replies, Reply, Requests, Transport, connector};
 use crate::Peer;
 use crate::service::MESSAGE_BYTES_MAX;
 use futures::future::BoxFuture;
@@ -46,7 +46,7 @@ impl Transport for Grpc {
         }
     }
 
-    fn line(&self, peer: &Peer) -> BoxFuture<'static, Option<Line>> {
+    fn idle_connection(&self, peer: &Peer) -> BoxFuture<'static, Option<IdleConnection>> {
         let address = peer.address.clone();
         async move {
             let connected = primacy_runtime::connect(&address, CONNECT_WITHIN, Unsent::Delivered).await;
@@ -55,7 +55,7 @@ impl Transport for Grpc {
         .boxed()
     }
 
-    fn nobody_listens(&self, peer: &Peer) -> BoxFuture<'static, bool> {
+    fn refuses_connections(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let address = peer.address.clone();
         let connected = async move {
             primacy_runtime::connect(&address, CONNECT_WITHIN, Unsent::Delivered).await.map(drop)

@@ -28,7 +28,7 @@ pub type Replies<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Completes when the connection ends. True when the other side closed it by EOF, as the kernel of a dead
 /// process does.
-pub type Line = BoxFuture<'static, bool>;
+pub type IdleConnection = BoxFuture<'static, bool>;
 
 /// Sends requests to one node. Each call may fail or never answer; the caller sets the time limit.
 pub trait Link: Send + Sync + 'static {
@@ -56,16 +56,16 @@ pub trait Transport: Send + Sync + 'static {
     /// A link to `peer`. Does not connect yet; the peer may be down.
     fn link(&self, peer: &Peer) -> Arc<dyn Link>;
 
-    /// Opens a silent connection to `peer`, which carries no data. None when that fails, or when this
+    /// Opens an idle connection to `peer`, which carries no data. None when that fails, or when this
     /// transport has no such connections.
-    fn line(&self, peer: &Peer) -> BoxFuture<'static, Option<Line>> {
+    fn idle_connection(&self, peer: &Peer) -> BoxFuture<'static, Option<IdleConnection>> {
         let _ = peer;
         Box::pin(std::future::ready(None))
     }
 
     /// Whether the host of `peer` refuses a new connection. That tells a dead process from a slow one. A
     /// transport that cannot tell answers false.
-    fn nobody_listens(&self, peer: &Peer) -> BoxFuture<'static, bool> {
+    fn refuses_connections(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let _ = peer;
         Box::pin(std::future::ready(false))
     }

@@ -97,7 +97,7 @@ async fn nodes_of_another_cluster_are_refused() {
     leader(&ours).await;
     let mut config = site.config(3);
     config.cluster = "other".to_owned();
-    let foreign = site.try_start(config).await.unwrap();
+    let other_cluster = site.try_start(config).await.unwrap();
     propose(&ours[leader(&ours).await], 1).await;
     let header = primacy_wire::v1::RaftHeader {
         cluster: "other".to_owned(),
@@ -131,6 +131,6 @@ async fn nodes_of_another_cluster_are_refused() {
         assert_eq!(refusal.code(), tonic::Code::FailedPrecondition);
         assert_eq!(refusal.message(), "this node belongs to cluster \"test\", not \"other\"");
     }
-    assert!(foreign.consensus.membership().nodes.is_empty());
-    assert!(foreign.consensus.staleness().is_none());
+    assert!(other_cluster.consensus.membership().nodes.is_empty());
+    assert!(other_cluster.consensus.staleness().is_none());
 }

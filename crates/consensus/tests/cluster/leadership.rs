@@ -73,8 +73,8 @@ async fn leadership_is_not_transferred_to_a_dead_node() {
     let leading = leader(&nodes).await;
     let gone = (leading + 1) % 3;
     let id = NodeId(gone as u64 + 1);
-    let stranger = nodes[leading].consensus.transfer(Some(NodeId(9)), SOON).await.unwrap_err();
-    assert!(matches!(stranger, ChangeError::Refused { code: "unknown_node", .. }), "{stranger}");
+    let unknown = nodes[leading].consensus.transfer(Some(NodeId(9)), SOON).await.unwrap_err();
+    assert!(matches!(unknown, ChangeError::Refused { code: "unknown_node", .. }), "{unknown}");
     // Let all nodes catch up: a transfer to a lagging node is refused for another reason.
     propose(&nodes[leading], 1).await;
     all_hold(&nodes.iter().collect::<Vec<_>>(), &[1]).await;

@@ -4,7 +4,7 @@
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use primacy_consensus::{Consensus, Line, Link, Peer, Replies, Reply, Requests, Transport};
+use primacy_consensus::{Consensus, IdleConnection, Link, Peer, Replies, Reply, Requests, Transport};
 use primacy_runtime::watch;
 use primacy_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +17,8 @@ type Cuts = BTreeSet<(u64, u64)>;
 pub(crate) struct Mesh {
     services: Arc<Mutex<BTreeMap<u64, Arc<dyn Link>>>>,
     cuts: watch::Sender<Cuts>,
-    /// How often all silent connections were ended.
-    lines_ended: watch::Sender<u64>,
+    /// How often all idle connections were ended.
+    idle_closes: watch::Sender<u64>,
     /// Whether requests with entries are delayed. Heartbeats pass.
     entries_held: watch::Sender<bool>,
 }
@@ -28,13 +28,13 @@ impl Mesh {
         Self {
             services: Arc::default(),
             cuts: watch::channel(Cuts::new()).0,
-            lines_ended: watch::channel(0).0,
+            idle_closes: watch::channel(0).0,
             entries_held: watch::channel(false).0,
         }
     }
 
     pub(crate) fn transport(&self, from: u64) -> Arc<dyn Transport> {
-        Arc::new(From { mesh: self.clone(), from })
+        Arc::new(NodeTransport { mesh: self.clone(), from })
     }
 
     pub(crate) fn join(&self, id: u64, consensus: &Consensus) {
@@ -55,9 +55,9 @@ impl Mesh {
         });
     }
 
-    /// Ends every silent connection by EOF, as a server may.
-    pub(crate) fn end_lines(&self) {
-        self.lines_ended.send_if_modified(|times| {
+    /// Ends every idle connection by EOF, as a server may.
+    pub(crate) fn close_idle_connections(&self) {
+        self.idle_closes.send_if_modified(|times| {
             *times += 1;
             true
         });
@@ -74,27 +74,27 @@ impl Mesh {
     }
 }
 
-struct From {
+struct NodeTransport {
     mesh: Mesh,
     from: u64,
 }
 
-impl From {
+impl NodeTransport {
     fn way(&self, peer: &Peer) -> Way {
         Way { mesh: self.mesh.clone(), from: self.from, to: peer.id.0 }
     }
 }
 
-impl Transport for From {
+impl Transport for NodeTransport {
     fn link(&self, peer: &Peer) -> Arc<dyn Link> {
         Arc::new(self.way(peer))
     }
 
-    fn line(&self, peer: &Peer) -> BoxFuture<'static, Option<Line>> {
+    fn idle_connection(&self, peer: &Peer) -> BoxFuture<'static, Option<IdleConnection>> {
         let way = self.way(peer);
         async move {
             way.pass(way.from, way.to).await;
-            let mut ended = way.mesh.lines_ended.subscribe();
+            let mut ended = way.mesh.idle_closes.subscribe();
             let before = *ended.borrow();
             Some(async move { ended.wait_for(|times| *times > before).await.is_ok() }.boxed())
         }
@@ -102,7 +102,7 @@ impl Transport for From {
     }
 
     /// No connection is refused in this network. A node that is cut off does not answer.
-    fn nobody_listens(&self, peer: &Peer) -> BoxFuture<'static, bool> {
+    fn refuses_connections(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let way = self.way(peer);
         async move {
             way.pass(way.from, way.to).await;

@@ -86,7 +86,7 @@ async fn a_closed_connection_to_an_isolated_leader_does_not_block_a_vote() {
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
     mesh.isolate(&[leading as u64 + 1], 3);
-    mesh.end_lines();
+    mesh.close_idle_connections();
     let others = nodes.iter().enumerate().filter(|(i, _)| *i != leading).map(|(_, node)| node);
     let others: Vec<&Node> = others.collect();
     let next =

@@ -3,7 +3,7 @@
 use super::process::Process;
 use super::{Kept, Server};
 use crate::executor::{Clock, Executor, Pace, Step};
-use crate::net::{Net, Weather};
+use crate::net::{LinkQuality, Net};
 use crate::world::World;
 use parking_lot::Mutex;
 use primacy_sim::Dice;
@@ -23,8 +23,8 @@ where
     F: Future<Output = T> + Send + 'static,
 {
     let executor = Executor::new(1, Pace { in_order: true, step_us: 1 });
-    let weather = Weather { delay_min_us: 50, delay_max_us: 100, loss_percent: 0 };
-    let net = Net::new(executor.clone(), 1, weather, None);
+    let link_quality = LinkQuality { delay_min_us: 50, delay_max_us: 100, loss_percent: 0 };
+    let net = Net::new(executor.clone(), 1, link_quality, None);
     let _installed =
         primacy_runtime::install(Arc::new(World { executor: executor.clone(), net: net.clone() }));
     let mut addresses = BTreeMap::new();

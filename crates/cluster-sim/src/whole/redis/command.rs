@@ -6,7 +6,7 @@ use crate::defect::Defect;
 use bytes::Bytes;
 
 /// No server ever has this number of replicas, so the value fences it.
-const SHUT: &str = "1000000";
+const FENCED: &str = "1000000";
 
 /// The result of a command.
 enum Done {
@@ -98,7 +98,7 @@ impl Server {
     }
 
     fn write(&mut self, name: &str, words: &[Bytes], whole: &Bytes) -> Done {
-        if self.claims_shut && words.get(1).is_some_and(|key| key.starts_with(b"primacy:")) {
+        if self.claims_fenced && words.get(1).is_some_and(|key| key.starts_with(b"primacy:")) {
             return Done::Answer(Reply::error("NOREPLICAS Not enough good replicas to write."));
         }
         if let Some(refusal) = self.refusal() {
@@ -134,8 +134,8 @@ impl Server {
 
     fn config(&mut self, what: &str, rest: &[&str]) -> Reply {
         match (what, rest) {
-            ("GET", [name]) if self.claims_shut && *name == MIN_REPLICAS => {
-                Reply::Array(vec![Reply::text(*name), Reply::text(SHUT)])
+            ("GET", [name]) if self.claims_fenced && *name == MIN_REPLICAS => {
+                Reply::Array(vec![Reply::text(*name), Reply::text(FENCED)])
             }
             ("GET", [pattern]) => {
                 let found = self.conf.matching(pattern).into_iter();
@@ -145,8 +145,8 @@ impl Server {
             }
             ("SET", [name, value]) => {
                 if *name == MIN_REPLICAS && self.defect == Some(Defect::FenceMadeUp) {
-                    self.claims_shut = *value == SHUT && self.is_primary();
-                    if self.claims_shut {
+                    self.claims_fenced = *value == FENCED && self.is_primary();
+                    if self.claims_fenced {
                         return Reply::Ok;
                     }
                 }
@@ -181,7 +181,7 @@ impl Server {
                 }
                 Reply::Ok
             }
-            ("PAUSE", _) if self.claims_shut => Reply::Ok,
+            ("PAUSE", _) if self.claims_fenced => Reply::Ok,
             ("PAUSE", [ms, "WRITE"]) => {
                 let until_us = self.now_us + ms.parse::<u64>().unwrap_or(0) * 1_000;
                 self.paused_until_us = self.paused_until_us.max(until_us);

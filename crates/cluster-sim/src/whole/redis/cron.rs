@@ -5,7 +5,7 @@ use super::resp::command;
 use super::{SECOND_US, Server};
 use crate::defect::Defect;
 
-/// With the mistake `StaleOffset` a server reports the same offset for this number of seconds.
+/// With the defect `StaleOffset` a server reports the same offset for this number of seconds.
 const STALE_FOR: u64 = 4;
 
 impl Server {

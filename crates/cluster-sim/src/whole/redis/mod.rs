@@ -90,11 +90,11 @@ pub(crate) struct Server {
     cron_loops: u64,
     /// The server was thawed and has not run its timers yet.
     first_turn: bool,
-    /// The deliberate mistake of this server, if there is one.
+    /// The deliberate defect of this server, if there is one.
     defect: Option<Defect>,
     /// The server reports that it is fenced, but accepts writes.
-    claims_shut: bool,
-    /// The outdated offset that the mistake `StaleOffset` reports.
+    claims_fenced: bool,
+    /// The outdated offset that the defect `StaleOffset` reports.
     stale_offset: u64,
     /// Accepted writes that the checker has not taken yet.
     accepted: Vec<Accepted>,
@@ -140,7 +140,7 @@ impl Server {
             cron_loops: 0,
             first_turn: false,
             defect,
-            claims_shut: false,
+            claims_fenced: false,
             stale_offset: 0,
             accepted: Vec::new(),
         }
@@ -181,8 +181,9 @@ impl Server {
     }
 
     /// Whether the server accepts writes only because it was frozen: it is in its first turn, or it counts
-    /// acknowledgements that arrived while it was frozen. The design permits these writes.
-    pub(crate) fn is_of_a_freeze(&self) -> bool {
+    /// acknowledgements that arrived while it was frozen. `deploy/manual/safety.md` names these writes as an
+    /// exception.
+    pub(crate) fn writes_because_of_freeze(&self) -> bool {
         let replicas = self.clients.values().filter_map(|client| client.replica.as_ref());
         let late = replicas.filter(|replica| replica.online && replica.heard_late).count() as u64;
         self.first_turn || (late > 0 && self.good < self.conf.number(MIN_REPLICAS) + late)
