@@ -5,8 +5,8 @@
 mod common;
 
 use common::{
-    DEADLINE, Pair, Seen, admin, client, create_topic, delete_topic, read, set_on_topic, topic_settings,
-    until, until_copied, write,
+    DEADLINE, Pair, Seen, admin, client, create_topic, delete_topic, partitions, read, set_on_topic,
+    topic_settings, until, until_copied, write,
 };
 use futures::future::join_all;
 use primacy_kafka::mirror::Remedy;
@@ -20,9 +20,9 @@ use std::io::Write;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_remedy_works_when_it_is_followed() {
     let mut pair = Pair::start_as(|options| {
-        // The standby refuses topics with a lower max.compaction.lag.ms.
+        // The standby refuses topics with a higher min.compaction.lag.ms.
         if options.name == "west" {
-            options.config.push("log.cleaner.min.compaction.lag.ms=60000".to_owned());
+            options.config.push("log.cleaner.max.compaction.lag.ms=60000".to_owned());
         }
     })
     .await;
@@ -38,7 +38,7 @@ async fn each_remedy_works_when_it_is_followed() {
         Remedy::ReadStandbyLog,
     ];
     let followed = remedies.map(async |remedy| follow(&pair, remedy).await.until_equal(&pair).await);
-    tokio::join!(join_all(followed), change_refused_setting(&pair));
+    tokio::join!(join_all(followed), change_refused_setting(&pair), delete_surplus_partitions(&pair));
 
     // A broker that was killed checks its logs when it starts, and cuts off what is damaged.
     let damaged = follow(&pair, Remedy::RepairSource).await;
@@ -201,15 +201,29 @@ async fn read_standby_log(pair: &Pair, topic: String) -> Case {
 
 /// The standby refuses a setting. The status says so until the source has another value.
 async fn change_refused_setting(pair: &Pair) {
-    let (topic, setting) = ("setting", "max.compaction.lag.ms");
-    create_topic(&pair.a, topic, 1, &[(setting, "50000")]).await;
+    let (topic, setting) = ("setting", "min.compaction.lag.ms");
+    create_topic(&pair.a, topic, 1, &[(setting, "70000")]).await;
     let mirror = Mirror::start(pair.plan(topic));
     let is_told =
         |s: &MirrorStatus| s.problems.values().any(|why| why.contains("or change it at the source"));
     until(&mirror, "the setting is refused", is_told).await;
-    set_on_topic(&pair.a, topic, setting, "70000").await;
+    set_on_topic(&pair.a, topic, setting, "50000").await;
     until(&mirror, "the setting is accepted", |s| !is_told(s)).await;
-    assert_eq!(topic_settings(&pair.b, topic).await[setting], "70000");
+    assert_eq!(topic_settings(&pair.b, topic).await[setting], "50000");
+}
+
+/// The standby's topic has more partitions than the source's. The status says so until it is deleted.
+async fn delete_surplus_partitions(pair: &Pair) {
+    let topic = "surplus";
+    create_topic(&pair.a, topic, 1, &[]).await;
+    create_topic(&pair.b, topic, 2, &[]).await;
+    let case = Case::start(pair, topic.to_owned(), Gaps::Refuse);
+    let is_told = |s: &MirrorStatus| s.problems.values().any(|why| why.contains("2 partitions instead of 1"));
+    until(&case.mirror, "the partitions are named", is_told).await;
+    delete_topic(&pair.b, topic).await;
+    until(&case.mirror, "nothing differs", |s| !is_told(s)).await;
+    case.until_equal(pair).await;
+    assert_eq!(partitions(&pair.b, topic).await, 1);
 }
 
 /// The records that a compacted topic keeps, without the fillers. Offsets may differ.

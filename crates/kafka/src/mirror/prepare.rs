@@ -5,7 +5,7 @@ use super::context::{Context, Surveyed};
 use super::decisions::{self, Beginning, Facts, Kept, Moved, Rejoin};
 use super::fill;
 use super::recheck;
-use super::topics::{is_compacted_at_source, is_compacted_on_standby};
+use super::topics::{is_compacted_at_source, is_compacted_on_standby, settle};
 use super::translation::{Both, Translation};
 use super::verify::{self, Difference, Rejoined};
 use super::{Gaps, TopicState, Unaligned};
@@ -82,10 +82,16 @@ pub(super) async fn run(
             return;
         }
     };
+    let empty = places.iter().filter(|place| known.target_log_end.get(*place) == Some(&0));
+    let unsettled = &settle(&context, &surveyed, empty.map(|(topic, _)| &**topic).collect()).await;
     let (known, context, surveyed, answers) = (&known, &context, &surveyed, &answers);
     let reading = &Semaphore::new(READ_AT_ONCE);
     let each = futures::stream::iter(asked).for_each_concurrent(AT_ONCE, |asked| async move {
-        let outcome = prepare(context, surveyed, known, &asked, reading).await;
+        let outcome = if unsettled.contains(&*asked.place.0) {
+            Outcome::Later("the settings of the topic are not copied yet".into())
+        } else {
+            prepare(context, surveyed, known, &asked, reading).await
+        };
         // The mirror may have ended.
         let _ = answers.send(Prepared { asked, outcome, producer });
     });

@@ -2,11 +2,15 @@
 //! settings. It never deletes a topic.
 
 mod configs;
+mod empty;
 mod settings;
 
+pub(super) use empty::settle;
+
+use super::Remedy;
 use super::context::{Context, Surveyed};
 use crate::calls::{WITHIN, text, topic_name};
-use crate::link::{Cluster, LinkError};
+use crate::link::{Cluster, LinkError, Topic};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -69,7 +73,7 @@ impl Topics {
                 .filter(|name| is_same(context, surveyed, name))
                 .collect();
             let copied = copy_settings(context, surveyed, &same).await;
-            if let Ok(differing) = &copied {
+            if let Ok(Compared { differing, .. }) = &copied {
                 self.problems.remove(DIFFERING);
                 self.problems.extend(named(differing).map(|told| (DIFFERING.to_owned(), told)));
             }
@@ -127,7 +131,7 @@ fn is_same(context: &Context, surveyed: &Surveyed, name: &str) -> bool {
 
 /// Topics that have more partitions at the source, with their number there.
 fn grown(surveyed: &Surveyed, meant: &[&String]) -> BTreeMap<String, i32> {
-    let count = |topic: &crate::link::Topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let count = |topic: &Topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let grown = meant.iter().filter_map(|name| {
         let source = count(surveyed.source.topics.get(*name)?);
         let target = count(surveyed.target.topics.get(*name)?);
@@ -159,8 +163,8 @@ async fn create(context: &Context, surveyed: &Surveyed, names: &[&str]) -> Resul
     let answers = ask_for(context, topics.clone()).await?;
     let (refused, mut answers): (Vec<_>, Vec<_>) =
         answers.into_iter().partition(|answer| configs::is_refused_setting(answer.error_code));
-    // The standby refuses a setting of these topics. They are created without, and the next comparison sets
-    // those that it accepts.
+    // The standby refuses a setting of these topics. They are created without, and get those that it accepts
+    // before their first record.
     let bare = topics.into_iter().filter(|topic| refused.iter().any(|answer| answer.name == topic.name));
     let bare = bare.map(|mut topic| {
         topic.configs.retain(|config| &*config.name == settings::CLEANUP_POLICY);
@@ -225,14 +229,22 @@ async fn add_partitions(target: &Cluster, grown: &BTreeMap<String, i32>) -> Resu
     Ok(grown.keys().cloned().collect())
 }
 
-/// Copies the settings of topics. Returns how each topic still differs.
+/// The result of a comparison of settings.
+struct Compared {
+    /// Topics, and how each of them still differs.
+    differing: Vec<(String, String)>,
+    /// Whether the standby knew every topic, and had nothing to change that it accepts.
+    is_settled: bool,
+}
+
+/// Copies the settings of topics.
 async fn copy_settings(
     context: &Context,
     surveyed: &Surveyed,
     names: &[&str],
-) -> Result<Vec<(String, String)>, LinkError> {
+) -> Result<Compared, LinkError> {
     if names.is_empty() {
-        return Ok(Vec::new());
+        return Ok(Compared { differing: Vec::new(), is_settled: true });
     }
     let (source, standby) = tokio::try_join!(
         configs::describe(&context.source, SOURCE, names),
@@ -243,12 +255,28 @@ async fn copy_settings(
     for (name, theirs) in source {
         let Some((ours, topic)) = standby.get(&name).zip(surveyed.target.topics.get(&name)) else { continue };
         let replicas = topic.partitions.values().map(|p| p.replicas.len()).min().unwrap_or(1).max(1);
-        let (wanted, differences) = settings::adapt(&theirs, ours, replicas, lifted.contains(&*name));
+        let (wanted, mut differences) = settings::adapt(&theirs, ours, replicas, lifted.contains(&*name));
+        differences.extend(surveyed.source.topics.get(&name).and_then(|source| surplus(source, topic)));
         differing.extend(differences.into_iter().map(|difference| (name.clone(), difference)));
         changes.insert(name, settings::changes(&wanted, &settings::own(ours)));
     }
-    differing.extend(configs::alter(context, changes).await?);
-    Ok(differing)
+    let (are_known, count) = (changes.len() == names.len(), changes.values().map(BTreeMap::len).sum());
+    let refused = configs::alter(context, changes).await?;
+    let is_settled = are_known && refused.len() == count;
+    differing.extend(refused);
+    Ok(Compared { differing, is_settled })
+}
+
+/// Names the partitions that only the standby has. Kafka cannot remove them.
+fn surplus(source: &Topic, standby: &Topic) -> Option<String> {
+    let (wanted, count) = (source.partitions.len(), standby.partitions.len());
+    (count > wanted).then(|| {
+        format!(
+            "{count} partitions instead of {wanted}, so producers there would choose other partitions for their \
+             keys; {}",
+            Remedy::CopyAnew
+        )
+    })
 }
 
 /// The topics of which the standby refused records by a limit, until all their records are copied.
@@ -269,11 +297,14 @@ fn named(differing: &[(String, String)]) -> Option<String> {
     for (topic, difference) in differing {
         topics.entry(difference).or_default().push(topic);
     }
+    let more = topics.len().saturating_sub(DIFFERENCES_NAMED);
+    let more = (more > 0).then(|| format!("and {more} more"));
     let told = topics.into_iter().map(|(difference, topics)| {
         let more = if topics.len() > TOPICS_NAMED { ", ..." } else { "" };
         format!("{difference} ({}{more})", topics[..topics.len().min(TOPICS_NAMED)].join(", "))
     });
-    Some(told.take(DIFFERENCES_NAMED).collect::<Vec<_>>().join("; ")).filter(|told| !told.is_empty())
+    Some(told.take(DIFFERENCES_NAMED).chain(more).collect::<Vec<_>>().join("; "))
+        .filter(|told| !told.is_empty())
 }
 
 /// Whether the standby compacts a topic, so that it accepts no records without a key.

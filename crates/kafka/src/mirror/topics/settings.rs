@@ -8,9 +8,11 @@
 
 use std::collections::BTreeMap;
 
-/// These settings name brokers. The other cluster has other brokers.
-const OF_BROKERS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+/// These settings belong to a cluster: they name its brokers, or say what it may lose when they fail.
+const OF_CLUSTER: [&str; 3] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas", UNCLEAN_ELECTION];
+
+const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The policy decides how copying starts, so a topic has it from the beginning.
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -33,13 +35,13 @@ const UNLIMITED: [(&str, &str); 4] = [
 ];
 const UNLIMITED_MS: &str = "9223372036854775807";
 
-/// These settings decide which records a topic accepts and keeps. They are equal on both clusters even where
-/// the source has only a default.
-const OF_RECORDS: [&str; 6] =
-    [CLEANUP_POLICY, "retention.ms", "retention.bytes", MESSAGE_BYTES, TIMESTAMP_BEFORE, TIMESTAMP_AFTER];
+/// These settings decide which records a topic accepts, and their timestamps. They are equal on both clusters
+/// even where the source has only a default.
+const OF_RECORDS: [&str; 4] = [MESSAGE_BYTES, TIMESTAMP_BEFORE, TIMESTAMP_AFTER, "message.timestamp.type"];
 
-/// Those of them that can delete records.
-const OF_DELETION: [&str; 3] = [CLEANUP_POLICY, "retention.ms", "retention.bytes"];
+/// So are these settings, which can delete records.
+const OF_DELETION: [&str; 5] =
+    [CLEANUP_POLICY, "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"];
 
 /// A setting as its cluster describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,9 +60,9 @@ pub(super) type Own = BTreeMap<String, String>;
 /// Settings to set on a topic, and to remove from it.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
-/// What is set on a topic itself, without the settings that name brokers.
+/// What is set on a topic itself, without the settings that belong to its cluster.
 pub(super) fn own(settings: &Settings) -> Own {
-    let own = settings.iter().filter(|(name, setting)| setting.is_own && !OF_BROKERS.contains(&&***name));
+    let own = settings.iter().filter(|(name, setting)| setting.is_own && !OF_CLUSTER.contains(&&***name));
     own.map(|(name, setting)| (name.clone(), setting.value.clone())).collect()
 }
 
@@ -78,7 +80,7 @@ pub(super) fn adapt(
         // The newer limits take its place below.
         wanted.remove(TIMESTAMP_DIFFERENCE);
     }
-    for name in OF_RECORDS {
+    for name in OF_RECORDS.into_iter().chain(OF_DELETION) {
         let Some((theirs, ours)) = in_force(source, name).zip(standby.get(name)) else { continue };
         // A default is set on the topic only if that of the standby differs.
         let differs = (theirs.value == ours.value) == ours.is_own;
@@ -110,6 +112,7 @@ pub(super) fn adapt(
         ));
         *min = replicas.to_string();
     }
+    differences.extend(election(source, standby));
     wanted.retain(|name, value| {
         let is_known = standby.contains_key(name);
         if !is_known {
@@ -121,6 +124,18 @@ pub(super) fn adapt(
         is_known
     });
     (wanted, differences)
+}
+
+/// Names the rule for elections that is set on the source's topic, if the standby has another one.
+fn election(source: &Settings, standby: &Settings) -> Option<String> {
+    let (theirs, ours) = source.get(UNCLEAN_ELECTION).zip(standby.get(UNCLEAN_ELECTION))?;
+    (theirs.is_own && theirs.value != ours.value).then(|| {
+        format!(
+            "{UNCLEAN_ELECTION}={} is left out, because it belongs to a cluster; set it on the standby if it is \
+             wanted there",
+            theirs.value
+        )
+    })
 }
 
 /// The setting that is in force at the source. The older limit for timestamps holds where the newer ones set
