@@ -8,15 +8,18 @@ use common::{
     topic_settings, until, until_copied, write,
 };
 use primacy_kafka::mirror::TopicState;
-use primacy_kafka::{Gaps, Mirror, MirrorPlan};
+use primacy_kafka::{Authority, Gaps, Mirror, MirrorPlan};
 use primacy_testbed::{KafkaCluster, KafkaVersion, wait_for};
-use rdkafka::admin::AdminOptions;
+use rdkafka::admin::{AdminOptions, AlterConfig, ResourceSpecifier};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{Offset, TopicPartitionList};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;
+const UNCLEAN: &str = "unclean.leader.election.enable";
 const UNLIMITED_MS: &str = "9223372036854775807";
 
 /// Writes a record whose timestamp is this far from now.
@@ -82,6 +85,7 @@ async fn a_newer_standby_has_every_topic_and_record_of_an_older_source() {
         ("min.insync.replicas", "2"),
         ("retention.ms", "7200000"),
         ("segment.bytes", "100000"),
+        (UNCLEAN, "true"),
     ];
     create_topic(&pair.a, "k-older", 1, &older).await;
     write(&pair.a, "k-older", 0, 50, 10, &[]).await;
@@ -102,7 +106,10 @@ async fn a_newer_standby_has_every_topic_and_record_of_an_older_source() {
     write(&pair.a, "k-a_b", 0, 40, 10, &[]).await;
     delete_before(&pair.a, "k-a_b", 15).await;
 
-    let mirror = Mirror::start(pair.plan("k-"));
+    let held = Arc::new(AtomicBool::new(true));
+    let asked = held.clone();
+    let authority = Authority::new(move || asked.load(Ordering::Relaxed));
+    let mirror = Mirror::start(MirrorPlan { authority, ..pair.plan("k-") });
     for topic in ["k-older", "k-future", "k-past", "k-large"] {
         until_copied(&mirror, &pair.a, topic).await;
         assert_same(&pair, topic).await;
@@ -125,10 +132,26 @@ async fn a_newer_standby_has_every_topic_and_record_of_an_older_source() {
     differing("message.format.version=2.8 is left out").await;
     differing("min.insync.replicas is 1 instead of 2").await;
     differing("segment.bytes=100000 is refused").await;
+    differing("unclean.leader.election.enable=true is left out").await;
+
+    // The remedies work: the source gives up what the standby cannot have, and the standby gets its own rule.
+    set_on_topic(&pair.b, "k-older", UNCLEAN, "true").await;
+    let topic = AlterConfig::new(ResourceSpecifier::Topic("k-older")).set(UNCLEAN, "true");
+    common::admin(&pair.a).alter_configs([&topic], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
+    until(&mirror, "no setting differs", |s| !s.problems.contains_key("topic settings that differ")).await;
+    assert_eq!(topic_settings(&pair.b, "k-older").await[UNCLEAN], "true");
 
     delete_topic(&pair.b, "k-a.b").await;
     until_copied(&mirror, &pair.a, "k-a_b").await;
     until(&mirror, "nothing is missing", |s| s.lag.records == 0).await;
+
+    // A copy that is lost counts in the lag too, while it cannot be created again.
+    held.store(false, Ordering::Relaxed);
+    delete_topic(&pair.b, "k-older").await;
+    until(&mirror, "its records are missing", |s| s.lag.records == 50).await;
+    held.store(true, Ordering::Relaxed);
+    until_copied(&mirror, &pair.a, "k-older").await;
+    assert_same(&pair, "k-older").await;
 }
 
 /// A topic with records of which some have no key, compacted later.
@@ -146,7 +169,24 @@ async fn with_keys(pair: &Pair, topic: &str) -> Vec<Seen> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_that_the_source_deletes_or_will_compact_are_not_kept() {
-    let pair = Pair::start().await;
+    let pair = Pair::start_as(|options| {
+        // These defaults would delete older records at once, and replace all timestamps.
+        if options.name == "west" {
+            let defaults = [
+                "log.retention.ms=3600000",
+                "log.initial.task.delay.ms=0",
+                "log.message.timestamp.type=LogAppendTime",
+            ];
+            options.config.extend(defaults.map(str::to_owned));
+        }
+    })
+    .await;
+    // The mirror creates one of these topics on the standby, and finds the other one.
+    create_topic(&pair.b, "d-found", 1, &[]).await;
+    for topic in ["d-created", "d-found"] {
+        create_topic(&pair.a, topic, 1, &[]).await;
+        write_at(&pair.a, topic, -24 * HOUR_MS).await;
+    }
     create_topic(&pair.a, "d-plain", 1, &[("retention.ms", "-1")]).await;
     write(&pair.a, "d-plain", 0, 1_010, 10, &[]).await;
     compacted_later(&pair, "d-keys").await;
@@ -178,6 +218,11 @@ async fn records_that_the_source_deletes_or_will_compact_are_not_kept() {
     until_copied(&mirror, &pair.a, "d-plain").await;
     assert_eq!(mirror.status().unaligned().count(), 0, "{:?}", mirror.status());
 
+    for topic in ["d-created", "d-found"] {
+        until_copied(&mirror, &pair.a, topic).await;
+        assert_same(&pair, topic).await;
+    }
+
     // Where gaps are filled, empty records take their offsets.
     until_copied(&filling, &pair.a, "e-keys").await;
     let (fillers, records): (Vec<Seen>, Vec<Seen>) = read(&pair.b, "e-keys", 0)
@@ -185,4 +230,14 @@ async fn records_that_the_source_deletes_or_will_compact_are_not_kept() {
         .into_iter()
         .partition(|seen| seen.key.as_deref() == Some(b"primacy-filler"));
     assert_eq!((fillers.len(), records), (24, with_keys(&pair, "e-keys").await));
+
+    // A new topic of that name is not compacted. All its records are missing, and later all are copied.
+    delete_topic(&pair.a, "e-keys").await;
+    until(&filling, "the topic is gone", |s| s.topics.is_empty()).await;
+    create_topic(&pair.a, "e-keys", 1, &[]).await;
+    write(&pair.a, "e-keys", 0, 10, 10, &[]).await;
+    until(&filling, "its records are missing", |s| s.unaligned().count() == 1 && s.lag.records == 10).await;
+    delete_topic(&pair.b, "e-keys").await;
+    until_copied(&filling, &pair.a, "e-keys").await;
+    assert_same(&pair, "e-keys").await;
 }

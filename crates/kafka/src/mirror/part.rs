@@ -486,6 +486,24 @@ impl Part {
         self.clock = LagClock::default();
     }
 
+    /// The target lacks the partition, or has created it again. So all records of the source are missing, and what
+    /// the former partition refused does not count any more. Copying must have stopped.
+    pub(super) fn target_is_empty(&mut self, now: Instant) {
+        (self.acked, self.reached) = (0, 0);
+        (self.keyless_before, self.refusals) = (0, 0);
+        if let Some(end) = self.source_end {
+            self.heard(end, now);
+        }
+    }
+
+    /// The source has created the partition again, so the target has none of its records. Copying must have
+    /// stopped.
+    pub(super) fn source_is_new(&mut self) {
+        self.source_is_gone();
+        (self.source_start, self.reached) = (0, 0);
+        (self.keyless_before, self.refusals) = (0, 0);
+    }
+
     /// The source offset before which the target lacks nothing that the source still has.
     fn copied(&self) -> i64 {
         self.reached.max(self.source_start)

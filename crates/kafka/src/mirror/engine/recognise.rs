@@ -58,6 +58,9 @@ impl Engine {
                 if deleted {
                     part.source_is_gone();
                 }
+                if !surveyed.target.has(name) {
+                    part.target_is_empty(now);
+                }
             }
         }
         if let Some(before) = self.latest.replace(surveyed.clone()) {
@@ -77,15 +80,20 @@ impl Engine {
             parts: BTreeMap::new(),
         });
         let Some(target_id) = target_id else { return };
-        let is_emptied = topic.target_id != target_id;
-        if is_emptied || topic.source_id != source_id {
+        let (is_emptied, is_new) = (topic.target_id != target_id, topic.source_id != source_id);
+        if is_emptied || is_new {
             (topic.source_id, topic.target_id) = (source_id, target_id);
             topic.unaligned = None;
             for part in topic.parts.values() {
-                if is_emptied {
-                    self.parts[*part].kept = None;
+                let part = &mut self.parts[*part];
+                part.restart(now);
+                if is_new {
+                    part.source_is_new();
                 }
-                self.parts[*part].restart(now);
+                if is_emptied {
+                    part.kept = None;
+                    part.target_is_empty(now);
+                }
             }
         }
     }
