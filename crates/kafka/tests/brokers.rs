@@ -108,6 +108,9 @@ fn a_broker_that_is_cut_off_is_not_believed() {
         let doubts = |s: &MirrorStatus| s.problems.values().any(|why| why.contains("bring back broker"));
         let told = until(&mirror, "it doubts the only broker that answers", doubts).await;
         assert_eq!(told.unaligned().count(), 0, "{told:#?}");
+        let is_measured = |s: &MirrorStatus| s.lag.records > 0;
+        let told = until(&mirror, "this broker says where its log ends", is_measured).await;
+        assert_eq!(told.sampled, None, "its word is no sample of the lag");
 
         wan.heal_all();
         for id in &others {
@@ -115,6 +118,7 @@ fn a_broker_that_is_cut_off_is_not_believed() {
         }
         pair.a.wait_ready().await.unwrap();
         until(&mirror, "it knows better", |s| has_copied(s, "e-orders", 150) && s.problems.is_empty()).await;
+        until(&mirror, "the lag is known again", |s| s.sampled.is_some()).await;
         write(&pair.a, "e-orders", 0, 10, 10, &[]).await;
         until_copied(&mirror, &pair.a, "e-orders").await;
         assert_same(&pair, "e-orders").await;

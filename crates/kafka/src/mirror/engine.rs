@@ -293,6 +293,12 @@ impl Engine {
         replicas.iter().copied().find(|broker| source.silent.contains_key(broker))
     }
 
+    /// Whether the source may have records that the brokers which answer do not know of.
+    pub(super) fn is_source_in_doubt(&self) -> bool {
+        self.latest.as_ref().is_some_and(|latest| !latest.source.silent.is_empty())
+            && self.parts.iter().any(|part| self.silent_replica(&part.place).is_some())
+    }
+
     /// Examines a partition again later, because the verdict rests on the word of some brokers alone.
     fn put_off(&mut self, index: usize, why: &Unaligned, broker: i32) {
         let told = format!(

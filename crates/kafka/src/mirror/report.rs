@@ -66,6 +66,8 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     // fetches.
     let heard = engine.pulls.values().filter(|pull| pull.busy).filter_map(|pull| pull.heard);
     let sampled = heard.chain(engine.looked).min();
+    // The brokers that answer may be cut off, so the lag is as old as the last answer of all.
+    let sampled = sampled.filter(|_| !engine.is_source_in_doubt());
     let troubles = troubles(engine);
     engine.context.status.send_modify(|status| {
         status.topics = topics;
