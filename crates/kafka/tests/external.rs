@@ -7,7 +7,7 @@ use common::{DEADLINE, Pair, access, consume, create_topic, write};
 use primacy_kafka::Patterns;
 use primacy_kafka::external::{External, ExternalPlan, ExternalStatus};
 use primacy_testbed::kafka::{Jvm, java};
-use primacy_testbed::{KafkaCluster, KafkaOptions, KafkaVersion, Process, Workdir};
+use primacy_testbed::{KafkaCluster, KafkaOptions, KafkaVersion, Process, Workdir, wait_for};
 use std::time::{Duration, Instant};
 
 /// Copies from the first cluster to the two others.
@@ -65,9 +65,23 @@ async fn the_lag_of_mirror_maker_is_an_upper_bound() {
         target_name: "west".into(),
     };
     let to_other = ExternalPlan { target: access(&other), target_name: "north".into(), ..plan.clone() };
+    let by_alias = ExternalPlan { target_name: "b".into(), ..plan.clone() };
     let mut external = External::new(plan).unwrap();
     let error = external.look().await.unwrap_err().to_string();
     assert!(error.contains("MirrorMaker 2 does not run"), "{error}");
+
+    // Without heartbeats, the only topic of offset syncs is not taken for that of a standby that has no copies.
+    create_topic(&pair.a, "mm2-offset-syncs.b.internal", 1, &[("cleanup.policy", "compact")]).await;
+    wait_for("the topic to be doubted", DEADLINE, async || {
+        match External::new(to_other.clone())?.look().await {
+            Err(e) if e.to_string().contains("name the member like its alias") => Ok(()),
+            other => anyhow::bail!("{other:?}"),
+        }
+    })
+    .await
+    .unwrap();
+    let mut named = External::new(by_alias).unwrap();
+    until(&mut named, "the name is enough", |status| !status.partitions.is_empty()).await;
 
     let maker = mirror_maker(&pair, &other, &dir);
     let orders = ("x-orders".to_owned(), 0);

@@ -171,7 +171,25 @@ impl External {
                  cluster (offset-syncs.topic.location)"
             ))
         })?;
+        // The only topic may be that of another standby.
+        let is_guess =
+            alias_of_target.is_none() && syncs != format!("{before}{}{after}", self.plan.target_name);
+        if is_guess && checkpoints.is_none() && !self.has_copies(source, target) {
+            return Err(LinkError::Configuration(format!(
+                "the standby has no topic of MirrorMaker 2, so {syncs} may be about another cluster: let \
+                 MirrorMaker 2 copy to this standby, or name the member like its alias"
+            )));
+        }
         Ok((syncs, checkpoints))
+    }
+
+    /// Whether the target has one of the selected topics, by its own name or behind an alias.
+    fn has_copies(&self, source: &Topology, target: &Topology) -> bool {
+        let is_meant = |name: &str| source.topics.contains_key(name) && self.plan.topics.match_topic(name);
+        target
+            .topics
+            .keys()
+            .any(|name| is_meant(name) || name.split_once('.').is_some_and(|(_, rest)| is_meant(rest)))
     }
 
     async fn measure(&mut self, source: &Topology) -> Result<(), LinkError> {
