@@ -44,9 +44,10 @@ pub(super) async fn run(context: Arc<Context>) {
 
 /// Returns what an operator should know. `seen` has the ACLs that the source had since the mirror started.
 async fn copy(context: &Context, seen: &mut BTreeSet<Acl>) -> Result<Option<String>, LinkError> {
-    let Some(source) = acls(&context.source, "at the source").await? else { return Ok(None) };
+    let source = acls(&context.source, "at the source").await?;
     let Some(target) = acls(&context.target, "on the standby").await? else { return Ok(None) };
     let scope = Scope { context, at_source: context.source.topology(Wanted::All).await? };
+    let Some(source) = source else { return Ok(closed_topics(&scope, &target)) };
     let missing = source.iter().filter(|acl| scope.holds(acl) && !target.iter().any(|t| t.includes(acl)));
     // Some clusters let all users in where no ACL is found. There the first ACL would shut out all others.
     let is_first = |acl: &Acl| !target.iter().any(|known| known.covers(acl));
@@ -68,9 +69,26 @@ async fn copy(context: &Context, seen: &mut BTreeSet<Acl>) -> Result<Option<Stri
     Ok((!told.is_empty()).then(|| told.join("; ")))
 }
 
-fn list(acls: &[&Acl]) -> String {
-    let named: Vec<String> = acls.iter().take(NAMED_MAX).map(ToString::to_string).collect();
-    let more = acls.len().saturating_sub(NAMED_MAX);
+/// Names the mirrored topics that no ACL of the standby opens to a client. The source has no authorizer, so there
+/// is nothing to copy.
+fn closed_topics(scope: &Scope<'_>, target: &BTreeSet<Acl>) -> Option<String> {
+    let rights = target.iter().filter(|acl| acl.is_of_topic() && !acl.denies() && scope.holds(acl));
+    let rights: Vec<&Acl> = rights.collect();
+    let mirrored = scope.at_source.topics.keys().filter(|topic| scope.context.plan.topics.match_topic(topic));
+    let closed: Vec<&String> =
+        mirrored.filter(|topic| !rights.iter().any(|acl| acl.pattern.matches(topic))).collect();
+    (!closed.is_empty()).then(|| {
+        format!(
+            "only the standby runs an authorizer, and no ACL there lets a client use these topics; create ACLs \
+             for the clients and their groups before they move: {}",
+            list(&closed)
+        )
+    })
+}
+
+fn list(items: &[impl ToString]) -> String {
+    let named: Vec<String> = items.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    let more = items.len().saturating_sub(NAMED_MAX);
     let more = if more > 0 { format!(", and {more} more") } else { String::new() };
     named.join(", ") + &more
 }
