@@ -8,6 +8,7 @@ mod groups;
 mod permitted;
 mod producer;
 mod reader;
+mod shares;
 mod trim;
 
 #[cfg(test)]
@@ -20,6 +21,7 @@ pub(crate) use groups::{GroupKind, create_consumer_group, groups};
 pub(crate) use permitted::permitted;
 pub(crate) use producer::{init_producer, is_superseded, renew_producer};
 pub(crate) use reader::{ReadError, Reader};
+pub(crate) use shares::{set_start_offsets, start_offsets};
 pub(crate) use trim::delete_records;
 
 use kafka_protocol::messages::TopicName;

@@ -90,7 +90,7 @@ impl Mirror {
 
     /// Copies the offsets of all consumer groups now, as before a switchover. When it returns, each offset
     /// that was committed at the source before the call is committed on the target, as far as the target
-    /// holds the records.
+    /// holds the records. The status names the groups that the target's version of Kafka cannot take.
     ///
     /// # Errors
     /// The last error of a group whose offsets could not be read or written; a mirror that has ended.

@@ -5,14 +5,16 @@
 //! is deleted at the source, the mirror stops writing its offsets and leaves them to the retention of the
 //! target. Kafka deletes the offsets of a topic with the topic. So the mirror reads back what it wrote every
 //! few seconds, and writes again what is missing. Offsets that do not change are written again long before the
-//! target would forget them.
+//! target would forget them, even while the source is lost.
+
+mod protocols;
 
 use super::context::Context;
 use super::{GroupStatus, MirrorStatus};
-use crate::calls::{Committed, GroupKind, Place, commit, committed, create_consumer_group, groups};
-use crate::link::{self, LinkError};
+use crate::calls::{Committed, GroupKind, Place, commit, committed};
+use crate::link::LinkError;
 use futures::StreamExt;
-use kafka_protocol::error::ResponseError;
+use protocols::{describe, is_at_work, list, read, uncopied, write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,17 +26,9 @@ const EVERY: Duration = Duration::from_millis(500);
 /// How often to read back the written offsets.
 const READ_BACK_EVERY: Duration = Duration::from_secs(5);
 
-/// The name of the operation in the status.
+/// The names of the operations in the status.
 const LISTING: &str = "listing consumer groups";
-
-/// Why the offsets of a streams group are not copied. The first offset would create a classic group of that
-/// name, and then the application could not start on the standby.
-const STREAMS: &str = "only its application can create a group of the streams protocol, and starts on the standby as \
-                       its auto.offset.reset says; offsets are copied of applications with group.protocol=classic";
-
-/// Why those of a share group are not copied. Kafka 4.1 lists its start offsets, and has no tool to set them.
-const SHARE: &str = "the state of share groups is not copied: on the standby its consumers start as the group's \
-                     share.auto.offset.reset says; set it there with kafka-configs.sh before they move";
+const RENEWING: &str = "renewing the offsets of groups";
 
 /// How many groups to read or write at once.
 const AT_ONCE: usize = 16;
@@ -49,8 +43,8 @@ struct Copied {
     listed: bool,
     offsets: BTreeMap<String, BTreeMap<Place, Both>>,
     made: BTreeSet<String>,
-    /// When all offsets of a group were last written.
-    whole: BTreeMap<String, Instant>,
+    /// When the offsets of a group were first written, or last renewed. Those of share groups do not expire.
+    renewed: BTreeMap<String, Instant>,
     /// When all of it was last read back.
     read_back: Option<Instant>,
 }
@@ -71,17 +65,20 @@ impl Copied {
         }
     }
 
-    /// What to write of a group: the offsets that changed, or all offsets if `whole` is set. An offset that
-    /// consumers on the target have moved stays as it is.
-    fn due(&self, group: &str, wanted: BTreeMap<Place, Both>, whole: bool) -> BTreeMap<Place, Both> {
-        let known = self.offsets.get(group);
-        let due = wanted.into_iter().filter_map(|(place, both)| {
-            match known.and_then(|known| known.get(&place)).filter(|known| !both.is_news_after(known)) {
-                None => Some((place, both)),
-                Some(known) => whole.then(|| (place, known.clone())),
-            }
-        });
-        due.collect()
+    /// What to write of a group: the offsets that changed. An offset that consumers on the target have moved
+    /// stays as it is.
+    fn due(&self, group: &str, mut wanted: BTreeMap<Place, Both>) -> BTreeMap<Place, Both> {
+        if let Some(known) = self.offsets.get(group) {
+            wanted.retain(|place, both| known.get(place).is_none_or(|known| both.is_news_after(known)));
+        }
+        wanted
+    }
+
+    /// Forgets the offsets that a group has lost at the source, so that the target forgets them in time too.
+    fn keep(&mut self, group: &str, at_source: &BTreeMap<Place, Committed>) {
+        if let Some(known) = self.offsets.get_mut(group) {
+            known.retain(|place, _| at_source.contains_key(place));
+        }
     }
 }
 
@@ -127,7 +124,37 @@ pub(super) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<Ask>) {
             // The caller may have stopped waiting.
             let _ = ask.send(outcome);
         }
+        renew(&context, &mut copied).await;
     }
+}
+
+/// Commits the copied offsets again as the target has them, long before it would forget them. This needs no
+/// answer of the source: when that is lost, they are all that is left.
+async fn renew(context: &Context, copied: &mut Copied) {
+    let Ok(repeats) = context.repeats().await else { return };
+    let old = copied.renewed.iter().filter(|(_, at)| at.elapsed() >= repeats.offsets);
+    let old: Vec<String> = old.map(|(name, _)| name.clone()).collect();
+    let known = &copied.offsets;
+    let renewing = futures::stream::iter(old).map(|name| async move {
+        let again = async {
+            let mut there = committed(&context.target, &name).await?;
+            there.retain(|place, _| known.get(&name).is_some_and(|known| known.contains_key(place)));
+            context.may_write()?;
+            commit(&context.target, &name, &there).await
+        };
+        let outcome = again.await;
+        (name, outcome)
+    });
+    let renewed: Vec<_> = renewing.buffer_unordered(AT_ONCE).collect().await;
+    let mut failure = None;
+    for (name, outcome) in renewed {
+        // A group with active members keeps its offsets.
+        match outcome.err().filter(|e| !is_at_work(e)) {
+            None => drop(copied.renewed.insert(name, Instant::now())),
+            Some(e) => failure = Some(e),
+        }
+    }
+    context.tell(RENEWING, failure.as_ref().filter(|_| context.plan.authority.holds()));
 }
 
 /// Writes the offsets that changed. It also writes offsets again that the target has lost, which it checks if
@@ -136,43 +163,39 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
     let plan = &context.plan;
     context.may_write()?;
     copied.listed = false;
-    let brokers = context.source.topology(link::Wanted::None).await?.brokers;
-    let mut found = groups(&context.source, brokers.into_keys()).await?;
+    let mut found = list(&context.source).await?;
     copied.listed = true;
     found.retain(|name, _| plan.groups.match_group(name));
+    let (mut statuses, mut failure) = (BTreeMap::new(), None);
+    for (name, why) in uncopied(&context.target, &found).await {
+        let problem = Some(why.as_ref().map_or_else(describe, |why| (*why).to_owned()));
+        statuses.insert(name, GroupStatus { problem, ..GroupStatus::default() });
+        failure = why.err().or(failure);
+    }
+    found.retain(|name, _| !statuses.contains_key(name));
     copied.offsets.retain(|name, _| found.contains_key(name));
-    copied.whole.retain(|name, _| found.contains_key(name));
+    copied.renewed.retain(|name, _| found.get(name).is_some_and(|kind| *kind != GroupKind::Share));
     let reads_back = thoroughly || copied.read_back.is_none_or(|at| at.elapsed() >= READ_BACK_EVERY);
     let written: BTreeSet<String> = copied.offsets.keys().filter(|_| reads_back).cloned().collect();
     let written = &written;
     // The offsets are read before the ends of the target, so that none is cut back more than necessary.
-    let mut statuses = BTreeMap::new();
-    let mut failure = None;
-    found.retain(|name, kind| {
-        let why = match kind {
-            GroupKind::Classic | GroupKind::Consumer => return true,
-            GroupKind::Share => SHARE,
-            GroupKind::Streams => STREAMS,
-        };
-        statuses.insert(name.clone(), GroupStatus { problem: Some(why.into()), ..GroupStatus::default() });
-        false
-    });
-    let read = futures::stream::iter(found).map(|(name, kind)| async move {
+    let reading = futures::stream::iter(found).map(|(name, kind)| async move {
         let at_target = async {
             let reads = written.contains(&name);
-            if reads { committed(&context.target, &name).await.map(Some) } else { Ok(None) }
+            if reads { read(&context.target, &name, kind).await.map(Some) } else { Ok(None) }
         };
-        let offsets = tokio::try_join!(committed(&context.source, &name), at_target);
+        let offsets = tokio::try_join!(read(&context.source, &name, kind), at_target);
         (name, kind, offsets)
     });
-    let mut read = std::pin::pin!(read.buffer_unordered(AT_ONCE));
+    let mut reading = std::pin::pin!(reading.buffer_unordered(AT_ONCE));
     let mut wanted = Vec::new();
-    while let Some((name, kind, offsets)) = read.next().await {
+    while let Some((name, kind, offsets)) = reading.next().await {
         match offsets {
             Ok((offsets, at_target)) => {
                 if let Some(there) = at_target {
                     copied.found(&name, &there);
                 }
+                copied.keep(&name, &offsets);
                 let translate = |place: &Place, offset| {
                     let translation = context.translation(place)?;
                     Some(translation.lock().floor(offset))
@@ -209,35 +232,30 @@ async fn write_due(
     wanted: Vec<Wanted>,
     statuses: &mut BTreeMap<String, GroupStatus>,
 ) -> Option<LinkError> {
-    let repeat_after = context.repeats().await.ok().map(|repeats| repeats.offsets);
-    let is_old = |at: &Instant| repeat_after.is_some_and(|after| at.elapsed() >= after);
-    let mut writes = Vec::new();
-    for (name, kind, wanted) in wanted {
-        let whole = copied.whole.get(&name).is_none_or(is_old);
-        let due = copied.due(&name, wanted, whole);
-        if !due.is_empty() {
-            writes.push((name, kind, due, whole));
-        }
-    }
+    let due = wanted.into_iter().map(|(name, kind, wanted)| {
+        let due = copied.due(&name, wanted);
+        (name, kind, due)
+    });
+    let writes: Vec<Wanted> = due.filter(|(.., due)| !due.is_empty()).collect();
     let made = &copied.made;
-    let writing = futures::stream::iter(writes).map(|(name, kind, due, whole)| async move {
-        let written = write(context, &name, kind, &due, made.contains(&name)).await;
-        (name, kind, due, whole, written)
+    let writing = futures::stream::iter(writes).map(|(name, kind, due)| async move {
+        let offsets = due.iter().map(|(place, both)| (place.clone(), both.target.clone())).collect();
+        let written = write(context, &name, kind, &offsets, made.contains(&name)).await;
+        (name, kind, due, written)
     });
     let written: Vec<_> = writing.buffer_unordered(AT_ONCE).collect().await;
     let mut failure = None;
-    for (name, kind, due, whole, written) in written {
-        if written.as_ref().err().is_none_or(is_at_work) {
-            if kind == GroupKind::Consumer {
-                copied.made.insert(name.clone());
-            }
-            // A group with active members keeps its offsets.
-            if whole {
-                copied.whole.insert(name.clone(), Instant::now());
-            }
+    for (name, kind, due, written) in written {
+        if kind == GroupKind::Consumer && written.as_ref().err().is_none_or(is_at_work) {
+            copied.made.insert(name.clone());
         }
         match written {
-            Ok(()) => copied.offsets.entry(name).or_default().extend(due),
+            Ok(()) => {
+                if kind != GroupKind::Share {
+                    copied.renewed.entry(name.clone()).or_insert_with(Instant::now);
+                }
+                copied.offsets.entry(name).or_default().extend(due);
+            }
             Err(e) => {
                 if let Some(status) = statuses.get_mut(&name) {
                     status.problem = Some(describe(&e));
@@ -247,21 +265,6 @@ async fn write_due(
         }
     }
     failure
-}
-
-async fn write(
-    context: &Context,
-    name: &str,
-    kind: GroupKind,
-    offsets: &BTreeMap<Place, Both>,
-    made: bool,
-) -> Result<(), LinkError> {
-    let offsets: BTreeMap<_, _> =
-        offsets.iter().map(|(place, both)| (place.clone(), both.target.clone())).collect();
-    if let Some((topic, _)) = offsets.keys().next().filter(|_| kind == GroupKind::Consumer && !made) {
-        create_consumer_group(&context.target, name, topic).await?;
-    }
-    commit(&context.target, name, &offsets).await
 }
 
 /// The offsets that may be committed on the target now, and the status of the group. `translate` converts
@@ -286,25 +289,6 @@ fn clamp(
         clamped.insert(place, Both { source: committed.offset, target, target_id: topic.target_id });
     }
     (clamped, status)
-}
-
-fn describe(error: &LinkError) -> String {
-    if is_at_work(error) {
-        return "consumers of this group are active on the standby, so its offsets there are kept".into();
-    }
-    if matches!(error, LinkError::Unsupported { .. })
-        || error.api() == Some(ResponseError::UnsupportedVersion)
-    {
-        return format!(
-            "{error}; run a Kafka there that has such groups, and enable them (kafka-features.sh)"
-        );
-    }
-    format!("{error}; {}", error.remedy())
-}
-
-/// Whether a group has active members on the target.
-fn is_at_work(error: &LinkError) -> bool {
-    matches!(error.api(), Some(ResponseError::UnknownMemberId | ResponseError::StaleMemberEpoch))
 }
 
 #[cfg(test)]
