@@ -4,13 +4,15 @@
 mod common;
 
 use common::{DEADLINE, Watch, address, open_access, pair, server};
-use primacy_core::view::{BootFence, ConnectFailure, LinkEnd, MemberRole, Reach};
+use primacy_core::view::{BootFence, ConnectFailure, LinkEnd, MemberRole, MemberStatus, Reach};
 use primacy_core::{AccessFailure, Address};
 use primacy_redis::{Access, Links, Sighting};
 use primacy_runtime::now;
 use primacy_testbed::{Credentials, RedisOptions, RedisServer, Workdir, wait_for};
+use redis::RedisResult;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
 
 fn down(s: &Sighting, ended: Option<LinkEnd>, connect: Option<ConnectFailure>) -> bool {
     matches!(&s.reach, Reach::Down { ended: e, connect: c, .. } if *e == ended && *c == connect)
@@ -133,25 +135,25 @@ async fn a_server_that_restarts_is_another_process() {
     assert_eq!(after.pid, a.process().pid());
 }
 
-#[tokio::test]
-async fn a_prober_that_starts_while_the_server_is_busy_sees_that() {
-    let dir = Workdir::create().unwrap();
-    let a = server(&dir, "a", &[]).await;
-    let mut client = a.connection().await.unwrap();
+/// Lets the server run a script for longer than the test takes, and waits until it answers no client.
+async fn keep_busy(server: &RedisServer) -> JoinHandle<RedisResult<()>> {
+    let mut client = server.connection().await.unwrap();
     let script = "local t repeat t = redis.call('TIME') until t[1] + t[2] / 1000000 > tonumber(ARGV[1])";
     let ends = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64() + 20.0;
     let busy = tokio::spawn(async move {
         redis::cmd("EVAL").arg(script).arg(0).arg(ends).query_async::<()>(&mut client).await
     });
     wait_for("the script to begin", DEADLINE, async || {
-        let connected = tokio::time::timeout(common::EVERY, a.info()).await;
+        let connected = tokio::time::timeout(common::EVERY, server.info()).await;
         anyhow::ensure!(connected.is_err(), "the server answers");
         Ok(())
     })
     .await
     .unwrap();
-    let mut watch = Watch::new(&open_access(), &a);
-    let unanswered = watch.until("no answer", |s| matches!(s.reach, Reach::Down { .. })).await;
+    busy
+}
+
+async fn found_busy(watch: &Watch, unanswered: &Sighting) {
     wait_for("the server to be found busy", DEADLINE, async || {
         let mut seen = Sighting { at: now(), ..unanswered.clone() };
         watch.handle.note_if_busy(&mut seen);
@@ -160,7 +162,47 @@ async fn a_prober_that_starts_while_the_server_is_busy_sees_that() {
     })
     .await
     .unwrap();
+}
+
+#[tokio::test]
+async fn a_prober_that_starts_while_the_server_is_busy_sees_that() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &[]).await;
+    let busy = keep_busy(&a).await;
+    let mut watch = Watch::new(&open_access(), &a);
+    let unanswered = watch.until("no answer", |s| matches!(s.reach, Reach::Down { .. })).await;
+    found_busy(&watch, &unanswered).await;
     assert_eq!((unanswered.last_up, busy.is_finished()), (None, false));
+}
+
+/// Its kernel then ignores new connections, as a firewall would.
+#[tokio::test]
+async fn a_server_is_found_busy_while_its_queue_of_connections_is_full() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &["tcp-backlog 8", "busy-reply-threshold 60000"]).await;
+    let mut watch = Watch::new(&open_access(), &a);
+    watch.up().await;
+    let _busy = keep_busy(&a).await;
+    let mut waiting = Vec::new();
+    while let Ok(client) = tokio::time::timeout(common::EVERY * 3, TcpStream::connect(a.address())).await {
+        waiting.push(client.unwrap());
+        assert!(waiting.len() < 100, "the queue has no limit");
+    }
+    let unanswered = watch.until("no answer", |s| matches!(s.reach, Reach::Down { .. })).await;
+    found_busy(&watch, &unanswered).await;
+}
+
+/// Redis counts its uptime by the wall clock, and the kernel does not.
+#[tokio::test]
+async fn a_server_is_found_busy_after_the_clock_of_its_host_was_stepped() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &[]).await;
+    let mut watch = Watch::new(&open_access(), &a);
+    let status = watch.up().await;
+    let _busy = keep_busy(&a).await;
+    let unanswered = watch.until("no answer", |s| matches!(s.reach, Reach::Down { .. })).await;
+    let stepped = MemberStatus { uptime_s: status.uptime_s + 3_600, ..status };
+    found_busy(&watch, &Sighting { last_up: Some((now(), stepped.into())), ..unanswered }).await;
 }
 
 #[tokio::test]

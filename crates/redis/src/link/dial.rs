@@ -255,7 +255,6 @@ pub(crate) fn accept_greeting(replies: &[Value]) -> Result<(), DialError> {
 ///
 /// This function reads them, not the client library. A server with too many clients says so in one line and
 /// closes the connection, and the library would report only the close.
-/// connection, and the library would tell of the end alone.
 pub(super) async fn greet(
     stream: &mut dyn primacy_runtime::Stream,
     access: &Access,

@@ -6,10 +6,11 @@
 //!
 //! A server that a firewall hides from this node serves others and uses the CPU too. So a server counts as
 //! busy only while its kernel accepts connections from this node: then the question has arrived, and the
-//! server has not read it yet.
+//! server has not read it yet. Or while its kernel accepts none, because too many connections wait for the
+//! server: clients that connect for each request fill that queue within a moment.
 
-use super::Sighting;
 use super::exit::{self, Claim};
+use super::{Sighting, accept_queue};
 use parking_lot::Mutex;
 use primacy_core::view::{ConnectFailure, Reach};
 use primacy_core::{Address, Moment};
@@ -21,6 +22,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// may be pauses between two signs.
 const SIGN_WITHIN: Duration = Duration::from_millis(300);
 const CONNECT_WITHIN: Duration = Duration::from_millis(250);
+/// A server that serves empties its queue of new connections in each turn. So a queue is full if its length
+/// is the same at this many looks.
+const QUEUE_LOOKS: usize = 3;
 
 /// Checks whether a member works, from the first missing answer until the next answer.
 #[derive(Debug)]
@@ -54,8 +58,8 @@ impl BusyCheck {
             uptime_s: last.uptime_s + now().since(*answered).as_secs(),
             executable: String::new(),
         });
-        let watch = watch.get_or_insert_with(|| BusyWatch::start(self.address.clone(), claim));
-        *busy_since = watch.is_busy(sighting.at).then_some(*since);
+        let watch = watch.get_or_insert_with(|| BusyWatch::start(self.address.clone(), claim, *since));
+        *busy_since = watch.is_busy(sighting.at).then_some(watch.since);
     }
 }
 
@@ -64,9 +68,22 @@ fn is_gone(connect: Option<ConnectFailure>) -> bool {
     connect == Some(ConnectFailure::Refused)
 }
 
+/// Whether connections wait for the local server at that address, and it accepts none of them.
+async fn has_full_queue(address: &Address) -> bool {
+    let mut lengths = Vec::new();
+    for _ in 0..QUEUE_LOOKS {
+        let address = address.clone();
+        lengths.push(primacy_runtime::blocking(move || accept_queue::length(&address)).await.unwrap_or(0));
+        sleep(LOOK_EVERY / 2).await;
+    }
+    lengths.iter().all(|length| *length > 0 && *length == lengths[0])
+}
+
 /// Checks the main thread of one process until it is dropped.
 #[derive(Debug)]
 struct BusyWatch {
+    /// When the silence began. The `since` of a sighting moves when the process ends.
+    since: Moment,
     worked_at: watch::Receiver<Option<Moment>>,
     _task: Task<()>,
 }
@@ -74,20 +91,20 @@ struct BusyWatch {
 impl BusyWatch {
     /// Starts to watch the process of a server that does not answer. Without a claim, the server has never
     /// answered this node: the node may have started while the server was busy.
-    fn start(address: Address, claim: Option<Claim>) -> Self {
+    fn start(address: Address, claim: Option<Claim>, since: Moment) -> Self {
         let (tell, worked_at) = watch::channel(None);
         let task = spawn(async move {
-            let authority = address.authority();
-            let find = move || match claim {
-                Some(claim) => exit::runs_here(&claim).then_some(claim.pid),
-                None => exit::find(&address),
-            };
+            let sought = address.clone();
+            // The uptime in a claim is wrong once the clock of the host was stepped.
+            let claimed = move || claim.filter(exit::runs_here).map(|claim| claim.pid);
+            let find = move || claimed().or_else(|| exit::find(&sought));
             let Ok(Some(pid)) = primacy_runtime::blocking(find).await else { return };
             // One check is enough: if this connection succeeds, no firewall hides the server.
-            let Ok(_taken) = primacy_runtime::connect(&authority, CONNECT_WITHIN, Unsent::Forgotten).await
-            else {
+            let taken =
+                primacy_runtime::connect(&address.authority(), CONNECT_WITHIN, Unsent::Forgotten).await;
+            if taken.is_err() && !has_full_queue(&address).await {
                 return;
-            };
+            }
             let mut before = None;
             loop {
                 let Some(thread) = MainThread::look(pid) else { return };
@@ -98,7 +115,7 @@ impl BusyWatch {
                 sleep(LOOK_EVERY).await;
             }
         });
-        BusyWatch { worked_at, _task: task }
+        BusyWatch { since, worked_at, _task: task }
     }
 
     /// Whether the server showed a sign of work within [`SIGN_WITHIN`].

@@ -61,7 +61,7 @@ pub(crate) fn runs_here(claim: &Claim) -> bool {
     open(claim).is_some()
 }
 
-/// The process of a local server that never answered this node. Redis titles its process
+/// The process of a local server, found without an answer of it. Redis titles its process
 /// `redis-server 127.0.0.1:6379`, and every user may read that. None if several servers have that port.
 pub(super) fn find(address: &Address) -> Option<u32> {
     if !is_here(address) {

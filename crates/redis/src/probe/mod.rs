@@ -7,6 +7,7 @@
 //!
 //! This module must not know what the sightings mean for the group.
 
+mod accept_queue;
 mod ask;
 mod busy;
 mod condition;
