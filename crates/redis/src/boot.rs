@@ -92,32 +92,41 @@ pub(crate) async fn look_and_date(server: &info::Server, address: &Address) -> (
     looked.await.unwrap_or_else(|_| (failed(), false))
 }
 
-/// The verdict on a server whose files fence it, but which started with another role although no command
-/// changed it: an option of its command line overrides the files.
-pub(crate) fn overridden(role: &MemberRole, commands: &str) -> Option<BootFence> {
-    // Failed calls do not count: an inspection makes one.
-    let done = |name: &str| {
-        let stat =
-            info::fields(commands).find_map(|(n, v)| (n.strip_prefix("cmdstat_") == Some(name)).then_some(v));
-        let count =
-            |what: &str| stat?.split(',').find_map(|part| part.strip_prefix(what)?.parse::<u64>().ok());
-        count("calls=").unwrap_or(0) > count("failed_calls=").unwrap_or(0)
-    };
+/// Whether a command changed a setting since the server started. `commands` is its `INFO commandstats`.
+pub(crate) fn was_reconfigured(commands: &str) -> bool {
+    succeeded(commands, "config|set")
+}
+
+/// The verdict on a server that started with the lines of `redis_conf`, but is not fenced as they say although
+/// no command changed it: an option of its command line overrides the files.
+pub(crate) fn overridden(role: &MemberRole, min_replicas: u64, commands: &str) -> Option<BootFence> {
+    let done = |name: &str| succeeded(commands, name);
     // Servers before 7.0 do not count subcommands, so a reset of the counts would go unnoticed.
     if ["replicaof", "slaveof", "config|resetstat"].into_iter().any(done) || !done("config|get") {
         return None;
     }
-    let does = match role {
-        MemberRole::Primary { .. } => "as a primary".to_owned(),
+    let (does, option) = match role {
+        MemberRole::Primary { .. } => ("as a primary".to_owned(), "--replicaof no one"),
         MemberRole::Replica { host, port, .. } if !is_nowhere(host, &port.to_string()) => {
-            format!("as a replica of {host}:{port}")
+            (format!("as a replica of {host}:{port}"), "--replicaof")
+        }
+        MemberRole::Replica { .. } if min_replicas < FENCED_MIN_REPLICAS && !was_reconfigured(commands) => {
+            (format!("with min-replicas-to-write {min_replicas}"), "--min-replicas-to-write")
         }
         MemberRole::Replica { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => return None,
     };
     Some(open(format!(
-        "it started {does} although its configuration has replicaof 127.0.0.1 1: an option of its command line, such as \
-         --replicaof no one, overrides the file; remove that option"
+        "it started {does} although its configuration has the lines of `primacy redis-conf`: an option of its command \
+         line, such as {option}, or a later line overrides them; remove that and restart the server"
     )))
+}
+
+/// Failed calls do not count: an inspection makes some.
+fn succeeded(commands: &str, name: &str) -> bool {
+    let stat =
+        info::fields(commands).find_map(|(n, v)| (n.strip_prefix("cmdstat_") == Some(name)).then_some(v));
+    let count = |what: &str| stat?.split(',').find_map(|part| part.strip_prefix(what)?.parse::<u64>().ok());
+    count("calls=").unwrap_or(0) > count("failed_calls=").unwrap_or(0)
 }
 
 fn open(why: impl Into<String>) -> BootFence {
@@ -348,6 +357,7 @@ mod tests {
     #[test]
     fn a_role_that_no_command_set_comes_from_the_command_line() {
         let primary = MemberRole::Primary { replicas: vec![] };
+        let overridden = |role: &MemberRole, commands: &str| overridden(role, FENCED_MIN_REPLICAS, commands);
         let ours =
             "cmdstat_config|get:calls=9,failed_calls=0\r\ncmdstat_replicaof:calls=2,failed_calls=2\r\n";
         let Some(BootFence::Open { why }) = overridden(&primary, ours) else { panic!("not noticed") };

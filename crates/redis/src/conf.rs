@@ -54,9 +54,11 @@ pub enum ConfError {
     UserTaken(String),
 }
 
+pub(crate) const REPLICATION_USER_PREFIX: &str = "primacy-repl-";
+
 /// The user that a member replicates as.
 pub(crate) fn replication_user(member: &MemberName) -> String {
-    format!("primacy-repl-{member}")
+    format!("{REPLICATION_USER_PREFIX}{member}")
 }
 
 pub(crate) fn replication_password(password: &str, group: &GroupName, member: &MemberName) -> String {

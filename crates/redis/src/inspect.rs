@@ -7,6 +7,7 @@
 
 use crate::actions::PROBE_KEY;
 use crate::boot;
+use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, Controller, DialError};
 use crate::reply::{RENAMED, Refusal};
 use crate::{Access, TailAccess, info, reply};
@@ -119,9 +120,20 @@ async fn look_over(
     check_password(&answers, &more)?;
     let (boot, with_these_files) = boot::look_and_date(&server, address).await;
     let mut inspection = what_it_does(&answers, server, boot, tails)?;
-    if inspection.boot == BootFence::Fenced && with_these_files {
-        let commands = more.get(1).and_then(reply::text).unwrap_or_default();
-        inspection.boot = boot::overridden(&inspection.role, commands).unwrap_or(BootFence::Fenced);
+    let commands = more.get(1).and_then(reply::text).unwrap_or_default();
+    let started_with_the_lines = match inspection.boot {
+        BootFence::Fenced => with_these_files,
+        // The files cannot be read here. Only those lines name such a user, unless a command did.
+        BootFence::Unproven { .. } => {
+            setting(&answers, "masteruser")?.starts_with(REPLICATION_USER_PREFIX)
+                && !boot::was_reconfigured(commands)
+        }
+        BootFence::Open { .. } => false,
+    };
+    if started_with_the_lines
+        && let Some(open) = boot::overridden(&inspection.role, inspection.min_replicas, commands)
+    {
+        inspection.boot = open;
     }
     check_source(&inspection.role, group).await?;
     let clients = session.ask(&clients()).await.map_err(gone)?;

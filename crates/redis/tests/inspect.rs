@@ -90,6 +90,33 @@ async fn a_member_fenced_on_disk_passes() {
     assert_eq!(users, ["default"], "trying a right changed nothing");
 }
 
+/// The leader can read the files of no server but the one on its own host.
+#[tokio::test]
+async fn an_overridden_fence_is_found_without_reading_the_files() {
+    let dir = Workdir::create().unwrap();
+    // The inspection follows no pattern, so the files prove nothing.
+    let unreadable = format!("include {}/*.conf", dir.subdir("none").unwrap().display());
+    let boot = async |name: &str, last: &str| {
+        let fence = ["replicaof 127.0.0.1 1", "min-replicas-to-write 1000000", "masteruser primacy-repl-a"];
+        let server = server(&dir, name, &[&fence[..], &[&unreadable, last]].concat()).await;
+        (look(&server, &Access::default(), &[]).await.unwrap().boot, server)
+    };
+    for (name, last, found) in [
+        ("a", "replicaof no one", "it started as a primary"),
+        ("b", "min-replicas-to-write 0", "it started with min-replicas-to-write 0"),
+    ] {
+        let (BootFence::Open { why }, _) = boot(name, last).await else { panic!("{last} is not noticed") };
+        says(&why, &[found, "command line", "restart"]);
+    }
+    let (untouched, adopted) = boot("c", "hz 10").await;
+    assert!(matches!(untouched, BootFence::Unproven { .. }), "{untouched:?}");
+    let mut connection = adopted.connection().await.unwrap();
+    let set = ["SET", "min-replicas-to-write", "0"];
+    redis::cmd("CONFIG").arg(&set).exec_async(&mut connection).await.unwrap();
+    let changed = look(&adopted, &Access::default(), &[]).await.unwrap().boot;
+    assert!(matches!(changed, BootFence::Unproven { .. }), "a command changed it: {changed:?}");
+}
+
 #[tokio::test]
 async fn an_unreachable_server_is_refused() {
     let unused: Address = format!("127.0.0.1:{}", ports::free().unwrap()).parse().unwrap();
