@@ -19,7 +19,7 @@ pub(super) fn ask(pipeline: &mut Pipeline) {
     pipeline.cmd("INFO").arg("memory");
     pipeline.cmd("CONFIG").arg("GET").arg("save");
     pipeline.cmd("CONFIG").arg("GET").arg("stop-writes-on-bgsave-error");
-    pipeline.cmd("CONFIG").arg("GET").arg("appendfsync");
+    pipeline.cmd("CONFIG").arg("GET").arg("*appendfsync*");
 }
 
 /// Adds the question for the mark that a promotion left in the data.
@@ -53,7 +53,7 @@ pub(super) fn read(replies: &[Value], expiring: u64) -> Condition {
         is_full(memory, expiring).then_some(WriteObstacle::MemoryFull)
     };
     let persistence = match (logs(persistence), saves) {
-        (true, _) if says(appendfsync, "always") => Persistence::EveryWrite,
+        (true, _) if syncs_each_write(appendfsync) => Persistence::EveryWrite,
         (true, _) => Persistence::Log,
         (false, Some(true)) => Persistence::Snapshots,
         (false, Some(false)) if !persistence.is_empty() => Persistence::Nothing,
@@ -70,6 +70,12 @@ fn is(text: &str, name: &str, value: &str) -> bool {
 
 fn logs(persistence: &str) -> bool {
     is(persistence, "aof_enabled", "1")
+}
+
+/// `no-appendfsync-on-rewrite yes` suspends `appendfsync` while a child process saves.
+fn syncs_each_write(settings: &Value) -> bool {
+    let says = |name, what| reply::setting_named(settings, name) == Some(what);
+    says("appendfsync", "always") && says("no-appendfsync-on-rewrite", "no")
 }
 
 /// Whether the server refuses commands that need memory. Buffers for replicas and for the append-only file do
@@ -98,8 +104,12 @@ mod tests {
         Value::Array(vec![bulk("name"), bulk(value)])
     }
 
+    fn syncs(appendfsync: &str, suspended: &str) -> Value {
+        Value::Array(["no-appendfsync-on-rewrite", suspended, "appendfsync", appendfsync].map(bulk).into())
+    }
+
     fn condition(persistence: &str, memory: &str, save: &str, appendfsync: &str) -> Condition {
-        let settings = [setting(save), setting("yes"), setting(appendfsync)];
+        let settings = [setting(save), setting("yes"), syncs(appendfsync, "no")];
         read(&[&[bulk(persistence), bulk(memory)][..], &settings].concat(), 0)
     }
 
@@ -120,6 +130,8 @@ mod tests {
             "aof_enabled:1\r\naof_last_write_status:err\r\n",
         );
         assert_eq!(condition(sound, "", "", "always").persistence, Persistence::EveryWrite);
+        let suspended = [bulk(sound), bulk(""), setting(""), setting("yes"), syncs("always", "yes")];
+        assert_eq!(read(&suspended, 0).persistence, Persistence::Log);
         let failed = condition(failed, "", "", "everysec");
         assert_eq!((failed.persistence, failed.obstacle), (Persistence::Log, Some(WriteObstacle::LogFailed)));
     }
