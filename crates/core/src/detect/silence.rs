@@ -31,11 +31,17 @@ pub(super) fn of(
     let mut last_answer: Option<Moment> = None;
     // A busy server is alive: its silence begins when it is no longer busy.
     let busy = busy::last(group, member, view).unwrap_or_default();
+    let answers_a_node = view.freshest(group, member).is_some_and(|(at, _)| now.since(at) <= down_after);
     for (id, site, o) in view.of(group, member) {
         let answered = answered(o, view);
         last_answer = last_answer.max(Some(answered));
         // Ignore a node that does not report now.
         if !current(o.at, now) {
+            continue;
+        }
+        // A refusal, as of a password, comes from the server: it runs, and that site is not cut off from it.
+        if answers_a_node && matches!(o.reach, Reach::Down { access: Some(_), .. }) {
+            up.insert(site);
             continue;
         }
         let for_so_long = now.since(answered.max(busy));

@@ -4,7 +4,7 @@ use crate::scene::{NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
 use primacy_core::detect::{Health, candidates, verdict};
 use primacy_core::view::{MemberRole, Reach};
 use primacy_core::{
-    AccessFailure, Cause, FailoverMode, Hindrance, LossBudget, Phase, WriteObstacle, hindered,
+    AccessFailure, Cause, FailoverMode, Hindrance, LossBudget, NodeId, Phase, WriteObstacle, hindered,
 };
 
 const FULL: Option<WriteObstacle> = Some(WriteObstacle::SnapshotFailed);
@@ -109,6 +109,23 @@ fn a_primary_that_refuses_the_nodes_stays_while_it_may_serve() {
         scene.answers(name, NOW, |s| s.role = replica_of("10.0.0.1", 6379, false, 5_000));
     }
     assert_eq!(scene.steps(), ["start east -> north (silence)"]);
+}
+
+/// As when two nodes have restarted since the password was changed, or `maxclients` has room for one node.
+#[test]
+fn a_primary_that_answers_one_node_and_refuses_the_others_stays() {
+    let mut scene = redis();
+    let key = (scene.name(), member("east"));
+    let answer = scene.view.seen[&key][&NodeId(2)].clone();
+    scene.refuses_nodes("east", AccessFailure::Login);
+    scene.view.record(&scene.group, &member("east"), NodeId(2), answer);
+    assert_eq!(verdict(&scene.group, &member("east"), &scene.view, NOW).health, Health::Up);
+    assert!(!scene.steps().iter().any(|step| step.starts_with("start")), "{:?}", scene.steps());
+
+    for node in [1, 3] {
+        scene.misses(node, "east", 5_000);
+    }
+    assert_eq!(verdict(&scene.group, &member("east"), &scene.view, NOW).health, Health::Silent);
 }
 
 #[test]
