@@ -42,6 +42,12 @@ pub(super) fn served_nobody_for(group: &Group, view: &View, answered: Moment) ->
     report.map_or(Duration::ZERO, |report| report.at.since(report.since.max(answered)))
 }
 
+/// Whether the primary was reported busy after its last answer.
+pub(super) fn never_answered_again(group: &Group, view: &View, answered: Moment) -> bool {
+    let primary = group.primary.as_ref();
+    primary.and_then(|p| last(&group.spec.name, &p.member, view)).is_some_and(|at| at > answered)
+}
+
 fn reported<'a>(group: &GroupName, member: &MemberName, view: &'a View) -> Option<&'a BusyReport> {
     view.busy.get(&(group.clone(), member.clone()))
 }

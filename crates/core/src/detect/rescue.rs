@@ -1,7 +1,7 @@
 //! How much of the tail a candidate can read from the witness, or from a copy at another site; and what a
 //! failover loses with it.
 
-use super::{CURRENT_WITHIN, Candidate, fence, loss};
+use super::{CURRENT_WITHIN, Candidate, busy, fence, loss};
 use crate::view::{LinkEnd, View};
 use crate::{Group, Loss, MemberName, Moment, NodeId};
 use std::cmp::Reverse;
@@ -113,6 +113,20 @@ pub fn witness_saw_the_end(group: &Group, view: &View) -> bool {
     fence::counts_witness(group, last) && last.offset_bytes <= report.end_bytes
 }
 
+/// Whether the witness received the stream until the primary was gone, while the primary served no client.
+/// A server that is told to exit saves its data, sends the rest of its stream and exits. The acknowledgements
+/// that it has not read meanwhile make its kernel reset the connection, so the witness sees no EOF.
+fn witness_outlasted_the_writes(group: &Group, view: &View, gone_at: Moment) -> bool {
+    let report = view.witness(group).map(|(_, report)| report);
+    let Some(report) = report.filter(|r| r.ended == Some(LinkEnd::Reset)) else { return false };
+    let Some((answered, last)) = view.last_of_primary(group) else { return false };
+    busy::never_answered_again(group, view, answered)
+        && gone_at.since(report.heard_at) <= CURRENT_WITHIN
+        && report.heard_at.since(answered) > CURRENT_WITHIN
+        && fence::counts_witness(group, last)
+        && last.offset_bytes <= report.end_bytes
+}
+
 fn heard(view: &View, node: NodeId, now: Moment) -> bool {
     view.heard.get(&node).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN)
 }
@@ -155,7 +169,7 @@ pub fn expected_loss(
         (Tail::At(_), Some(report)) => candidate.reach_bytes.max(report.end_bytes),
         _ => candidate.reach_bytes,
     };
-    let whole = witness_saw_the_end(group, view);
+    let whole = witness_saw_the_end(group, view) || witness_outlasted_the_writes(group, view, ended);
     // A firewall may cut a silent primary off from its witness while clients still reach it.
     match tail {
         Tail::Held | Tail::At(_) if gone && whole => loss::residue(group, view),

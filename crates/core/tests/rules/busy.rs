@@ -4,8 +4,10 @@
 use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, without};
 use primacy_core::check::{Request, failover};
 use primacy_core::detect::{Health, expired, verdict};
-use primacy_core::view::{Observation, Reach};
-use primacy_core::{BlockReason, Blocked, Cause, FencePolicy, Hindrance, NodeId, Phase, TransitionOutcome};
+use primacy_core::view::{BusyReport, LinkEnd, Observation, Reach};
+use primacy_core::{
+    BlockReason, Blocked, Cause, FencePolicy, Hindrance, LossBudget, NodeId, Phase, TransitionOutcome,
+};
 
 const NOTHING: [&str; 0] = [];
 
@@ -143,6 +145,35 @@ fn a_failover_by_an_operator_needs_the_command_to_end() {
         checked.start.is_ok_and(|start| start.from == Some((member("east"), EPOCH)))
     };
     assert_eq!([starts(false), starts(true)], [false, true]);
+}
+
+/// The server is told to exit under load. It saves for six seconds, sends the rest of its stream, and exits.
+#[test]
+fn a_primary_that_saved_before_its_exit_loses_no_more_than_its_last_turn() {
+    let steps = |saved: bool, witness_heard_ms: u64| {
+        let mut scene = redis();
+        scene.view.seen.remove(&(scene.name(), member("east")));
+        scene.view.last_of_primary.clear();
+        scene.answers("east", ago(6_500), |_| {});
+        let answered = scene.view.last_of_primary.clone();
+        if saved {
+            let report = BusyReport { since: ago(6_300), at: ago(300) };
+            scene.view.busy.insert((scene.name(), member("east")), report);
+        }
+        scene.dead("east", ago(100));
+        scene.view.last_of_primary = answered;
+        for rate in scene.view.rates.values_mut().flatten() {
+            rate.peak_bytes = 10_000_000;
+        }
+        let report = scene.view.witnesses.values_mut().next().unwrap();
+        (report.ended, report.heard_at) = (Some(LinkEnd::Reset), ago(witness_heard_ms));
+        scene.group.spec.max_loss = LossBudget::Bytes(1 << 20);
+        scene.steps().remove(0)
+    };
+    assert_eq!(steps(true, 100), "start east -> north (death)");
+    let blocked = "block: failover would lose";
+    assert!(steps(true, 5_000).starts_with(blocked), "a firewall may have reset the stream");
+    assert!(steps(false, 100).starts_with(blocked), "it may have served clients until then");
 }
 
 /// Redis checks its replicas in every tenth turn of its timer, and that turn waits for the end of a command.
