@@ -195,6 +195,21 @@ fn redis_conf_needs_no_node_when_it_has_a_file() {
     assert!(err.contains("no member north-a; it has east-a, west-a"), "{err}");
 }
 
+/// Debian's unit has `NoExecPaths=/`, and systemd ignores the failure of a command that begins with `-`.
+#[test]
+fn the_drop_in_may_run_its_command_and_lets_the_server_save() {
+    let dir = tempfile::tempdir().unwrap();
+    let groups = file(&dir, "groups.toml", GROUPS);
+    let member = ["--group", "features", "--member", "east-a"];
+    let (code, out, err) =
+        run(&[&["redis-conf", "--systemd", "-f", groups.to_str().unwrap()], &member[..]].concat());
+    assert_eq!((code, err.as_str()), (0, ""));
+    let value = |key: &str| out.lines().rev().find_map(|line| line.strip_prefix(key)).unwrap();
+    let (program, arguments) = value("ExecStop=-").split_once(' ').unwrap();
+    assert!(arguments.starts_with("switchover features --from east-a"), "{arguments}");
+    assert_eq!((value("ExecPaths="), value("TimeoutStopSec=")), (program, "infinity"));
+}
+
 #[test]
 fn completions_know_the_commands() {
     for shell in ["bash", "zsh", "fish"] {

@@ -90,8 +90,10 @@ After=primacy.service
 # Environment=PRIMACY_ENDPOINTS=HOST:7101,HOST:7101
 ExecStop=
 ExecStop=-/usr/local/bin/primacy switchover {group} --from {member} --reason 'the server stops'
+# Debian's unit lets the service run no program but the server.
+ExecPaths=/usr/local/bin/primacy
 # The server saves its data then, and must not be killed while it does.
-TimeoutStopSec=10min
+TimeoutStopSec=infinity
 "
     )
 }
