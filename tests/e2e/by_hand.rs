@@ -93,6 +93,29 @@ async fn status_warns_of_a_redis_sentinel() {
     said_so(false).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn status_names_a_standby_that_cannot_replicate_and_one_that_cannot_be_marked() {
+    let mut options = options();
+    options.member_lines = vec!["appendonly yes".to_owned()];
+    let d = Deployment::start_serving(options).await.unwrap();
+    at_rest(&d).await;
+    let mut standby = d.group.member("west-a").unwrap().connection().await.unwrap();
+    for command in ["CONFIG SET masterauth wrong", "CLIENT KILL TYPE master", "ACL SETUSER primacy -function"]
+    {
+        let words: Vec<&str> = command.split(' ').collect();
+        redis::cmd(words[0]).arg(&words[1..]).exec_async(&mut standby).await.unwrap();
+    }
+    wait_for("both notes", PATIENCE, async || {
+        let status = ok(&d, &format!("status {GROUP} -o json")).await;
+        let notes = ["west-a does not replicate from east-a", "west-a does not let the nodes run FUNCTION"];
+        anyhow::ensure!(notes.iter().all(|note| status.contains(note)), "{status}");
+        anyhow::ensure!(!status.contains("north-a does not"), "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
 /// The standby is slowed so that loading takes five seconds. It acknowledges nothing until it has loaded the
 /// copy.
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,14 @@
-//! Running servers that refuse writes of clients, or refuse the nodes.
+//! Running servers that refuse writes of clients, the nodes, a standby, or the mark in their data.
 
 use super::Seen;
 use primacy_core::detect::CURRENT_WITHIN;
+use primacy_core::view::{MemberRole, MemberStatus, Persistence};
 use primacy_core::{AccessFailure, BlockReason, GroupKind, Hindrance, MemberSpec, hindered};
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A standby tries to attach once a second. After this time it has failed several times.
+const ATTACHES_WITHIN: Duration = Duration::from_secs(3);
 
 impl Seen<'_> {
     /// One line for each member that refuses something, with its remedy.
@@ -12,7 +17,15 @@ impl Seen<'_> {
             return Vec::new();
         }
         let members = self.group.spec.members.iter().filter(|m| !self.is_blocked_by(m));
-        members.flat_map(|m| self.refuses_nodes(m).into_iter().chain(self.refuses_writes(m))).collect()
+        let others = |m| [self.refuses_writes(m), self.cannot_attach(m), self.refuses_mark(m)];
+        members
+            .flat_map(|m| self.refuses_nodes(m).into_iter().chain(others(m).into_iter().flatten()))
+            .collect()
+    }
+
+    fn current(&self, m: &MemberSpec) -> Option<&MemberStatus> {
+        let (at, status) = self.view.freshest(&self.group.spec.name, &m.name)?;
+        (self.at.since(at) <= CURRENT_WITHIN).then_some(status)
     }
 
     /// Whether the reason why the group is blocked says that already.
@@ -35,10 +48,40 @@ impl Seen<'_> {
     }
 
     fn refuses_writes(&self, m: &MemberSpec) -> Option<String> {
-        let (at, status) = self.view.freshest(&self.group.spec.name, &m.name)?;
-        let obstacle = hindered::obstacle(status).filter(|_| self.at.since(at) <= CURRENT_WITHIN)?;
+        let obstacle = hindered::obstacle(self.current(m)?)?;
         let is_primary = self.group.primary.as_ref().is_some_and(|p| p.member == m.name);
         let does = if is_primary { "refuses writes" } else { "would refuse writes as the primary" };
         Some(format!("{} {does}: {obstacle}; {}", m.name, obstacle.remedy(&self.group.spec.name, &m.name)))
+    }
+
+    /// A standby does not report why its link is down, so the note says where the cause stands.
+    fn cannot_attach(&self, m: &MemberSpec) -> Option<String> {
+        let name = &self.group.spec.name;
+        let primary = self.group.spec.member(&self.group.primary.as_ref()?.member)?;
+        let since = self.view.unattached.get(&(name.clone(), m.name.clone()))?;
+        let status = self.current(m).filter(|s| !s.loading && !s.condition.syncing)?;
+        let fails = status.role.follows(&primary.address)
+            && matches!(status.role, MemberRole::Replica { link_up: false, .. })
+            && self.current(primary).is_some()
+            && self.at.since(*since).min(Duration::from_secs(status.uptime_s)) >= ATTACHES_WITHIN;
+        fails.then(|| {
+            format!(
+                "{} does not replicate from {}, and its log says why; after WRONGPASS or NOPERM give both servers the users \
+                 and passwords that `primacy redis-conf` prints, else see that it reaches {}",
+                m.name, primary.name, primary.address
+            )
+        })
+    }
+
+    /// An append-only file has no replication id, so only the mark shows whose data is the newest.
+    fn refuses_mark(&self, m: &MemberSpec) -> Option<String> {
+        let status = self.current(m).filter(|s| !s.loading)?;
+        (!status.condition.markable && status.condition.persistence >= Persistence::Log).then(|| {
+            format!(
+                "{} does not let the nodes run FUNCTION, so after a restart of all servers the group waits for you; use \
+                 Redis 7.0 or later, do not rename that command, and give the user the rights that `primacy redis-conf` prints",
+                m.name
+            )
+        })
     }
 }
