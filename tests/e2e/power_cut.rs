@@ -19,20 +19,29 @@ async fn logging(appendfsync: &str) -> Deployment {
     let d = Deployment::start_serving(options).await.unwrap();
     at_rest(&d).await;
     ok(&d, &format!("switchover {GROUP} --to north-a")).await;
+    marked(&d).await;
+    d
+}
+
+/// Waits until the append-only file of each member has the mark of the present primary.
+pub async fn marked(d: &Deployment) {
     let epoch = d.wait_settled(PATIENCE).await.unwrap().epoch;
     for member in ["east-a", "north-a", "west-a"] {
         wait_for(&format!("the mark in the data of {member}"), PATIENCE, async || {
-            let mut server = application(&d, member).await;
+            let mut server = application(d, member).await;
             let mut question = redis::cmd("FUNCTION");
             question.arg("LIST").arg("LIBRARYNAME").arg("primacy");
             let found = format!("{:?}", question.query_async::<redis::Value>(&mut server).await?);
             anyhow::ensure!(found.contains(&format!("{epoch} ")), "{found}");
+            // After a full copy a member writes its file anew.
+            let info = d.group.member(member)?.info().await?;
+            let rewrites = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"].map(|field| &info[field]);
+            anyhow::ensure!(rewrites == ["0", "0"], "it rewrites its file");
             Ok(())
         })
         .await
         .unwrap();
     }
-    d
 }
 
 async fn write(d: &Deployment) {
@@ -47,7 +56,7 @@ async fn found(d: &Deployment, member: &str) -> usize {
     redis::cmd("EXISTS").arg((0..KEYS).collect::<Vec<_>>()).query_async(&mut server).await.unwrap()
 }
 
-fn cut_power(d: &mut Deployment) {
+pub fn cut_power(d: &mut Deployment) {
     for id in 1..=3 {
         d.cluster.node(id).unwrap().kill().unwrap();
     }

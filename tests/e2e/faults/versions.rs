@@ -1,7 +1,8 @@
-//! The basic cycle with each kind of server: switchover, kill, and a return with a full copy, while clients
-//! write through a gate.
+//! The basic cycle with each kind of server: switchover, kill, a return with a full copy, and a restart of
+//! all servers and nodes, while clients write through a gate.
 
 use crate::harness::{GROUP, PATIENCE, can_go_to, ok, options, reckon, wait_other, writes_go_on};
+use crate::power_cut::{cut_power, marked};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
     Deployment, DeploymentOptions, Load, LoadOptions, Target, VALKEY_VERSION, valkey_server,
@@ -9,6 +10,8 @@ use primacy_testbed::{
 
 async fn goes_through_the_cycle(mut options: DeploymentOptions) {
     options.cluster.gates = vec![GROUP.to_owned()];
+    // A killed process loses nothing of a file that it does not sync.
+    options.member_lines.extend(["appendonly yes", "appendfsync no"].map(str::to_owned));
     let mut d = Deployment::start_serving(options).await.unwrap();
     let gate = Target::new("gate", d.cluster.node(3).unwrap().gate(GROUP).unwrap());
     let through_gate = LoadOptions { response_timeout: PATIENCE, ..LoadOptions::default() };
@@ -22,9 +25,16 @@ async fn goes_through_the_cycle(mut options: DeploymentOptions) {
     d.group.member("north-a").unwrap().kill().unwrap();
     wait_other(&d, "north-a").await;
     writes_go_on(&load, 200).await;
-    // The member has no data on disk, so it takes a full copy.
+    // An append-only file has no replication id, so the member takes a full copy.
     d.group.member_mut("north-a").unwrap().restart().await.unwrap();
+    marked(&d).await;
+
+    cut_power(&mut d);
+    for member in ["east-a", "north-a", "west-a"] {
+        d.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
     d.wait_settled(PATIENCE).await.unwrap();
+    writes_go_on(&load, 200).await;
     reckon(&d, load, 0).await;
 }
 
