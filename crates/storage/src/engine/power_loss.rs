@@ -40,7 +40,8 @@ fn change(engine: &mut Engine, snapshots: &SnapshotStore, rng: &mut SmallRng) {
         let upto = log_id(1, last - 100);
         let meta = SnapshotMeta { last_log_id: Some(upto), last_membership: StoredMembership::default() };
         snapshots.save_blocking(&meta, &vec![7; 3_000].into()).unwrap();
-        engine.purge(upto, 60);
+        // On average more than is appended, so that a long run does not slow down with a growing log.
+        engine.purge(upto, rng.random_range(1..300));
     }
     if rng.random_range(0..8) == 0 {
         engine.set_vote(Vote::new(rng.random_range(1..1_000), 7));
