@@ -101,10 +101,10 @@ pub(crate) fn cargo(
         .current_dir(&workspace.workspace_root)
         .status()
         .context("cargo could not be started")?;
-    Ok(judge(arguments, status))
+    Ok(report_of(arguments, status))
 }
 
-fn judge(arguments: &[&str], status: ExitStatus) -> Report {
+fn report_of(arguments: &[&str], status: ExitStatus) -> Report {
     if status.success() {
         return Report::default();
     }
@@ -128,9 +128,9 @@ mod tests {
 
     #[test]
     fn a_failing_command_fails_the_check() -> Result<()> {
-        let failed = judge(&["fmt", "--check"], Command::new("false").status()?);
+        let failed = report_of(&["fmt", "--check"], Command::new("false").status()?);
         assert_eq!(failed.failures, ["cargo fmt --check failed (exit status: 1); its output is above"]);
-        assert_eq!(judge(&["fmt"], Command::new("true").status()?).failures, Vec::<String>::new());
+        assert_eq!(report_of(&["fmt"], Command::new("true").status()?).failures, Vec::<String>::new());
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! A figure: the samples of Primacy, the samples of a peer, and the goal for their ratio.
 //!
 //! The problem: an absolute number says more about the machine than about the program. The idea: measure both
-//! sides in the same run, in turns, and judge the ratio of their medians.
+//! sides in the same run, in turns, and compare their medians.
 
 use serde::{Serialize, Serializer};
 use std::fmt;

@@ -14,7 +14,7 @@ use crate::check::{self, Violation, converges, one_writer};
 use crate::clients::Clients;
 use crate::fault::{Fault, SITES};
 use crate::nemesis::Nemesis;
-use crate::record::{Pages, Record};
+use crate::record::{Record, Recorded};
 use crate::schedule::{self, Setting, Step};
 use crate::world::World;
 
@@ -23,7 +23,7 @@ const WARM_UP: u64 = 100;
 
 /// The parameters of an act.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Order<'a> {
+pub(crate) struct ActOptions<'a> {
     /// The program under test.
     pub(crate) binary: &'a Path,
     /// The seed of the whole run.
@@ -61,7 +61,7 @@ pub(crate) struct Act {
     /// The violations that the checks found.
     pub(crate) violations: Vec<Violation>,
     /// The faults, and what the clients of the Directory saw.
-    pub(crate) pages: Pages,
+    pub(crate) recorded: Recorded,
     /// The ledgers of the writers: direct, and through the gates.
     pub(crate) ledgers: (Ledger, Ledger),
     /// Lost records and transitions.
@@ -78,25 +78,25 @@ pub(crate) struct Act {
 ///
 /// # Errors
 /// When something could not be started or controlled. Then there is no verdict.
-pub(crate) fn run(order: Order<'_>) -> Result<Act> {
-    let setting = schedule::setting(order.seed, order.number);
-    let mut options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
-    options.seed = order.seed;
-    let mut act = Wan::run(&options, async |wan| perform(wan, order, setting).await)??;
-    act.violations.extend(leaks::left_behind(&mark(order)));
+pub(crate) fn run(options: ActOptions<'_>) -> Result<Act> {
+    let setting = schedule::setting(options.seed, options.number);
+    let mut wan_options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
+    wan_options.seed = options.seed;
+    let mut act = Wan::run(&wan_options, async |wan| perform(wan, options, setting).await)??;
+    act.violations.extend(leaks::left_behind(&mark(options)));
     Ok(act)
 }
 
-fn mark(order: Order<'_>) -> String {
-    format!("{}-{}-{}", std::process::id(), order.seed, order.number)
+fn mark(options: ActOptions<'_>) -> String {
+    format!("{}-{}-{}", std::process::id(), options.seed, options.number)
 }
 
-async fn perform(wan: Wan, order: Order<'_>, setting: Setting) -> Result<Act> {
-    let mut world = World::start(order.binary, wan, setting, mark(order)).await?;
+async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<Act> {
+    let mut world = World::start(options.binary, wan, setting, mark(options)).await?;
     let record = Record::default();
     let clients = Clients::start(&world, &record)?;
     warm_up(&clients).await?;
-    let mut play = Play {
+    let mut act_run = ActRun {
         began: Instant::now(),
         before: leaks::look(&world).await?,
         after: Vec::new(),
@@ -108,33 +108,33 @@ async fn perform(wan: Wan, order: Order<'_>, setting: Setting) -> Result<Act> {
         record,
     };
     // The transition that set the group up must not count as a loss.
-    play.judge(&world, &clients, &[]).await?;
-    while play.violations.is_empty() && Instant::now() < order.until {
-        let number = play.rounds.len() as u64;
-        let steps = schedule::round(order.seed, order.number, number);
-        say!("act {} round {number}: {} faults", order.number, steps.len());
-        if let Err(error) = play.round(&mut world, &clients, steps).await {
-            world.keep_logs(&order.report.join("logs"))?;
-            return Err(error.context(format!("act {} round {number} could not be driven", order.number)));
+    act_run.run_checks(&world, &clients, &[]).await?;
+    while act_run.violations.is_empty() && Instant::now() < options.until {
+        let number = act_run.rounds.len() as u64;
+        let steps = schedule::round(options.seed, options.number, number);
+        say!("act {} round {number}: {} faults", options.number, steps.len());
+        if let Err(error) = act_run.round(&mut world, &clients, steps).await {
+            world.keep_logs(&options.report.join("logs"))?;
+            return Err(error.context(format!("act {} round {number} could not be driven", options.number)));
         }
     }
-    if !play.violations.is_empty() {
-        keep(&world, order.report).await?;
+    if !act_run.violations.is_empty() {
+        keep(&world, options.report).await?;
     }
     let ledgers = clients.stop().await;
-    let pages = std::mem::take(&mut *play.record.pages());
+    let recorded = std::mem::take(&mut *act_run.record.recorded());
     Ok(Act {
-        number: order.number,
+        number: options.number,
         setting,
-        began: play.began,
-        rounds: play.rounds,
-        violations: play.violations,
-        pages,
+        began: act_run.began,
+        rounds: act_run.rounds,
+        violations: act_run.violations,
+        recorded,
         ledgers,
-        account: play.account,
-        held: (play.before, play.after),
-        set_aside: play.set_aside,
-        skipped: play.nemesis.skipped,
+        account: act_run.account,
+        held: (act_run.before, act_run.after),
+        set_aside: act_run.set_aside,
+        skipped: act_run.nemesis.skipped,
     })
 }
 
@@ -151,7 +151,7 @@ async fn warm_up(clients: &Clients) -> Result<()> {
 }
 
 /// An act in progress.
-struct Play {
+struct ActRun {
     began: Instant,
     before: Vec<Held>,
     after: Vec<Held>,
@@ -163,7 +163,7 @@ struct Play {
     set_aside: u64,
 }
 
-impl Play {
+impl ActRun {
     async fn round(&mut self, world: &mut World, clients: &Clients, steps: Vec<Step>) -> Result<()> {
         let began = Instant::now();
         let mark = self.record.begin("round", None, format!("round {}", self.rounds.len()));
@@ -174,7 +174,7 @@ impl Play {
         if let Err(error) = undone {
             self.violations.push(Violation::new("converges", format!("{error:#}")));
         } else {
-            self.judge(world, clients, &steps).await?;
+            self.run_checks(world, clients, &steps).await?;
             settled = self.violations.is_empty().then(Instant::now);
         }
         self.record.end(mark);
@@ -183,7 +183,7 @@ impl Play {
     }
 
     /// Waits until the deployment is at rest, then runs all checks.
-    async fn judge(&mut self, world: &World, clients: &Clients, steps: &[Step]) -> Result<()> {
+    async fn run_checks(&mut self, world: &World, clients: &Clients, steps: &[Step]) -> Result<()> {
         match converges::check(world, clients, &self.record).await {
             Err(violation) => self.violations.push(violation),
             Ok(primary) => {
@@ -199,11 +199,11 @@ impl Play {
             }
         }
         let (direct, gated) = clients.ledgers();
-        let pages = self.record.pages();
-        let (overlaps, set_aside) = one_writer::check(direct, &gated, &pages);
+        let recorded = self.record.recorded();
+        let (overlaps, set_aside) = one_writer::check(direct, &gated, &recorded);
         self.set_aside = set_aside;
         self.violations.extend(overlaps);
-        self.violations.extend(check::directory(&pages));
+        self.violations.extend(check::directory(&recorded));
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
 //! Chaos with real processes. A seed decides how nodes, Redis servers and the network between three sites
-//! fail. Checkers judge what the clients saw.
+//! fail. Checkers verify what the clients saw.
 //!
 //! The problem: a simulation finds only faults that its models contain. The idea: real processes, on real but
 //! small networks and disks. A nemesis causes faults on a schedule that follows from the seed. The checkers
@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
-use act::{Act, Order};
+use act::{Act, ActOptions};
 
 /// The longest act. The limit is needed because the checks read all records after each round.
 const ACT_MAX: Duration = Duration::from_mins(8);
@@ -90,8 +90,13 @@ fn run(args: &Args) -> Result<bool> {
     let mut acts: Vec<Act> = Vec::new();
     while acts.iter().all(|act| act.violations.is_empty()) && Instant::now() < until {
         let act_until = until.min(Instant::now() + ACT_MAX);
-        let order =
-            Order { binary: &binary, seed, number: acts.len() as u64, until: act_until, report: &report };
+        let order = ActOptions {
+            binary: &binary,
+            seed,
+            number: acts.len() as u64,
+            until: act_until,
+            report: &report,
+        };
         let act = act::run(order)?;
         report::html::write(&report, seed, &act)?;
         acts.push(act);

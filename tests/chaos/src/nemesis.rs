@@ -4,7 +4,7 @@
 //! faults, and only the differences from the present state are applied. For instance, a site is reconnected
 //! when its last cut has ended.
 
-mod force;
+mod fault_state;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::operator;
 use crate::record::Record;
 use crate::schedule::Step;
 use crate::world::{Addition, World};
-use force::Force;
+use fault_state::FaultState;
 
 const TICK: Duration = Duration::from_millis(20);
 /// A node that still runs this long after SIGTERM is killed, as an init system does.
@@ -42,7 +42,7 @@ struct Active {
 pub(crate) struct Nemesis {
     record: Record,
     active: Vec<Active>,
-    force: Force,
+    fault_state: FaultState,
     /// Redis servers that were killed in this round.
     killed: BTreeSet<usize>,
     /// Sites whose Redis server or node must be started when the fault ends.
@@ -70,7 +70,7 @@ impl Nemesis {
         Self {
             record,
             active: Vec::new(),
-            force: Force::default(),
+            fault_state: FaultState::default(),
             killed: BTreeSet::new(),
             down: Down::default(),
             ending: Vec::new(),
@@ -232,7 +232,7 @@ impl Nemesis {
         self.down.nodes.remove(&addition.site);
         self.ending.retain(|(site, ..)| *site != addition.site);
         self.filled.remove(&addition.site);
-        self.force.forget_node(addition.site);
+        self.fault_state.forget_node(addition.site);
         self.record.end(mark);
         Ok(())
     }
@@ -269,7 +269,7 @@ impl Nemesis {
             futures::FutureExt::now_or_never(task).context("an operator is not done")???;
             self.replaced(world, &addition, mark)?;
         }
-        self.force.apply(world, &self.record, &self.active, now)
+        self.fault_state.apply(world, &self.record, &self.active, now)
     }
 
     fn start_what_is_down(&mut self, world: &mut World) -> Result<()> {
@@ -283,7 +283,7 @@ impl Nemesis {
                 self.down.redis.insert(site);
             } else {
                 world.d.group.member_mut(&World::member(site))?.respawn()?;
-                self.force.forget_redis(site);
+                self.fault_state.forget_redis(site);
             }
         }
         for site in std::mem::take(&mut self.down.nodes) {
@@ -291,7 +291,7 @@ impl Nemesis {
                 self.down.nodes.insert(site);
             } else {
                 world.respawn_node(site)?;
-                self.force.forget_node(site);
+                self.fault_state.forget_node(site);
             }
         }
         for (site, since, mark) in std::mem::take(&mut self.ending) {
@@ -303,7 +303,7 @@ impl Nemesis {
             self.record.end(mark);
             if !killed {
                 world.respawn_node(site)?;
-                self.force.forget_node(site);
+                self.fault_state.forget_node(site);
             }
         }
         Ok(())

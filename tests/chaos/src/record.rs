@@ -121,7 +121,7 @@ pub(crate) struct Mark {
 
 /// A change of the leader that a client saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Led {
+pub(crate) struct LeaderChange {
     /// When the client saw it.
     pub(crate) at: Instant,
     /// The leader's node id and site; none without a leader.
@@ -130,7 +130,7 @@ pub(crate) struct Led {
 
 /// The whole record.
 #[derive(Debug, Default)]
-pub(crate) struct Pages {
+pub(crate) struct Recorded {
     /// Answers of the Directory.
     pub(crate) reads: Vec<Read>,
     /// Responses of watches.
@@ -138,7 +138,7 @@ pub(crate) struct Pages {
     /// Faults and other events of the run.
     pub(crate) marks: Vec<Mark>,
     /// Changes of the leader.
-    pub(crate) led: Vec<Led>,
+    pub(crate) led: Vec<LeaderChange>,
     /// (member, time) of each Redis server that woke up after a freeze.
     pub(crate) woken: Vec<(String, Instant)>,
     /// Reads that failed.
@@ -147,11 +147,11 @@ pub(crate) struct Pages {
 
 /// The record while it is written. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Record(Arc<Mutex<Pages>>);
+pub(crate) struct Record(Arc<Mutex<Recorded>>);
 
 impl Record {
     /// Locks the record to read or write it. Callers must not keep the lock for long.
-    pub(crate) fn pages(&self) -> MutexGuard<'_, Pages> {
+    pub(crate) fn recorded(&self) -> MutexGuard<'_, Recorded> {
         self.0.lock()
     }
 
@@ -163,27 +163,27 @@ impl Record {
     /// Adds an event that lasts. Returns its number, for [`Record::end`].
     pub(crate) fn begin(&self, kind: &str, site: Option<usize>, text: impl Into<String>) -> usize {
         let mark = Mark { from: Instant::now(), to: None, site, kind: kind.to_owned(), text: text.into() };
-        let mut pages = self.pages();
-        pages.marks.push(mark);
-        pages.marks.len() - 1
+        let mut recorded = self.recorded();
+        recorded.marks.push(mark);
+        recorded.marks.len() - 1
     }
 
     /// Sets the end of an event.
     pub(crate) fn end(&self, mark: usize) {
-        if let Some(mark) = self.pages().marks.get_mut(mark) {
+        if let Some(mark) = self.recorded().marks.get_mut(mark) {
             mark.to.get_or_insert_with(Instant::now);
         }
     }
 
     /// The answer of the newest linearizable read.
     pub(crate) fn primary(&self) -> Option<Answer> {
-        let pages = self.pages();
+        let recorded = self.recorded();
         let fresh = |read: &&Read| read.freshness == Freshness::Linearizable;
-        pages.reads.iter().rev().find(fresh).map(|read| read.answer.clone())
+        recorded.reads.iter().rev().find(fresh).map(|read| read.answer.clone())
     }
 
     /// The leader that was seen last.
     pub(crate) fn leader(&self) -> Option<(u64, String)> {
-        self.pages().led.iter().rev().find_map(|led| led.leader.clone())
+        self.recorded().led.iter().rev().find_map(|led| led.leader.clone())
     }
 }

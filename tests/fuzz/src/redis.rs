@@ -59,7 +59,7 @@ async fn listen_to(said: Vec<u8>) {
     let _ = tail.append(100, b"*1\r\n$4\r\nPING\r\n");
     tail.seal();
     let _offered = server.offer(&group, tail, TailAccess::any_client());
-    let _ = tokio::time::timeout(PATIENCE, server.answer(says(said), "somebody")).await;
+    let _ = tokio::time::timeout(PATIENCE, server.answer(says(said), "replica")).await;
 
     let start = Position { replid: "h".repeat(40), offset_bytes: 0 };
     let options = WitnessOptions {

@@ -6,10 +6,10 @@
 //! failed one. Once the group has settled, the benchmark reads all acknowledged records back. Clients that
 //! reach the members directly and clients of the gates write at the same time, each with lists of their own.
 
-mod crowd;
 mod ours;
 mod sentinel;
 mod tally;
+mod workload;
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -18,10 +18,10 @@ use anyhow::{Context, Result};
 use futures::future::try_join;
 use primacy_testbed::{Ledger, RedisAddress, RedisGroup, Signal, Wan, WanOptions};
 
-pub(crate) use crowd::{Crowd, Writers};
 pub(crate) use ours::{Ours, options, options_over};
 pub(crate) use sentinel::SentinelDeployment;
 pub(crate) use tally::Tally;
+pub(crate) use workload::{Workload, Writers};
 
 use crate::figure::Figure;
 use crate::phases::wall_us;
@@ -93,7 +93,7 @@ pub(crate) trait Side {
     fn called(&self, member: &str) -> Result<String>;
 
     /// Starts writers that find the primary in the usual way of this side.
-    async fn crowd(&self, writers: Writers, key_prefix: &str) -> Result<Crowd>;
+    async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload>;
 
     /// Waits until all members follow one primary other than `old`, and returns its name.
     async fn settled(&mut self, old: &str) -> Result<String>;
@@ -165,17 +165,17 @@ pub(crate) async fn bear(
 ) -> Result<Trial> {
     let old = side.ready().await?;
     let called = side.called(&old)?;
-    let crowd = side.crowd(writers, key_prefix).await?;
-    crowd.in_full_swing().await?;
+    let workload = side.workload(writers, key_prefix).await?;
+    workload.wait_for_warm_up().await?;
     let (struck, caused_us) = (Instant::now(), wall_us());
     fault.strike(side.group(), &old)?;
-    crowd.go_on_elsewhere(&called).await?;
+    workload.wait_for_other_member(&called).await?;
     if fault.may_wake_up() {
         fault.heal(side.group_mut(), &old).await?;
-        crowd.go_on().await?;
+        workload.wait_for_more_records().await?;
     }
     let stopped = Instant::now();
-    let (direct, gated) = crowd.stop().await;
+    let (direct, gated) = workload.stop().await;
     if !fault.may_wake_up() {
         fault.heal(side.group_mut(), &old).await?;
     }

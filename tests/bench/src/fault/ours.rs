@@ -8,7 +8,7 @@ use primacy_testbed::{Deployment, DeploymentOptions, RedisGroup, Wan, wait_for};
 use primacy_wire::v1::HistoryRequest;
 use primacy_wire::v1::loss::Amount;
 
-use super::{Crowd, SETTLE_DEADLINE, Side, Writers, site_of};
+use super::{SETTLE_DEADLINE, Side, Workload, Writers, site_of};
 use crate::fleet::cluster_options;
 use crate::locate::SdkLocate;
 
@@ -149,7 +149,7 @@ impl Side for Ours {
         Ok(member.to_owned())
     }
 
-    async fn crowd(&self, writers: Writers, key_prefix: &str) -> Result<Crowd> {
+    async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload> {
         let Deployment { cluster, group, .. } = &self.deployment;
         let primary = self.deployment.primary().await?.site.context("the group has no primary")?;
         let locate = SdkLocate::new(cluster.endpoints(), group.name()).await?;
@@ -157,7 +157,7 @@ impl Side for Ours {
         let mut nodes: Vec<_> = cluster.nodes().iter().collect();
         nodes.sort_by_key(|node| node.site() != primary);
         let gates = nodes.iter().filter_map(|node| Some(node.gate(group.name())?.to_owned()));
-        Crowd::start(writers, key_prefix, locate, group.targets(), gates.collect())
+        Workload::start(writers, key_prefix, locate, group.targets(), gates.collect())
     }
 
     async fn settled(&mut self, _old: &str) -> Result<String> {

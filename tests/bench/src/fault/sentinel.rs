@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use primacy_testbed::load::SentinelLocate;
 use primacy_testbed::{RedisGroup, RedisSentinel, SentinelOptions, Target, Wan, Workdir, wait_for};
 
-use super::{Crowd, SETTLE_DEADLINE, Side, Writers};
+use super::{SETTLE_DEADLINE, Side, Workload, Writers};
 
 const GROUP: &str = "features";
 const DOWN_AFTER: Duration = Duration::from_secs(1);
@@ -85,13 +85,13 @@ impl Side for SentinelDeployment {
         Ok(self.group.member(member)?.address().to_owned())
     }
 
-    async fn crowd(&self, writers: Writers, key_prefix: &str) -> Result<Crowd> {
+    async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload> {
         let sentinels = self.sentinels.iter().map(|sentinel| sentinel.address().to_owned());
         let locate = SentinelLocate::new(GROUP, sentinels);
         let members = self.group.servers().map(|server| Target::new(server.address(), server.address()));
         // Sentinel has no gates, and its direct writers already measure the way of all clients.
         let writers = Writers { gated: 0, ..writers };
-        Crowd::start(writers, key_prefix, locate, members.collect(), Vec::new())
+        Workload::start(writers, key_prefix, locate, members.collect(), Vec::new())
     }
 
     async fn settled(&mut self, old: &str) -> Result<String> {

@@ -17,24 +17,24 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Violation;
-use crate::record::{Freshness, Pages, Read, Seen};
+use crate::record::{Freshness, Read, Recorded, Seen};
 
 /// The possible error of a local answer's age. The age is rounded down. And the leader dates the commit
 /// before it sends it, which takes longer on a busy machine.
 const AGE_SLACK: Duration = Duration::from_millis(500);
 
 /// All violations by reads of the Directory.
-pub(crate) fn check(pages: &Pages) -> Vec<Violation> {
-    let reads = |freshness| pages.reads.iter().filter(move |read| read.freshness == freshness);
+pub(crate) fn check(recorded: &Recorded) -> Vec<Violation> {
+    let reads = |freshness| recorded.reads.iter().filter(move |read| read.freshness == freshness);
     let strong: Vec<&Read> = reads(Freshness::Linearizable).chain(reads(Freshness::Lease)).collect();
     let local: Vec<&Read> = reads(Freshness::Local).collect();
-    let watched = pages.watched.iter().filter(|line| matches!(line.seen, Seen::Batch { .. }));
+    let watched = recorded.watched.iter().filter(|line| matches!(line.seen, Seen::Batch { .. }));
     let known: Vec<Known> = strong
         .iter()
         .map(|read| Known { at: read.answered, revision: read.answer.revision })
         .chain(watched.map(|line| Known { at: line.at, revision: line.revision }))
         .collect();
-    let mut found = values(pages.reads.iter());
+    let mut found = values(recorded.reads.iter());
     found.extend(recent(&strong, known.clone(), Duration::ZERO, |_| Duration::ZERO, "linearizable"));
     let age = |read: &Read| Duration::from_millis(read.answer.age_ms);
     found.extend(recent(&local, known, AGE_SLACK, age, "local_age"));
@@ -230,8 +230,8 @@ mod tests {
         let origin = Instant::now();
         let mut other = read(origin, 3, 4, 7);
         other.answer.member = Some("b".to_owned());
-        let pages = Pages { reads: vec![read(origin, 1, 2, 7), other], ..Pages::default() };
-        assert_eq!(check(&pages).len(), 1);
+        let recorded = Recorded { reads: vec![read(origin, 1, 2, 7), other], ..Recorded::default() };
+        assert_eq!(check(&recorded).len(), 1);
     }
 
     #[test]
@@ -240,9 +240,9 @@ mod tests {
         let mut local = read(origin, 9_000, 9_001, 5);
         local.freshness = Freshness::Local;
         let strong = read(origin, 1_000, 1_001, 6);
-        let mut pages = Pages { reads: vec![strong, local], ..Pages::default() };
-        assert_eq!(check(&pages).len(), 1);
-        pages.reads[1].answer.age_ms = 7_500;
-        assert_eq!(check(&pages), []);
+        let mut recorded = Recorded { reads: vec![strong, local], ..Recorded::default() };
+        assert_eq!(check(&recorded).len(), 1);
+        recorded.reads[1].answer.age_ms = 7_500;
+        assert_eq!(check(&recorded), []);
     }
 }

@@ -1,12 +1,13 @@
 //! The promises that must hold, one module for each. The checks use exactly what clients saw. The only
-//! exception is an effect of frozen Redis servers that the design names; `one_writer` handles it.
+//! exception is an effect of frozen Redis servers that `deploy/manual/safety.md` names. `one_writer` handles
+//! it.
 
 pub(crate) mod converges;
 pub(crate) mod leaks;
 pub(crate) mod linearizable;
 pub(crate) mod loss;
 pub(crate) mod one_writer;
-pub(crate) mod still;
+pub(crate) mod paused_group;
 pub(crate) mod watched;
 
 use std::time::Instant;
@@ -38,6 +39,7 @@ impl Violation {
 }
 
 /// All checks of what clients of the Directory saw.
-pub(crate) fn directory(pages: &crate::record::Pages) -> Vec<Violation> {
-    [linearizable::check(pages), watched::check(&pages.watched), still::check(&pages.watched)].concat()
+pub(crate) fn directory(recorded: &crate::record::Recorded) -> Vec<Violation> {
+    [linearizable::check(recorded), watched::check(&recorded.watched), paused_group::check(&recorded.watched)]
+        .concat()
 }

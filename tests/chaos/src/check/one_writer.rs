@@ -8,13 +8,13 @@ use primacy_testbed::Ledger;
 use primacy_testbed::ledger::Overlap;
 
 use super::Violation;
-use crate::record::Pages;
+use crate::record::Recorded;
 
 /// The overlaps, and how many acknowledgements of frozen servers were excluded.
-pub(crate) fn check(direct: Ledger, gated: &Ledger, pages: &Pages) -> (Vec<Violation>, u64) {
+pub(crate) fn check(direct: Ledger, gated: &Ledger, recorded: &Recorded) -> (Vec<Violation>, u64) {
     let mut all = direct.joined(gated);
     let mut set_aside = 0;
-    for (member, woke) in &pages.woken {
+    for (member, woke) in &recorded.woken {
         let (rest, count) = all.without_in_flight(member, *woke);
         all = rest;
         set_aside += count;

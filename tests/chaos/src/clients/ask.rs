@@ -13,7 +13,7 @@ use v1::directory_client::DirectoryClient;
 
 use super::within;
 use crate::fault::SITES;
-use crate::record::{Answer, Freshness, Led, Read, Record};
+use crate::record::{Answer, Freshness, LeaderChange, Read, Record};
 use crate::world::{AddressBook, Entry, GROUP, World};
 
 const PAUSE: Duration = Duration::from_millis(40);
@@ -51,10 +51,10 @@ async fn ask(site: usize, freshness: Freshness, address_book: AddressBook, recor
                 let v1::Primary { member, epoch, revision, age_ms, .. } = response.into_inner();
                 let answer = Answer { revision, epoch, member, age_ms };
                 let (answered, from) = (Instant::now(), (node.id, node.pid));
-                record.pages().reads.push(Read { asked, answered, node: from, freshness, answer });
+                record.recorded().reads.push(Read { asked, answered, node: from, freshness, answer });
                 open = Some((node, client));
             }
-            None => record.pages().reads_failed += 1,
+            None => record.recorded().reads_failed += 1,
         }
     }
 }
@@ -85,9 +85,9 @@ async fn look_for_leader(address_book: AddressBook, record: Record) {
             newest = newest.into_iter().chain(leader(&response.body)).max_by_key(|(term, _)| *term);
         }
         let leader = newest.map(|(_, leader)| leader);
-        let mut pages = record.pages();
-        if pages.led.last().map(|led| &led.leader) != Some(&leader) {
-            pages.led.push(Led { at: Instant::now(), leader });
+        let mut recorded = record.recorded();
+        if recorded.led.last().map(|led| &led.leader) != Some(&leader) {
+            recorded.led.push(LeaderChange { at: Instant::now(), leader });
         }
     }
 }

@@ -103,7 +103,7 @@ impl Watcher {
 
     fn write(&self, revision: u64, first: bool, seen: Seen) {
         let line = WatchLine { at: Instant::now(), watcher: self.number, first, revision, seen };
-        self.record.pages().watched.push(line);
+        self.record.recorded().watched.push(line);
     }
 }
 

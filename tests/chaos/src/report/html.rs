@@ -51,7 +51,7 @@ fn render(seed: u64, act: &Act) -> String {
     let _ =
         write!(page, "&mdash; point at anything to read it.</p><div class=scroll>{}</div>", timeline(act));
     let _ = write!(page, "<h2>What happened</h2><table>");
-    for mark in &act.pages.marks {
+    for mark in &act.recorded.marks {
         let lasted = mark.to.map_or(String::new(), |to| format!("{:.2} s", (to - mark.from).as_secs_f64()));
         let _ = write!(
             page,
@@ -92,7 +92,7 @@ impl Drawing {
 }
 
 fn timeline(act: &Act) -> String {
-    let marks_end = act.pages.marks.iter().map(|mark| mark.to.unwrap_or(mark.from)).max();
+    let marks_end = act.recorded.marks.iter().map(|mark| mark.to.unwrap_or(mark.from)).max();
     let end = seconds(act, marks_end.unwrap_or(act.began)) + 2.0;
     let mut drawing = Drawing { body: String::new(), y: 18.0 };
     faults(&mut drawing, act, end);
@@ -126,7 +126,7 @@ fn faults(drawing: &mut Drawing, act: &Act, end: f64) {
         let name = site.map_or("operators".to_owned(), |site| format!("faults {}", SITES[site]));
         let colour = site.map_or("#777", |site| COLOURS[site]);
         let mut rows: Vec<Vec<&Mark>> = Vec::new();
-        for mark in act.pages.marks.iter().filter(|mark| mark.site == site && mark.kind != "round") {
+        for mark in act.recorded.marks.iter().filter(|mark| mark.site == site && mark.kind != "round") {
             let free =
                 |row: &Vec<&Mark>| row.last().is_none_or(|last| last.to.unwrap_or(last.from) < mark.from);
             match rows.iter_mut().find(|row| free(row)) {
@@ -151,8 +151,8 @@ fn faults(drawing: &mut Drawing, act: &Act, end: f64) {
 
 fn leaders(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.label("leader");
-    for (index, led) in act.pages.led.iter().enumerate() {
-        let to = act.pages.led.get(index + 1).map_or(end, |next| seconds(act, next.at));
+    for (index, led) in act.recorded.led.iter().enumerate() {
+        let to = act.recorded.led.get(index + 1).map_or(end, |next| seconds(act, next.at));
         if let Some((id, site)) = &led.leader {
             let from = seconds(act, led.at);
             drawing.bar(from, to, colour_of(site), &format!("{from:.2} s: n{id} leads ({site})"));
@@ -165,7 +165,7 @@ fn leaders(drawing: &mut Drawing, act: &Act, end: f64) {
 fn primaries(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.label("primary");
     let mut changes: BTreeMap<u64, (Instant, &str)> = BTreeMap::new();
-    for line in &act.pages.watched {
+    for line in &act.recorded.watched {
         let Seen::Batch { events, .. } = &line.seen else { continue };
         for event in events {
             if let Noted::Primary { epoch, member } = event {
@@ -174,7 +174,7 @@ fn primaries(drawing: &mut Drawing, act: &Act, end: f64) {
             }
         }
     }
-    let first = act.pages.reads.first();
+    let first = act.recorded.reads.first();
     let initial =
         first.and_then(|read| Some((read.answer.epoch, (read.answered, read.answer.member.as_deref()?))));
     if let Some((epoch, seen)) = initial {

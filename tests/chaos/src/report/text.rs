@@ -37,7 +37,7 @@ pub(crate) fn render(seed: u64, took: Duration, acts: &[Act]) -> String {
 pub(crate) fn faults(acts: &[Act]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     let other = ["round", "command", "answer", "resume", "restart", "replacing", "ending"];
-    let marks = acts.iter().flat_map(|act| &act.pages.marks);
+    let marks = acts.iter().flat_map(|act| &act.recorded.marks);
     for mark in marks.filter(|mark| !other.contains(&mark.kind.as_str())) {
         *counts.entry(mark.kind.clone()).or_default() += 1;
     }
@@ -61,15 +61,15 @@ fn describe(text: &mut String, act: &Act) {
         gated.acked(),
         act.account.lost.1
     );
-    let reads = |freshness| act.pages.reads.iter().filter(|read| read.freshness == freshness).count();
+    let reads = |freshness| act.recorded.reads.iter().filter(|read| read.freshness == freshness).count();
     let _ = writeln!(
         text,
         "  reads       {} linearizable, {} by lease, {} local, {} failed; {} lines of watches",
         reads(Freshness::Linearizable),
         reads(Freshness::Lease),
         reads(Freshness::Local),
-        act.pages.reads_failed,
-        act.pages.watched.len()
+        act.recorded.reads_failed,
+        act.recorded.watched.len()
     );
     let _ = writeln!(text, "  excluded    {} acknowledgements of writes to a frozen Redis", act.set_aside);
     let _ = writeln!(text, "  held before {:?}\n  held after  {:?}", act.held.0, act.held.1);
@@ -90,7 +90,7 @@ fn describe_round(text: &mut String, act: &Act, number: usize, round: &Round) {
     );
     let end = round.settled.unwrap_or_else(Instant::now);
     let within = |from: Instant| from >= round.began && from <= end;
-    for mark in act.pages.marks.iter().filter(|mark| within(mark.from) && mark.kind != "round") {
+    for mark in act.recorded.marks.iter().filter(|mark| within(mark.from) && mark.kind != "round") {
         let lasted = mark.to.map_or(String::new(), |to| format!(" for {:.2?}", to - mark.from));
         let _ = writeln!(text, "    {}  {}{lasted}", at(act, mark.from), mark.text);
     }

@@ -17,7 +17,7 @@ type Each<T> = [T; COUNT];
 
 /// The state of all sites and links.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Force {
+pub(super) struct FaultState {
     frozen_redis: Each<bool>,
     frozen_node: Each<bool>,
     /// Indexes: from, to.
@@ -32,7 +32,7 @@ pub(super) struct Force {
     slower_ms: Each<u64>,
 }
 
-impl Default for Force {
+impl Default for FaultState {
     fn default() -> Self {
         Self {
             frozen_redis: [false; COUNT],
@@ -48,7 +48,7 @@ impl Default for Force {
     }
 }
 
-impl Force {
+impl FaultState {
     /// A node was started, so it is not frozen.
     pub(super) fn forget_node(&mut self, site: usize) {
         self.frozen_node[site] = false;
@@ -72,7 +72,7 @@ impl Force {
             let redis = world.d.group.member(&World::member(site))?;
             if want.frozen_redis[site] != self.frozen_redis[site] {
                 if !want.frozen_redis[site] {
-                    record.pages().woken.push((World::member(site), Instant::now()));
+                    record.recorded().woken.push((World::member(site), Instant::now()));
                 }
                 freeze(redis.process(), want.frozen_redis[site])?;
             }
@@ -141,8 +141,8 @@ fn freeze(process: &Process, frozen: bool) -> Result<()> {
     done.or_else(|error| if process.is_running() { Err(error) } else { Ok(()) })
 }
 
-fn wanted(active: &[Active], now: Instant) -> Force {
-    let mut want = Force::default();
+fn wanted(active: &[Active], now: Instant) -> FaultState {
+    let mut want = FaultState::default();
     for Active { fault, sites: (one, other), since, .. } in active {
         let (one, other) = (*one, *other);
         match *fault {

@@ -42,12 +42,12 @@ impl Writers {
 }
 
 /// Running writers.
-pub(crate) struct Crowd {
+pub(crate) struct Workload {
     direct: Load,
     gated: Option<Load>,
 }
 
-impl Crowd {
+impl Workload {
     /// Starts the writers. `gates` are the addresses of the gates. A writer tries them in turn, like a client
     /// with a list of addresses.
     pub(crate) fn start(
@@ -83,23 +83,23 @@ impl Crowd {
         })
     }
 
-    pub(super) async fn in_full_swing(&self) -> Result<()> {
-        self.go_on().await
+    pub(super) async fn wait_for_warm_up(&self) -> Result<()> {
+        self.wait_for_more_records().await
     }
 
     /// Waits until the direct writers write to another member than `old`, and all writers continue.
-    pub(super) async fn go_on_elsewhere(&self, old: &str) -> Result<()> {
+    pub(super) async fn wait_for_other_member(&self, old: &str) -> Result<()> {
         wait_for(&format!("writes to another member than {old}"), DEADLINE, async || {
             let progress = self.direct.progress();
             ensure!(progress.last_ack.as_ref().is_some_and(|(_, member)| member != old), "{progress:?}");
             Ok(())
         })
         .await?;
-        self.go_on().await
+        self.wait_for_more_records().await
     }
 
     /// Waits until all writers have written some more records.
-    pub(super) async fn go_on(&self) -> Result<()> {
+    pub(super) async fn wait_for_more_records(&self) -> Result<()> {
         acknowledged(&self.direct, RECORDS).await?;
         match &self.gated {
             Some(gated) => acknowledged(gated, RECORDS_GATE).await,
