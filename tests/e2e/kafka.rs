@@ -173,7 +173,7 @@ async fn status_shows_clusters_and_bad_groups_are_refused() {
     .await;
     for verb in ["switchover", "failover"] {
         let told = w.refused(&format!("{verb} {GROUP}")).await;
-        assert!(told.contains("does not make another one active yet"), "{told}");
+        assert!(told.contains("no node has an open gate to events"), "{told}");
     }
 
     w.east.kill().unwrap();

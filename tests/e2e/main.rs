@@ -20,6 +20,7 @@ mod faults;
 mod harness;
 mod hostile;
 mod kafka;
+mod kafka_gate;
 mod leader_faults;
 mod names;
 mod nodes;

@@ -13,14 +13,14 @@ const VALUE_BYTES: usize = 100_000;
 const WRITES: usize = 300;
 
 /// The file paths of a certificate authority, and of one certificate for all parties.
-struct Certificates {
-    authority: String,
-    certificate: String,
-    key: String,
+pub struct Certificates {
+    pub authority: String,
+    pub certificate: String,
+    pub key: String,
 }
 
 impl Certificates {
-    fn create(dir: &Path) -> Certificates {
+    pub fn create(dir: &Path) -> Certificates {
         let write = |name: &str, text: String| {
             let path = dir.join(name);
             std::fs::write(&path, text).unwrap();

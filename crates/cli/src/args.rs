@@ -1,7 +1,7 @@
 //! The command line: the global options, and the list of commands.
 
 use crate::command::{
-    apply, check, cluster, completions, demo, failback, failover, groups, history, pause, primary,
+    apply, check, cluster, completions, demo, failback, failover, groups, history, kafka, pause, primary,
     redis_conf, resume, serve, status, switchover, watch,
 };
 use crate::screen::Format;
@@ -90,6 +90,8 @@ pub(crate) enum Command {
     Serve(serve::ServeArgs),
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    #[command(subcommand)]
+    Kafka(kafka::KafkaCommand),
     Demo(demo::DemoArgs),
     Completions(completions::CompletionsArgs),
 }

@@ -218,6 +218,7 @@ mod tests {
             rate_max_bytes: None,
             gaps: GapPolicy::Refuse,
             max_lag: LagBudget::Any,
+            entrance: crate::Entrance::Gate,
         };
         let nothing = Position { replid: String::new(), offset_bytes: 0 };
         Group {

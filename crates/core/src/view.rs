@@ -15,7 +15,7 @@ pub use busy::BusyReport;
 pub use cluster::{ClusterStatus, PartitionList};
 pub use condition::{Condition, DataMark, Persistence};
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
-pub use mirror::{MirrorItem, MirrorLag, MirrorMode, MirrorReport};
+pub use mirror::{Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use rate::{LastSecond, StreamRate};
 pub use reports::{GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};

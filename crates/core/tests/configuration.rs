@@ -48,6 +48,7 @@ fn kafka() -> GroupSpec {
         rate_max_bytes: None,
         gaps: GapPolicy::Refuse,
         max_lag: LagBudget::Any,
+        entrance: primacy_core::Entrance::Direct,
     };
     let members = vec![at("dallas", 1), at("oslo", 2)];
     GroupSpec {
@@ -138,8 +139,13 @@ fn kafka_groups_need_brokers_and_topics() {
     };
     refused(kafka(), tls, key, "no address of a broker");
     let automatic = |g: &mut GroupSpec| g.failover = FailoverMode::Automatic;
-    refused(kafka(), automatic, "kafka.events.failover", "by itself");
-    refused(kafka(), |g| g.durability = Durability::Site, "kafka.events.durability", "no Kafka gate");
+    refused(kafka(), automatic, "kafka.events.failover", "direct clients");
+    refused(
+        kafka(),
+        |g| g.durability = Durability::Site,
+        "kafka.events.durability",
+        "does not hold the answers",
+    );
     refused(kafka(), |g| g.mirror = None, "kafka.events.topics", "no topics");
     let mirror = |change: fn(&mut MirrorSpec)| move |g: &mut GroupSpec| change(g.mirror.as_mut().unwrap());
     refused(kafka(), mirror(|m| m.topics.clear()), "kafka.events.topics", "no topic");

@@ -13,6 +13,20 @@ use tokio::net::{TcpListener, TcpStream};
 /// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// Gives each connection of `listener` to `admit`, for ever. `gate` is the name in the log.
+pub async fn accept(listener: TcpListener, gate: &str, admit: impl Fn(TcpStream)) {
+    loop {
+        match listener.accept().await {
+            Ok((client, _)) => admit(client),
+            Err(error) if is_the_peers(&error) => {}
+            Err(error) => {
+                tracing::warn!(gate, %error, "the gate cannot accept connections");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
 pub(crate) struct Entrance {
     options: Arc<GateOptions>,
     controller: Arc<UpstreamController>,
@@ -30,16 +44,7 @@ impl Entrance {
 
     /// Accepts connections for ever.
     pub(crate) async fn accept(self, listener: TcpListener) {
-        loop {
-            match listener.accept().await {
-                Ok((client, _)) => self.admit(client),
-                Err(error) if is_the_peers(&error) => {}
-                Err(error) => {
-                    tracing::warn!(gate = self.options.name, %error, "the gate cannot accept connections");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
+        accept(listener, &self.options.name, |client| self.admit(client)).await;
     }
 
     /// Connects `client` to the target, or closes the connection at once.

@@ -48,19 +48,23 @@ impl Connection {
     }
 }
 
+/// Makes a socket send at once, and notice a peer that is gone.
+pub fn keep_alive(socket: &TcpStream) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, KEEPALIVE_AFTER)?;
+    sockopt::set_tcp_keepintvl(socket, KEEPALIVE_EVERY)?;
+    Ok(sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
+}
+
 async fn prepare(
     client: &TcpStream,
     target: &mut TcpStream,
     session: &UpstreamSession,
     proxy_protocol: bool,
 ) -> io::Result<()> {
-    for socket in [client, &*target] {
-        socket.set_nodelay(true)?;
-        sockopt::set_socket_keepalive(socket, true)?;
-        sockopt::set_tcp_keepidle(socket, KEEPALIVE_AFTER)?;
-        sockopt::set_tcp_keepintvl(socket, KEEPALIVE_EVERY)?;
-        sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?;
-    }
+    keep_alive(client)?;
+    keep_alive(target)?;
     if proxy_protocol {
         let header = proxy_protocol::header(client.peer_addr()?, client.local_addr()?);
         session.check()?;

@@ -24,6 +24,8 @@ mod session;
 mod stats;
 mod upstream;
 
+pub use accept::accept;
+pub use connection::keep_alive;
 pub use gate::{Gate, GateOptions};
-pub use stats::GateStats;
+pub use stats::{ConnectionSlot, Counters, GateStats, add};
 pub use upstream::{DurabilityTracker, EVERYTHING, Passing, StreamEnd, Upstream};

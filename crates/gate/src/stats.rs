@@ -30,14 +30,20 @@ pub struct GateStats {
 
 /// The live counters behind [`GateStats`].
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
+pub struct Counters {
     open: AtomicUsize,
-    pub(crate) accepted: AtomicU64,
-    pub(crate) refused: AtomicU64,
-    pub(crate) unreachable: AtomicU64,
-    pub(crate) cut: AtomicU64,
-    pub(crate) sent_bytes: AtomicU64,
-    pub(crate) received_bytes: AtomicU64,
+    /// See [`GateStats::accepted_total`].
+    pub accepted: AtomicU64,
+    /// See [`GateStats::refused_total`].
+    pub refused: AtomicU64,
+    /// See [`GateStats::unreachable_total`].
+    pub unreachable: AtomicU64,
+    /// See [`GateStats::cut_total`].
+    pub cut: AtomicU64,
+    /// See [`GateStats::sent_bytes_total`].
+    pub sent_bytes: AtomicU64,
+    /// See [`GateStats::received_bytes_total`].
+    pub received_bytes: AtomicU64,
     pub(crate) held_bytes: AtomicU64,
     pub(crate) barriers: AtomicU64,
     pub(crate) barriers_failed: AtomicU64,
@@ -49,7 +55,7 @@ impl Counters {
     }
 
     /// Reserves a slot for one more connection, unless `max` are taken.
-    pub(crate) fn slot(self: &Arc<Self>, max: usize) -> Option<ConnectionSlot> {
+    pub fn slot(self: &Arc<Self>, max: usize) -> Option<ConnectionSlot> {
         let one_more = |open: usize| (open < max).then_some(open + 1);
         self.open
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_more)
@@ -57,7 +63,8 @@ impl Counters {
             .map(|_| ConnectionSlot { counters: self.clone() })
     }
 
-    pub(crate) fn snapshot(&self) -> GateStats {
+    /// The present values.
+    pub fn snapshot(&self) -> GateStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         GateStats {
             open: self.open(),
@@ -74,13 +81,14 @@ impl Counters {
     }
 }
 
-pub(crate) fn add(counter: &AtomicU64, by: usize) {
+/// Adds to one of the [`Counters`].
+pub fn add(counter: &AtomicU64, by: usize) {
     counter.fetch_add(by as u64, Ordering::Relaxed);
 }
 
 /// The slot of one open connection, freed when dropped.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlot {
+pub struct ConnectionSlot {
     counters: Arc<Counters>,
 }
 

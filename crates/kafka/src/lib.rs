@@ -12,6 +12,7 @@
 mod access;
 mod batch;
 mod calls;
+pub mod export;
 pub mod external;
 pub mod link;
 pub mod mirror;
@@ -22,7 +23,7 @@ mod wire;
 
 pub use access::{ClusterAccess, Mechanism, Sasl, Security};
 pub use link::{Cluster, LinkError};
-pub use mirror::{Authority, Gaps, Mirror, MirrorPlan, MirrorStatus};
+pub use mirror::{Authority, Exports, Gaps, Mirror, MirrorPlan, MirrorStatus};
 pub use pattern::{PatternError, Patterns};
 pub use probe::{ClusterAnswer, ClusterProbe};
 pub use rate::RateLimit;

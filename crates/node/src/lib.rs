@@ -13,6 +13,7 @@
 
 pub mod config;
 mod engine;
+pub mod exports;
 mod lead;
 mod node;
 mod observe;

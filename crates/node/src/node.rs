@@ -83,7 +83,7 @@ impl Node {
         let directory = listen_if("node.directory", config.node.directory).await?;
         let tails = listen("node.witness", witness_address(&config)).await?;
         let announce = announce(&config, &tails);
-        let gates = Gates::open(&config.gates).await.map_err(|(address, error)| StartError::Listen {
+        let gates = Gates::open(&config).await.map_err(|(address, error)| StartError::Listen {
             key: "gate.listen",
             address,
             error,

@@ -301,6 +301,7 @@ fn as_kafka(spec: GroupSpec) -> GroupSpec {
             rate_max_bytes: None,
             gaps: GapPolicy::Translate,
             max_lag: LagBudget::Any,
+            entrance: primacy_core::Entrance::Direct,
         }),
         members: spec.members.into_iter().map(bootstrapped).collect(),
         ..spec

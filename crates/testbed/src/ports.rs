@@ -8,6 +8,7 @@
 use parking_lot::Mutex;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::net::TcpListener;
+use std::ops::RangeInclusive;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
@@ -33,17 +34,7 @@ static CLAIMS: Mutex<Claims> = Mutex::new(Claims { locks: Vec::new(), next: 0, e
 /// # Errors
 /// When all blocks are claimed or used up, or the lock files cannot be written.
 pub fn free() -> Result<u16> {
-    let mut claims = CLAIMS.lock();
-    loop {
-        while claims.next < claims.end {
-            let port = claims.next;
-            claims.next += 1;
-            if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-                return Ok(port);
-            }
-        }
-        claim_block(&mut claims)?;
-    }
+    Ok(*free_range(1)?.start())
 }
 
 /// Several ports at once, see [`free`].
@@ -53,6 +44,21 @@ pub fn free_many<const N: usize>() -> Result<[u16; N]> {
         *port = free()?;
     }
     Ok(ports)
+}
+
+/// `count` consecutive ports, see [`free`].
+pub fn free_range(count: u16) -> Result<RangeInclusive<u16>> {
+    let mut claims = CLAIMS.lock();
+    loop {
+        while claims.next + count <= claims.end {
+            let ports = claims.next..=claims.next + count - 1;
+            claims.next += count;
+            if ports.clone().all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
+                return Ok(ports);
+            }
+        }
+        claim_block(&mut claims)?;
+    }
 }
 
 fn claim_block(claims: &mut Claims) -> Result<()> {

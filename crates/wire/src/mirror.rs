@@ -5,7 +5,8 @@ use crate::convert::{chosen, mirror, parsed};
 use crate::v1::server_status::{Cluster, Partitions};
 use crate::{WireError, v1};
 use primacy_core::view::{
-    ClusterStatus, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork, PartitionList,
+    ClusterStatus, Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport,
+    MirrorWork, PartitionList,
 };
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
 use std::time::Duration;
@@ -35,6 +36,7 @@ impl From<&ClusterStatus> for Cluster {
             end_records: status.end_records,
             leaderless: Some((&status.leaderless).into()),
             under_replicated: Some((&status.under_replicated).into()),
+            unavailable_ms: status.unavailable_ms,
             problems: status.problems.clone(),
         }
     }
@@ -50,6 +52,7 @@ impl From<Cluster> for ClusterStatus {
             end_records: cluster.end_records,
             leaderless: cluster.leaderless.map(Into::into).unwrap_or_default(),
             under_replicated: cluster.under_replicated.map(Into::into).unwrap_or_default(),
+            unavailable_ms: cluster.unavailable_ms,
             problems: cluster.problems,
         }
     }
@@ -149,6 +152,11 @@ pub fn to_wire(
         bytes_per_second: report.bytes_per_second,
         lag: Some(report.lag.into()),
         sampled_age_us: report.sampled_at.map(age_us),
+        sampled_records_per_second: report.sampled_records_per_second,
+        backlog_ms: report.backlog_ms,
+        missing_rights: report.missing_rights.clone(),
+        ending: report.ending.clone().map(|e| v1::MirrorEnding { epoch: e.epoch.0, failure: e.failure }),
+        exported: report.exported.map(|e| v1::MirrorExport { records: e.records, bytes: e.bytes }),
         trouble: report.trouble.clone(),
         writes_as: report.writes_as.clone(),
         topics: report.topics.iter().map(Into::into).collect(),
@@ -182,6 +190,11 @@ pub fn from_wire(
         bytes_per_second: report.bytes_per_second,
         lag: report.lag.map(Into::into).unwrap_or_default(),
         sampled_at: report.sampled_age_us.map(at),
+        sampled_records_per_second: report.sampled_records_per_second,
+        backlog_ms: report.backlog_ms,
+        missing_rights: report.missing_rights,
+        ending: report.ending.map(|e| MirrorEnding { epoch: Epoch(e.epoch), failure: e.failure }),
+        exported: report.exported.map(|e| Exported { records: e.records, bytes: e.bytes }),
         trouble: report.trouble,
         writes_as: report.writes_as,
         topics: report.topics.into_iter().map(Into::into).collect(),
@@ -223,6 +236,11 @@ mod tests {
             bytes_per_second: 600,
             lag,
             sampled_at: Some(Moment(7_500_000)),
+            sampled_records_per_second: 7,
+            backlog_ms: 11,
+            missing_rights: Some("Write on topic orders".into()),
+            ending: Some(MirrorEnding { epoch: Epoch(9), failure: Some("why".into()) }),
+            exported: Some(Exported { records: 4, bytes: 400 }),
             trouble: None,
             writes_as: Some("primacy-mirror-2".into()),
             topics: vec![item.clone()],
@@ -260,6 +278,7 @@ mod tests {
             end_records: 99,
             leaderless,
             under_replicated: PartitionList::default(),
+            unavailable_ms: 8,
             problems: vec!["no right".to_owned()],
         };
         assert_eq!(ClusterStatus::from(Cluster::from(&status)), status);

@@ -36,7 +36,10 @@ fn transition() -> v1::Transition {
         to: "b".to_owned(),
         cause: v1::Cause::Death.into(),
         phase: v1::Phase::Fence.into(),
-        lost: Some(v1::Loss { amount: Some(v1::loss::Amount::Unknown(v1::Nothing {})) }),
+        lost: Some(v1::Loss {
+            amount: Some(v1::loss::Amount::Unknown(v1::Nothing {})),
+            ..v1::Loss::default()
+        }),
         ..Default::default()
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct DemoArgs {
     /// Keep the directory with logs and data, and print its path
     #[arg(long)]
     keep: bool,
-    /// Show a group of two real Kafka clusters instead: the mirror between them, and how it survives faults
+    /// Show a group of two real Kafka clusters instead: clients follow switchovers and a failover
     #[arg(long)]
     kafka: bool,
 }

@@ -10,6 +10,7 @@ pub(crate) mod failback;
 pub(crate) mod failover;
 pub(crate) mod groups;
 pub(crate) mod history;
+pub(crate) mod kafka;
 pub(crate) mod pause;
 pub(crate) mod primary;
 pub(crate) mod redis_conf;
@@ -72,6 +73,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Apply(args) => apply::run(args, &ask()?).await,
         Command::RedisConf(args) => redis_conf::run(args, &ask()?).await,
         Command::Cluster(command) => cluster::run(command, &ask()?).await,
+        Command::Kafka(command) => kafka::run(command, screen).await,
         Command::Demo(args) => demo::run(args, screen).await,
         // These connect to no node, and `run` has handled them before.
         Command::Check(args) => check::run(&args, screen),

@@ -173,7 +173,7 @@ mod tests {
             cause: v1::Cause::Operator.into(),
             planned: true,
             phase: v1::Phase::Settle.into(),
-            lost: Some(v1::Loss { amount: Some(v1::loss::Amount::ExactBytes(0)) }),
+            lost: Some(v1::Loss { amount: Some(v1::loss::Amount::ExactBytes(0)), ..v1::Loss::default() }),
             outcome: Some(outcome.into()),
             failure: Some("north-a did not catch up".into()),
             ..v1::Transition::default()

@@ -1,212 +1,146 @@
-//! The Kafka demo: two real clusters, a mirror between them, and what happens when processes fail.
+//! The Kafka demo: two real clusters, clients behind gates, and changes of the active cluster.
 //!
-//! The problem: "every record at its own offset" is a claim until it is checked. The idea: Kafka's own
-//! programs write and read. At the end, the demo reads both clusters completely and compares them.
+//! The problem: "nothing acknowledged is lost" is a claim until it is checked. The idea: Kafka's own programs
+//! write and read, and print each record. At the end, the demo reads both clusters completely, and looks for each
+//! acknowledged record at its offset.
+
+mod report;
+
+pub(super) use report::KafkaDemoReport;
 
 use super::timeline::Timeline;
-use crate::screen::Screen;
-use crate::screen::table::{Table, Tone, left, right};
-use crate::screen::units::{count, millis};
+use crate::screen::units::count;
 use anyhow::{Context, Result, anyhow, ensure};
-use primacy_testbed::kafka::{Jvm, java};
-use primacy_testbed::{
-    Cluster, ClusterOptions, KafkaCluster, KafkaOptions, KafkaVersion, Process, Workdir, wait_for,
-};
-use serde::Serialize;
-use serde_json::Value;
-use std::collections::BTreeSet;
+use primacy_testbed::kafka::{Client, Jvm, KafkaDeployment, KafkaDeploymentOptions, java, member};
+use primacy_testbed::{KafkaCluster, KafkaVersion, Process, wait_for};
+use report::{Act, Records};
 use std::ffi::OsString;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-const GROUP: &str = "events";
 const TOPIC: &str = "orders";
-const RECORDS_PER_SECOND: u32 = 2_000;
+const RECORDS_PER_SECOND: u32 = 500;
+const SETTINGS: &str = "topics = [\"orders\"]\nfailover = \"automatic\"\nmax_lag = \"10s\"";
 const CALM: Duration = Duration::from_secs(4);
-const FROZEN: Duration = Duration::from_secs(3);
 /// JVMs start slowly on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// A fault, and how the mirror recovered from it.
-#[derive(Debug, Serialize)]
-struct KafkaDemoEvent {
-    event: String,
-    /// The time from the fault, or from its end, until the mirror was live.
-    live_after_ms: f64,
-    /// The largest lag that was seen.
-    lag_records_max: u64,
-}
-
-/// What both clusters hold.
-#[derive(Debug, Serialize)]
-struct KafkaDemoRecords {
-    at_source: u64,
-    at_standby: u64,
-    /// Records with the same offset, bytes and timestamp on both clusters.
-    equal: u64,
-}
-
-/// `demo --kafka -o json`.
-#[derive(Debug, Serialize)]
-pub(super) struct KafkaDemoReport {
-    passed: bool,
-    events: Vec<KafkaDemoEvent>,
-    records: KafkaDemoRecords,
-}
-
-/// Two clusters, one node beside the first and two beside the second. Dropping it stops everything.
-struct Stage {
+/// The deployment and its clients. Dropping it stops everything.
+struct Story {
     timeline: Timeline,
-    writer: Process,
-    nodes: Cluster,
-    east: KafkaCluster,
-    west: KafkaCluster,
-    acts: Vec<KafkaDemoEvent>,
-    // Dropped last, so that the processes end before their data is deleted.
-    dir: Workdir,
+    producer: Client,
+    consumer: Client,
+    deployment: KafkaDeployment,
+    acts: Vec<Act>,
 }
 
 /// Runs the whole demo.
 pub(super) async fn tell(timeline: &Timeline) -> Result<KafkaDemoReport> {
-    let mut stage = Stage::set(timeline).await?;
-    stage.kill_owner().await?;
-    stage.freeze_standby().await?;
-    stage.kill_standby().await?;
-    stage.finish().await
+    let mut story = Story::start(timeline).await?;
+    story.kill_mirror().await?;
+    story.switch("switchover to west", "west").await?;
+    story.switch("failback", "east").await?;
+    story.kill_active().await?;
+    story.switch("failback", "east").await?;
+    story.finish().await
 }
 
-impl KafkaDemoReport {
-    /// Why the demo failed, if it did.
-    pub(super) fn problem(&self) -> Option<String> {
-        let KafkaDemoRecords { at_source, at_standby, equal } = self.records;
-        (!self.passed).then(|| {
-            format!("of {at_source} records {equal} are on the standby as they should be, which holds {at_standby}")
-        })
-    }
-
-    pub(super) fn text(&self, screen: Screen) -> String {
-        let mut table = Table::new([left("EVENT"), right("LIVE AGAIN AFTER"), right("LAG AT MOST")]);
-        for act in &self.events {
-            let lag = format!("{} records", count(act.lag_records_max));
-            let cells = [act.event.clone(), millis(act.live_after_ms), lag];
-            table.row(cells.map(|cell| (cell, Tone::Plain)));
-        }
-        let KafkaDemoRecords { at_source, at_standby, equal } = self.records;
-        let counted = format!(
-            "{} records at the source, {} on the standby, {} of them at the same offset with the same bytes.",
-            count(at_source),
-            count(at_standby),
-            count(equal)
-        );
-        let tone = if self.passed { Tone::Good } else { Tone::Bad };
-        format!("\n{}\n{}\n", screen.text(&table), screen.tone(tone, &counted))
-    }
-}
-
-impl Stage {
-    async fn set(timeline: &Timeline) -> Result<Stage> {
-        timeline.say("starting two Kafka clusters and three nodes: one at the site east, two at west");
-        let dir = Workdir::create()?;
-        let start = |name: &str| {
-            let mut options = KafkaOptions::new(name, dir.path().join(name));
-            options.config.push("num.partitions=3".to_owned());
-            KafkaCluster::start(options)
-        };
-        let (east, west) = tokio::try_join!(start("east"), start("west"))?;
+impl Story {
+    async fn start(timeline: &Timeline) -> Result<Story> {
+        timeline.say("starting two Kafka clusters, east and west, and three nodes with a gate each");
         let binary = std::env::current_exe().context("cannot find out where this program is")?;
-        let mut options = ClusterOptions::new(binary);
-        "demo".clone_into(&mut options.name);
-        options.sites = ["east", "west", "west"].map(str::to_owned).to_vec();
-        let nodes = Cluster::start(options).await?;
-        let file = nodes.dir().join("groups.toml");
-        std::fs::write(&file, groups_toml(&east, &west))?;
-        let file = file.display().to_string();
-        nodes.cli().run(["apply", "-f", &file]).await?.success()?;
-        let writer = writer(&east, &dir)?;
-        let acts = Vec::new();
-        let stage = Stage { timeline: timeline.clone(), writer, nodes, east, west, acts, dir };
-        let (owner, _) = stage.live(|_| true).await?;
-        stage.timeline.say(&format!(
-            "east is active and takes {} records a second; n{owner} mirrors it to west, live",
+        let mut options = KafkaDeploymentOptions::new(binary)?;
+        "demo".clone_into(&mut options.nodes.name);
+        SETTINGS.clone_into(&mut options.group);
+        let deployment = KafkaDeployment::start(options).await?;
+        let (gates, dir, version) = (deployment.gates(&[1, 2])?, deployment.dir.path(), KafkaVersion::V4_1);
+        let producer =
+            Client::start(&Client::producer(version, dir, (&gates, TOPIC), 1, RECORDS_PER_SECOND)?)?;
+        let consumer = Client::start(&Client::consumer(version, dir, (&gates, TOPIC), "readers", "")?)?;
+        let story = Story { timeline: timeline.clone(), producer, consumer, deployment, acts: Vec::new() };
+        story.clients_go_on().await?;
+        story.live("west", |_| true).await?;
+        story.timeline.say(&format!(
+            "east is active and mirrored to west; through the gates a producer writes {} records a second, and a \
+             consumer reads them",
             count(RECORDS_PER_SECOND.into())
         ));
-        Ok(stage)
+        Ok(story)
     }
 
-    async fn kill_owner(&mut self) -> Result<()> {
-        let old = self.calm().await?;
-        self.timeline.fault(&format!("kill -9 of n{old}, which mirrors"));
-        let from = Instant::now();
-        self.nodes.node(old)?.kill()?;
-        let (new, lag) = self.live(|owner| owner != old).await?;
-        self.act("kill -9 of the node that mirrors", from, lag);
-        self.timeline.effect(&format!("n{new} goes on where the standby ends, and is live"));
-        self.nodes.node_mut(old)?.restart(PATIENCE).await
+    async fn kill_mirror(&mut self) -> Result<()> {
+        let (old, _) = self.live("west", |_| true).await?;
+        let act = self.begin("kill -9 of the node that mirrors").await;
+        self.deployment.nodes.node(old)?.kill()?;
+        let new = self.end(act, "west", |node| node != old).await?;
+        self.timeline.effect(&format!("n{new} goes on where the standby ends"));
+        self.deployment.nodes.node_mut(old)?.restart(PATIENCE).await
     }
 
-    async fn freeze_standby(&mut self) -> Result<()> {
-        self.calm().await?;
-        self.timeline.fault(&format!("the standby freezes for {} s", FROZEN.as_secs()));
-        self.west.freeze()?;
-        tokio::time::sleep(FROZEN).await;
-        let before = self.lag().await?;
-        self.west.thaw()?;
-        let from = Instant::now();
-        let (_, lag) = self.live(|_| true).await?;
-        self.act("the standby was frozen", from, lag.max(before));
-        self.timeline.effect("it catches up");
+    async fn switch(&mut self, event: &str, to: &str) -> Result<()> {
+        self.deployment.wait_checks(to).await?;
+        let mut act = self.begin(event).await;
+        act.0.reported = self.deployment.switch_to(to).await?["lost"]["records"].as_u64();
+        self.end(act, if to == "east" { "west" } else { "east" }, |_| true).await?;
+        self.timeline
+            .effect(&format!("{to} is active, the clients are there, and the mirror has turned round"));
         Ok(())
     }
 
-    async fn kill_standby(&mut self) -> Result<()> {
-        self.calm().await?;
-        self.timeline.fault("kill -9 of the standby's broker");
-        self.west.kill()?;
-        self.west.restart().await?;
-        let before = self.lag().await?;
-        let from = Instant::now();
-        let (_, lag) = self.live(|_| true).await?;
-        self.act("kill -9 of the standby, and its start", from, lag.max(before));
-        self.timeline.effect("it catches up");
+    async fn kill_active(&mut self) -> Result<()> {
+        let mut act = self.begin("kill -9 of the active cluster, and its return").await;
+        self.deployment.east.kill()?;
+        self.deployment.wait_active("west").await?;
+        self.clients_go_on().await?;
+        self.timeline.effect("the leader has made west active, and the clients are there");
+        self.deployment.east.restart().await?;
+        self.deployment.wait_checks("east").await?;
+        let lost = self.deployment.history().await?.pop().map(|failover| failover["lost"].clone());
+        act.0.reported = lost.and_then(|lost| lost["records"].as_u64());
+        self.end(act, "east", |_| true).await?;
+        self.timeline.effect("east is back as the standby; what only it had is counted and exported");
         Ok(())
     }
 
-    /// Stops the producer, and compares both clusters.
-    async fn finish(self) -> Result<KafkaDemoReport> {
-        self.calm().await?;
-        self.timeline.say("stopping the writer, and reading both clusters from end to end");
-        self.writer.kill()?;
-        let records = wait_for("the standby to have everything", PATIENCE, async || {
-            let group = self.status().await?;
-            let end = |name: &str| member(&group, name)["cluster"]["end_records"].as_u64();
-            let (east, west) = (end("east"), end("west"));
-            ensure!(east.is_some() && east == west, "{east:?} and {west:?}");
-            ensure!(member(&group, "west")["mirror"]["lag"]["records"] == 0, "it lags");
-            east.ok_or_else(|| anyhow!("no end is known"))
-        })
-        .await?;
-        let (east, west) = tokio::try_join!(self.read(&self.east, records), self.read(&self.west, records))?;
-        let held = KafkaDemoRecords {
-            at_source: east.len() as u64,
-            at_standby: west.len() as u64,
-            equal: east.intersection(&west).count() as u64,
-        };
-        let passed = held.at_source > 0 && held.at_source == held.equal && held.at_standby == held.equal;
-        Ok(KafkaDemoReport { passed, events: self.acts, records: held })
-    }
-
-    /// Waits a few seconds. Returns the node that then runs the mirror.
-    async fn calm(&self) -> Result<u64> {
+    /// Lets the clients work for a few seconds, and announces the event.
+    async fn begin(&self, event: &str) -> (Act, Instant) {
         tokio::time::sleep(CALM).await;
-        Ok(self.live(|_| true).await?.0)
+        self.timeline.fault(event);
+        (Act { event: event.to_owned(), at_ms: now_ms(), ..Act::default() }, Instant::now())
     }
 
-    /// Waits until a mirror is live on a node that `wanted` accepts. Returns the node, and the largest lag
-    /// seen meanwhile.
-    async fn live(&self, wanted: impl Fn(u64) -> bool) -> Result<(u64, u64)> {
+    /// Waits for the mirror and the clients. Returns the node of the mirror.
+    async fn end(
+        &mut self,
+        begun: (Act, Instant),
+        standby: &str,
+        wanted: impl Fn(u64) -> bool,
+    ) -> Result<u64> {
+        let (node, lag_records_max) = self.live(standby, wanted).await?;
+        self.acts.push(Act { live_after: begun.1.elapsed(), lag_records_max, ..begun.0 });
+        self.clients_go_on().await?;
+        Ok(node)
+    }
+
+    /// Waits until the consumer has read a record that was written after this call.
+    async fn clients_go_on(&self) -> Result<()> {
+        let since_ms = now_ms();
+        wait_for("the clients to go on", PATIENCE, async || {
+            let written = self.producer.seen()?.into_iter().find(|seen| seen.at_ms > since_ms);
+            let written = written.ok_or_else(|| anyhow!("{}", self.producer.0.log_tail(5)))?;
+            let is_read = self.consumer.seen()?.iter().any(|read| read.value == written.value);
+            ensure!(is_read, "{}", self.consumer.0.log_tail(5));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until the mirror into `standby` is live on a node that `wanted` accepts. Returns the node, and the
+    /// largest lag seen meanwhile.
+    async fn live(&self, standby: &str, wanted: impl Fn(u64) -> bool) -> Result<(u64, u64)> {
         let largest = std::cell::Cell::new(0);
         let node = wait_for("a live mirror", PATIENCE, async || {
-            let group = self.status().await?;
-            let mirror = &member(&group, "west")["mirror"];
+            let group = self.deployment.status().await?;
+            let mirror = &member(&group, standby)["mirror"];
             let lag = mirror["lag"]["records"].as_u64().unwrap_or_default();
             largest.set(largest.get().max(lag));
             let node = mirror["node"].as_u64().filter(|node| wanted(*node));
@@ -219,25 +153,30 @@ impl Stage {
         Ok((node, largest.get()))
     }
 
-    async fn lag(&self) -> Result<u64> {
-        let group = self.status().await?;
-        Ok(member(&group, "west")["mirror"]["lag"]["records"].as_u64().unwrap_or_default())
+    /// Stops the producer, and compares both clusters.
+    async fn finish(self) -> Result<KafkaDemoReport> {
+        self.timeline.say("stopping the producer, and reading both clusters from end to end");
+        self.producer.0.terminate(PATIENCE).await?;
+        let (acknowledged, deployment) = (self.producer.seen()?, &self.deployment);
+        let last = |partition| acknowledged.iter().rev().find(|seen| seen.partition == partition);
+        let written: u64 = (0..3).filter_map(last).map(|seen| seen.offset.unsigned_abs() + 1).sum();
+        let records = wait_for("the standby to have everything", PATIENCE, async || {
+            let group = deployment.status().await?;
+            let [east, west] =
+                ["east", "west"].map(|name| member(&group, name)["cluster"]["end_records"].as_u64());
+            ensure!(east >= Some(written) && east == west, "{east:?} and {west:?} of {written}");
+            east.ok_or_else(|| anyhow!("no end is known"))
+        })
+        .await?;
+        let (east, west) =
+            tokio::try_join!(self.read(&deployment.east, records), self.read(&deployment.west, records))?;
+        Ok(KafkaDemoReport::new(&self.acts, &acknowledged, &self.consumer.seen()?, &east, &west))
     }
 
-    async fn status(&self) -> Result<Value> {
-        let answer: Value = self.nodes.cli().run(["status", GROUP, "-o", "json"]).await?.success()?.json()?;
-        answer["groups"].get(0).cloned().ok_or_else(|| anyhow!("there is no group {GROUP}"))
-    }
-
-    fn act(&mut self, event: &str, from: Instant, lag_records_max: u64) {
-        let live_after_ms = from.elapsed().as_secs_f64() * 1e3;
-        self.acts.push(KafkaDemoEvent { event: event.to_owned(), live_after_ms, lag_records_max });
-    }
-
-    /// Reads all records of a cluster with Kafka's own consumer: one a line, with timestamp, partition and
-    /// offset.
-    async fn read(&self, cluster: &KafkaCluster, records: u64) -> Result<BTreeSet<String>> {
-        let log = self.dir.path().join(format!("{}.records", cluster.name()));
+    /// Reads all records of a cluster with Kafka's own consumer.
+    async fn read(&self, cluster: &KafkaCluster, records: u64) -> Result<Records> {
+        let dir = self.deployment.dir.path();
+        let log = dir.join(format!("{}.records", cluster.name()));
         let args = [
             ("--bootstrap-server", cluster.bootstrap().join(",")),
             ("--topic", TOPIC.to_owned()),
@@ -250,47 +189,19 @@ impl Stage {
         let args = args.into_iter().flat_map(|(key, value)| [OsString::from(key), value.into()]);
         let args = args.chain(["--from-beginning".into()]).collect();
         let tool = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-        let reader = java(KafkaVersion::V4_1, &Jvm::small(), tool, args, self.dir.path(), &log)?;
-        let reader = Process::start(&reader)?;
+        let reader = Process::start(&java(KafkaVersion::V4_1, &Jvm::small(), tool, args, dir, &log)?)?;
         reader.wait_exit(2 * PATIENCE).await?;
-        let text = std::fs::read_to_string(&log)?;
-        Ok(text.lines().filter(|line| line.contains("Partition:")).map(str::to_owned).collect())
+        let record = |line: &str| {
+            let [timestamp, partition, offset, value] =
+                line.split('\t').collect::<Vec<_>>().try_into().ok()?;
+            let partition = partition.strip_prefix("Partition:")?.parse().ok()?;
+            let offset = offset.strip_prefix("Offset:")?.parse().ok()?;
+            Some(((partition, offset), (value.to_owned(), timestamp.to_owned())))
+        };
+        Ok(std::fs::read_to_string(&log)?.lines().filter_map(record).collect())
     }
 }
 
-fn member<'a>(group: &'a Value, name: &str) -> &'a Value {
-    let members = group["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-    members.iter().find(|m| m["member"] == name).unwrap_or(&Value::Null)
-}
-
-fn groups_toml(east: &KafkaCluster, west: &KafkaCluster) -> String {
-    let member = |cluster: &KafkaCluster, priority: u32| {
-        let (name, address) = (cluster.name(), cluster.bootstrap().join("\", \""));
-        format!(
-            "[[kafka.member]]\nname = \"{name}\"\nsite = \"{name}\"\nbootstrap = [\"{address}\"]\npriority = {priority}\n"
-        )
-    };
-    let members = [member(east, 200), member(west, 100)].concat();
-    format!("[[kafka]]\nname = \"{GROUP}\"\ntopics = [\"{TOPIC}\"]\n{members}")
-}
-
-/// Kafka's own load generator, which runs until it is killed.
-fn writer(cluster: &KafkaCluster, dir: &Workdir) -> Result<Process> {
-    let bootstrap = cluster.bootstrap().join(",");
-    let words = [
-        "--topic",
-        TOPIC,
-        "--num-records",
-        "100000000",
-        "--record-size",
-        "100",
-        "--throughput",
-        &RECORDS_PER_SECOND.to_string(),
-        "--producer-props",
-        &format!("bootstrap.servers={bootstrap}"),
-        "acks=all",
-    ];
-    let tool = "org.apache.kafka.tools.ProducerPerformance";
-    let (args, log) = (words.map(OsString::from).to_vec(), dir.path().join("writer.log"));
-    Process::start(&java(KafkaVersion::V4_1, &Jvm::small(), tool, args, dir.path(), &log)?)
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

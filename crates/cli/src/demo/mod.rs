@@ -41,8 +41,8 @@ pub(crate) async fn run(screen: Screen) -> Result<(), Failure> {
     if problems.is_empty() { Ok(()) } else { Err(Failure::failed(problems.join("\n  "))) }
 }
 
-/// Runs the demo of a Kafka group. Fails when the standby does not hold exactly what the active cluster
-/// holds.
+/// Runs the demo of a Kafka group. Fails when more is lost than reported, or when the clusters differ at the
+/// end.
 pub(crate) async fn run_kafka(screen: Screen) -> Result<(), Failure> {
     if !KafkaVersion::V4_1.is_installed() {
         let message =

@@ -8,6 +8,7 @@
 pub(crate) mod apply;
 pub(crate) mod cluster;
 pub(crate) mod event;
+pub(crate) mod export;
 pub(crate) mod fence;
 pub(crate) mod group;
 pub(crate) mod member;

@@ -3,7 +3,7 @@
 use super::{Stamp, gathered, ms, to_the_us};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
-use crate::screen::units::{ago, bytes, millis};
+use crate::screen::units::{ago, bytes, count, millis};
 use primacy_core::{Loss, PhaseRecord, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
@@ -15,13 +15,18 @@ pub(crate) struct LostReport {
     pub(crate) bytes: Option<u64>,
     /// None for kinds that do not count records.
     pub(crate) records: Option<u64>,
-    /// Whether the number is exact. Otherwise it is an upper bound.
+    /// Whether the number is exact. Otherwise bytes are an upper bound, and records an estimate.
     pub(crate) exact: bool,
 }
 
 impl LostReport {
     /// `0 lost`, `up to 12 KiB lost`, `an unknown amount lost`.
     pub(crate) fn words(self) -> String {
+        match (self.records, self.exact) {
+            (Some(records), false) => return format!("about {} records lost", count(records)),
+            (Some(records @ 1..), true) => return format!("{} records lost", count(records)),
+            (Some(0) | None, _) => {}
+        }
         match (self.bytes, self.exact) {
             (None, _) => "an unknown amount lost".to_owned(),
             (Some(0), true) => "0 lost".to_owned(),
@@ -278,7 +283,7 @@ impl From<v1::Check> for CheckReport {
 
 impl From<Loss> for LostReport {
     fn from(loss: Loss) -> Self {
-        LostReport { bytes: loss.bytes(), records: None, exact: loss.exact() }
+        LostReport { bytes: loss.bytes(), records: loss.records(), exact: loss.exact() }
     }
 }
 

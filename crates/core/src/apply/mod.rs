@@ -109,8 +109,8 @@ impl State {
             Command::AppointWitness { group, epoch, node, at } => {
                 (fence::appoint_witness(self, revision, group, *epoch, *node)?, *at)
             }
-            Command::RecordOrphaned { group, epoch, member, bytes, at } => {
-                (transition::record_orphaned(self, revision, group, *epoch, member, *bytes)?, *at)
+            Command::RecordOrphaned { group, epoch, member, bytes, records, at } => {
+                (transition::record_orphaned(self, revision, group, *epoch, member, *bytes, *records)?, *at)
             }
             Command::AppointHolder { group, epoch, node, degraded, at } => {
                 (fence::appoint_holder(self, revision, group, *epoch, *node, *degraded)?, *at)

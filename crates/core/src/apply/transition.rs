@@ -367,6 +367,7 @@ pub(super) fn record_orphaned(
     epoch: Epoch,
     member: &MemberName,
     bytes: u64,
+    records: Option<u64>,
 ) -> Result<Vec<Event>, Rejected> {
     let group = state.group_mut(name)?;
     let found = group.epoch_last();
@@ -383,8 +384,13 @@ pub(super) fn record_orphaned(
     if let Loss::AtMost(estimate) = &mut t.lost {
         *estimate = bytes.max(*estimate);
     }
+    // The count replaces an estimate. After a complete drain, no gate has acknowledged these records.
+    if let Some(records) = records.filter(|_| !t.lost.exact()) {
+        t.lost = Loss::Records(records);
+    }
     group.revision = revision;
-    Ok(vec![Event::OrphanedFound { group: name.clone(), epoch, member: member.clone(), bytes }])
+    let found = Event::OrphanedFound { group: name.clone(), epoch, member: member.clone(), bytes };
+    Ok(if records == Some(0) { vec![] } else { vec![found] })
 }
 
 /// Takes the transition of that epoch out of its group, if it is in that phase.

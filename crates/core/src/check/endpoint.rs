@@ -11,22 +11,43 @@ use crate::{MemberName, MemberSpec, Primary, lease};
 
 pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Checked {
     let mut list = Checklist::default();
-    no_transition(&mut list, c.group, true);
-    nodes_report(&mut list, c.view, c.now);
-    gates_hear(&mut list, c);
-    let candidates = detect::candidates(c.group, c.view, c.now);
-    let to = target(c.group, primary, request, &candidates);
-    let chosen = candidate(&mut list, c, request, Some(primary), to);
-    if let Some(to) = chosen {
-        reachable(&mut list, "candidate_reachable", c.group, &to.name, c.view, c.now);
-    }
+    let chosen = switchover_to(&mut list, c, primary, request);
     let asked = asked(request, true);
     list.finish(|| Some(start_endpoint(c, Some(primary), chosen?, asked)))
 }
 
+/// The checks of a switchover behind gates. Returns the candidate.
+pub(super) fn switchover_to<'a>(
+    list: &mut Checklist,
+    c: &Context<'a>,
+    primary: &Primary,
+    request: &Request,
+) -> Option<&'a MemberSpec> {
+    no_transition(list, c.group, true);
+    nodes_report(list, c.view, c.now);
+    gates_hear(list, c);
+    let candidates = detect::candidates(c.group, c.view, c.now);
+    let to = target(c.group, primary, request, &candidates);
+    let chosen = candidate(list, c, request, Some(primary), to)?;
+    reachable(list, "candidate_reachable", c.group, &chosen.name, c.view, c.now);
+    Some(chosen)
+}
+
 pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> Checked {
     let mut list = Checklist::default();
-    no_transition(&mut list, c.group, true);
+    let chosen = failover_to(&mut list, c, primary, request);
+    let asked = asked(request, false);
+    list.finish(|| Some(start_endpoint(c, primary, chosen?, asked)))
+}
+
+/// The checks of a failover behind gates. Returns the candidate.
+pub(super) fn failover_to<'a>(
+    list: &mut Checklist,
+    c: &Context<'a>,
+    primary: Option<&Primary>,
+    request: &Request,
+) -> Option<&'a MemberSpec> {
+    no_transition(list, c.group, true);
     if let Some(primary) = primary {
         let left = lease::over_at(c.group, c.view).since(c.now).as_millis();
         let detail = format!("the gates to {} close, or their leases end within {left} ms", primary.member);
@@ -41,12 +62,10 @@ pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Req
         (None, Some(primary)) => target(c.group, primary, request, &candidates),
         (to, _) => to.as_ref(),
     };
-    let chosen = candidate(&mut list, c, request, primary, to);
-    let asked = asked(request, false);
-    list.finish(|| Some(start_endpoint(c, primary, chosen?, asked)))
+    candidate(list, c, request, primary, to)
 }
 
-fn asked(request: &Request, planned: bool) -> Asked {
+pub(super) fn asked(request: &Request, planned: bool) -> Asked {
     Asked {
         cause: request.cause,
         planned,

@@ -26,7 +26,9 @@ pub fn failover(
         GroupKind::Endpoint => {
             return Ok(super::endpoint::failover(&context(group, view, now, wall), primary, request));
         }
-        GroupKind::Kafka => return Err(super::kafka::refused(group)),
+        GroupKind::Kafka => {
+            return super::kafka::failover(&context(group, view, now, wall), primary, request);
+        }
     }
     let Some(primary) = primary else { return Ok(first_by_hand(group, view, request, now, wall)) };
     let mut list = Checklist::default();
@@ -189,10 +191,12 @@ fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Loss) {
     list.check("loss_over_budget", within || request.allow_data_loss, detail);
 }
 
-fn amount(lost: Loss) -> String {
+pub(super) fn amount(lost: Loss) -> String {
     match lost {
         Loss::Exact(n) => format!("{n} bytes"),
         Loss::AtMost(n) => format!("up to {n} bytes"),
+        Loss::Records(n) => format!("{n} records"),
+        Loss::AboutRecords(n) => format!("about {n} records"),
         Loss::Unknown => "an unknown amount".to_owned(),
     }
 }

@@ -1,13 +1,129 @@
-//! Switchover and failover of a Kafka group: this version refuses both, and says so.
+//! Switchover and failover of a Kafka group by an operator.
+//!
+//! The gates are the fence, as for endpoints. The further checks ask what the mirror has brought to the candidate.
 
-use super::Refusal;
-use crate::Group;
+use super::endpoint::{asked, failover_to, switchover_to};
+use super::failover::amount;
+use super::{Checked, Checklist, Refusal, Request};
+use crate::detect::kafka;
+use crate::plan::{Context, start_endpoint};
+use crate::view::{MirrorItem, MirrorMode, MirrorReport};
+use crate::{Loss, MemberName, MirrorEngine, Primary, StartTransition};
 
-pub(super) fn refused(group: &Group) -> Refusal {
-    let message = format!(
-        "{0} is a Kafka group: this version mirrors the active cluster to the others, and does not make another one \
-         active yet; `primacy status {0}` says how far the mirrors are",
-        group.spec.name
-    );
-    Refusal { code: "kafka_stays", message }
+/// The largest lag at the start of a switchover. The mirror must catch up while the gates are closed.
+const LAG_MAX_MS: u64 = 500;
+
+pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Result<Checked, Refusal> {
+    behind_gates(c)?;
+    let mut list = Checklist::default();
+    let chosen = switchover_to(&mut list, c, primary, request);
+    if let Some(to) = chosen {
+        healthy(&mut list, c, "active_healthy", &primary.member);
+        healthy(&mut list, c, "candidate_healthy", &to.name);
+        if let Some(report) = live_mirror(&mut list, c, &to.name) {
+            copied(&mut list, c, &to.name, report);
+        }
+    }
+    Ok(list.finish(|| {
+        let start = start_endpoint(c, Some(primary), chosen?, asked(request, true));
+        Some(StartTransition { lost: Loss::Records(0), ..start })
+    }))
+}
+
+pub(super) fn failover(
+    c: &Context<'_>,
+    primary: Option<&Primary>,
+    request: &Request,
+) -> Result<Checked, Refusal> {
+    let name = &c.group.spec.name;
+    let Some(primary) = primary else {
+        let message = format!("group {name} has no active cluster yet; `primacy status {name}` says why");
+        return Err(Refusal { code: "no_primary", message });
+    };
+    behind_gates(c)?;
+    let best = || kafka::best_standby(c.group, c.view, c.now).map(|(member, _)| member.name.clone());
+    let request = &Request { to: request.to.clone().or_else(best), ..request.clone() };
+    let mut list = Checklist::default();
+    let chosen = failover_to(&mut list, c, Some(primary), request);
+    let estimate = chosen.map(|to| kafka::estimate(c.group, &to.name, c.view, c.now));
+    if let Some((estimate, mirror)) = estimate.zip(c.group.spec.mirror.as_ref()) {
+        let within = estimate.is_within(mirror.max_lag);
+        let verdict = match (within, request.allow_data_loss) {
+            (true, _) => String::new(),
+            (false, true) => ", accepted".to_owned(),
+            (false, false) => format!("; accept that with: primacy failover {name} --allow-data-loss"),
+        };
+        let detail = format!("it would lose {} (max_lag {}){verdict}", amount(estimate.lost), mirror.max_lag);
+        list.check("loss_over_budget", within || request.allow_data_loss, detail);
+    }
+    Ok(list.finish(|| {
+        let start = start_endpoint(c, Some(primary), chosen?, asked(request, false));
+        Some(StartTransition { lost: estimate?.lost, loss_accepted: request.allow_data_loss, ..start })
+    }))
+}
+
+/// Refuses unless clients come through gates. During a transition all gates are closed, and another check fails.
+fn behind_gates(c: &Context<'_>) -> Result<(), Refusal> {
+    let is_switching = c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes());
+    let why = kafka::why_no_gates(c.group, c.view, c.now).filter(|_| !is_switching);
+    why.map_or(Ok(()), |message| Err(Refusal { code: "kafka_stays", message }))
+}
+
+fn healthy(list: &mut Checklist, c: &Context<'_>, check: &'static str, member: &MemberName) {
+    let answer =
+        c.view.freshest(&c.group.spec.name, member).filter(|(at, _)| c.now.since(*at) <= kafka::FRESH);
+    let Some(cluster) = answer.and_then(|(_, status)| status.as_cluster()) else {
+        return list.check(check, false, format!("{member} does not answer; bring it back"));
+    };
+    let problem = cluster.troubles(member).into_iter().next();
+    let fine = || format!("{member} has a controller, and each partition a leader and all its replicas");
+    list.check(check, problem.is_none(), problem.unwrap_or_else(fine));
+}
+
+/// The report of the mirror into `to`, if it follows the active cluster.
+fn live_mirror<'a>(list: &mut Checklist, c: &Context<'a>, to: &MemberName) -> Option<&'a MirrorReport> {
+    let name = &c.group.spec.name;
+    if c.group.spec.mirror.as_ref().is_some_and(|mirror| mirror.engine == MirrorEngine::External) {
+        let detail = format!(
+            "an external mirror cannot be drained; stop the producers, wait for it, and run: primacy failover \
+             {name} --allow-data-loss"
+        );
+        list.check("mirror", false, detail);
+        return None;
+    }
+    let is_live = |report: &MirrorReport| {
+        let is_fresh = report.sampled_at.is_some_and(|at| c.now.since(at) <= kafka::FRESH);
+        report.running && report.mode != MirrorMode::Connecting && is_fresh
+    };
+    let live = kafka::mirror(c.group, to, c.view).filter(|(_, report)| is_live(report));
+    let detail = match live {
+        Some((node, _)) => format!("n{node} mirrors to {to}"),
+        None => format!("no node mirrors to {to} at the moment; `primacy status {name}` says why"),
+    };
+    list.check("mirror", live.is_some(), detail);
+    live.map(|(_, report)| report)
+}
+
+fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &MirrorReport) {
+    let why =
+        |kind: &str, item: &MirrorItem| Some(format!("{kind} {}: {}", item.name, item.problem.as_ref()?));
+    let verifying = report.topics.iter().find(|topic| topic.state == "verifying");
+    let verifying = verifying.map(|topic| format!("topic {} is not compared yet; try again", topic.name));
+    let problem = report.topics.iter().find_map(|topic| why("topic", topic)).or(verifying);
+    let fine = || format!("all {} are aligned or translated", report.topic_count);
+    list.check("topics", problem.is_none(), problem.unwrap_or_else(fine));
+
+    let lag = format!("{to} lacks {} records, {} ms", report.lag.records, report.backlog_ms);
+    let late = report.backlog_ms > LAG_MAX_MS;
+    let remedy =
+        format!("; try again when `primacy status {}` shows at most {LAG_MAX_MS} ms", c.group.spec.name);
+    list.check("lag", !late, if late { lag + &remedy } else { lag });
+
+    let problem = report.groups.iter().find_map(|group| why("group", group));
+    let problem = problem.map(|problem| format!("{problem}; or leave the group out of `groups`"));
+    let fine = || format!("the offsets of all {} are copied", report.group_count);
+    list.check("groups", problem.is_none(), problem.unwrap_or_else(fine));
+
+    let fine = || format!("no ACL of clients is known to be missing on {to}");
+    list.check("rights", report.missing_rights.is_none(), report.missing_rights.clone().unwrap_or_else(fine));
 }

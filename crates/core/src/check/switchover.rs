@@ -34,7 +34,7 @@ pub fn switchover(
     match group.spec.kind {
         GroupKind::Redis => Ok(redis(&c, primary, request)),
         GroupKind::Endpoint => Ok(super::endpoint::switchover(&c, primary, request)),
-        GroupKind::Kafka => Err(super::kafka::refused(group)),
+        GroupKind::Kafka => super::kafka::switchover(&c, primary, request),
     }
 }
 

@@ -53,9 +53,8 @@ fn candidate<'a>(
     }
     match group.spec.kind {
         GroupKind::Redis => {}
-        GroupKind::Endpoint => return super::endpoint::candidate(group, member, view, now),
-        GroupKind::Kafka => {
-            return Err("is a Kafka cluster: this version makes no other one active".to_owned());
+        GroupKind::Endpoint | GroupKind::Kafka => {
+            return super::endpoint::candidate(group, member, view, now);
         }
     }
     let name = &group.spec.name;

@@ -11,6 +11,7 @@ mod candidate;
 mod death;
 mod endpoint;
 mod fence;
+pub mod kafka;
 mod loss;
 mod rescue;
 mod silence;

@@ -40,7 +40,7 @@ pub(super) fn steps_of(
     one(step.or_else(|| under_way.and_then(|t| proceed(c, t))))
 }
 
-fn one(step: Option<(&'static str, Command)>) -> Vec<Step> {
+pub(super) fn one(step: Option<(&'static str, Command)>) -> Vec<Step> {
     step.map(|(rule, command)| Step { rule, kind: StepKind::Propose(command) }).into_iter().collect()
 }
 
@@ -146,7 +146,7 @@ fn proceed(c: &Context<'_>, t: &Transition) -> Option<(&'static str, Command)> {
 }
 
 /// Waits until the gates are closed or their leases are over, which never takes long.
-fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
+pub(super) fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
     if let Some(why) = gone(c, t) {
         return Some(give_up(c, t, why));
     }
@@ -202,10 +202,10 @@ fn gone(c: &Context<'_>, t: &Transition) -> Option<String> {
     silent.then(|| format!("{} does not answer any more", t.to))
 }
 
-fn give_up(c: &Context<'_>, t: &Transition, failure: String) -> Command {
+pub(super) fn give_up(c: &Context<'_>, t: &Transition, failure: String) -> Command {
     Command::RollBack { group: t.group.clone(), epoch: t.epoch, failure, at: c.wall }
 }
 
-fn phase_since(c: &Context<'_>) -> Moment {
+pub(super) fn phase_since(c: &Context<'_>) -> Moment {
     c.view.phase_since.get(&c.group.spec.name).copied().unwrap_or(c.now)
 }

@@ -1,28 +1,126 @@
 //! Plans for groups of Kafka clusters: one cluster is active, and mirrors copy it to the others.
 //!
-//! The first active cluster is the one with the highest priority that answers. This version cannot lead
-//! clients to another cluster, so it never replaces the active one. If that is silent, the group waits for it
-//! and says so.
+//! The gates are the fence, as for endpoints. The phase Rescue follows: the node of the mirror copies what the old
+//! cluster still gives, and stops the mirror. A switchover goes on only if that was everything.
 
-use super::fail_over::{block, unblock};
+use super::endpoint::{self, give_up, phase_since};
+use super::fail_over::{Asked, block, unblock, why_no_candidate};
 use super::{Context, Step};
-use crate::detect::{self, Health};
-use crate::{BlockReason, Command, MemberName, Primary, StandbyLag};
+use crate::detect::{self, Health, kafka};
+use crate::{
+    BlockReason, Cause, Command, FailoverMode, Loss, MemberName, Phase, Primary, StandbyLag, StartTransition,
+    Transition,
+};
+use std::time::Duration;
+
+/// How long a switchover waits for the gates to close.
+const CLOSE_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long it waits for the node of the mirror. That node gives up earlier, and says why.
+const DRAINED_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
-    super::endpoint::steps_of(c, watch)
+    let step = match &c.group.transition {
+        Some(t) if t.phase == Phase::Fence => fence(c, t).map(|command| ("fence", command)),
+        Some(t) if t.phase == Phase::Rescue => drain(c, t).map(|command| ("drain", command)),
+        Some(_) | None => match record_export(c) {
+            Some(command) => Some(("record_export", command)),
+            None => return endpoint::steps_of(c, watch),
+        },
+    };
+    endpoint::one(step)
 }
 
-/// Reports when the active cluster has fallen silent, and when it answers again.
+fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
+    let Some(mut command) = endpoint::fence(c, t) else {
+        let is_late = t.planned && c.now.since(phase_since(c)) >= CLOSE_WITHIN;
+        return is_late.then(|| give_up(c, t, "the gates did not close within a second".to_owned()));
+    };
+    if let Command::ConfirmFence { rescue, .. } = &mut command {
+        *rescue = Some(kafka::mirror(c.group, &t.to, c.view).map_or(c.view.me, |(node, _)| node));
+    }
+    Some(command)
+}
+
+/// Waits until no mirror writes to the candidate any more.
+fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
+    let passed = |lost: Loss, note: String| {
+        let (group, epoch) = (t.group.clone(), t.epoch);
+        Some(Command::ConfirmRescue { group, epoch, end: None, fetched_bytes: 0, lost, note, at: c.wall })
+    };
+    let Some(ending) = kafka::ending(c.group, t, c.view) else {
+        let over_at = kafka::mirror_over_at(c.group, &t.to, c.view);
+        let until = if t.planned { phase_since(c).after(DRAINED_WITHIN) } else { over_at };
+        if c.now < until {
+            c.wait(format!("the mirror to {} must stop", t.to), phase_since(c), Some(until));
+            return None;
+        }
+        if t.planned {
+            return Some(give_up(c, t, format!("no node has drained the mirror to {}", t.to)));
+        }
+        return passed(t.lost, format!("the lease of the mirror is over, {}", t.lost));
+    };
+    match &ending.failure {
+        None => passed(Loss::Records(0), format!("{} has every record, and the offsets of the groups", t.to)),
+        Some(why) if t.planned => Some(give_up(c, t, why.clone())),
+        Some(why) => passed(t.lost, format!("{why}, {}", t.lost)),
+    }
+}
+
+/// Commits what only a former active cluster had. Its mirror deletes no topic before that.
+fn record_export(c: &Context<'_>) -> Option<Command> {
+    c.group.spec.members.iter().find_map(|m| {
+        let replaced = c.group.replacement_of(&m.name).filter(|t| t.orphaned_bytes.is_none())?;
+        let exported = kafka::mirror(c.group, &m.name, c.view)?.1.exported?;
+        Some(Command::RecordOrphaned {
+            group: c.group.spec.name.clone(),
+            epoch: replaced.epoch,
+            member: m.name.clone(),
+            bytes: exported.bytes,
+            records: Some(exported.records),
+            at: c.wall,
+        })
+    })
+}
+
+/// Replaces an active cluster that is down, or says why not.
 fn watch(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Command)> {
-    let command = match detect::verdict(c.group, &primary.member, c.view, c.now).health {
-        Health::Up => unblock(c),
+    let verdict = detect::verdict(c.group, &primary.member, c.view, c.now);
+    let command = match verdict.health {
+        Health::Up if !kafka::is_unavailable(c.group, &primary.member, c.view, c.now) => unblock(c),
         Health::Suspected | Health::Unseen => None,
-        Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
-            down(c, primary)
+        Health::Up | Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
+            match fail_over(c, primary) {
+                Ok(start) => return Some(("fail_over", Command::StartTransition(Box::new(start)))),
+                Err(why) => {
+                    c.wait(why, verdict.since.unwrap_or(c.now), None);
+                    down(c, primary)
+                }
+            }
         }
     };
     Some(("watch_cluster", command?))
+}
+
+/// The intent of an automatic failover, or what prevents it.
+fn fail_over(c: &Context<'_>, primary: &Primary) -> Result<StartTransition, String> {
+    let (group, view, now) = (c.group, c.view, c.now);
+    if let Some(refusal) = kafka::refusal(group, &primary.member, view, now) {
+        return Err(format!("{} refuses the nodes, and may serve its clients: {refusal}", primary.member));
+    }
+    if let Some(why) = kafka::why_no_gates(group, view, now) {
+        return Err(why);
+    }
+    let mirror = group.spec.mirror.as_ref().filter(|_| group.spec.failover == FailoverMode::Automatic);
+    let mirror = mirror.ok_or("an operator must decide, because the group says failover = \"manual\"")?;
+    let best = kafka::best_standby(group, view, now);
+    let (to, estimate) = best.ok_or_else(|| format!("no standby answers: {}", why_no_candidate(c)))?;
+    if !estimate.is_within(mirror.max_lag) {
+        let (lost, max_lag) = (estimate.lost, mirror.max_lag);
+        return Err(format!("an operator must accept a failover to {}: {lost} (max_lag {max_lag})", to.name));
+    }
+    let start = endpoint::start(c, Some(primary), to, Asked::by_rule(Cause::Silence));
+    Ok(StartTransition { lost: estimate.lost, ..start })
 }
 
 /// Reports it once, with the lag of the standbys at that time. `primacy status` shows the present lag.
@@ -31,17 +129,12 @@ fn down(c: &Context<'_>, primary: &Primary) -> Option<Command> {
     if matches!(said, Some(BlockReason::ClusterDown { member, .. }) if *member == primary.member) {
         return None;
     }
-    let others = c.group.spec.members.iter().filter(|m| m.name != primary.member);
-    let standbys = others.filter_map(|m| lag(c, primary, &m.name)).collect();
+    let standbys = c.group.spec.members.iter().filter_map(|m| lag(c, &m.name)).collect();
     block(c, BlockReason::ClusterDown { member: primary.member.clone(), standbys })
 }
 
-/// The lag that the node reports which runs the mirror into the standby; without such a node, the latest one
-/// reported.
-fn lag(c: &Context<'_>, primary: &Primary, member: &MemberName) -> Option<StandbyLag> {
-    let reports = c.view.mirrors.get(&(c.group.spec.name.clone(), member.clone()))?;
-    let of_epoch = reports.values().filter(|report| report.epoch == primary.epoch);
-    let report = of_epoch.max_by_key(|report| (report.running, report.sampled_at, report.at))?;
+fn lag(c: &Context<'_>, member: &MemberName) -> Option<StandbyLag> {
+    let (_, report) = kafka::mirror(c.group, member, c.view)?;
     let age = c.now.since(report.sampled_at?);
     Some(StandbyLag {
         member: member.clone(),

@@ -78,6 +78,7 @@ fn orphaned(c: &Context<'_>, primary: &Primary, m: &MemberSpec, status: &MemberS
         epoch: replaced.epoch,
         member: m.name.clone(),
         bytes,
+        records: None,
         at: c.wall,
     })
 }

@@ -188,7 +188,7 @@ fn lost_by_now(c: &Context<'_>, t: &Transition, until: Until) -> Loss {
         Loss::Unknown if unknowable => Loss::Unknown,
         Loss::Unknown if detect::tail(c.group, c.view, &t.to, c.now) != Tail::None => t.lost,
         Loss::Unknown => t.lost_short_of(to.reach_bytes),
-        known @ (Loss::Exact(_) | Loss::AtMost(_)) => known,
+        known @ (Loss::Exact(_) | Loss::AtMost(_) | Loss::Records(_) | Loss::AboutRecords(_)) => known,
     }
 }
 

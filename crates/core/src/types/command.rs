@@ -190,6 +190,8 @@ pub enum Command {
         member: MemberName,
         /// The bytes of its stream beyond the offset that both have.
         bytes: u64,
+        /// For a Kafka cluster: the number of records in these bytes.
+        records: Option<u64>,
         /// When it was proposed.
         at: WallTime,
     },

@@ -232,7 +232,7 @@ pub enum BlockReason {
         /// What prevents it.
         hindrance: Hindrance,
     },
-    /// The active Kafka cluster does not answer, and this version makes no other one active.
+    /// The active Kafka cluster is down, and the leader may not replace it by itself.
     ClusterDown {
         /// The active cluster.
         member: MemberName,
@@ -302,7 +302,9 @@ impl BlockReason {
             }
             BlockReason::PrimaryHindered { member, hindrance } => hindrance.remedy(group, member),
             BlockReason::ClusterDown { member, .. } => {
-                format!("bring {member} back; `primacy status {group}` says what its standbys lack")
+                format!(
+                    "bring {member} back, or see what a failover would lose: primacy failover {group} --dry-run"
+                )
             }
         }
     }
@@ -328,10 +330,7 @@ impl fmt::Display for BlockReason {
             BlockReason::NoFirstPrimary { detail } => write!(f, "no member is primary yet: {detail}"),
             BlockReason::PrimaryHindered { member, hindrance } => write!(f, "{member} {hindrance}"),
             BlockReason::ClusterDown { member, standbys } => {
-                write!(
-                    f,
-                    "the active cluster {member} does not answer, and this version makes no other Kafka cluster active"
-                )?;
+                write!(f, "the active cluster {member} is down")?;
                 standbys.iter().try_for_each(|standby| write!(f, "; {standby}"))
             }
         }

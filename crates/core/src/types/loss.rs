@@ -1,15 +1,19 @@
-//! How much data a failover lost or may lose. The figure is never too low.
+//! How much data a failover lost or may lose. A figure in bytes is never too low.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// What a failover lost or would lose, in bytes of the replication stream.
+/// What a failover lost or would lose: bytes of the replication stream of Redis, or records of Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// Exactly this much; zero after a switchover.
     Exact(u64),
     /// At most this much, estimated from the last samples of the old primary.
     AtMost(u64),
+    /// Exactly this many records.
+    Records(u64),
+    /// About this many records, by the last sample of the mirror and the rate at that time.
+    AboutRecords(u64),
     /// Nothing is known about what the old primary held.
     Unknown,
 }
@@ -19,20 +23,31 @@ impl Loss {
     pub fn bytes(self) -> Option<u64> {
         match self {
             Loss::Exact(n) | Loss::AtMost(n) => Some(n),
-            Loss::Unknown => None,
+            Loss::Records(0) => Some(0),
+            Loss::Records(_) | Loss::AboutRecords(_) | Loss::Unknown => None,
+        }
+    }
+
+    /// The records, where they are counted.
+    pub fn records(self) -> Option<u64> {
+        match self {
+            Loss::Records(n) | Loss::AboutRecords(n) => Some(n),
+            Loss::Exact(_) | Loss::AtMost(_) | Loss::Unknown => None,
         }
     }
 
     /// Whether the number is exact and not a bound.
     pub fn exact(self) -> bool {
-        matches!(self, Loss::Exact(_))
+        matches!(self, Loss::Exact(_) | Loss::Records(_))
     }
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Loss::Exact(0) => f.write_str("0 lost"),
+            Loss::Exact(0) | Loss::Records(0) => f.write_str("0 lost"),
+            Loss::Records(n) => write!(f, "{n} records lost"),
+            Loss::AboutRecords(n) => write!(f, "about {n} records lost"),
             Loss::Exact(n) => write!(f, "{n} bytes lost"),
             Loss::AtMost(n) => write!(f, "at most {n} bytes lost"),
             Loss::Unknown => f.write_str("an unknown amount lost"),

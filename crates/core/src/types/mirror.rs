@@ -22,6 +22,25 @@ impl MirrorEngine {
     }
 }
 
+/// How the clients of a Kafka group reach the active cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entrance {
+    /// Through gates, which can lead them to another cluster.
+    Gate,
+    /// By the addresses of its brokers. No other cluster can be made active.
+    Direct,
+}
+
+impl Entrance {
+    /// The word in configuration files.
+    pub fn word(self) -> &'static str {
+        match self {
+            Entrance::Gate => "gate",
+            Entrance::Direct => "direct",
+        }
+    }
+}
+
 /// What to do about offsets without a record: those of transaction markers and of compacted records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapPolicy {
@@ -105,6 +124,8 @@ pub struct MirrorSpec {
     pub gaps: GapPolicy,
     /// The largest loss that a failover may cause.
     pub max_lag: LagBudget,
+    /// How clients reach the active cluster.
+    pub entrance: Entrance,
 }
 
 #[cfg(test)]

@@ -158,7 +158,7 @@ pub struct Transition {
     pub to_run_id: Option<String>,
     /// The end of the old primary's stream, as far as it is known.
     pub end: Option<Position>,
-    /// The node whose tail the candidate must read before it is promoted.
+    /// The node whose tail the candidate must read before it is promoted; for Kafka, the node of the mirror.
     pub rescue: Option<NodeId>,
     /// The bytes that the candidate read from that tail.
     pub rescued_bytes: u64,
@@ -211,7 +211,7 @@ impl Transition {
         let known = self.end.as_ref().map_or(0, |end| end.offset_bytes);
         match (estimate, known.saturating_sub(reach_bytes)) {
             (lost, 0) => lost,
-            (Loss::Unknown, _) => Loss::Unknown,
+            (Loss::Unknown | Loss::Records(_) | Loss::AboutRecords(_), _) => Loss::Unknown,
             (Loss::Exact(n) | Loss::AtMost(n), missing) => Loss::AtMost(n.saturating_add(missing)),
         }
     }

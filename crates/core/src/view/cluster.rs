@@ -1,5 +1,7 @@
 //! The answer of a Kafka cluster: its brokers, and the partitions that lack a leader or replicas.
 
+use crate::MemberName;
+
 /// A list of partitions that names only the first few.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionList {
@@ -48,6 +50,8 @@ pub struct ClusterStatus {
     pub leaderless: PartitionList,
     /// Partitions with fewer in-sync replicas than they should have.
     pub under_replicated: PartitionList,
+    /// For how long more than half of the partitions have had no leader that answers, in milliseconds.
+    pub unavailable_ms: u64,
     /// Missing rights and versions that are too old, each with its remedy.
     pub problems: Vec<String>,
 }
@@ -56,6 +60,25 @@ impl ClusterStatus {
     /// Whether some partitions lack a leader or replicas.
     pub fn is_degraded(&self) -> bool {
         self.leaderless.count > 0 || self.under_replicated.count > 0
+    }
+
+    /// What is wrong with the cluster of this member, each with its remedy.
+    pub fn troubles(&self, member: &MemberName) -> Vec<String> {
+        let lists = [(&self.leaderless, "no leader"), (&self.under_replicated, "too few in-sync replicas")];
+        let degraded = lists.into_iter().filter(|(list, _)| list.count > 0).map(|(list, lack)| {
+            format!("{member} is degraded: {} have {lack}; bring its brokers back", list.words())
+        });
+        let mut troubles: Vec<String> = degraded.collect();
+        if self.unavailable_ms > 0 {
+            troubles.push(format!("most partitions of {member} do not answer; bring its brokers back"));
+        }
+        if self.controller.is_none() && self.brokers > 0 {
+            troubles.push(format!(
+                "{member} has no controller, so nothing can be changed there; see its brokers' logs"
+            ));
+        }
+        troubles.extend(self.problems.iter().map(|problem| format!("{member}: {problem}")));
+        troubles
     }
 }
 

@@ -66,6 +66,24 @@ pub struct MirrorItem {
     pub state: String,
 }
 
+/// How a mirror stopped for a transition to its standby. It writes nothing more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorEnding {
+    /// The epoch of the transition.
+    pub epoch: Epoch,
+    /// Why the standby may lack something. None if it has every record and the offsets of every group.
+    pub failure: Option<String>,
+}
+
+/// What a standby had from an earlier active cluster, and the present one lacks. It is saved in files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Exported {
+    /// The number of records.
+    pub records: u64,
+    /// Their size in the files.
+    pub bytes: u64,
+}
+
 /// A mirror into one member at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorReport {
@@ -91,6 +109,16 @@ pub struct MirrorReport {
     pub lag: MirrorLag,
     /// When the active cluster last answered. The lag is of that time.
     pub sampled_at: Option<Moment>,
+    /// The rate at that time.
+    pub sampled_records_per_second: u64,
+    /// The milliseconds of the lag, without the partitions that wait for the end of a transaction.
+    pub backlog_ms: u64,
+    /// The ACLs in which the standby differs for clients, with the remedy.
+    pub missing_rights: Option<String>,
+    /// Set once it has stopped for a transition.
+    pub ending: Option<MirrorEnding>,
+    /// Set once every partition of the standby is compared with the active cluster, after a change of that.
+    pub exported: Option<Exported>,
     /// The Kafka user as which it writes, if brokers refuse the writes of earlier owners by their users; else
     /// none.
     pub writes_as: Option<String>,
@@ -126,6 +154,11 @@ impl MirrorReport {
             bytes_per_second: 0,
             lag: MirrorLag::default(),
             sampled_at: None,
+            sampled_records_per_second: 0,
+            backlog_ms: 0,
+            missing_rights: None,
+            ending: None,
+            exported: None,
             writes_as: None,
             trouble: None,
             topics: Vec::new(),
@@ -136,10 +169,19 @@ impl MirrorReport {
         }
     }
 
-    /// This report, with the periods of the reports before it.
+    /// This report, with the periods of the reports before it. A mirror that has started anew and has no sample yet
+    /// keeps the last one: its source may be lost.
     pub fn following(mut self, before: Option<&MirrorReport>) -> MirrorReport {
         let known = before.map_or(&[][..], |before| &before.periods);
         self.periods = follow(known, self.periods.pop().filter(|_| self.running), self.at);
+        if let Some(before) = before.filter(|before| self.sampled_at.is_none() && before.epoch == self.epoch)
+        {
+            (self.sampled_at, self.lag) = (before.sampled_at, before.lag);
+            self.sampled_records_per_second = before.sampled_records_per_second;
+            if self.topics.is_empty() {
+                (self.topics, self.topic_count) = (before.topics.clone(), before.topic_count);
+            }
+        }
         self
     }
 
@@ -147,7 +189,12 @@ impl MirrorReport {
     pub fn is_news_after(&self, before: &MirrorReport) -> bool {
         let character =
             |r: &MirrorReport| (r.epoch, r.running, r.mode, r.writes_as.clone(), r.trouble.clone());
-        character(before) != character(self)
+        character(before) != character(self) || self.is_awaited_after(before)
+    }
+
+    /// Whether the leader may have waited for the difference.
+    pub fn is_awaited_after(&self, before: &MirrorReport) -> bool {
+        (&self.ending, self.exported) != (&before.ending, before.exported)
     }
 
     /// How much of the copy is done, in thousandths; all of it when nothing is left.

@@ -8,17 +8,17 @@ use primacy_core::{
 };
 
 impl Scene {
-    fn request(&self, to: Option<&str>, allow_data_loss: bool) -> Request {
+    pub(crate) fn request(&self, to: Option<&str>, allow_data_loss: bool) -> Request {
         let (requested_by, reason) = ("ops".to_owned(), None);
         let to = to.map(member);
         Request { group: self.name(), to, requested_by, reason, allow_data_loss, cause: Cause::Operator }
     }
 
-    fn failover(&self, to: Option<&str>, allow_data_loss: bool) -> Checked {
+    pub(crate) fn failover(&self, to: Option<&str>, allow_data_loss: bool) -> Checked {
         failover(&self.state(), &self.view, &self.request(to, allow_data_loss), NOW, WALL).unwrap()
     }
 
-    fn switchover(&self, to: &str) -> Checked {
+    pub(crate) fn switchover(&self, to: &str) -> Checked {
         switchover(&self.state(), &self.view, &self.request(Some(to), false), NOW, WALL).unwrap()
     }
 }

@@ -1,8 +1,8 @@
-//! Endpoints and Kafka clusters: no action is performed on them, and gates lead to the primary.
+//! Endpoints: no action is performed on them, and gates lead to the primary.
 
-use crate::scene::{EPOCH, NOW, Scene, ago, member, of};
+use crate::scene::{EPOCH, NOW, ago, of};
 use primacy_core::detect::nothing_leads;
-use primacy_core::view::{GateReport, MirrorReport};
+use primacy_core::view::GateReport;
 use primacy_core::{Cause, Epoch, GroupKind, NodeId, Phase};
 
 #[test]
@@ -44,22 +44,4 @@ fn a_candidate_without_a_recent_answer_is_given_up() {
     };
     assert!(after(2_999).is_empty());
     assert_eq!(after(3_000), ["roll back: north does not answer"]);
-}
-
-#[test]
-fn a_silent_active_cluster_blocks_its_group_and_the_lag_is_reported() {
-    let mut scene: Scene = of(GroupKind::Kafka);
-    assert!(scene.steps().is_empty());
-    let report = |epoch, records| {
-        let mut report = MirrorReport::nothing(NOW, epoch);
-        (report.sampled_at, report.lag.records) = (Some(ago(1_500)), records);
-        report
-    };
-    let (now, before) = (report(EPOCH, 7), report(Epoch(EPOCH.0 - 1), 900));
-    scene.view.mirrors.insert((scene.name(), member("north")), [(NodeId(2), now)].into());
-    scene.view.mirrors.insert((scene.name(), member("west")), [(NodeId(3), before)].into());
-    scene.silent("east", ago(2_000));
-    let down = "block: the active cluster east does not answer, and this version makes no other Kafka cluster \
-                active; north lacks 7 records by a sample 1.5 s old";
-    assert_eq!(scene.steps(), [down]);
 }

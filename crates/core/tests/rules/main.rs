@@ -11,6 +11,7 @@ mod endpoints;
 mod fail_over;
 mod first_primary;
 mod guarding;
+mod kafka;
 mod leases;
 mod outcomes;
 mod scene;

@@ -81,15 +81,8 @@ pub(crate) async fn create_consumer_group(
     let joined = connection.call(&join, WITHIN).await?;
     check_joined(cluster, joined.error_code, group, topic)?;
     let member = joined.member_id.unwrap_or_else(|| text(&member));
-    let leave = ConsumerGroupHeartbeatRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_member_id(member)
-        .with_member_epoch(-1)
-        .with_rebalance_timeout_ms(-1)
-        .with_subscribed_topic_names(None)
-        .with_topic_partitions(None);
-    let left = connection.call(&leave, WITHIN).await?;
-    check_joined(cluster, left.error_code, group, topic)
+    let left = super::members::leave(&connection, GroupId(text(group)), &member).await?;
+    check_joined(cluster, left, group, topic)
 }
 
 /// Names the missing right. Naming a subscribed topic requires a right on that topic as well.

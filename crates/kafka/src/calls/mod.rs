@@ -2,27 +2,33 @@
 
 mod acl;
 mod acls;
+mod append;
 mod commits;
 mod ends;
 mod groups;
+mod members;
 mod permitted;
 mod producer;
 mod reader;
 mod shares;
+mod transactions;
 mod trim;
 
 #[cfg(test)]
 pub(crate) use acl::tests::acl;
 pub(crate) use acl::{Acl, acls, create_acls};
 pub(crate) use acls::{Pattern, WriteAcls, allow_write, deny_write};
+pub(crate) use append::append;
 pub(crate) use commits::{Committed, commit, committed};
 pub(crate) use ends::{At, ends};
 pub(crate) use groups::{GroupKind, create_consumer_group, groups};
+pub(crate) use members::remove_members;
 pub(crate) use permitted::permitted;
 pub(crate) use producer::{init_producer, is_superseded, renew_producer};
 pub(crate) use reader::{ReadError, Reader};
 pub(crate) use shares::{set_start_offsets, start_offsets};
-pub(crate) use trim::delete_records;
+pub(crate) use transactions::end_transactions;
+pub(crate) use trim::{delete_records, delete_topics};
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;

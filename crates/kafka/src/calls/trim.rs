@@ -2,8 +2,8 @@
 
 use super::{Place, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, LinkError};
-use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 
 /// Deletes the records of partitions before an offset of each. All have the same leader.
 ///
@@ -31,4 +31,23 @@ pub(crate) async fn delete_records(
         }
     }
     Ok(())
+}
+
+/// Deletes topics with all their records.
+///
+/// # Errors
+/// Those of the link; the first refusal.
+pub(crate) async fn delete_topics(cluster: &Cluster, names: &[&str]) -> Result<(), LinkError> {
+    let request = DeleteTopicsRequest::default()
+        .with_topic_names(names.iter().map(|name| topic_name(name)).collect())
+        .with_timeout_ms(10_000);
+    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+    answer.responses.into_iter().try_for_each(|topic| {
+        let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
+        LinkError::check_right(
+            topic.error_code,
+            format!("deleting {name}"),
+            &format!("Delete on topic {name}"),
+        )
+    })
 }

@@ -8,6 +8,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use primacy_runtime::{Stream, Unsent};
 use rustls_pki_types::ServerName;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::TlsConnector;
 
@@ -40,7 +41,19 @@ async fn open_stream(
     let plain = primacy_runtime::connect(address, within, Unsent::Delivered)
         .await
         .map_err(|e| LinkError::of_connect(address, &e))?;
-    let Some(config) = &security.tls else { return Ok(plain) };
+    secure(plain, address, security.tls.as_ref()).await
+}
+
+/// Begins TLS on a connection to `address`, if there are settings for it.
+///
+/// # Errors
+/// [`LinkError::Tls`] when the handshake fails.
+pub async fn secure(
+    plain: Box<dyn Stream>,
+    address: &str,
+    tls: Option<&Arc<rustls::ClientConfig>>,
+) -> Result<Box<dyn Stream>, LinkError> {
+    let Some(config) = tls else { return Ok(plain) };
     let failed = |reason: String| LinkError::Tls { address: address.to_owned(), reason };
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();

@@ -8,8 +8,8 @@ use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::protocol::buf::ByteBuf;
 use std::ops::Range;
 
-/// Bytes of an answer.
-pub(super) struct Guarded {
+/// The bytes of a message.
+pub struct Guarded {
     rest: Bytes,
     /// Whether lengths are varints, as in all newer versions. Otherwise they are 32-bit integers.
     flexible: bool,
@@ -18,7 +18,8 @@ pub(super) struct Guarded {
 }
 
 impl Guarded {
-    pub(super) fn new(rest: Bytes, flexible: bool) -> Guarded {
+    /// `flexible`: whether the lengths in `rest` are varints.
+    pub fn new(rest: Bytes, flexible: bool) -> Guarded {
         Guarded { rest, flexible, varint: 0, shift: 0 }
     }
 

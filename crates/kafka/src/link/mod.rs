@@ -11,5 +11,7 @@ mod topology;
 
 pub use cluster::{Cluster, Coordinating, Lane};
 pub use connection::Connection;
+pub use dial::secure;
 pub use error::LinkError;
-pub use topology::{Broker, Partition, Topic, Topology, Wanted};
+pub use guarded::Guarded;
+pub use topology::{Broker, Partition, Topic, Topology, Wanted, authority};

@@ -1,12 +1,14 @@
 //! The brokers, topics and partitions of a cluster, as plain values.
 
 use super::error::LinkError;
+use crate::calls::Place;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// Which topics to ask about.
@@ -79,10 +81,25 @@ impl Topology {
         self.topics.get(topic)?.partitions.get(&partition)?.leader
     }
 
+    /// The partitions of the topics that `wanted` selects.
+    pub(crate) fn places(&self, wanted: impl Fn(&str, &Topic) -> bool) -> Vec<Place> {
+        let topics = self.topics.iter().filter(|(name, topic)| wanted(name, topic));
+        let of_topic = topics.flat_map(|(name, topic)| {
+            let name: Arc<str> = name.as_str().into();
+            topic.partitions.keys().map(move |partition| (name.clone(), *partition))
+        });
+        of_topic.collect()
+    }
+
     /// Whether the topic exists, even if our user may not see it.
     pub fn has(&self, topic: &str) -> bool {
         self.topics.contains_key(topic) || self.hidden.contains(topic)
     }
+}
+
+/// `host:port`, an IPv6 host in brackets.
+pub fn authority(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 pub(super) fn request(wanted: Wanted<'_>) -> MetadataRequest {
@@ -101,9 +118,7 @@ pub(super) fn request(wanted: Wanted<'_>) -> MetadataRequest {
 pub(super) fn read(answer: MetadataResponse) -> Result<Topology, LinkError> {
     LinkError::check(answer.error_code, "asking for metadata")?;
     let brokers = answer.brokers.into_iter().map(|b| {
-        let host = b.host.to_string();
-        let host = if host.contains(':') { format!("[{host}]") } else { host };
-        let address = format!("{host}:{}", b.port);
+        let address = authority(&b.host, b.port);
         (b.node_id.0, Broker { address, rack: b.rack.map(|r| r.to_string()) })
     });
     let is_hidden =

@@ -29,6 +29,8 @@ pub(super) struct Context {
     pub(super) status: watch::Sender<MirrorStatus>,
     /// Requests another survey of both clusters.
     pub(super) look: Notify,
+    /// Requests the status at once.
+    pub(super) publish: Notify,
     /// Where records are, in partitions with gaps.
     pub(super) translations: Mutex<BTreeMap<Place, SharedTranslation>>,
     /// Makes the next survey compare the settings of topics too.
@@ -70,6 +72,7 @@ impl Context {
             producers: Producers::default(),
             status,
             look: Notify::new(),
+            publish: Notify::new(),
             translations: Mutex::default(),
             compare_settings: AtomicBool::new(false),
             repeats: OnceCell::new(),

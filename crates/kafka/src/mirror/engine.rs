@@ -40,6 +40,9 @@ pub(super) const READING: &str = "reading ";
 pub(super) const WRITING: &str = "writing to ";
 pub(super) const PREPARING: &str = "preparing ";
 
+/// How the names of those problems begin that keep records from being copied.
+pub const COPYING: [&str; 3] = [READING, WRITING, PREPARING];
+
 const TICK: Duration = Duration::from_millis(200);
 
 /// How long a partition pauses after a failure.
@@ -133,6 +136,7 @@ impl Engine {
     pub(super) async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Ended {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let context = self.context.clone();
         loop {
             let now = Instant::now();
             self.push(now);
@@ -150,6 +154,7 @@ impl Engine {
                 Some(aside) = self.asides.next(), if !self.asides.is_empty() => self.on_aside(aside),
                 Ok(()) = self.surveyed.changed() => self.on_survey(),
                 _ = tick.tick() => self.on_tick(),
+                () = context.publish.notified() => report::publish(self, Instant::now()),
             }
         }
     }
@@ -404,10 +409,13 @@ impl Engine {
         share: &Arc<OwnedSemaphorePermit>,
         now: Instant,
     ) {
-        let Fetched { error, end, start, aborted, mut records, .. } = fetched;
+        let Fetched { error, end, stable_end, start, aborted, mut records, .. } = fetched;
         let part = &mut self.parts[index];
         match ResponseError::try_from_code(error) {
-            None => part.heard(end, now),
+            None => {
+                part.heard(end, now);
+                part.open_from = (0..end).contains(&stable_end).then_some(stable_end);
+            }
             // Retention deleted the records, or the topic was created again: prepare the partition again.
             Some(ResponseError::OffsetOutOfRange) => {
                 tracing::info!(topic = %part.place.0, partition = part.place.1, next = part.next, start, "out of range");

@@ -4,13 +4,10 @@
 use super::context::{Context, Surveyed};
 use super::{Remedy, Unaligned};
 use crate::batch::packed_filler;
-use crate::calls::{Place, ReadError, Reader, WITHIN, delete_records};
-use crate::link::{Lane, LinkError};
-use crate::wire::produce;
+use crate::calls::{self, Place, ReadError, Reader, delete_records};
+use crate::link::LinkError;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::ApiKey;
-use std::collections::BTreeMap;
 
 /// The most offsets in one batch: 1 MB, and a fraction of that compressed.
 const BATCH_MAX: i64 = 40_000;
@@ -120,16 +117,7 @@ async fn append(
     batch: Bytes,
 ) -> Result<(), Failure> {
     let (topic, partition) = place;
-    let batches = BTreeMap::from([(&**topic, vec![(*partition, batch)])]);
-    let connection = context.writer().lane(leader, Lane::Control).await?;
-    let segments = produce::encode(&batches, 10_000);
-    let answer = connection.begin(ApiKey::Produce, produce::VERSION, segments, WITHIN).await?.await?;
-    let malformed = || LinkError::Protocol {
-        address: connection.address().into(),
-        reason: "a malformed answer to Produce".into(),
-    };
-    let produced =
-        produce::decode(answer).map_err(|_| malformed())?.into_iter().next().ok_or_else(malformed)?;
+    let produced = calls::append(&context.writer(), leader, place, batch).await?;
     LinkError::check(produced.error, format!("filling {topic}-{partition}"))?;
     if produced.base_offset == expected {
         return Ok(());

@@ -8,9 +8,9 @@ use super::part::Part;
 use super::prepare::Asked;
 use super::retention::Repeats;
 use crate::calls::{At, Committed, Place, commit, committed, ends};
-use crate::link::LinkError;
+use crate::link::{Cluster, LinkError};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -57,14 +57,17 @@ pub(super) struct Ledger {
     repeats: Repeats,
 }
 
+/// The progress that mirrors saved on a cluster.
+pub(super) async fn saved(context: &Context, cluster: &Cluster) -> Result<BTreeMap<Place, Kept>, LinkError> {
+    let found = committed(cluster, &context.own_name()).await?;
+    let read = |c: Committed| Kept::read(c.offset, &c.metadata);
+    Ok(found.into_iter().filter_map(|(place, c)| Some((place, read(c)?))).collect())
+}
+
 impl Ledger {
-    /// Reads the progress that earlier owners saved.
-    pub(super) async fn open(context: &Context) -> Result<Ledger, LinkError> {
-        let found = committed(&context.target, &context.own_name()).await?;
-        let kept = found.into_iter();
-        let read = |c: Committed| Kept::read(c.offset, context.producers.take_from(&c.metadata));
-        let kept = kept.filter_map(|(place, c)| Some((place, read(c)?))).collect();
-        let repeats = context.repeats().await?;
+    /// Begins with the progress of earlier mirrors.
+    pub(super) async fn open(context: &Context, kept: BTreeMap<Place, Kept>) -> Result<Ledger, LinkError> {
+        let (repeats, ()) = tokio::try_join!(context.repeats(), context.producers.load(context))?;
         let now = Instant::now();
         Ok(Ledger {
             kept,
@@ -158,11 +161,11 @@ async fn renew(context: Arc<Context>) -> Aside {
 }
 
 /// Saves progress. Returns whether that succeeded.
-pub(super) async fn write(context: &Context, mut due: BTreeMap<Place, Committed>) -> bool {
-    for saved in due.values_mut() {
-        saved.metadata = context.producers.add_to(&saved.metadata);
-    }
-    let written = commit(&context.target, &context.own_name(), &due).await;
+pub(super) async fn write(context: &Context, due: BTreeMap<Place, Committed>) -> bool {
+    let name = context.own_name();
+    let ids =
+        OptionFuture::from(due.keys().next().map(|place| context.producers.save(context, place.clone())));
+    let (written, _) = tokio::join!(commit(&context.target, &name, &due), ids);
     if let Err(e) = &written {
         tracing::debug!(group = context.plan.group, "saving the progress: {e}");
     }

@@ -11,8 +11,11 @@
 mod clock;
 mod context;
 mod decisions;
+mod divergence;
+mod drain;
 mod engine;
 mod fill;
+mod inherit;
 mod ledger;
 mod offsets;
 mod part;
@@ -33,7 +36,8 @@ mod translation;
 mod verify;
 mod writers;
 
-pub use plan::{Authority, Gaps, MirrorPlan};
+pub use engine::COPYING;
+pub use plan::{Authority, Exports, Gaps, MirrorPlan};
 pub use remedy::Remedy;
 pub use rights::CLIENT_RIGHTS;
 pub use status::{
@@ -59,7 +63,9 @@ pub struct Mirror {
     status: watch::Receiver<MirrorStatus>,
     stop: watch::Sender<bool>,
     ask: mpsc::Sender<offsets::Ask>,
-    task: Task<()>,
+    /// None if the plan is unusable.
+    context: Option<Arc<Context>>,
+    _task: Option<Task<()>>,
 }
 
 impl Mirror {
@@ -68,8 +74,13 @@ impl Mirror {
         let (status, told) = watch::channel(MirrorStatus::new(&plan.group, plan.epoch));
         let (stop, stopped) = watch::channel(false);
         let (ask, asked) = mpsc::channel(4);
-        let task = primacy_runtime::spawn(run(plan, status, stopped, asked));
-        Mirror { status: told, stop, ask, task }
+        let context = Context::new(plan, status.clone()).inspect_err(|e| {
+            tracing::error!("the mirror cannot be started: {e}");
+            status.send_modify(|status| status.stopped = Some(words(e.clone())));
+        });
+        let context = context.ok();
+        let task = context.clone().map(|context| primacy_runtime::spawn(run(context, stopped, asked)));
+        Mirror { status: told, stop, ask, context, _task: task }
     }
 
     /// The current status.
@@ -101,28 +112,24 @@ impl Mirror {
         answered.await.map_err(|_| ended())?
     }
 
+    /// Copies everything that the source has, when no client writes there any more. It aborts the transactions
+    /// that clients have left open.
+    ///
+    /// # Errors
+    /// What the target may still lack after `within`, in words.
+    pub async fn drain(&self, within: Duration) -> Result<(), String> {
+        drain::run(self, self.context.as_ref().ok_or("the mirror has not started")?, within).await
+    }
+
     /// Stops the mirror, and saves its progress on the target.
-    pub async fn stop(self) {
+    pub async fn stop(&self) {
         // The mirror may have ended by itself.
         let _ = self.stop.send(true);
-        let _ = self.task.await;
+        self.stop.closed().await;
     }
 }
 
-async fn run(
-    plan: MirrorPlan,
-    status: watch::Sender<MirrorStatus>,
-    stop: watch::Receiver<bool>,
-    asked: mpsc::Receiver<offsets::Ask>,
-) {
-    let context = match Context::new(plan, status.clone()) {
-        Ok(context) => context,
-        Err(e) => {
-            tracing::error!("the mirror cannot be started: {e}");
-            status.send_modify(|status| status.stopped = Some(format!("{e}; {}", e.remedy())));
-            return;
-        }
-    };
+async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Receiver<offsets::Ask>) {
     let (found, surveyed) = watch::channel(None);
     let _offsets = primacy_runtime::spawn(offsets::run(context.clone(), asked));
     let _rights = primacy_runtime::spawn(rights::run(context.clone()));
@@ -175,18 +182,34 @@ async fn open(context: &Arc<Context>) -> Option<(Producer, Ledger)> {
         match begin(context).await {
             Ok(producer) => break producer,
             Err(e) if context.writers.is_some() && is_superseded(&e) => return None,
-            Err(e) => rest(context, &e).await,
+            Err(e) => rest(context, words(e)).await,
         }
     };
     loop {
-        match Ledger::open(context).await {
+        match progress(context).await {
             Ok(ledger) => {
                 context.status.send_modify(|status| status.stopped = None);
                 return Some((producer, ledger));
             }
-            Err(e) => rest(context, &e).await,
+            Err(why) => rest(context, why).await,
         }
     }
+}
+
+/// Finds out how far both clusters are equal. After a change of the active cluster, it first exports what only the
+/// target has.
+async fn progress(context: &Context) -> Result<Ledger, String> {
+    let mut kept = ledger::saved(context, &context.target).await.map_err(words)?;
+    if let Some(exports) = &context.plan.exports {
+        divergence::resolve(context, exports, &mut kept).await?;
+    }
+    Ledger::open(context, kept).await.map_err(words)
+}
+
+/// An error with its remedy.
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
+fn words(error: LinkError) -> String {
+    format!("{error}; {}", error.remedy())
 }
 
 async fn begin(context: &Context) -> Result<Producer, LinkError> {
@@ -196,7 +219,7 @@ async fn begin(context: &Context) -> Result<Producer, LinkError> {
     }
 }
 
-async fn rest(context: &Context, error: &LinkError) {
-    context.status.send_modify(|status| status.stopped = Some(format!("{error}; {}", error.remedy())));
+async fn rest(context: &Context, why: String) {
+    context.status.send_modify(|status| status.stopped = Some(why));
     tokio::time::sleep(REST).await;
 }

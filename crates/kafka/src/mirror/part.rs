@@ -111,6 +111,8 @@ pub(super) struct Part {
     /// Whether the target was empty when copying started.
     pub(super) first_copy: bool,
     pub(super) source_end: Option<i64>,
+    /// Where an open transaction of the source begins. Nothing behind it can be copied yet.
+    pub(super) open_from: Option<i64>,
     pub(super) kept: Option<Kept>,
     /// The producer that it is written with, and the sequence number of the next batch.
     producer: Producer,
@@ -157,6 +159,7 @@ impl Part {
             from: 0,
             first_copy: false,
             source_end: None,
+            open_from: None,
             kept: None,
             producer: Producer { id: -1, epoch: -1 },
             sequence: 0,

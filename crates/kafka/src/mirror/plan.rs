@@ -2,6 +2,7 @@
 
 use crate::{ClusterAccess, Patterns, RateLimit};
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// One mirror: from the active cluster of a group to one standby.
@@ -27,6 +28,17 @@ pub struct MirrorPlan {
     pub authority: Authority,
     /// The most bytes of records to hold between source and target.
     pub buffer_bytes_max: usize,
+    /// Set once another cluster than the source has been the active one.
+    pub exports: Option<Exports>,
+}
+
+/// What to do with records that the target has from an earlier active cluster, and the source lacks.
+#[derive(Clone, Debug)]
+pub struct Exports {
+    /// The directory that they are saved in.
+    pub dir: PathBuf,
+    /// Whether their number is in the history, or is not needed there. Until then no topic is deleted.
+    pub is_counted: Authority,
 }
 
 impl MirrorPlan {
@@ -48,7 +60,7 @@ pub enum Gaps {
     Fill,
 }
 
-/// Whether this mirror may still write. The answer can change while the mirror runs.
+/// Whether this mirror may write. The answer can change while the mirror runs.
 #[derive(Clone)]
 pub struct Authority(Arc<dyn Fn() -> bool + Send + Sync>);
 

@@ -2,18 +2,19 @@
 //!
 //! The problem: a cluster forgets a transactional id that has asked for no producer for some days, and gives
 //! it another producer id afterwards. Batches with the former id would look like those of another program.
-//! The idea: the ids are saved with the progress. A batch that equals the source's shows an id too, because
+//! The idea: the ids are saved beside the progress. A batch that equals the source's shows an id too, because
 //! the standby may have forgotten the progress as well. A cluster never gives an id to two programs.
 
+use super::context::Context;
 use crate::batch::{Header, Producer};
+use crate::calls::{Committed, Place, commit, committed};
+use crate::link::LinkError;
+use kafka_protocol::error::ResponseError;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many ids to remember. Clusters hand them out in ascending order, so the largest are the latest.
 const IDS_MAX: usize = 16;
-
-/// What precedes the ids in the metadata of a committed offset.
-const IDS: &str = " producers ";
 
 /// The producers of all owners of this mirror.
 #[derive(Debug, Default)]
@@ -51,17 +52,31 @@ impl Producers {
         self.0.lock().ids.contains(&batch.producer_id)
     }
 
-    /// Adds the ids to the metadata of a committed offset.
-    pub(super) fn add_to(&self, metadata: &str) -> String {
-        let ids: Vec<String> = self.0.lock().ids.iter().map(ToString::to_string).collect();
-        format!("{metadata}{IDS}{}", ids.join(","))
+    /// Saves the ids on the target, as the metadata of an offset of this partition. If the user may not, the next
+    /// owner learns them from the batches.
+    pub(super) async fn save(&self, context: &Context, place: Place) {
+        let saved = BTreeMap::from([(place, Committed { offset: 0, metadata: self.text() })]);
+        if let Err(e) = commit(&context.target, &group(context), &saved).await {
+            tracing::debug!(group = context.plan.group, "saving the producer ids: {e}");
+        }
     }
 
-    /// Notes the ids in such metadata, and returns the rest. Earlier versions saved no ids.
-    pub(super) fn take_from<'a>(&self, metadata: &'a str) -> &'a str {
-        let Some((rest, ids)) = metadata.split_once(IDS) else { return metadata };
-        ids.split(',').filter_map(|id| id.parse().ok()).for_each(|id| self.note_id(id));
-        rest
+    /// Notes the ids that earlier owners saved.
+    pub(super) async fn load(&self, context: &Context) -> Result<(), LinkError> {
+        match committed(&context.target, &group(context)).await {
+            Ok(saved) => saved.values().for_each(|saved| self.note_text(&saved.metadata)),
+            Err(e) if e.api() == Some(ResponseError::GroupAuthorizationFailed) => {}
+            Err(e) => return Err(e),
+        }
+        Ok(())
+    }
+
+    fn text(&self) -> String {
+        self.0.lock().ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    }
+
+    fn note_text(&self, text: &str) {
+        text.split(',').filter_map(|id| id.parse().ok()).for_each(|id| self.note_id(id));
     }
 
     /// A batch without an id may be of any producer.
@@ -75,6 +90,11 @@ impl Producers {
             ids.pop_first();
         }
     }
+}
+
+/// The consumer group for the ids. Nodes of version 0.1.0 could not read a progress that had them in it.
+fn group(context: &Context) -> String {
+    format!("{}:producers", context.own_name())
 }
 
 #[cfg(test)]
@@ -98,13 +118,10 @@ mod tests {
         let first = Producers::default();
         first.note(Producer { id: 7, epoch: 3 });
         first.note(Producer { id: 2_000, epoch: 0 });
-        let saved = first.add_to("aligned a b");
         let next = Producers::default();
-        assert_eq!(next.take_from(&saved), "aligned a b");
+        next.note_text(&first.text());
         assert!([7, 2_000].iter().all(|id| next.wrote(&batch(*id))) && !next.wrote(&batch(8)));
         assert_eq!(next.last(), None);
-        // An earlier version saved no ids.
-        assert_eq!(next.take_from("aligned a b"), "aligned a b");
     }
 
     #[test]
@@ -119,6 +136,6 @@ mod tests {
         let producers = Producers::default();
         (0..100).for_each(|id| producers.note_copy(&batch(id)));
         assert!(producers.wrote(&batch(99)) && !producers.wrote(&batch(50)));
-        assert!(producers.add_to("").len() < 100);
+        assert!(producers.text().len() < 100);
     }
 }

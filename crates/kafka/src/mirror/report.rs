@@ -1,6 +1,6 @@
 //! Builds the status of a mirror from the state of its loop.
 
-use super::engine::{Copied, Engine, PREPARING, READING, WRITING};
+use super::engine::{COPYING, Copied, Engine, READING, WRITING};
 use super::part::{Part, Phase};
 use super::{Lag, Mode, PartitionStatus, Progress, TopicState, TopicStatus};
 use std::collections::BTreeMap;
@@ -60,6 +60,8 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
         bytes: sum.bytes + p.lag.bytes,
         seconds: sum.seconds.max(p.lag.seconds),
     });
+    let copyable = parts.iter().filter(|part| part.open_from.is_none_or(|open| part.reached < open));
+    let backlog_seconds = copyable.map(|part| part.lag(0.0, now).seconds).fold(0.0, f64::max);
     let progress = progress(parts, meter);
     let mode = mode(parts, now);
     // Only lanes with a request in flight count. The ends of all other partitions are read apart from
@@ -72,11 +74,14 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     engine.context.status.send_modify(|status| {
         status.topics = topics;
         status.lag = lag;
+        status.backlog_seconds = backlog_seconds;
         status.progress = progress;
         status.mode = mode;
+        if sampled > status.sampled {
+            status.sampled_records_per_second = progress.records_per_second;
+        }
         status.sampled = sampled.or(status.sampled);
-        let of_ours = [READING, WRITING, PREPARING];
-        status.problems.retain(|doing, _| !of_ours.iter().any(|ours| doing.starts_with(ours)));
+        status.problems.retain(|doing, _| !COPYING.iter().any(|ours| doing.starts_with(ours)));
         status.problems.extend(troubles);
     });
 }

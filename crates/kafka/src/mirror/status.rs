@@ -1,6 +1,7 @@
 //! The status of a mirror.
 
 use super::Remedy;
+use primacy_core::view::Exported;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -36,8 +37,14 @@ pub struct MirrorStatus {
     pub groups: BTreeMap<String, GroupStatus>,
     /// What a failover would lose, over all topics.
     pub lag: Lag,
+    /// The seconds of that lag, without the partitions that wait for the end of a transaction.
+    pub backlog_seconds: f64,
     /// When the source last answered. The figures of the lag are of that time.
     pub sampled: Option<Instant>,
+    /// The records a second at that time.
+    pub sampled_records_per_second: f64,
+    /// What only the target had, once all its partitions are compared after a change of the active cluster.
+    pub exported: Option<Exported>,
 }
 
 /// The three kinds of synchronisation.
@@ -212,7 +219,10 @@ impl MirrorStatus {
             topics: BTreeMap::new(),
             groups: BTreeMap::new(),
             lag: Lag::default(),
+            backlog_seconds: 0.0,
             sampled: None,
+            sampled_records_per_second: 0.0,
+            exported: None,
         }
     }
 

@@ -95,6 +95,16 @@ impl Translation {
         run.target + (offset - run.source).clamp(0, run.count)
     }
 
+    /// The translation from the copy to the topic, when the copy ends at `end.target` and the topic was copied up
+    /// to `end.source`.
+    pub(super) fn reversed(&self, end: Both) -> Translation {
+        let swap = |run: &Run| Run { source: run.target, target: run.source, count: run.count };
+        let mut reversed =
+            Translation { first: swap(&self.first), runs: self.runs.iter().map(swap).collect() };
+        reversed.note(end.target, end.source, 0);
+        reversed
+    }
+
     /// Whether all offsets before this one are equal on both clusters.
     pub(super) fn is_equal_up_to(&self, offset: i64) -> bool {
         self.first.source == self.first.target && offset <= self.first.source_end()
@@ -265,6 +275,12 @@ mod tests {
                 prop_assert!(known.write().len() < 1_200);
             }
             prop_assert!(known.runs.len() <= RUNS_MAX);
+            let reversed = known.reversed(Both { source, target });
+            prop_assert_eq!(reversed.floor(target), source);
+            prop_assert_eq!(Translation::read(&reversed.write()).map(|read| read.floor(target)), Some(source));
+            for (at_source, at_target) in records.iter().step_by(7) {
+                prop_assert!(reversed.floor(*at_target) <= *at_source);
+            }
             for offset in (0..source).step_by(7) {
                 let floor = known.floor(offset);
                 let at = records.partition_point(|(s, _)| *s < offset);

@@ -10,13 +10,12 @@
 
 mod rights;
 
-use crate::calls::{At, Place, ends};
+use crate::calls::{At, ends};
 use crate::link::{Cluster, Topology, Wanted};
 use crate::{ClusterAccess, LinkError, Patterns};
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_core::view::ClusterStatus;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How often to ask for partitions and their end offsets.
@@ -44,6 +43,8 @@ pub struct ClusterProbe {
     cluster: Option<Cluster>,
     partitions: ClusterStatus,
     partitions_at: Option<Moment>,
+    /// Since when most partitions have had no leader that answers.
+    unavailable_since: Option<Moment>,
     rights: Vec<String>,
     rights_at: Option<Moment>,
 }
@@ -57,6 +58,7 @@ impl ClusterProbe {
             cluster: None,
             partitions: ClusterStatus::default(),
             partitions_at: None,
+            unavailable_since: None,
             rights: Vec::new(),
             rights_at: None,
         }
@@ -119,18 +121,26 @@ impl ClusterProbe {
         Some(async move {
             let topology = cluster.topology(Wanted::All).await.ok()?;
             let mut status = partitions(&topology);
-            status.end_records = end_records(&cluster, &topology).await;
+            let places = topology.places(|_, topic| !topic.internal);
+            let ends = ends(&cluster, &topology, &places, At::End).await.unwrap_or_default();
+            let is_unavailable = 2 * ends.len() < places.len();
+            status.end_records = ends.into_values().filter_map(|end| u64::try_from(end).ok()).sum();
             let rights = match patterns {
                 Some(patterns) => Some(missing_rights(&cluster, &topology, &patterns, writes).await),
                 None => None,
             };
-            Some(Details { status, rights })
+            Some(Details { status, rights, unavailable_at: is_unavailable.then_some(now) })
         })
     }
 
     /// Keeps the result of [`ClusterProbe::more`].
     pub fn take_in(&mut self, details: Details) {
         self.partitions = details.status;
+        self.unavailable_since =
+            details.unavailable_at.and(self.unavailable_since.or(details.unavailable_at));
+        if let Some((at, since)) = details.unavailable_at.zip(self.unavailable_since) {
+            self.partitions.unavailable_ms = at.since(since).as_millis() as u64;
+        }
         if let Some(rights) = details.rights {
             self.rights = rights;
         }
@@ -142,6 +152,8 @@ impl ClusterProbe {
 pub struct Details {
     status: ClusterStatus,
     rights: Option<Vec<String>>,
+    /// When it was asked, if most partitions had no leader that answered.
+    unavailable_at: Option<Moment>,
 }
 
 async fn missing_rights(
@@ -183,17 +195,4 @@ fn partitions(topology: &Topology) -> ClusterStatus {
         }
     }
     status
-}
-
-/// The sum of the end offsets of all partitions that have a leader, without Kafka's internal topics.
-async fn end_records(cluster: &Cluster, topology: &Topology) -> u64 {
-    let topics = topology.topics.iter().filter(|(_, topic)| !topic.internal);
-    let places: Vec<Place> = topics
-        .flat_map(|(name, topic)| {
-            let name: Arc<str> = name.as_str().into();
-            topic.partitions.keys().map(move |partition| (name.clone(), *partition))
-        })
-        .collect();
-    let ends = ends(cluster, topology, &places, At::End).await.unwrap_or_default();
-    ends.into_values().filter_map(|end| u64::try_from(end).ok()).sum()
 }

@@ -87,6 +87,8 @@ pub(crate) struct Fetched {
     pub(crate) error: i16,
     /// The end that consumers may read to.
     pub(crate) end: i64,
+    /// The first offset of the oldest open transaction; `end` if there is none.
+    pub(crate) stable_end: i64,
     pub(crate) start: i64,
     /// Aborted transactions: the producer and the first offset of each.
     pub(crate) aborted: Vec<(i64, i64)>,
@@ -110,13 +112,13 @@ fn partition(bytes: &mut BytesMut, topic: &str) -> Result<Fetched, Malformed> {
     let partition = get_i32(bytes)?;
     let error = get_i16(bytes)?;
     let end = get_i64(bytes)?;
-    let _last_stable = get_i64(bytes)?;
+    let stable_end = get_i64(bytes)?;
     let start = get_i64(bytes)?;
     let aborted = get_array(bytes, |bytes| Ok((get_i64(bytes)?, get_i64(bytes)?)))?;
     let _preferred_replica = get_i32(bytes)?;
     let length = usize::try_from(get_i32(bytes)?).unwrap_or(0);
     let records = get_bytes(bytes, length)?;
-    Ok(Fetched { topic: topic.to_owned(), partition, error, end, start, aborted, records })
+    Ok(Fetched { topic: topic.to_owned(), partition, error, end, stable_end, start, aborted, records })
 }
 
 #[cfg(test)]

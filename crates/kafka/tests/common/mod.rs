@@ -86,6 +86,7 @@ impl Pair {
             gaps: Gaps::default(),
             rate: None,
             authority: Authority::always(),
+            exports: None,
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
         }
     }

@@ -6,6 +6,7 @@
 //! opens no socket.
 
 mod credentials;
+mod gate;
 mod groups;
 mod kafka;
 mod node;
@@ -16,10 +17,11 @@ mod timings;
 
 pub(crate) use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
+pub use gate::{GateConfig, KafkaGateConfig};
 pub use groups::GroupsFile;
 pub(crate) use groups::problem_of;
 pub use kafka::KafkaAccess;
-pub use node::{ClusterSection, GateConfig, LeaderPlacement, NodeConfig, NodeSection, Peer};
+pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer};
 pub use problem::{Problem, Problems};
 pub use timings::{Profile, Timings};
 

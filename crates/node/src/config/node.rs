@@ -1,13 +1,14 @@
 //! `node.toml`: the identity of this node, its cluster, and settings that must not be replicated.
 
 use super::credentials::{self, RedisAccess};
+use super::gate::{self, GateConfig};
 use super::kafka::{self, KafkaAccess};
 use super::section::{
-    self, Findings, Section, Wrong, boolean, duration, integer, parsed, plain_address, string, word,
+    self, Findings, Section, Wrong, duration, integer, parsed, plain_address, string, word,
 };
 use super::timings::{self, Profile, Timings};
 use super::{Problem, Problems};
-use primacy_core::{GroupKind, GroupName, GroupSpec, NodeId, SiteName};
+use primacy_core::{GroupName, GroupSpec, NodeId, SiteName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,9 +17,6 @@ use toml::{Table, Value};
 
 /// How old a local read may be, unless `[cluster] stale_max` is set.
 const STALE_MAX: Duration = Duration::from_mins(1);
-
-/// The most connections of a gate, unless `connections_max` is set.
-const CONNECTIONS_MAX: u64 = 10_000;
 
 /// The checked configuration of a node.
 #[derive(Clone, Debug)]
@@ -56,19 +54,6 @@ pub struct NodeSection {
     pub http: Option<SocketAddr>,
     /// The read-only gRPC port for clients, if any.
     pub directory: Option<SocketAddr>,
-}
-
-/// A TCP port that leads to the primary of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GateConfig {
-    /// The group.
-    pub group: GroupName,
-    /// The address at which clients connect.
-    pub listen: SocketAddr,
-    /// Whether the gate sends the client's address to the primary, by the PROXY protocol, version 2.
-    pub proxy_protocol: bool,
-    /// The most clients at a time. Further ones are refused.
-    pub connections_max: usize,
 }
 
 /// The cluster that this node belongs to.
@@ -135,7 +120,8 @@ impl NodeConfig {
         let cluster = table_of(&root, "cluster").and_then(read_cluster);
         let redis = root.section("redis").map(|section| credentials::read(&section, base, &warned));
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
-        let gates: Vec<Option<GateConfig>> = root.sections("gate").into_iter().map(read_gate).collect();
+        let gates: Vec<Option<GateConfig>> =
+            root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
         root.finish();
         if let (Some(node), Some(cluster)) = (&node, &cluster) {
             check_self(&findings, node, cluster);
@@ -150,22 +136,12 @@ impl NodeConfig {
 
     /// The gates that would not work for clients of these groups.
     pub fn unusable_gates(&self, groups: &[GroupSpec]) -> Vec<Problem> {
-        let leads_to_redis = |gate: &GateConfig| {
-            groups.iter().any(|group| group.name == gate.group && group.kind == GroupKind::Redis)
+        let of_gate = |(n, gate): (usize, &GateConfig)| {
+            let group = groups.iter().find(|group| group.name == gate.group)?;
+            let (key, Wrong { reason, remedy }) = gate.unusable_for(group.kind)?;
+            Some(Problem { key: format!("gate[{n}].{key}"), reason, remedy })
         };
-        let gates = self.gates.iter().enumerate();
-        let unusable = gates.filter(|(_, gate)| gate.proxy_protocol && leads_to_redis(gate));
-        unusable
-            .map(|(n, gate)| Problem {
-                key: format!("gate[{n}].proxy_protocol"),
-                reason: format!(
-                    "it is true, and the servers of {} are Redis servers, which do not speak the PROXY protocol: \
-                     clients would wait for ever",
-                    gate.group
-                ),
-                remedy: "remove the key from node.toml; gates to endpoints may have it".to_owned(),
-            })
-            .collect()
+        self.gates.iter().enumerate().filter_map(of_gate).collect()
     }
 
     /// The site of each founding node.
@@ -210,20 +186,6 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
     })
 }
 
-fn read_gate(section: Section<'_>) -> Option<GateConfig> {
-    let group = section.required("group", "group = \"features\"", |v| {
-        parsed::<GroupName>(v, "a group's name", "\"features\"")
-    });
-    let listen = section.required("listen", "listen = \"0.0.0.0:6400\"", socket);
-    let proxy_protocol = section.optional("proxy_protocol", boolean).unwrap_or(false);
-    let connections_max = section.optional("connections_max", |v| integer(v, 1, 1_000_000));
-    section.absent("ports", "gate for Kafka");
-    section.absent("announce", "gate for Kafka");
-    section.finish();
-    let connections_max = connections_max.unwrap_or(CONNECTIONS_MAX) as usize;
-    Some(GateConfig { group: group?, listen: listen?, proxy_protocol, connections_max })
-}
-
 /// Two listeners cannot share a port, even if one of them listens on all addresses.
 fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Option<GateConfig>]) {
     let of_node = node.into_iter().flat_map(|n| {
@@ -232,11 +194,18 @@ fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Opt
             .filter_map(|(key, at)| Some((format!("node.{key}"), at?)))
     });
     let of_gates =
-        gates.iter().enumerate().filter_map(|(n, g)| Some((format!("gate[{n}].listen"), g.as_ref()?.listen)));
+        gates.iter().enumerate().filter_map(|(n, gate)| Some((n, gate.as_ref()?))).flat_map(|(n, gate)| {
+            let of_brokers = gate.broker_addresses().map(move |at| (format!("gate[{n}].ports"), at));
+            std::iter::once((format!("gate[{n}].listen"), gate.listen)).chain(of_brokers)
+        });
+    let mut reported = BTreeSet::new();
     let mut taken: Vec<(String, SocketAddr)> = Vec::new();
     for (key, at) in of_node.chain(of_gates) {
         match taken.iter().find(|(_, other)| collide(*other, at)) {
+            // One problem for a range of ports is enough.
+            Some(_) if reported.contains(&key) => {}
             Some((other, _)) => {
+                reported.insert(key.clone());
                 findings.add(
                     key,
                     format!("it is the address of {other} as well"),
@@ -351,7 +320,7 @@ fn path(value: &Value, base: &Path) -> Result<PathBuf, Wrong> {
     Ok(base.join(text))
 }
 
-fn socket(value: &Value) -> Result<SocketAddr, Wrong> {
+pub(super) fn socket(value: &Value) -> Result<SocketAddr, Wrong> {
     const EXAMPLE: &str = "\"0.0.0.0:7101\"";
     let text = string(value, "an address", EXAMPLE)?;
     let remedy = || format!("write IP:PORT, such as {EXAMPLE}");

@@ -60,9 +60,9 @@ impl Findings {
 }
 
 /// Why a value is wrong, and its remedy. The key is not part of it.
-pub(super) struct Wrong {
-    pub(super) reason: String,
-    pub(super) remedy: String,
+pub(crate) struct Wrong {
+    pub(crate) reason: String,
+    pub(crate) remedy: String,
 }
 
 impl Wrong {

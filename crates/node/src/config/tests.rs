@@ -86,7 +86,7 @@ fn gates_and_the_witness_are_read() {
         config.gates.iter().map(|g| (g.listen.port(), g.proxy_protocol, g.connections_max)).collect();
     assert_eq!(gates, [(6_400, false, 10_000), (6_401, true, 5)]);
     let plain = NodeConfig::parse(NODE, Path::new("")).unwrap();
-    assert_eq!((plain.node.witness, plain.gates), (None, vec![]));
+    assert_eq!((plain.node.witness, plain.gates.len()), (None, 0));
 }
 
 /// A Redis server does not answer a PROXY header, so the client would wait for ever.
@@ -139,7 +139,7 @@ fn every_bad_key_of_a_gate_is_named() {
             (
                 "6400\"",
                 "6400\"\nports = \"9200-9215\"",
-                "gate[0].ports: this version has no gate for Kafka; remove the key",
+                "gate[0].announce: it is missing, and ports is set; add announce, or remove ports",
             ),
             (
                 "0.0.0.0:6400",

@@ -2,7 +2,7 @@
 //!
 //! A gate is open only while the group serves: it is closed from the start of a transition until the new
 //! primary accepts writes. A gate needs a lease if it holds replies, or if it is the only fence, as for
-//! endpoints. A Redis gate that passes replies at once needs none: the fence quorum protects it, and a
+//! endpoints and Kafka. A Redis gate that passes replies at once needs none: the fence quorum protects it, and a
 //! failure of the coordinator nodes must not stop clients.
 //!
 //! When a transition begins, a held reply may be the only copy of an element that a client popped from the
@@ -10,26 +10,30 @@
 //! switchover the new primary has everything that the old one answered. After a failover it has what lies
 //! before the offset at which its new history begins.
 
+mod copy;
+mod kafka;
 mod said;
 
 use super::covered::Covered;
-use super::{Intent, SiteServices, intent, tails};
-use crate::config::GateConfig;
-use futures::future::BoxFuture;
+use super::{Intent, SiteServices, intent};
+use crate::config::{GateConfig, NodeConfig};
+use copy::Source;
+use futures::future::{BoxFuture, try_join_all};
 use metrics::{counter, gauge};
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{
-    Durability, Epoch, Group, GroupKind, GroupName, Moment, NodeId, Phase, Proof, RepliesOn, Transition,
+    Durability, Epoch, Group, GroupKind, GroupName, Moment, Phase, Proof, RepliesOn, Transition,
 };
-use primacy_gate::{DurabilityTracker, EVERYTHING, Gate, GateOptions, Passing, StreamEnd, Upstream};
-use primacy_redis::{StreamOffset, Tail};
-use primacy_runtime::{Task, sleep, spawn, timeout, watch};
-use primacy_wire::v1;
-use primacy_wire::v1::site_client::SiteClient;
+use primacy_gate::{
+    DurabilityTracker, EVERYTHING, Gate, GateOptions, GateStats, Passing, StreamEnd, Upstream,
+};
+use primacy_kafka_gate::KafkaGate;
+use primacy_redis::StreamOffset;
+use primacy_runtime::{Task, spawn, watch};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Once, Weak};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tracing::error;
@@ -42,38 +46,77 @@ const LEFT_OPEN_MAX: Duration = Duration::from_secs(30);
 /// Held replies time out after 15 s. This bounds the wait for the primary's answer about its stream, and the
 /// wait until the stream is durable up to there: several times what a change of witness takes.
 const HELD_MAX: Duration = Duration::from_secs(15);
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// A followed node that sends nothing for this long is asked again. It sends a sign of life six times as
-/// often.
-const SILENT_AFTER: Duration = Duration::from_millis(1_500);
 /// How long connections stay open during a transition. A switchover that takes longer is rolled back.
 const SWITCH_MAX: Duration = Duration::from_secs(3);
 
 /// The gates of a node.
 #[derive(Default)]
 pub(crate) struct Gates {
-    doors: BTreeMap<GroupName, Vec<Entrance>>,
+    entrances: BTreeMap<GroupName, Vec<Entrance>>,
     followed: Mutex<BTreeMap<GroupName, Followed>>,
 }
 
 struct Entrance {
-    listen: SocketAddr,
-    proxy_protocol: bool,
+    config: GateConfig,
     reported: Once,
+    relay: Relay,
+}
+
+enum Relay {
+    Tcp(TcpGate),
+    Kafka(KafkaGate),
+}
+
+/// A gate to Redis or an endpoint.
+struct TcpGate {
     upstream: watch::Sender<Option<Upstream>>,
     gate: Gate,
 }
 
 impl Entrance {
-    /// Whether clients would wait for ever behind this gate: Redis servers do not speak the PROXY protocol.
+    /// Whether the clients of the group could not use this gate.
     fn is_unusable(&self, group: &Group) -> bool {
-        let unusable = self.proxy_protocol && group.spec.kind == GroupKind::Redis;
-        if unusable {
-            self.reported.call_once(|| {
-                error!(group = %group.spec.name, listen = %self.listen, "the gate stays closed, because Redis servers do not speak the PROXY protocol: remove proxy_protocol from node.toml and restart this node");
-            });
+        let Some((key, wrong)) = self.config.unusable_for(group.spec.kind) else { return false };
+        self.reported.call_once(|| {
+            let (listen, reason, remedy) = (self.config.listen, wrong.reason, wrong.remedy);
+            error!(group = %group.spec.name, %listen, "the gate stays closed: {key}: {reason}; {remedy}, and restart this node");
+        });
+        true
+    }
+
+    fn close(&self) {
+        match &self.relay {
+            Relay::Tcp(gate) => gate.lead(None),
+            Relay::Kafka(gate) => gate.lead(None),
         }
-        unusable
+    }
+
+    fn is_closed(&self) -> bool {
+        match &self.relay {
+            Relay::Tcp(tcp) => tcp.gate.is_closed(),
+            Relay::Kafka(gate) => gate.is_closed(),
+        }
+    }
+
+    fn stats(&self) -> GateStats {
+        match &self.relay {
+            Relay::Tcp(tcp) => tcp.gate.stats(),
+            Relay::Kafka(gate) => gate.stats(),
+        }
+    }
+}
+
+impl TcpGate {
+    fn open(config: &GateConfig, listener: TcpListener) -> TcpGate {
+        let (upstream, led) = watch::channel(None);
+        let options = GateOptions {
+            name: format!("{}@{}", config.group, config.listen),
+            proxy_protocol: config.proxy_protocol,
+            connections_max: config.connections_max,
+            connect_within: CONNECT_WITHIN,
+            left_open_max: LEFT_OPEN_MAX,
+        };
+        TcpGate { upstream, gate: Gate::spawn(listener, led, options) }
     }
 
     fn lead(&self, upstream: Option<&Upstream>) {
@@ -144,42 +187,35 @@ impl Gates {
     ///
     /// # Errors
     /// The address that cannot be bound, and why.
-    pub(crate) async fn open(configs: &[GateConfig]) -> Result<Gates, (SocketAddr, io::Error)> {
-        let mut doors: BTreeMap<GroupName, Vec<Entrance>> = BTreeMap::new();
-        for config in configs {
-            let listener = TcpListener::bind(config.listen).await.map_err(|e| (config.listen, e))?;
-            let (upstream, led) = watch::channel(None);
-            let options = GateOptions {
-                name: format!("{}@{}", config.group, config.listen),
-                proxy_protocol: config.proxy_protocol,
-                connections_max: config.connections_max,
-                connect_within: CONNECT_WITHIN,
-                left_open_max: LEFT_OPEN_MAX,
+    pub(crate) async fn open(node: &NodeConfig) -> Result<Gates, (SocketAddr, io::Error)> {
+        let bind = async |address| TcpListener::bind(address).await.map_err(|e| (address, e));
+        let mut entrances: BTreeMap<GroupName, Vec<Entrance>> = BTreeMap::new();
+        for config in &node.gates {
+            let listener = bind(config.listen).await?;
+            let relay = match kafka::options(config, &node.kafka) {
+                None => Relay::Tcp(TcpGate::open(config, listener)),
+                Some(options) => {
+                    let brokers = try_join_all(config.broker_addresses().map(&bind)).await?;
+                    Relay::Kafka(KafkaGate::spawn(listener, brokers, options))
+                }
             };
-            let gate = Gate::spawn(listener, led, options);
-            let entrance = Entrance {
-                listen: config.listen,
-                proxy_protocol: config.proxy_protocol,
-                reported: Once::new(),
-                upstream,
-                gate,
-            };
-            doors.entry(config.group.clone()).or_default().push(entrance);
+            let entrance = Entrance { config: config.clone(), reported: Once::new(), relay };
+            entrances.entry(config.group.clone()).or_default().push(entrance);
         }
-        Ok(Gates { doors, followed: Mutex::default() })
+        Ok(Gates { entrances, followed: Mutex::default() })
     }
 
     /// Whether this node has a gate of that group.
     pub(crate) fn has(&self, group: &GroupName) -> bool {
-        self.doors.contains_key(group)
+        self.entrances.contains_key(group)
     }
 
     /// Records the metrics of the gates.
     pub(crate) fn record(&self) {
-        for (group, entrances) in &self.doors {
-            for Entrance { listen, gate, .. } in entrances {
-                let stats = gate.stats();
-                let labels = [("group", group.to_string()), ("listen", listen.to_string())];
+        for (group, entrances) in &self.entrances {
+            for entrance in entrances {
+                let stats = entrance.stats();
+                let labels = [("group", group.to_string()), ("listen", entrance.config.listen.to_string())];
                 gauge!("primacy_gate_connections", &labels).set(stats.open as f64);
                 gauge!("primacy_gate_held_bytes", &labels).set(stats.held_bytes as f64);
                 counter!("primacy_gate_accepted_total", &labels).absolute(stats.accepted_total);
@@ -196,9 +232,9 @@ impl Gates {
 
     /// Closes the gates of groups that no longer exist.
     pub(super) fn close_others(&self, is_there: impl Fn(&GroupName) -> bool) {
-        for (_, entrances) in self.doors.iter().filter(|(group, _)| !is_there(group)) {
+        for (_, entrances) in self.entrances.iter().filter(|(group, _)| !is_there(group)) {
             for entrance in entrances {
-                entrance.lead(None);
+                entrance.close();
             }
         }
         self.followed().retain(|group, _| is_there(group));
@@ -206,7 +242,7 @@ impl Gates {
 
     /// Whether anything may still pass through the group's gates on this node.
     pub(super) fn are_open(&self, group: &GroupName) -> bool {
-        self.doors.get(group).is_some_and(|entrances| !entrances.iter().all(|e| e.gate.is_closed()))
+        self.entrances.get(group).is_some_and(|entrances| !entrances.iter().all(Entrance::is_closed))
     }
 
     /// Makes the gates of a group match its state. Returns whether they lead to a primary.
@@ -217,26 +253,27 @@ impl Gates {
         group: &Group,
         at: Moment,
     ) -> bool {
-        let Some(entrances) = self.doors.get(name) else { return false };
+        let Some(entrances) = self.entrances.get(name) else { return false };
         self.hand_over(name, group);
         let way = self.way(services, name, group, at);
+        let mut leads = false;
         for entrance in entrances {
-            match &way {
-                _ if entrance.is_unusable(group) => entrance.lead(None),
-                Destination::To(upstream) => entrance.lead(Some(upstream)),
-                Destination::Away(passing) => entrance.lead_away(*passing, at),
-                Destination::Nowhere => entrance.lead(None),
+            match (&entrance.relay, &way) {
+                _ if entrance.is_unusable(group) => entrance.close(),
+                (Relay::Kafka(gate), _) => leads |= kafka::follow(gate, services, group, at),
+                (Relay::Tcp(gate), Destination::To(upstream)) => {
+                    gate.lead(Some(upstream));
+                    leads = true;
+                }
+                (Relay::Tcp(gate), Destination::Away(passing)) => gate.lead_away(*passing, at),
+                (Relay::Tcp(gate), Destination::Nowhere) => gate.lead(None),
             }
         }
-        matches!(way, Destination::To(_))
+        leads
     }
 
+    /// Where the gates to Redis or an endpoint lead.
     fn way(&self, services: &Arc<SiteServices>, name: &GroupName, group: &Group, at: Moment) -> Destination {
-        // Kafka clients connect to the addresses that brokers advertise. A relay that does not rewrite those
-        // is useless.
-        if group.spec.kind == GroupKind::Kafka {
-            return Destination::Nowhere;
-        }
         let held = group.spec.kind == GroupKind::Redis && group.spec.durability != Durability::Async;
         match intent(group) {
             Intent::None => {}
@@ -388,148 +425,5 @@ impl DurabilityTracker for Held {
 
     fn patience(&self) -> Duration {
         HELD_MAX
-    }
-}
-
-/// Another primary has taken over, under a later epoch.
-struct EpochOver;
-
-/// Finds the node that keeps the copy of the stream, and follows how far the copy reaches.
-struct Source {
-    services: Weak<SiteServices>,
-    group: GroupName,
-    epoch: Epoch,
-    on: RepliesOn,
-}
-
-impl Source {
-    /// Raises `covered` as the copy of this epoch's stream grows, until the epoch is over.
-    async fn follow(self, covered: Arc<Covered>) {
-        loop {
-            let Some(services) = self.services.upgrade() else { return };
-            let mut changed = services.changed.subscribe();
-            let Ok(holds) = self.who(&services) else { return };
-            match holds {
-                Some(node) if node == services.me => {
-                    let own = self.own(&services);
-                    drop(services);
-                    let following = async {
-                        follow_own(own, &covered).await;
-                        sleep(AGAIN_AFTER).await;
-                    };
-                    tokio::select! {
-                        () = following => {}
-                        changed = changed.changed() => if changed.is_err() { return },
-                        () = self.until_another(node) => {}
-                    }
-                }
-                Some(node) => {
-                    let channel = services.channel_to(node);
-                    drop(services);
-                    if let Some(channel) = channel {
-                        self.other(node, SiteClient::new(channel), &covered).await;
-                    }
-                    sleep(AGAIN_AFTER).await;
-                }
-                None => {
-                    drop(services);
-                    sleep(AGAIN_AFTER).await;
-                }
-            }
-        }
-    }
-
-    /// The node that keeps the copy.
-    fn who(&self, services: &SiteServices) -> Result<Option<NodeId>, EpochOver> {
-        services.consensus.read(|state| {
-            let primary = state.groups.get(&self.group).and_then(|g| g.primary.as_ref());
-            let primary = primary.filter(|p| p.epoch == self.epoch).ok_or(EpochOver)?;
-            Ok(match self.on {
-                RepliesOn::Witness => primary.witness,
-                RepliesOn::RemoteCopy(node) => Some(node),
-                RepliesOn::NoNode => None,
-            })
-        })
-    }
-
-    /// This node's own copy.
-    fn own(&self, services: &SiteServices) -> Option<Own> {
-        match self.on {
-            RepliesOn::Witness => services.tail(&self.group, self.epoch).map(Own::Tail),
-            RepliesOn::RemoteCopy(_) => services.acknowledged(&self.group, self.epoch).map(Own::Word),
-            RepliesOn::NoNode => None,
-        }
-    }
-
-    /// Follows the copy of another node, until a different node keeps it.
-    async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &Covered) {
-        tokio::select! {
-            () = self.until_another(node) => {}
-            () = async {
-                match self.on {
-                    RepliesOn::Witness => self.tail_of(client, covered).await,
-                    RepliesOn::RemoteCopy(_) => self.word_of(client, covered).await,
-                    RepliesOn::NoNode => {}
-                }
-            } => {}
-        }
-    }
-
-    async fn until_another(&self, node: NodeId) {
-        loop {
-            sleep(tails::SIGN_OF_LIFE_EVERY).await;
-            let Some(services) = self.services.upgrade() else { return };
-            if !matches!(self.who(&services), Ok(Some(present)) if present == node) {
-                return;
-            }
-        }
-    }
-
-    /// Follows how far the tail of another node's witness reaches.
-    async fn tail_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &Covered) {
-        let request = v1::FetchTailRequest {
-            group: self.group.as_str().to_owned(),
-            of_epoch: self.epoch.0,
-            replid: String::new(),
-            from_bytes: tails::FROM_ITS_END,
-            follow: true,
-        };
-        let Ok(Ok(chunks)) = timeout(SILENT_AFTER, client.fetch_tail(request)).await else { return };
-        let mut chunks = chunks.into_inner();
-        while let Ok(Ok(Some(chunk))) = timeout(SILENT_AFTER, chunks.message()).await {
-            covered.raise(chunk.at_bytes + chunk.data.len() as u64);
-        }
-    }
-
-    /// Follows what the node that keeps the remote copy acknowledges.
-    async fn word_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &Covered) {
-        let request = v1::WatchTailRequest { group: self.group.as_str().to_owned(), of_epoch: self.epoch.0 };
-        let Ok(Ok(ends)) = timeout(SILENT_AFTER, client.watch_tail(request)).await else { return };
-        let mut ends = ends.into_inner();
-        while let Ok(Ok(Some(end))) = timeout(SILENT_AFTER, ends.message()).await {
-            covered.raise(end.end_bytes);
-        }
-    }
-}
-
-/// This node's own copy of the stream.
-enum Own {
-    /// The tail of its witness.
-    Tail(Tail),
-    /// The remote copy: the offset that it acknowledges.
-    Word(watch::Receiver<u64>),
-}
-
-/// Follows this node's own copy until it ends.
-async fn follow_own(own: Option<Own>, covered: &Covered) {
-    match own {
-        None => {}
-        Some(Own::Tail(tail)) => covered.follow(tail).await,
-        Some(Own::Word(mut acknowledged)) => loop {
-            covered.raise(*acknowledged.borrow_and_update());
-            if acknowledged.changed().await.is_err() {
-                return;
-            }
-        },
     }
 }

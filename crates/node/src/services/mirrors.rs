@@ -7,25 +7,28 @@
 //!
 //! This module must not know how records are copied: that is the task of `primacy_kafka`.
 
+mod ending;
 mod external;
 mod figures;
 
 use super::{Intent, SiteServices, intent};
+use crate::exports;
 use crate::serve::cluster_access;
 use crate::telemetry::Gauges;
 use external::Watched;
 use figures::report_of;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::view::MirrorReport;
+use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
     Address, Epoch, GapPolicy, Group, GroupKind, GroupName, MemberName, MirrorEngine, MirrorSpec, Moment,
+    Transition,
 };
 use primacy_kafka::external::ExternalPlan;
-use primacy_kafka::{Authority, Gaps, Mirror, MirrorPlan, Patterns, RateLimit};
+use primacy_kafka::{Authority, Exports, Gaps, Mirror, MirrorPlan, Patterns, RateLimit};
 use primacy_runtime::{Task, now, sleep, spawn};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tracing::{error, info};
 
@@ -53,6 +56,8 @@ struct Job {
     /// The active member, and its cluster id when it was made active, as far as known.
     from: MemberName,
     source_id: String,
+    /// Whether another cluster was the active one before.
+    is_after_change: bool,
 }
 
 /// Until when a mirror may write, shared with its writers: in microseconds of this node's clock.
@@ -75,10 +80,30 @@ impl Until {
 
 struct Running {
     job: Job,
-    until: Until,
-    work: Work,
+    handle: Handle,
+    /// Whether the history has what only the target had: see [`Exports::is_counted`].
+    is_counted: Arc<AtomicBool>,
+    /// Stops the mirror for the transition of this epoch.
+    ending: Option<(Epoch, Task<()>)>,
     /// Reports the mirror's state to the leader.
     _teller: Task<()>,
+}
+
+/// What the tasks of a running mirror share.
+#[derive(Clone)]
+struct Handle {
+    epoch: Epoch,
+    until: Until,
+    work: Work,
+    ended: Arc<OnceLock<MirrorEnding>>,
+}
+
+/// What the committed state asks of the mirror into one member.
+struct Wanted {
+    job: Job,
+    /// The transition away from the source. No mirror starts during it.
+    transition: Option<Transition>,
+    is_counted: bool,
 }
 
 /// The program that copies.
@@ -95,49 +120,59 @@ impl Work {
             Work::Others(_) => false,
         }
     }
+}
 
-    fn report(&self, epoch: Epoch, leased: bool, at: Moment) -> MirrorReport {
-        match self {
+impl Handle {
+    fn report(&self, at: Moment) -> MirrorReport {
+        let (epoch, leased) = (self.epoch, self.until.holds(at));
+        let report = match &self.work {
             Work::Ours(mirror) => report_of(&mirror.status(), epoch, leased, at),
             Work::Others(watched) => watched.report(epoch, leased, at),
-        }
+        };
+        MirrorReport { ending: self.ended.get().cloned(), ..report }
     }
 }
 
 impl SiteServices {
     /// Starts the mirrors that have a lease and stops the others.
     pub(super) fn reconcile_mirrors(self: &Arc<Self>, at: Moment) {
-        let jobs = self.consensus.read(|state| {
-            let mirrored = state.groups.values().filter(|g| is_mirrored(g) && intent(g) == Intent::None);
+        let wanted = self.consensus.read(|state| {
             let of = |group: &Group| {
-                let standbys = mirrored_to(group);
-                let job = |member: MemberName| {
-                    job(group, &member).map(|job| ((group.spec.name.clone(), member), job))
+                let of_member = |member: MemberName| {
+                    wanted(group, &member).map(|wanted| ((group.spec.name.clone(), member), wanted))
                 };
-                standbys.into_iter().filter_map(job).collect::<Vec<_>>()
+                mirrored_to(group).into_iter().filter_map(of_member).collect::<Vec<_>>()
             };
-            mirrored.flat_map(of).collect::<BTreeMap<Key, Job>>()
+            state.groups.values().flat_map(of).collect::<BTreeMap<Key, Wanted>>()
         });
         let mut running = self.mirrors.running();
         running.retain(|key, mirror| {
-            let job = jobs.get(key);
             let leased = self.leases.mirror(&key.0, &key.1, mirror.job.epoch, at).is_some();
-            let goes_on = leased && job == Some(&mirror.job) && self.stranger(key, &mirror.job).is_none();
+            let is_wanted = wanted.get(key).is_some_and(|wanted| mirror.is(wanted));
+            let goes_on = leased && is_wanted && self.stranger(key, &mirror.job).is_none();
             // A mirror that another node's mirror superseded starts anew once this node has the lease again.
-            let goes_on = goes_on && !mirror.work.is_superseded();
+            let goes_on = goes_on && !mirror.handle.work.is_superseded();
             if !goes_on {
                 info!(group = %key.0, member = %key.1, epoch = mirror.job.epoch.0, "the mirror on this node stops");
                 // The mirror checks its lease before each write, so it writes nothing more.
-                mirror.until.set(Moment(0));
-                self.tell_mirror(key, MirrorReport { running: false, ..mirror.report(at) });
+                mirror.handle.until.set(Moment(0));
+                self.tell_mirror(key, mirror.handle.report(at));
             }
             goes_on
         });
-        self.cluster_view.keep_mirrors(|group, member| jobs.contains_key(&(group.clone(), member.clone())));
-        for (key, job) in jobs {
+        self.cluster_view.keep_mirrors(|group, member| wanted.contains_key(&(group.clone(), member.clone())));
+        for (key, Wanted { job, transition, is_counted }) in wanted {
             let Some(until) = self.leases.mirror(&key.0, &key.1, job.epoch, at) else { continue };
-            if let Some(mirror) = running.get(&key) {
-                mirror.until.set(until);
+            if let Some(mirror) = running.get_mut(&key) {
+                mirror.is_counted.store(is_counted, Ordering::Release);
+                if mirror.ending.is_none() {
+                    mirror.handle.until.set(until);
+                    let t = transition.filter(|t| t.to == key.1);
+                    mirror.ending = t.and_then(|t| self.end_mirror(&key, &mirror.handle, &t));
+                }
+                continue;
+            }
+            if transition.is_some() {
                 continue;
             }
             if let Some(trouble) = self.stranger(&key, &job) {
@@ -145,7 +180,7 @@ impl SiteServices {
                 self.tell_mirror(&key, MirrorReport { trouble: Some(trouble), ..idle });
                 continue;
             }
-            if let Some(mirror) = self.start_mirror(&key, job, until) {
+            if let Some(mirror) = self.start_mirror(&key, job, until, is_counted) {
                 running.insert(key, mirror);
             }
         }
@@ -172,11 +207,17 @@ impl SiteServices {
         })
     }
 
-    fn start_mirror(self: &Arc<Self>, key: &Key, job: Job, until: Moment) -> Option<Running> {
+    fn start_mirror(
+        self: &Arc<Self>,
+        key: &Key,
+        job: Job,
+        until: Moment,
+        is_counted: bool,
+    ) -> Option<Running> {
         let (group, member) = key;
-        let until = Until::new(until);
+        let (until, is_counted) = (Until::new(until), Arc::new(AtomicBool::new(is_counted)));
         let work = match job.spec.engine {
-            MirrorEngine::Builtin => Work::Ours(self.start_ours(key, &job, &until)?),
+            MirrorEngine::Builtin => Work::Ours(self.start_ours(key, &job, &until, is_counted.clone())?),
             MirrorEngine::External => Work::Others(Watched::start(ExternalPlan {
                 source: cluster_access(&self.config.kafka, group, &job.source),
                 target: cluster_access(&self.config.kafka, group, &job.target),
@@ -185,11 +226,18 @@ impl SiteServices {
                 target_name: member.to_string(),
             })),
         };
-        let teller = tell(Arc::downgrade(self), key.clone(), job.epoch, until.clone(), work.clone());
-        Some(Running { job, until, work, _teller: spawn(teller) })
+        let handle = Handle { epoch: job.epoch, until, work, ended: Arc::default() };
+        let teller = spawn(tell(Arc::downgrade(self), key.clone(), handle.clone()));
+        Some(Running { job, handle, is_counted, ending: None, _teller: teller })
     }
 
-    fn start_ours(&self, key: &Key, job: &Job, until: &Until) -> Option<Arc<Mirror>> {
+    fn start_ours(
+        &self,
+        key: &Key,
+        job: &Job,
+        until: &Until,
+        is_counted: Arc<AtomicBool>,
+    ) -> Option<Arc<Mirror>> {
         let (group, member) = key;
         let holds = until.clone();
         let plan = MirrorPlan {
@@ -207,6 +255,10 @@ impl SiteServices {
             rate: job.spec.rate_max_bytes.map(|rate| self.mirrors.limit(group, rate)),
             authority: Authority::new(move || holds.holds(now())),
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
+            exports: job.is_after_change.then(|| Exports {
+                dir: exports::dir(&self.config.node.data_dir, group, member, job.epoch),
+                is_counted: Authority::new(move || is_counted.load(Ordering::Acquire)),
+            }),
         };
         info!(%group, %member, from = %job.from, epoch = job.epoch.0, "the mirror on this node starts");
         Some(Arc::new(Mirror::start(plan)))
@@ -224,9 +276,9 @@ impl Mirrors {
     pub(super) fn record(&self, at: Moment) {
         let mut gauges = self.gauges.lock();
         for ((group, member), running) in self.running().iter() {
-            let report = running.report(at);
+            let report = running.handle.report(at);
             figures::record(&mut gauges, group, member, &report, at);
-            if let Work::Ours(mirror) = &running.work {
+            if let Work::Ours(mirror) = &running.handle.work {
                 figures::record_parts(&mut gauges, group, member, &mirror.status());
             }
         }
@@ -250,8 +302,10 @@ impl Mirrors {
 }
 
 impl Running {
-    fn report(&self, at: Moment) -> MirrorReport {
-        self.work.report(self.job.epoch, self.until.holds(at), at)
+    /// Whether it is the wanted mirror. One that was stopped for a transition starts anew after a rollback.
+    fn is(&self, wanted: &Wanted) -> bool {
+        let under_way = wanted.transition.as_ref().map(|t| t.epoch);
+        self.job == wanted.job && self.ending.as_ref().is_none_or(|(epoch, _)| Some(*epoch) == under_way)
     }
 }
 
@@ -267,16 +321,21 @@ fn is_mirrored(group: &Group) -> bool {
     group.spec.mirror.is_some() && group.spec.kind == GroupKind::Kafka
 }
 
-fn job(group: &Group, member: &MemberName) -> Option<Job> {
+fn wanted(group: &Group, member: &MemberName) -> Option<Wanted> {
     let primary = group.primary.as_ref()?;
-    Some(Job {
+    let replaced = group.replacement_of(member);
+    let is_first = group.promotion().is_some_and(|t| t.from.is_none());
+    let job = Job {
         epoch: primary.epoch,
         source: group.spec.member(&primary.member)?.addresses().to_vec(),
         target: group.spec.member(member)?.addresses().to_vec(),
         spec: group.spec.mirror.clone()?,
         from: primary.member.clone(),
         source_id: primary.lineage.run_id.clone(),
-    })
+        is_after_change: !is_first,
+    };
+    let transition = group.transition.clone().filter(|_| intent(group) != Intent::None);
+    Some(Wanted { job, transition, is_counted: replaced.is_none_or(|t| t.orphaned_bytes.is_some()) })
 }
 
 fn patterns((group, member): &Key, texts: &[String]) -> Option<Patterns> {
@@ -290,11 +349,10 @@ fn patterns((group, member): &Key, texts: &[String]) -> Option<Patterns> {
 }
 
 /// Reports the state of a mirror to the leader, until the mirror stops.
-async fn tell(services: Weak<SiteServices>, key: Key, epoch: Epoch, until: Until, work: Work) {
+async fn tell(services: Weak<SiteServices>, key: Key, handle: Handle) {
     loop {
         let Some(services) = services.upgrade() else { return };
-        let at = now();
-        services.tell_mirror(&key, work.report(epoch, until.holds(at), at));
+        services.tell_mirror(&key, handle.report(now()));
         drop(services);
         sleep(FIGURES_EVERY).await;
     }

@@ -4,7 +4,7 @@
 use crate::coverage::Mark;
 use crate::world::World;
 use crate::world::truth::{Promise, Promotion, Write};
-use primacy_core::{Cause, Loss, Proof, Transition};
+use primacy_core::{Cause, Proof, Transition};
 
 /// A promise binds only if everything that it rests on was healthy for this time before the promotion.
 const QUIET_US: u64 = 8_000_000;
@@ -109,10 +109,7 @@ fn compare(world: &mut World) {
         if t.cause == Cause::Initial {
             continue;
         }
-        let reported = match t.lost {
-            Loss::Exact(n) | Loss::AtMost(n) => Some(n),
-            Loss::Unknown => None,
-        };
+        let reported = t.lost.bytes();
         if lost_bytes > 0 {
             world.mark(Mark::LossReported);
         } else if !t.planned {

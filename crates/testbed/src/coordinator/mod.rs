@@ -47,6 +47,8 @@ pub struct ClusterOptions {
     pub node_toml: String,
     /// The groups that have a gate at each node.
     pub gates: Vec<String>,
+    /// The Kafka groups that have a gate at each node, each with further lines for its `[[gate]]`.
+    pub kafka_gates: Vec<(String, String)>,
     /// Environment variables for all nodes.
     pub env: Vec<(String, String)>,
     /// Environment variables for single nodes, by id, in addition to those for all.
@@ -72,6 +74,7 @@ impl ClusterOptions {
             redis: None,
             node_toml: String::new(),
             gates: Vec::new(),
+            kafka_gates: Vec::new(),
             env: Vec::new(),
             node_env: Vec::new(),
             data_dirs: Vec::new(),
@@ -205,7 +208,8 @@ impl Cluster {
         let of_node = self.options.node_env.iter().filter(|(id, _)| *id == peer.id).flat_map(|(_, env)| env);
         let env = self.options.env.iter().chain(of_node).cloned().collect();
         let gate = |group: &String| Ok((group.clone(), self.options.free_address(&peer.site)?));
-        let gates: Vec<(String, String)> = self.options.gates.iter().map(gate).collect::<Result<_>>()?;
+        let groups = self.options.gates.iter().chain(self.options.kafka_gates.iter().map(|(group, _)| group));
+        let gates: Vec<(String, String)> = groups.map(gate).collect::<Result<_>>()?;
         let (founding, options) = (&self.founding, &self.options);
         let text = NodeText { peer: &peer, http: &http, tails: &tails, gates: &gates, founding, options };
         node_toml::write(&dir, &text)?;

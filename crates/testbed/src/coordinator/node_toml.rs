@@ -9,8 +9,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::ClusterOptions;
+use crate::ports;
 
 const PASSWORD_FILE: &str = "redis.password";
+/// The ports of a Kafka gate for brokers.
+const KAFKA_PORTS: u16 = 4;
 
 /// A founding node, as each node's configuration lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +37,7 @@ pub(super) struct NodeText<'a> {
 /// Writes node.toml, and the password that it names, into `dir`.
 pub(super) fn write(dir: &Path, text: &NodeText<'_>) -> Result<()> {
     let path = dir.join("node.toml");
-    std::fs::write(&path, text.render()).with_context(|| format!("cannot write {}", path.display()))?;
+    std::fs::write(&path, text.render()?).with_context(|| format!("cannot write {}", path.display()))?;
     if let Some(credentials) = &text.options.redis {
         let path = dir.join(PASSWORD_FILE);
         OpenOptions::new()
@@ -50,7 +53,7 @@ pub(super) fn write(dir: &Path, text: &NodeText<'_>) -> Result<()> {
 }
 
 impl NodeText<'_> {
-    fn render(&self) -> String {
+    fn render(&self) -> Result<String> {
         let Peer { id, site, address } = self.peer;
         let ClusterOptions { name, profile, timings, leader_moves, redis, data_dirs, .. } = self.options;
         let elsewhere = data_dirs.iter().find(|(of, _)| of == id);
@@ -80,9 +83,14 @@ impl NodeText<'_> {
         }
         for (group, listen) in self.gates {
             let _ = write!(text, "\n[[gate]]\ngroup = {group:?}\nlisten = {listen:?}\n");
+            if let Some((_, lines)) = self.options.kafka_gates.iter().find(|(of, _)| of == group) {
+                let (first, last) = ports::free_range(KAFKA_PORTS)?.into_inner();
+                let host = listen.rsplit_once(':').map_or("", |(host, _)| host);
+                let _ = writeln!(text, "ports = \"{first}-{last}\"\nannounce = {host:?}\n{lines}");
+            }
         }
         text.push_str(&self.options.node_toml);
-        text
+        Ok(text)
     }
 }
 
@@ -143,6 +151,6 @@ password_file = "redis.password"
 group = "features"
 listen = "127.0.0.1:4"
 "#;
-        assert_eq!(text.render(), expected);
+        assert_eq!(text.render().unwrap(), expected);
     }
 }

@@ -6,9 +6,13 @@
 //! killed, frozen and restarted, and that ends when it is dropped.
 
 mod broker;
+mod clients;
 mod cluster;
+mod deployment;
 mod install;
 
 pub use broker::Broker;
+pub use clients::{Client, Seen, longest_gap};
 pub use cluster::{KafkaCluster, KafkaOptions};
+pub use deployment::{GROUP, KafkaDeployment, KafkaDeploymentOptions, member};
 pub use install::{Jvm, KafkaVersion, java};

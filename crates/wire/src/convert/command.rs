@@ -162,12 +162,13 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
-        Command::RecordOrphaned { group, epoch, member, bytes, at } => {
+        Command::RecordOrphaned { group, epoch, member, bytes, records, at } => {
             Kind::RecordOrphaned(command::RecordOrphaned {
                 group: group.as_str().to_owned(),
                 epoch: epoch.0,
                 member: member.as_str().to_owned(),
                 bytes: *bytes,
+                records: *records,
                 at_us: at.0,
             })
         }
@@ -314,6 +315,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             epoch: Epoch(c.epoch),
             member: parsed(&c.member, "member")?,
             bytes: c.bytes,
+            records: c.records,
             at: WallTime(c.at_us),
         },
         Kind::ConfirmOpen(c) => Command::ConfirmOpen {

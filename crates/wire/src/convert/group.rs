@@ -4,9 +4,9 @@ use super::hindrance;
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    BlockReason, Blocked, Durability, Epoch, FailoverMode, FencePolicy, FenceQuorum, GapPolicy, Group,
-    GroupKind, GroupSpec, GroupState, LagBudget, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite,
-    Pause, Primary, Probe, Revision, StandbyLag, WallTime,
+    BlockReason, Blocked, Durability, Entrance, Epoch, FailoverMode, FencePolicy, FenceQuorum, GapPolicy,
+    Group, GroupKind, GroupSpec, GroupState, LagBudget, MemberSpec, MirrorEngine, MirrorSpec, NodeId,
+    OnNoSite, Pause, Primary, Probe, Revision, StandbyLag, WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -139,6 +139,7 @@ impl From<&MirrorSpec> for v1::MirrorSpec {
             rate_max_bytes: mirror.rate_max_bytes,
             gaps: v1::GapPolicy::from(mirror.gaps).into(),
             max_lag: Some(mirror.max_lag.into()),
+            direct: mirror.entrance == Entrance::Direct,
         }
     }
 }
@@ -154,6 +155,7 @@ impl TryFrom<v1::MirrorSpec> for MirrorSpec {
             rate_max_bytes: mirror.rate_max_bytes,
             gaps: chosen::<v1::GapPolicy, _>(mirror.gaps, "gaps")?,
             max_lag: required(mirror.max_lag, "max_lag")?,
+            entrance: if mirror.direct { Entrance::Direct } else { Entrance::Gate },
         })
     }
 }

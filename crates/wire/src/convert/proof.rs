@@ -10,9 +10,11 @@ impl From<&Loss> for v1::Loss {
         let amount = match *loss {
             Loss::Exact(bytes) => Amount::ExactBytes(bytes),
             Loss::AtMost(bytes) => Amount::AtMostBytes(bytes),
-            Loss::Unknown => Amount::Unknown(v1::Nothing {}),
+            Loss::Records(0) => Amount::ExactBytes(0),
+            Loss::Records(_) | Loss::AboutRecords(_) | Loss::Unknown => Amount::Unknown(v1::Nothing {}),
         };
-        Self { amount: Some(amount) }
+        let records = |exact: bool| loss.records().filter(|_| loss.exact() == exact);
+        Self { amount: Some(amount), exact_records: records(true), estimated_records: records(false) }
     }
 }
 
@@ -21,6 +23,11 @@ impl TryFrom<v1::Loss> for Loss {
 
     fn try_from(loss: v1::Loss) -> Result<Self, WireError> {
         use v1::loss::Amount;
+        if let Some(records) =
+            loss.exact_records.map(Loss::Records).or(loss.estimated_records.map(Loss::AboutRecords))
+        {
+            return Ok(records);
+        }
         Ok(match loss.amount.ok_or_else(|| WireError::missing("amount"))? {
             Amount::ExactBytes(bytes) => Loss::Exact(bytes),
             Amount::AtMostBytes(bytes) => Loss::AtMost(bytes),

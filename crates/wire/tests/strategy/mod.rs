@@ -51,7 +51,13 @@ fn epoch() -> impl Strategy<Value = Epoch> {
 }
 
 fn loss() -> impl Strategy<Value = Loss> {
-    prop_oneof![number().prop_map(Loss::Exact), number().prop_map(Loss::AtMost), Just(Loss::Unknown)]
+    prop_oneof![
+        number().prop_map(Loss::Exact),
+        number().prop_map(Loss::AtMost),
+        number().prop_map(Loss::Records),
+        number().prop_map(Loss::AboutRecords),
+        Just(Loss::Unknown)
+    ]
 }
 
 fn budget() -> impl Strategy<Value = LossBudget> {
@@ -205,6 +211,7 @@ prop_compose! {
         (topics, groups) in (vec(text(), 0..3), vec(text(), 0..3)),
         rate_max_bytes in option::of(number()),
         max_lag in lag_budget(),
+        entrance in prop_oneof![Just(primacy_core::Entrance::Gate), Just(primacy_core::Entrance::Direct)],
     ) -> MirrorSpec {
         MirrorSpec {
             engine: if builtin { MirrorEngine::Builtin } else { MirrorEngine::External },
@@ -213,6 +220,7 @@ prop_compose! {
             rate_max_bytes,
             gaps,
             max_lag,
+            entrance,
         }
     }
 }
@@ -444,7 +452,10 @@ fn safety_command() -> impl Strategy<Value = Command> {
         (group_name(), epoch(), node(), wall())
             .prop_map(|(group, epoch, node, at)| Command::AppointWitness { group, epoch, node, at }),
         (group_name(), epoch(), member_name(), number(), wall()).prop_map(
-            |(group, epoch, member, bytes, at)| Command::RecordOrphaned { group, epoch, member, bytes, at }
+            |(group, epoch, member, bytes, at)| {
+                let records = (bytes % 2 == 0).then_some(bytes / 2);
+                Command::RecordOrphaned { group, epoch, member, bytes, records, at }
+            }
         ),
         (group_name(), epoch(), node(), any::<bool>(), wall()).prop_map(
             |(group, epoch, node, degraded, at)| Command::AppointHolder { group, epoch, node, degraded, at }

@@ -20,6 +20,7 @@ pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {
         gaps: Gaps::default(),
         rate: None,
         authority: Authority::always(),
+        exports: None,
         buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
     });
     // The benchmark reads these lines in the log of the process.

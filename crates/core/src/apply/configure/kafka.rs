@@ -2,7 +2,7 @@
 
 use super::{invalid, of, of_member};
 use crate::apply::Rejected;
-use crate::{Durability, FailoverMode, GroupSpec, Probe};
+use crate::{Durability, Entrance, FailoverMode, GroupSpec, Probe};
 
 pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
     for m in &spec.members {
@@ -18,12 +18,8 @@ pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
             return Err(invalid(of_member(spec, m, ".bootstrap"), reason, remedy));
         }
     }
-    if spec.failover == FailoverMode::Automatic {
-        let reason = "this version makes no other Kafka cluster active by itself";
-        return Err(invalid(of(spec, ".failover"), reason, "write failover = \"manual\", or remove the key"));
-    }
     if spec.durability == Durability::Site {
-        let reason = "this version has no Kafka gate that could hold what is produced";
+        let reason = "a Kafka gate does not hold the answers to producers";
         return Err(invalid(
             of(spec, ".durability"),
             reason,
@@ -34,6 +30,12 @@ pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
         let reason = "no topics are configured";
         return Err(invalid(of(spec, ".topics"), reason, "name topics, such as topics = [\".*\"]"));
     };
+    if spec.failover == FailoverMode::Automatic && mirror.entrance == Entrance::Direct {
+        let reason = "it is automatic, and nothing could lead direct clients to another cluster";
+        let remedy =
+            "write failover = \"manual\", or connect the clients to gates and write entrance = \"gate\"";
+        return Err(invalid(of(spec, ".failover"), reason, remedy));
+    }
     if mirror.topics.is_empty() {
         let reason = "no topic is mirrored";
         return Err(invalid(of(spec, ".topics"), reason, "name topics, such as topics = [\".*\"]"));

@@ -5,6 +5,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
 
@@ -65,6 +66,10 @@ pub(in crate::config) fn server(
         builder.with_no_client_auth()
     };
     builder.with_single_cert(chain.clone(), key.clone_key()).map_err(wrong)
+}
+
+pub(in crate::config) fn certified((chain, key): Shown) -> Result<CertifiedKey, Wrong> {
+    CertifiedKey::from_der(chain, key, &provider()).map_err(wrong)
 }
 
 fn provider() -> Arc<CryptoProvider> {

@@ -1,23 +1,25 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
-//!
-//! Features that this version does not have are refused by name, so that operators do not rely on them.
 
 use super::{Shape, read_common, read_members};
 use crate::config::section::{Section, Wrong, parsed, string, word};
 use primacy_core::{
-    Address, Durability, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget, LossBudget,
-    MirrorEngine, MirrorSpec, OnNoSite, Probe,
+    Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget,
+    LossBudget, MirrorEngine, MirrorSpec, OnNoSite, Probe,
 };
 use primacy_kafka::Patterns;
 use toml::Value;
 
 /// No record may be lost unless the operator permits it.
 const MAX_LAG: LagBudget = LagBudget::Records(0);
+/// A broker may pause for seconds to collect garbage, and a failover needs a new copy of the topics that diverged.
+const AUTOMATIC_DOWN_AFTER_MS: u64 = 5_000;
 const ALL: &str = ".*";
 
 pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     let common = read_common(&mut section, GroupKind::Kafka, FailoverMode::Manual);
-    section.optional("entrance", entrance);
+    let is_default =
+        common.failover == FailoverMode::Automatic && !section.names().any(|key| key == "down_after");
+    let down_after_ms = if is_default { AUTOMATIC_DOWN_AFTER_MS } else { common.down_after_ms };
     let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
     let mirror = read_mirror(&section);
@@ -28,7 +30,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
         name: common.name?,
         kind: GroupKind::Kafka,
         failover: common.failover,
-        down_after_ms: common.down_after_ms,
+        down_after_ms,
         max_loss: LossBudget::Any,
         fence: FencePolicy::Witness,
         tail_max_bytes: 0,
@@ -52,7 +54,9 @@ fn read_mirror(section: &Section<'_>) -> Option<MirrorSpec> {
     let rate_max_bytes = section.optional("mirror_rate", rate);
     let topics = section.required("topics", "topics = [\"orders\", \"clicks-.*\"]", patterns);
     let groups = section.optional("groups", patterns).unwrap_or_else(|| vec![ALL.to_owned()]);
-    Some(MirrorSpec { engine, topics: topics?, groups, rate_max_bytes, gaps, max_lag })
+    let entrances = [("gate", Entrance::Gate), ("direct", Entrance::Direct)];
+    let entrance = section.optional("entrance", |v| word(v, &entrances)).unwrap_or(Entrance::Gate);
+    Some(MirrorSpec { engine, topics: topics?, groups, rate_max_bytes, gaps, max_lag, entrance })
 }
 
 /// The addresses of some brokers of the cluster.
@@ -71,17 +75,6 @@ fn broker(text: &str) -> Result<Address, Wrong> {
     }
     let read = parsed::<Address>(&Value::from(text), "an address", "\"10.0.0.1:9092\"");
     read.map_err(|wrong| Wrong::new(wrong.reason, REMEDY))
-}
-
-fn entrance(value: &Value) -> Result<(), Wrong> {
-    match string(value, "a word", "\"direct\"")? {
-        "direct" => Ok(()),
-        "gate" => Err(Wrong::new(
-            "this version has no Kafka gate: clients reach the brokers of the active cluster directly",
-            "write entrance = \"direct\", or remove the key",
-        )),
-        text => Err(Wrong::new(format!("{text:?} is not known"), "write \"direct\"")),
-    }
 }
 
 /// Reads a list of at least one string.

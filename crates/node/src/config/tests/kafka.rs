@@ -1,7 +1,9 @@
 //! Valid and invalid `[[kafka]]` in groups.toml and `[kafka.*]` in node.toml.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::super::GroupsFile;
+use super::super::{GroupsFile, NodeConfig};
+use super::NODE;
+use std::path::Path;
 
 use primacy_core::{FailoverMode, GapPolicy, GroupKind, LagBudget, MirrorEngine, Probe};
 
@@ -45,16 +47,12 @@ fn every_bad_key_of_a_kafka_group_is_named() {
     let named = |line: &str| format!("name = \"events\"\n{line}");
     let cases = [
         (
-            named("failover = \"automatic\""),
-            "kafka.events.failover: this version makes no other Kafka cluster active by itself; write failover = \"manual\", or remove the key",
-        ),
-        (
-            named("entrance = \"gate\""),
-            "kafka.events.entrance: this version has no Kafka gate: clients reach the brokers of the active cluster directly; write entrance = \"direct\", or remove the key",
+            named("failover = \"automatic\"\nentrance = \"direct\""),
+            "kafka.events.failover: it is automatic, and nothing could lead direct clients to another cluster; write failover = \"manual\", or connect the clients to gates and write entrance = \"gate\"",
         ),
         (
             named("durability = \"site\""),
-            "kafka.events.durability: this version has no Kafka gate that could hold what is produced; write durability = \"local\", or remove the key",
+            "kafka.events.durability: a Kafka gate does not hold the answers to producers; write durability = \"local\", or remove the key",
         ),
         (
             named("mirror = \"magic\""),
@@ -198,4 +196,37 @@ fn kafka_credentials_are_read_from_files_that_must_exist() {
     }
     let open = read("sasl = \"plain\"\nusername = \"p\"\npassword_file = \"password\"").unwrap();
     assert!(open.warnings.iter().any(|w| w.key == "kafka.events.sasl"), "{:?}", open.warnings);
+}
+
+#[test]
+fn an_automatic_failover_waits_longer_by_default() {
+    let down_after_ms = |lines: &str| {
+        let text = KAFKA.replace("name = \"events\"", &format!("name = \"events\"\n{lines}"));
+        GroupsFile::parse(&text).unwrap()[0].down_after_ms
+    };
+    let lines = ["", "failover = \"automatic\"", "failover = \"automatic\"\ndown_after = \"1s\""];
+    assert_eq!(lines.map(down_after_ms), [1_000, 5_000, 1_000]);
+}
+
+#[test]
+fn a_kafka_gate_needs_free_ports_and_a_host_to_announce() {
+    let parse = |lines: &str| {
+        let text = format!("{NODE}[[gate]]\ngroup = \"events\"\nlisten = \"0.0.0.0:9192\"\n{lines}");
+        NodeConfig::parse(&text, Path::new(""))
+    };
+    let gate = |ports: &str, announce: &str| parse(&format!("ports = {ports:?}\nannounce = {announce:?}"));
+    let node = gate("9200 - 9215", "[::1]").unwrap();
+    let kafka = node.gates[0].kafka.clone().unwrap();
+    assert_eq!((kafka.ports, kafka.announce.as_str()), (9_200..=9_215, "::1"));
+    let groups = GroupsFile::parse(KAFKA).unwrap();
+    assert_eq!(node.unusable_gates(&groups), []);
+    assert_eq!(parse("").unwrap().unusable_gates(&groups)[0].key, "gate[0].ports");
+
+    let keys = |problems: crate::config::Problems| problems.0.into_iter().map(|p| p.key).collect::<Vec<_>>();
+    for ports in ["", "9215-9200", "0-3", "1000-3000", "9200-99999", "9200,9201", "9190-9199", "7100-9000"] {
+        assert_eq!(keys(gate(ports, "kafka.example").unwrap_err()), ["gate[0].ports"], "{ports}");
+    }
+    for announce in ["", "0.0.0.0", "kafka.example:9192", "tcp://kafka", "two words"] {
+        assert_eq!(keys(gate("9200", announce).unwrap_err()), ["gate[0].announce"], "{announce}");
+    }
 }

@@ -15,8 +15,9 @@ impl ClusterView {
         let before = view_state.mirrors.get(&key);
         let report = report.following(before);
         let is_news = before.is_none_or(|before| report.is_news_after(before));
-        if let Some(leader_state) = view_state.leader_state.as_mut() {
-            leader_state.take_in_mirror(self.me, group, member, report.clone());
+        let leader_state = view_state.leader_state.as_mut();
+        if leader_state.is_some_and(|state| state.take_in_mirror(self.me, group, member, report.clone())) {
+            self.wake.notify_one();
         }
         view_state.mirrors.insert(key, report);
         is_news
@@ -40,23 +41,29 @@ impl ClusterView {
         let mut view_state = self.lock();
         let Some(leader_state) = view_state.leader_state.as_mut() else { return };
         for (group, member, report) in mirrors {
-            leader_state.take_in_mirror(from, &group, &member, report);
+            if leader_state.take_in_mirror(from, &group, &member, report) {
+                self.wake.notify_one();
+            }
         }
     }
 }
 
 impl LeaderState {
-    /// Keeps the newest report of a node. No plan depends on it.
+    /// Keeps the newest report of a node. True if a plan may wait for the change.
     pub(super) fn take_in_mirror(
         &mut self,
         from: NodeId,
         group: &GroupName,
         member: &MemberName,
         report: MirrorReport,
-    ) {
+    ) -> bool {
         let reports = self.view.mirrors.entry((group.clone(), member.clone())).or_default();
-        if reports.get(&from).is_none_or(|before| before.at <= report.at) {
-            reports.insert(from, report);
+        let before = reports.get(&from);
+        if before.is_some_and(|before| before.at > report.at) {
+            return false;
         }
+        let is_awaited = before.is_none_or(|before| report.is_awaited_after(before));
+        reports.insert(from, report);
+        is_awaited
     }
 }

@@ -33,6 +33,7 @@ impl Shared {
             (Vec::from_iter(refused), diff::changes(state, &groups, prune), state.revision)
         });
         problems.extend(self.unknown_sites(&groups));
+        problems.extend(self.check_versions_for_groups(&groups));
         if problems.is_empty() {
             let known = self.consensus.read(members::known);
             let looked = members::look_over(self, &groups, &known).await;

@@ -8,6 +8,7 @@ mod nodes;
 mod periods;
 mod status;
 mod transition;
+mod versions;
 
 use super::forward::{Route, UNARY_WITHIN};
 use super::{Shared, answer, refuse};

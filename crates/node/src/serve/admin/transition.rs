@@ -97,6 +97,7 @@ impl Story {
     async fn tell(&self, kind: Kind, request: Request, dry_run: bool) -> Result<(), Refusal> {
         let consensus = &self.shared.consensus;
         consensus.linearizable(PROPOSE_WITHIN).await.map_err(refuse::read)?;
+        self.shared.check_versions_for_transition(&request.group)?;
         let checked = self.check(&kind, &request)?;
         let checks = checked.checks.iter().map(|c| v1::Check {
             name: c.name.to_owned(),

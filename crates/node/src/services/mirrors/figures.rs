@@ -4,7 +4,7 @@ use crate::telemetry::Gauges;
 use primacy_core::view::{MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork};
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
 use primacy_kafka::MirrorStatus;
-use primacy_kafka::mirror::{CLIENT_RIGHTS, GroupStatus, Lag, Mode, Side, TopicState, TopicStatus};
+use primacy_kafka::mirror::{CLIENT_RIGHTS, COPYING, GroupStatus, Lag, Mode, Side, TopicState, TopicStatus};
 use std::cmp::Reverse;
 
 /// How many problems are reported at once.
@@ -36,6 +36,11 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         bytes_per_second: status.progress.bytes_per_second.round() as u64,
         lag: of_lag(&status.lag),
         sampled_at: status.age().map(|age| at.before(age)),
+        sampled_records_per_second: status.sampled_records_per_second.round() as u64,
+        backlog_ms: (status.backlog_seconds * 1e3).round() as u64,
+        missing_rights: status.problems.get(CLIENT_RIGHTS).cloned(),
+        ending: None,
+        exported: status.exported,
         writes_as: status.writes_as.clone(),
         trouble: status.stopped.clone().or_else(|| silent(status)).or_else(|| failed(status)),
         topic_count: topics.len() as u64,
@@ -76,7 +81,10 @@ fn silent(status: &MirrorStatus) -> Option<String> {
 /// Operations that failed and will be tried again.
 fn failed(status: &MirrorStatus) -> Option<String> {
     let told = status.problems.iter().map(|(what, why)| format!("{what}: {why}"));
-    let told: Vec<String> = told.take(PROBLEMS_TOLD).collect();
+    let mut told: Vec<String> = told.collect();
+    // Notes that last must not hide why records are not copied.
+    told.sort_by_key(|told| !COPYING.iter().any(|what| told.starts_with(what)));
+    told.truncate(PROBLEMS_TOLD);
     (!told.is_empty()).then(|| told.join("; "))
 }
 

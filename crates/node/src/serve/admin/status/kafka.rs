@@ -1,8 +1,8 @@
 //! The status of Kafka clusters and of the mirrors between them.
 
 use super::Seen;
-use primacy_core::view::{ClusterStatus, MemberStatus, MirrorReport};
-use primacy_core::{GroupKind, LagBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId};
+use primacy_core::view::{MemberStatus, MirrorReport};
+use primacy_core::{GroupKind, LagBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, detect};
 use primacy_wire::v1::server_status::Cluster;
 use primacy_wire::{mirror, v1};
 use std::collections::BTreeMap;
@@ -20,18 +20,9 @@ pub(super) fn cluster(status: &MemberStatus) -> Option<v1::ClusterMemberStatus> 
 impl Seen<'_> {
     /// The status of the mirror into a member.
     pub(super) fn mirror(&self, m: &MemberSpec) -> Option<v1::MirrorStatus> {
-        let (node, report) = self.mirror_report(&m.name)?;
+        let (node, report) = detect::kafka::mirror(self.group, &m.name, self.view)?;
         let report = mirror::to_wire(&self.group.spec.name, &m.name, report, self.at);
         Some(v1::MirrorStatus { node_id: node.0, report: Some(report) })
-    }
-
-    /// The report of the node that runs the mirror into a standby. Without one, the report with the latest
-    /// sample.
-    fn mirror_report(&self, member: &MemberName) -> Option<(NodeId, &MirrorReport)> {
-        let primary = self.group.primary.as_ref().filter(|p| p.member != *member)?;
-        let reports = self.view.mirrors.get(&(self.group.spec.name.clone(), member.clone()))?;
-        let of_epoch = reports.iter().filter(|(_, r)| r.epoch == primary.epoch);
-        of_epoch.map(|(node, r)| (*node, r)).max_by_key(|(_, r)| (r.running, r.sampled_at, r.at))
     }
 
     /// One line for each thing that an operator should know about clusters and mirrors.
@@ -50,7 +41,7 @@ impl Seen<'_> {
                     m.name, status.run_id
                 ));
             }
-            notes.extend(status.as_cluster().into_iter().flat_map(|c| cluster_notes(&m.name, c)));
+            notes.extend(status.as_cluster().into_iter().flat_map(|c| c.troubles(&m.name)));
         }
         notes.extend(self.stranger());
         if mirror.engine == MirrorEngine::External {
@@ -82,7 +73,7 @@ impl Seen<'_> {
         let mut notes = Vec::new();
         let primary = self.group.primary.as_ref().map(|p| &p.member);
         for m in self.group.spec.members.iter().filter(|m| primary.is_some_and(|p| *p != m.name)) {
-            let Some((node, report)) = self.mirror_report(&m.name) else {
+            let Some((node, report)) = detect::kafka::mirror(self.group, &m.name, self.view) else {
                 notes.push(format!("no node mirrors to {} yet", m.name));
                 continue;
             };
@@ -96,6 +87,13 @@ impl Seen<'_> {
                 let Some(problem) = &item.problem else { continue };
                 let what = if item.state.is_empty() { "group" } else { "topic" };
                 notes.push(format!("mirror to {}: {what} {}: {problem}", m.name, item.name));
+            }
+            if let Some(exported) = report.exported.filter(|exported| exported.records > 0) {
+                notes.push(format!(
+                    "{} had {} records that the active cluster lacks; on the host of n{node} run: primacy kafka \
+                     export {} -c node.toml",
+                    m.name, exported.records, self.group.spec.name
+                ));
             }
             notes.extend(self.over_budget(m, report, mirror.max_lag));
         }
@@ -116,25 +114,4 @@ impl Seen<'_> {
             format!("{} lacks {records} records, by a sample {age} s old (max_lag {budget})", m.name)
         })
     }
-}
-
-fn cluster_notes(member: &MemberName, cluster: &ClusterStatus) -> Vec<String> {
-    let mut notes = Vec::new();
-    if cluster.leaderless.count > 0 {
-        let partitions = cluster.leaderless.words();
-        notes.push(format!("{member} is degraded: {partitions} have no leader; bring its brokers back"));
-    }
-    if cluster.under_replicated.count > 0 {
-        let partitions = cluster.under_replicated.words();
-        notes.push(format!(
-            "{member} is degraded: {partitions} have too few in-sync replicas; bring its brokers back"
-        ));
-    }
-    if cluster.controller.is_none() && cluster.brokers > 0 {
-        notes.push(format!(
-            "{member} has no controller, so nothing can be changed there; see its brokers' logs"
-        ));
-    }
-    notes.extend(cluster.problems.iter().map(|problem| format!("{member}: {problem}")));
-    notes
 }

@@ -1,0 +1,150 @@
+//! What the clients of the Kafka demo saw, and whether a promise was broken.
+
+use crate::screen::Screen;
+use crate::screen::table::{Table, Tone, left, right};
+use crate::screen::units::{count, millis};
+use primacy_testbed::kafka::{Seen, longest_gap};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The value and the timestamp at each partition and offset.
+pub(super) type Records = BTreeMap<(i32, i64), (String, String)>;
+
+/// An event, as the demo noted it.
+#[derive(Debug, Default)]
+pub(super) struct Act {
+    pub(super) event: String,
+    /// When it began, in milliseconds since 1970.
+    pub(super) at_ms: u64,
+    pub(super) live_after: Duration,
+    pub(super) lag_records_max: u64,
+    /// The lost records in the history, if the active cluster changed.
+    pub(super) reported: Option<u64>,
+}
+
+/// An event, and what clients saw until the next one.
+#[derive(Debug, Serialize)]
+struct KafkaDemoEvent {
+    event: String,
+    outage_ms: f64,
+    acknowledged: u64,
+    lost: u64,
+    reported: Option<u64>,
+    read_twice: u64,
+    live_after_ms: f64,
+    lag_records_max: u64,
+}
+
+/// What both clusters hold.
+#[derive(Debug, Serialize)]
+struct KafkaDemoRecords {
+    at_source: u64,
+    at_standby: u64,
+    /// Records with the same offset, bytes and timestamp on both clusters.
+    equal: u64,
+}
+
+/// `demo --kafka -o json`.
+#[derive(Debug, Serialize)]
+pub(crate) struct KafkaDemoReport {
+    passed: bool,
+    events: Vec<KafkaDemoEvent>,
+    records: KafkaDemoRecords,
+}
+
+impl KafkaDemoReport {
+    pub(super) fn new(
+        acts: &[Act],
+        written: &[Seen],
+        read: &[Seen],
+        active: &Records,
+        standby: &Records,
+    ) -> Self {
+        let is_lost = |seen: &Seen| {
+            active.get(&(seen.partition, seen.offset)).is_none_or(|(value, _)| *value != seen.value)
+        };
+        let mut values = BTreeSet::new();
+        let twice: Vec<&Seen> = read.iter().filter(|seen| !values.insert(&seen.value)).collect();
+        let events = acts.iter().enumerate().map(|(n, act)| {
+            // The records of the last moment before an event are those that it may lose.
+            let begins =
+                |n: usize| if n == 0 { 0 } else { acts.get(n).map_or(u64::MAX, |act| act.at_ms - 2_000) };
+            let during = |seen: &Seen| (begins(n)..begins(n + 1)).contains(&seen.at_ms);
+            let acknowledged: Vec<Seen> = written.iter().filter(|seen| during(seen)).cloned().collect();
+            KafkaDemoEvent {
+                event: act.event.clone(),
+                outage_ms: longest_gap(&acknowledged, act.at_ms).as_secs_f64() * 1e3,
+                acknowledged: acknowledged.len() as u64,
+                lost: acknowledged.iter().filter(|seen| is_lost(seen)).count() as u64,
+                reported: act.reported,
+                read_twice: twice.iter().filter(|seen| during(seen)).count() as u64,
+                live_after_ms: act.live_after.as_secs_f64() * 1e3,
+                lag_records_max: act.lag_records_max,
+            }
+        });
+        let equal = active.iter().filter(|(at, record)| standby.get(*at) == Some(*record)).count() as u64;
+        let records =
+            KafkaDemoRecords { at_source: active.len() as u64, at_standby: standby.len() as u64, equal };
+        let report = KafkaDemoReport { passed: false, events: events.collect(), records };
+        KafkaDemoReport { passed: report.problem().is_none(), ..report }
+    }
+
+    /// Why the demo failed, if it did.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let unreported = self.events.iter().find(|event| event.lost > event.reported.unwrap_or(0));
+        if let Some(KafkaDemoEvent { event, lost, reported, .. }) = unreported {
+            return Some(format!(
+                "{event}: {lost} acknowledged records are lost, and {} reported",
+                reported.unwrap_or(0)
+            ));
+        }
+        let KafkaDemoRecords { at_source, at_standby, equal } = self.records;
+        (at_source == 0 || at_source != equal || at_standby != equal).then(|| {
+            format!("of {at_source} records {equal} are on the standby as they should be, which holds {at_standby}")
+        })
+    }
+
+    pub(crate) fn text(&self, screen: Screen) -> String {
+        let numbers = ["OUTAGE", "ACKNOWLEDGED", "LOST", "REPORTED", "READ TWICE"].map(right);
+        let [outage, acknowledged, lost, reported, twice] = numbers;
+        let mut table = Table::new([left("EVENT"), outage, acknowledged, lost, reported, twice]);
+        for event in &self.events {
+            let cells = [
+                event.event.clone(),
+                millis(event.outage_ms),
+                count(event.acknowledged),
+                count(event.lost),
+                event.reported.map_or_else(|| "-".to_owned(), count),
+                count(event.read_twice),
+            ];
+            table.row(cells.map(|cell| (cell, Tone::Plain)));
+        }
+        let KafkaDemoRecords { at_source, at_standby, equal } = self.records;
+        let counted = format!(
+            "{} records on the active cluster, {} on the standby, {} of them at the same offset with the same bytes.",
+            count(at_source),
+            count(at_standby),
+            count(equal)
+        );
+        let tone = if self.passed { Tone::Good } else { Tone::Bad };
+        format!("\n{}\n{}\n", screen.text(&table), screen.tone(tone, &counted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_above_the_reported_one_and_a_standby_that_differs_fail_the_demo() {
+        let seen = |offset: i64| Seen { at_ms: 9_000, partition: 0, offset, value: offset.to_string() };
+        let held: Records = [((0, 0), ("0".to_owned(), String::new())), ((0, 1), Default::default())].into();
+        let passes = |reported, standby: &Records| {
+            let acts = [Act { at_ms: 9_000, reported, ..Act::default() }];
+            KafkaDemoReport::new(&acts, &[seen(0), seen(1)], &[], &held, standby).passed
+        };
+        assert!(passes(Some(1), &held));
+        assert!(!passes(Some(0), &held) && !passes(None, &held) && !passes(Some(1), &Records::new()));
+    }
+}

@@ -1,0 +1,150 @@
+//! What the nodes know about the clusters of a Kafka group: whether the active one is down, what its standbys
+//! lack, and whether a mirror may still write.
+
+use super::{CURRENT_WITHIN, Health, candidates, current, verdict};
+use crate::view::{ConnectFailure, MirrorEnding, MirrorReport, Reach, View};
+use crate::{
+    Entrance, Epoch, Group, LagBudget, Loss, MemberName, MemberSpec, MirrorEngine, Moment, NodeId, Transition,
+};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How old a sample of a mirror, or an answer of a cluster, may be and still count as present.
+pub const FRESH: Duration = Duration::from_secs(3);
+
+/// How long most partitions must be unavailable at least. Kafka itself takes about 10 s to replace the leaders of
+/// a lost broker.
+const UNAVAILABLE_MIN_MS: u64 = 30_000;
+
+/// A cluster may serve its clients for this long after its last answer to a node.
+const PROBED_EVERY: Duration = Duration::from_millis(200);
+
+/// What a failover to one standby would lose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Estimate {
+    /// The records.
+    pub lost: Loss,
+    /// In how many milliseconds they were written.
+    ms: u64,
+}
+
+impl Estimate {
+    /// Whether `max_lag` allows the loss. An unknown loss is within `Any` only.
+    pub fn is_within(self, budget: LagBudget) -> bool {
+        match (budget, self.lost.records()) {
+            (LagBudget::Any, _) => true,
+            (LagBudget::Records(max), Some(records)) => records <= max,
+            (LagBudget::Ms(max), Some(records)) => records == 0 || self.ms <= max,
+            (LagBudget::Records(_) | LagBudget::Ms(_), None) => false,
+        }
+    }
+}
+
+/// The report of the node that runs the mirror into a standby. Without one, the report with the latest sample.
+pub fn mirror<'a>(group: &Group, member: &MemberName, view: &'a View) -> Option<(NodeId, &'a MirrorReport)> {
+    reports(group, member, view).max_by_key(|(_, r)| (r.running, r.sampled_at, r.at))
+}
+
+/// Why no other cluster can be made active, with the remedy: the clients do not come through gates.
+pub fn why_no_gates(group: &Group, view: &View, now: Moment) -> Option<String> {
+    let name = &group.spec.name;
+    if group.spec.mirror.as_ref().is_none_or(|mirror| mirror.entrance == Entrance::Direct) {
+        return Some(format!(
+            "{name} has entrance = \"direct\", and nothing could lead its clients to another cluster; connect them \
+             to Kafka gates, and write entrance = \"gate\""
+        ));
+    }
+    let mut gates = view.gates.iter().filter(|((of, _), _)| of == name);
+    let has_gate = gates.any(|((_, node), report)| report.open && is_heard(*node, view, now));
+    (!has_gate).then(|| {
+        format!(
+            "no node has an open gate to {name}, and nothing could lead its clients to another cluster; add a \
+             [[gate]] with ports and announce to node.toml, restart that node, and connect the clients to it"
+        )
+    })
+}
+
+/// Whether a quorum of sites has found most partitions of the cluster unavailable for too long.
+pub fn is_unavailable(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool {
+    let bound_ms = group.spec.down_after_ms.max(UNAVAILABLE_MIN_MS);
+    let sites = view.of(&group.spec.name, member).filter_map(|(_, site, seen)| match &seen.reach {
+        Reach::Up(status) if current(seen.at, now) => {
+            status.as_cluster().is_some_and(|cluster| cluster.unavailable_ms >= bound_ms).then_some(site)
+        }
+        Reach::Up(_) | Reach::Down { .. } => None,
+    });
+    sites.collect::<BTreeSet<_>>().len() >= view.site_quorum()
+}
+
+/// What a node was told by a cluster that runs and refuses it. Such a cluster may serve its clients.
+pub fn refusal<'a>(group: &Group, member: &MemberName, view: &'a View, now: Moment) -> Option<&'a str> {
+    view.of(&group.spec.name, member).find_map(|(_, _, seen)| match &seen.reach {
+        Reach::Down { connect: Some(ConnectFailure::Protocol), detail, .. } if current(seen.at, now) => {
+            Some(detail.as_str())
+        }
+        Reach::Up(_) | Reach::Down { .. } => None,
+    })
+}
+
+/// The standby that answers and would lose least; of equal ones, that with the highest priority.
+pub fn best_standby<'a>(group: &'a Group, view: &View, now: Moment) -> Option<(&'a MemberSpec, Estimate)> {
+    let all = candidates(group, view, now).into_iter();
+    let all = all.map(|candidate| (candidate.member, estimate(group, &candidate.member.name, view, now)));
+    all.min_by_key(|(_, estimate)| estimate.lost.records().unwrap_or(u64::MAX))
+}
+
+/// The lag of the last sample, and what clients may have written since at the rate of that time.
+pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Estimate {
+    let unknown = Estimate { lost: Loss::Unknown, ms: 0 };
+    let sampled = reports(group, to, view).filter_map(|(_, report)| Some((report.sampled_at?, report)));
+    let (Some(primary), Some((sampled_at, report))) =
+        (&group.primary, sampled.max_by_key(|(at, r)| (*at, r.at)))
+    else {
+        return unknown;
+    };
+    let is_external = group.spec.mirror.as_ref().is_none_or(|mirror| mirror.engine == MirrorEngine::External);
+    // The standby may hold other records of a topic that is not copied. A partition without a leader has no end.
+    let is_copied = report.topics.iter().all(|topic| topic.problem.is_none() && topic.state != "verifying");
+    if is_external || !is_copied || is_unavailable(group, &primary.member, view, now) {
+        return unknown;
+    }
+    let seen = verdict(group, &primary.member, view, now);
+    let silent_since = seen.since.filter(|_| seen.health != Health::Up);
+    let served_until = silent_since.map_or(now, |since| since.after(PROBED_EVERY));
+    // A node that is cut off with the cluster keeps its gates open until its lease ends.
+    let unheard = view.nodes.keys().chain(view.learners.keys()).filter(|node| !is_heard(**node, view, now));
+    let granted = |node: &NodeId| view.granted.get(&(group.spec.name.clone(), *node)).copied();
+    let leased_until = unheard.map(|node| view.times.lease_over(granted(node).unwrap_or(view.leading_since)));
+    let leased_until = leased_until.max().filter(|until| *until > served_until);
+    let unseen_ms = leased_until.unwrap_or(served_until).since(sampled_at).as_millis() as u64;
+    let unseen = report.sampled_records_per_second.saturating_mul(unseen_ms).div_ceil(1_000);
+    let records = report.lag.records.saturating_add(unseen).max(leased_until.is_some().into());
+    Estimate { lost: Loss::AboutRecords(records), ms: report.lag.ms.saturating_add(unseen_ms) }
+}
+
+/// How the mirror into the candidate ended for this transition, once its node has said so. That node had the
+/// only lease, and no other is granted.
+pub fn ending<'a>(group: &Group, t: &Transition, view: &'a View) -> Option<&'a MirrorEnding> {
+    reports(group, &t.to, view).find_map(|(_, r)| r.ending.as_ref().filter(|ending| ending.epoch == t.epoch))
+}
+
+/// When every lease for the mirror into a member is over, whichever leader granted it.
+pub fn mirror_over_at(group: &Group, member: &MemberName, view: &View) -> Moment {
+    let granted = view.mirror_granted.get(&(group.spec.name.clone(), member.clone()));
+    view.times.lease_over(granted.map_or(view.leading_since, |(_, at)| view.leading_since.max(*at)))
+}
+
+/// The reports about the mirror from the present active cluster into a member.
+fn reports<'a>(
+    group: &Group,
+    member: &MemberName,
+    view: &'a View,
+) -> impl Iterator<Item = (NodeId, &'a MirrorReport)> + use<'a> {
+    let epoch: Option<Epoch> = group.primary.as_ref().filter(|p| p.member != *member).map(|p| p.epoch);
+    let all = view.mirrors.get(&(group.spec.name.clone(), member.clone())).into_iter().flatten();
+    all.filter(move |(_, report)| Some(report.epoch) == epoch).map(|(node, report)| (*node, report))
+}
+
+fn is_heard(node: NodeId, view: &View, now: Moment) -> bool {
+    view.heard.get(&node).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN)
+}

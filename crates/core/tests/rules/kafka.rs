@@ -1,0 +1,244 @@
+//! Kafka groups: the gates are the fence, and the mirror brings the rest to the candidate before it stops.
+
+use crate::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
+use primacy_core::check::{Checked, switchover};
+use primacy_core::view::{
+    ConnectFailure, Exported, GateReport, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode,
+    MirrorReport, Reach,
+};
+use primacy_core::{
+    Cause, Command, Entrance, Epoch, FailoverMode, GapPolicy, GroupKind, LagBudget, Loss, MirrorEngine,
+    MirrorSpec, NodeId, Phase,
+};
+
+/// `east` is active. n2 mirrors 1,000 records a second to `north`, which lacks 7. Each node has an open gate.
+fn kafka(max_lag: LagBudget) -> Scene {
+    let mut scene = of(GroupKind::Kafka);
+    scene.group.spec.mirror = Some(MirrorSpec {
+        engine: MirrorEngine::Builtin,
+        topics: vec![".*".to_owned()],
+        groups: vec![".*".to_owned()],
+        rate_max_bytes: None,
+        gaps: GapPolicy::Translate,
+        max_lag,
+        entrance: Entrance::Gate,
+    });
+    let mut report = MirrorReport::nothing(NOW, EPOCH);
+    (report.running, report.mode, report.sampled_at) = (true, MirrorMode::Live, Some(ago(100)));
+    (report.lag.records, report.sampled_records_per_second) = (7, 1_000);
+    scene.view.mirrors.insert((scene.name(), member("north")), [(NodeId(2), report)].into());
+    scene.view.mirror_granted.insert((scene.name(), member("north")), (NodeId(2), ago(1_500)));
+    for node in 1..=3 {
+        scene.view.granted.insert((scene.name(), NodeId(node)), ago(1_500));
+        scene.gate(node, EPOCH, true);
+    }
+    scene
+}
+
+/// `east` has been silent for 2 s. The last sample is 100 ms older.
+fn lost(max_lag: LagBudget) -> Scene {
+    let mut scene = kafka(max_lag);
+    scene.report().sampled_at = Some(ago(2_100));
+    scene.silent("east", ago(2_000));
+    scene
+}
+
+impl Scene {
+    fn report(&mut self) -> &mut MirrorReport {
+        let key = (self.name(), member("north"));
+        self.view.mirrors.get_mut(&key).unwrap().get_mut(&NodeId(2)).unwrap()
+    }
+
+    fn mirror(&mut self) -> &mut MirrorSpec {
+        self.group.spec.mirror.as_mut().unwrap()
+    }
+
+    fn gate(&mut self, node: u64, epoch: Epoch, open: bool) {
+        self.view.gates.insert((self.name(), NodeId(node)), GateReport { at: NOW, epoch, open });
+    }
+
+    fn phase_began(&mut self, ago_ms: u64) -> Vec<String> {
+        self.view.phase_since.insert(self.name(), ago(ago_ms));
+        self.steps()
+    }
+
+    fn why(&self) -> String {
+        self.plan().wait.unwrap().reason
+    }
+
+    fn estimate(&self) -> Loss {
+        self.failover(Some("north"), true).start.unwrap().lost
+    }
+}
+
+fn refusal(checked: Checked) -> &'static str {
+    checked.start.map_or_else(|refusal| refusal.code, |_| "none")
+}
+
+fn cluster(status: &mut MemberStatus) -> &mut primacy_core::view::ClusterStatus {
+    let MemberRole::Cluster(cluster) = &mut status.role else { panic!("it is a cluster") };
+    cluster
+}
+
+fn item(state: &str, problem: Option<&str>) -> Vec<MirrorItem> {
+    vec![MirrorItem { state: state.to_owned(), problem: problem.map(Into::into), ..MirrorItem::default() }]
+}
+
+#[test]
+fn each_check_of_a_switchover_can_refuse_it() {
+    let after = |change: fn(&mut Scene)| {
+        let mut scene = kafka(LagBudget::Any);
+        change(&mut scene);
+        refusal(scene.switchover("north"))
+    };
+    assert_eq!(after(|_| {}), "none");
+    assert_eq!(after(|s| s.answers("east", NOW, |c| cluster(c).leaderless.push("a", 0))), "active_healthy");
+    assert_eq!(after(|s| s.answers("north", NOW, |c| cluster(c).brokers = 1)), "candidate_healthy");
+    assert_eq!(after(|s| s.report().running = false), "mirror");
+    assert_eq!(after(|s| s.report().sampled_at = Some(ago(3_001))), "mirror");
+    assert_eq!(after(|s| s.mirror().engine = MirrorEngine::External), "mirror");
+    assert_eq!(after(|s| s.report().topics = item("unaligned", Some("why"))), "topics");
+    assert_eq!(after(|s| s.report().topics = item("verifying", None)), "topics");
+    assert_eq!(after(|s| s.report().backlog_ms = 501), "lag");
+    assert_eq!(after(|s| s.report().lag.ms = 9_000), "none", "a transaction is open");
+    assert_eq!(after(|s| s.report().groups = item("", Some("why"))), "groups");
+    assert_eq!(after(|s| s.report().missing_rights = Some("Write".to_owned())), "rights");
+}
+
+#[test]
+fn no_other_cluster_becomes_active_unless_clients_come_through_gates() {
+    let direct: fn(&mut Scene) = |scene| scene.mirror().entrance = Entrance::Direct;
+    for change in [direct, |scene| scene.view.gates.clear()] {
+        let mut scene = lost(LagBudget::Any);
+        change(&mut scene);
+        let refused = switchover(&scene.state(), &scene.view, &scene.request(None, false), NOW, WALL);
+        assert_eq!(refused.unwrap_err().code, "kafka_stays");
+        assert!(
+            scene.steps()[0].starts_with("block") && scene.why().contains("nothing could lead its clients")
+        );
+    }
+}
+
+#[test]
+fn a_switchover_drains_the_mirror_only_when_every_gate_is_closed() {
+    let mut scene = kafka(LagBudget::Any);
+    scene.in_phase(Phase::Fence, Cause::Operator).planned = true;
+    scene.gate(1, NEXT, false);
+    scene.gate(2, NEXT, false);
+    scene.gate(3, NEXT, true);
+    assert!(scene.phase_began(999).is_empty());
+    assert_eq!(scene.phase_began(1_000), ["roll back: the gates did not close within a second"]);
+    scene.gate(3, NEXT, false);
+    assert!(matches!(scene.proposed(), Command::ConfirmFence { rescue: Some(NodeId(2)), .. }));
+}
+
+#[test]
+fn a_switchover_goes_on_only_after_a_complete_drain() {
+    let mut scene = kafka(LagBudget::Any);
+    scene.in_phase(Phase::Rescue, Cause::Operator).planned = true;
+    scene.report().ending = Some(MirrorEnding { epoch: EPOCH, failure: None });
+    assert!(scene.phase_began(1_999).is_empty(), "that drain was for an earlier transition");
+    assert_eq!(scene.phase_began(2_000), ["roll back: no node has drained the mirror to north"]);
+    scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: Some("orders-0 grows".to_owned()) });
+    assert_eq!(scene.steps(), ["roll back: orders-0 grows"]);
+    scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: None });
+    assert_eq!(
+        scene.steps(),
+        ["rescue passed: north has every record, and the offsets of the groups, 0 lost"]
+    );
+}
+
+#[test]
+fn a_failover_waits_until_the_mirror_has_stopped_or_its_lease_is_over() {
+    let mut scene = lost(LagBudget::Any);
+    scene.in_phase(Phase::Rescue, Cause::Silence).lost = Loss::AboutRecords(9);
+    assert!(scene.phase_began(2_500).is_empty());
+    scene.view.mirror_granted.insert((scene.name(), member("north")), (NodeId(2), ago(4_000)));
+    assert!(matches!(scene.proposed(), Command::ConfirmRescue { lost: Loss::AboutRecords(9), .. }));
+    scene.view.leading_since = ago(1_000);
+    assert!(scene.steps().is_empty(), "an earlier leader may have granted a lease");
+    scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: Some("no answer".to_owned()) });
+    assert!(matches!(scene.proposed(), Command::ConfirmRescue { lost: Loss::AboutRecords(9), .. }));
+}
+
+#[test]
+fn the_loss_is_the_lag_and_what_clients_may_have_written_since() {
+    let mut scene = lost(LagBudget::Any);
+    assert_eq!(scene.estimate(), Loss::AboutRecords(307), "until the probe after the last answer");
+    *scene.report() = MirrorReport::nothing(NOW, EPOCH).following(Some(scene.report()));
+    assert_eq!(scene.estimate(), Loss::AboutRecords(307), "the mirror has started anew, and has no sample");
+    scene.view.heard.remove(&NodeId(1));
+    let unseen = scene.view.times.lease_over(ago(1_500)).since(ago(2_100)).as_millis() as u64;
+    assert_eq!(scene.estimate(), Loss::AboutRecords(7 + unseen), "until the lease of n1 is over");
+    (scene.report().lag.records, scene.report().sampled_records_per_second) = (0, 0);
+    assert_eq!(scene.estimate(), Loss::AboutRecords(1), "an idle group may have been written at n1");
+    scene.report().topics = item("unaligned", Some("why"));
+    assert_eq!(scene.estimate(), Loss::Unknown);
+}
+
+#[test]
+fn an_automatic_failover_starts_only_within_max_lag() {
+    for within in [LagBudget::Records(307), LagBudget::Ms(300), LagBudget::Any] {
+        assert_eq!(lost(within).steps(), ["start east -> north (silence)"]);
+        assert_eq!(refusal(lost(within).failover(None, false)), "none");
+    }
+    let down = "block: the active cluster east is down; north lacks 7 records by a sample 2.1 s old";
+    for over in [LagBudget::Records(306), LagBudget::Ms(299)] {
+        let scene = lost(over);
+        assert_eq!(scene.steps(), [down]);
+        let why =
+            format!("an operator must accept a failover to north: about 307 records lost (max_lag {over})");
+        assert_eq!(scene.why(), why);
+        assert_eq!(
+            [false, true].map(|allow| refusal(scene.failover(None, allow))),
+            ["loss_over_budget", "none"]
+        );
+    }
+    let mut scene = lost(LagBudget::Any);
+    scene.group.spec.failover = FailoverMode::Manual;
+    let mut earlier = scene.report().clone();
+    earlier.epoch = Epoch(EPOCH.0 - 1);
+    scene.view.mirrors.insert((scene.name(), member("west")), [(NodeId(3), earlier)].into());
+    assert_eq!(scene.steps(), [down]);
+}
+
+#[test]
+fn a_cluster_that_refuses_the_login_of_the_nodes_is_not_replaced() {
+    let mut scene = lost(LagBudget::Any);
+    for seen in scene.view.seen.get_mut(&(scene.name(), member("east"))).unwrap().values_mut() {
+        if let Reach::Down { connect, .. } = &mut seen.reach {
+            *connect = Some(ConnectFailure::Protocol);
+        }
+    }
+    assert!(scene.steps()[0].starts_with("block") && scene.why().starts_with("east refuses the nodes"));
+}
+
+#[test]
+fn a_cluster_whose_partitions_stay_unavailable_is_down() {
+    let mut scene = kafka(LagBudget::Any);
+    scene.answers("east", NOW, |status| cluster(status).unavailable_ms = 29_999);
+    assert!(scene.steps().is_empty());
+    scene.answers("east", NOW, |status| cluster(status).unavailable_ms = 30_000);
+    assert_eq!(scene.steps(), ["start east -> north (silence)"]);
+    assert_eq!(scene.estimate(), Loss::Unknown);
+}
+
+#[test]
+fn the_count_of_an_export_replaces_an_estimate_once() {
+    for (before, after) in [(Loss::AboutRecords(9), Loss::Records(4)), (Loss::Records(0), Loss::Records(0))] {
+        let mut scene = kafka(LagBudget::Any);
+        scene.in_phase(Phase::Settle, Cause::Silence).lost = before;
+        (scene.primary().member, scene.primary().epoch) = (member("north"), NEXT);
+        let exported = Some(Exported { records: 4, bytes: 400 });
+        let report = MirrorReport { exported, ..MirrorReport::nothing(NOW, NEXT) };
+        scene.view.mirrors.insert((scene.name(), member("east")), [(NodeId(1), report)].into());
+        let mut state = scene.state();
+        state.apply(99, &scene.proposed()).unwrap();
+        scene.group = state.groups[&scene.name()].clone();
+        assert_eq!(
+            scene.group.transition.as_ref().map(|t| (t.lost, t.orphaned_bytes)),
+            Some((after, Some(400)))
+        );
+        assert_eq!(scene.steps(), ["settle: north is the active cluster"]);
+    }
+}

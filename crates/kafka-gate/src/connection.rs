@@ -1,0 +1,118 @@
+//! One connection, from its client to a broker.
+
+use crate::leased::{Leased, Peer};
+use crate::pipe::Pipe;
+use crate::session::{Session, Stage};
+use crate::{requests, responses};
+use primacy_gate::{add, keep_alive};
+use primacy_kafka::link::secure;
+use primacy_runtime::{Stream, connect_tcp, sleep, timeout};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_rustls::TlsAcceptor;
+
+/// How long connecting to one broker may take, TLS included. Then the gate tries the next one.
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+
+/// How long a client may take for its TLS handshake.
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
+
+/// How long a planned switch waits for one connection. Then the gate cuts it, because its client may have
+/// stopped reading.
+const DRAIN_WITHIN: Duration = Duration::from_millis(600);
+
+/// The most requests of one connection that wait for their answers.
+const PIPELINED_MAX: usize = 1_024;
+
+/// What both directions of a connection share.
+pub(crate) struct Connection<'a> {
+    pub(crate) session: &'a Arc<Session>,
+    /// The port of a broker that the client connected to; none for the bootstrap port.
+    pub(crate) port: Option<usize>,
+    /// The address of the broker that it leads to.
+    pub(crate) broker: String,
+    /// Each request of this connection that a planned switch waits for holds a reference.
+    pub(crate) awaited: Arc<()>,
+}
+
+/// Relays until either side is done.
+pub(crate) async fn serve(client: TcpStream, port: Option<usize>, session: &Arc<Session>) {
+    let (group, peer) = (&session.options.group, client.peer_addr().ok());
+    match relay(client, port, session).await {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::info!(group, ?peer, %error, "the Kafka gate closed a connection");
+        }
+        // Both peers see how the connection ends.
+        Ok(()) | Err(_) => {}
+    }
+}
+
+async fn relay(client: TcpStream, port: Option<usize>, session: &Arc<Session>) -> io::Result<()> {
+    let client = greet(client, session).await?;
+    let (broker, address) = connect(port, session).await?;
+    let connection = Connection { session, port, broker: address, awaited: Arc::default() };
+    let ((from_client, to_client), (from_broker, to_broker)) =
+        (tokio::io::split(client), tokio::io::split(broker));
+    let (sent, expected) = mpsc::channel(PIPELINED_MAX);
+    let requests = async {
+        requests::run(Pipe::new(from_client, to_broker), sent, &connection).await?;
+        // The broker reads what the client has sent, and closes the connection then.
+        std::future::pending().await
+    };
+    tokio::select! {
+        ended = requests => ended,
+        ended = responses::run(Pipe::new(from_broker, to_client), expected, session) => ended,
+        () = connection.delays_a_switch() => Ok(()),
+    }
+}
+
+async fn greet(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
+    keep_alive(&client)?;
+    let client = Leased { stream: client, peer: Peer::Client, session: session.clone() };
+    let Some(tls) = &session.options.tls else { return Ok(Box::new(client)) };
+    let handshake = timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(tls.clone()).accept(client)).await;
+    Ok(Box::new(handshake.map_err(|_| io::ErrorKind::TimedOut)??))
+}
+
+/// Connects to the broker of the port, or else to another one. That tells the client where its partitions are.
+async fn connect(port: Option<usize>, session: &Arc<Session>) -> io::Result<(Box<dyn Stream>, String)> {
+    session.learn_brokers().await;
+    let addresses = session.brokers.lock().addresses_for(port, &session.access.bootstrap);
+    for address in addresses {
+        let opened = timeout(CONNECT_WITHIN, open(&address, session)).await;
+        match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(broker) => return Ok((broker, address)),
+            Err(error) => tracing::debug!(address, %error, "the Kafka gate cannot reach a broker"),
+        }
+    }
+    add(&session.counters.unreachable, 1);
+    Err(io::ErrorKind::HostUnreachable.into())
+}
+
+async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
+    let stream = connect_tcp(address).await?;
+    keep_alive(&stream)?;
+    // What the kernel still buffers for the broker must not arrive after the end of the session.
+    stream.set_zero_linger()?;
+    let broker = Box::new(Leased { stream, peer: Peer::Broker, session: session.clone() });
+    secure(broker, address, session.options.broker_tls.as_ref()).await.map_err(io::Error::other)
+}
+
+impl Connection<'_> {
+    /// Returns when a pause has waited too long for this connection.
+    async fn delays_a_switch(&self) {
+        loop {
+            self.session.reaches(|stage| stage == Stage::Paused).await;
+            tokio::select! {
+                biased;
+                () = self.session.reaches(|stage| stage == Stage::Serving) => {}
+                () = sleep(DRAIN_WITHIN) => if Arc::strong_count(&self.awaited) > 1 {
+                    return;
+                },
+            }
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! One gate: its ports, and where it leads.
+
+use crate::connection;
+use crate::session::{Session, Stage};
+use parking_lot::Mutex;
+use primacy_core::{Epoch, Moment};
+use primacy_gate::{ConnectionSlot, Counters, GateStats, accept, add};
+use primacy_kafka::ClusterAccess;
+use primacy_runtime::{Task, now, spawn, timeout};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+/// How long a new connection waits for a closed gate to open. A client that is refused waits longer and longer
+/// before it tries again.
+const WAITS_MAX: Duration = Duration::from_secs(3);
+
+/// How a gate is configured.
+#[derive(Clone, Debug)]
+pub struct KafkaGateOptions {
+    /// The group. The cluster id that clients see is derived from its name.
+    pub group: String,
+    /// The host that clients are told to connect to.
+    pub announce: String,
+    /// The ports for brokers, at least one.
+    pub ports: RangeInclusive<u16>,
+    /// The gate refuses further connections above this number, over all ports.
+    pub connections_max: usize,
+    /// TLS towards clients.
+    pub tls: Option<Arc<rustls::ServerConfig>>,
+    /// TLS towards brokers, for the connections of clients.
+    pub broker_tls: Option<Arc<rustls::ClientConfig>>,
+}
+
+/// Where a gate leads, under which epoch, until when.
+#[derive(Clone, Debug)]
+pub struct Route {
+    /// The epoch under which the cluster is active. Another epoch ends every connection.
+    pub epoch: Epoch,
+    /// The active cluster. The gate uses the login only for its own questions: clients log in themselves.
+    pub cluster: ClusterAccess,
+    /// The end of the lease by [`primacy_runtime::now`]. From that moment on nothing passes.
+    pub until: Moment,
+}
+
+/// A gate for Kafka, closed until it gets a route. Dropping it closes its ports and every connection.
+pub struct KafkaGate {
+    shared: Arc<Shared>,
+    _accepting: Vec<Task<()>>,
+}
+
+struct Shared {
+    options: Arc<KafkaGateOptions>,
+    counters: Arc<Counters>,
+    session: watch::Sender<Option<Arc<Session>>>,
+    /// Former sessions, until their last connection is closed. Locked before `session`.
+    ended: Mutex<Vec<Weak<Session>>>,
+}
+
+impl KafkaGate {
+    /// Accepts connections. `brokers` has one listener for each of the `ports` of `options`, in their order.
+    pub fn spawn(bootstrap: TcpListener, brokers: Vec<TcpListener>, options: KafkaGateOptions) -> KafkaGate {
+        let (options, session) = (Arc::new(options), watch::Sender::new(None));
+        let shared = Arc::new(Shared { options, counters: Arc::default(), session, ended: Mutex::default() });
+        let listeners = brokers.into_iter().enumerate().map(|(port, listener)| (Some(port), listener));
+        let accepting = listeners.chain([(None, bootstrap)]).map(|(port, listener)| {
+            let shared = shared.clone();
+            spawn(async move { accept(listener, &shared.options.group, |c| shared.admit(c, port)).await })
+        });
+        KafkaGate { _accepting: accepting.collect(), shared }
+    }
+
+    /// Leads to a cluster, or cuts every connection. The same cluster under the same epoch keeps the
+    /// connections, and ends a pause.
+    pub fn lead(&self, route: Option<Route>) {
+        let Shared { options, counters, session, ended } = &*self.shared;
+        let mut ended = ended.lock();
+        ended.retain(|session| session.strong_count() > 0);
+        let route = route.filter(|route| now() < route.until);
+        session.send_if_modified(|session| {
+            if let Some((session, route)) = session.as_ref().zip(route.as_ref())
+                && session.is_open()
+                && (session.epoch, &session.access.bootstrap) == (route.epoch, &route.cluster.bootstrap)
+            {
+                let was_paused = session.stage() == Stage::Paused;
+                session.renew(route.until);
+                return was_paused;
+            }
+            if let Some(former) = session.take() {
+                former.end();
+                ended.push(Arc::downgrade(&former));
+                tracing::info!(group = options.group, epoch = former.epoch.0, "the Kafka gate closed");
+            }
+            let Some(route) = route else { return false };
+            tracing::info!(group = options.group, epoch = route.epoch.0, "the Kafka gate opened");
+            *session = Some(Arc::new(Session::new(route, options.clone(), counters.clone())));
+            true
+        });
+    }
+
+    /// Begins no further request, and passes on the answers to the others. Connections stay open until the
+    /// lease ends.
+    pub fn pause(&self) {
+        if let Some(session) = &*self.shared.session.borrow() {
+            session.pause();
+        }
+    }
+
+    /// Whether no request passes, and the brokers have answered every write that passed or its connection is
+    /// gone. This stays true until the gate gets another route.
+    pub fn is_closed(&self) -> bool {
+        let ended = self.shared.ended.lock();
+        self.shared.session.borrow().as_ref().is_none_or(|session| session.is_drained())
+            && ended.iter().all(|session| session.strong_count() == 0)
+    }
+
+    /// What the gate has counted so far.
+    pub fn stats(&self) -> GateStats {
+        self.shared.counters.snapshot()
+    }
+}
+
+impl Drop for KafkaGate {
+    fn drop(&mut self) {
+        self.lead(None);
+    }
+}
+
+impl Shared {
+    fn admit(self: &Arc<Self>, client: TcpStream, port: Option<usize>) {
+        match self.counters.slot(self.options.connections_max) {
+            Some(slot) => spawn(self.clone().serve(client, port, slot)).detach(),
+            None => add(&self.counters.refused, 1),
+        }
+    }
+
+    /// Ends by itself: without a session after [`WAITS_MAX`], else with the session at the latest.
+    async fn serve(self: Arc<Self>, client: TcpStream, port: Option<usize>, _slot: ConnectionSlot) {
+        let mut sessions = self.session.subscribe();
+        let serves = |session: &Arc<Session>| session.is_open() && session.stage() == Stage::Serving;
+        let opened = async { sessions.wait_for(|s| s.as_ref().is_some_and(serves)).await.ok()?.clone() };
+        let Ok(Some(session)) = timeout(WAITS_MAX, opened).await else {
+            return add(&self.counters.refused, 1);
+        };
+        add(&self.counters.accepted, 1);
+        tokio::select! {
+            biased;
+            () = session.is_over() => add(&self.counters.cut, 1),
+            () = connection::serve(client, port, &session) => {}
+        }
+    }
+}

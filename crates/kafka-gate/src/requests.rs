@@ -1,0 +1,144 @@
+//! From a client to its broker.
+
+use crate::connection::Connection;
+use crate::pipe::{Pipe, malformed};
+use crate::responses::Expected;
+use crate::session::{Awaited, Stage};
+use crate::{apis, produce, rewrite};
+use kafka_protocol::messages::ApiKey;
+use primacy_core::Moment;
+use primacy_runtime::now;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc;
+
+/// The largest request that is decoded. Requests with records are not decoded.
+const DECODED_BYTES_MAX: usize = 4 << 20;
+
+/// How long a connection to another broker than that of its port is left alone: enough to ask for metadata.
+const SUBSTITUTE_FOR: Duration = Duration::from_secs(1);
+
+/// Passes requests on until the client closes its stream.
+pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    mut pipe: Pipe<R, W>,
+    sent: mpsc::Sender<Expected>,
+    connection: &Connection<'_>,
+) -> io::Result<()> {
+    let connected_at = now();
+    let mut bare_tokens = 0;
+    while pipe.begin().await? {
+        let awaited = begin(&mut pipe, connection).await?;
+        check_broker(connection, connected_at)?;
+        let (request, is_answered) = if bare_tokens > 0 {
+            bare_tokens -= 1;
+            pipe.pass_rest().await?;
+            (None, true)
+        } else {
+            let mut request = header(pipe.peek().await?)?;
+            let is_answered = pass(&mut pipe, &mut request, connection, &mut bare_tokens).await?;
+            (Some(request), is_answered)
+        };
+        if !is_answered || sent.capacity() == 0 {
+            pipe.flush().await?;
+        }
+        if is_answered {
+            let awaited = Some(awaited).filter(|_| request.is_none_or(|r| apis::is_awaited(r.key)));
+            sent.send(Expected { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        }
+    }
+    pipe.close().await
+}
+
+/// What the gate remembers of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Request {
+    pub(crate) key: ApiKey,
+    pub(crate) version: i16,
+    pub(crate) correlation_id: [u8; 4],
+    /// Whether it asks for the producer of a transactional id.
+    pub(crate) is_transactional: bool,
+    /// Whether it is the heartbeat of a consumer that has joined its group before.
+    pub(crate) has_joined: bool,
+}
+
+/// Waits while the session is paused.
+async fn begin<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    pipe: &mut Pipe<R, W>,
+    connection: &Connection<'_>,
+) -> io::Result<Awaited> {
+    loop {
+        if let Some(awaited) = connection.session.begin(&connection.awaited) {
+            return Ok(awaited);
+        }
+        pipe.flush().await?;
+        connection.session.reaches(|stage| stage == Stage::Serving).await;
+    }
+}
+
+/// Ends a connection that leads to a substitute once the broker of its port is back. Otherwise the client would
+/// ask the wrong broker for ever.
+fn check_broker(connection: &Connection<'_>, connected_at: Moment) -> io::Result<()> {
+    let Some(port) = connection.port else { return Ok(()) };
+    let brokers = connection.session.brokers.lock();
+    let is_substitute = brokers.address_at(port).is_some_and(|own| *own != connection.broker);
+    if is_substitute && now().since(connected_at) >= SUBSTITUTE_FOR {
+        return Err(io::ErrorKind::ConnectionAborted.into());
+    }
+    Ok(())
+}
+
+/// Reads the start of a frame, and refuses a request that does not pass.
+fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
+    let [first, _, _, _, key_0, key_1, version_0, version_1, correlation_id @ ..] = *frame;
+    let (number, version) = (i16::from_be_bytes([key_0, key_1]), i16::from_be_bytes([version_0, version_1]));
+    let known = ApiKey::try_from(number).ok().and_then(|key| Some((key, apis::version_max(key)?)));
+    let request = |key, version| {
+        Ok(Request { key, version, correlation_id, is_transactional: false, has_joined: false })
+    };
+    match known {
+        Some((key, max)) if (0..=max).contains(&version) => request(key, version),
+        // A client asks before it knows any version. No broker knows this one, so the broker refuses it in the
+        // oldest format, and the client asks again.
+        Some((key @ ApiKey::ApiVersions, _)) => {
+            frame[6..8].copy_from_slice(&i16::MAX.to_be_bytes());
+            request(key, 0)
+        }
+        // The first byte of a TLS handshake.
+        _ if first == 0x16 => Err(malformed("the client speaks TLS, and the gate has no cert_file")),
+        _ => Err(malformed(format!("request {number} in version {version} does not pass the gate"))),
+    }
+}
+
+/// Passes one request on. Returns whether the broker answers it.
+async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    pipe: &mut Pipe<R, W>,
+    request: &mut Request,
+    connection: &Connection<'_>,
+    bare_tokens: &mut u8,
+) -> io::Result<bool> {
+    let (session, Request { key, version, .. }) = (connection.session, *request);
+    match (key, version) {
+        (ApiKey::Produce, _) => return produce::pass(pipe, version, session.epoch).await,
+        _ if rewrite::reads_request(*request) => {
+            let frame = pipe.remove(DECODED_BYTES_MAX).await?;
+            pipe.insert(&mut rewrite::request(frame.into(), request, session).await?).await?;
+        }
+        (ApiKey::SaslHandshake, 0) => *bare_tokens = old_handshake(pipe).await?,
+        _ => pipe.pass_rest().await?,
+    }
+    Ok(true)
+}
+
+/// Passes on the handshake of a client before Kafka 1.0. Returns how many frames without a header follow.
+async fn old_handshake<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(pipe: &mut Pipe<R, W>) -> io::Result<u8> {
+    pipe.pass(12).await?;
+    pipe.string(false).await?;
+    let [_, _, mechanism @ ..] = pipe.take::<7>().await?;
+    pipe.pass_rest().await?;
+    match &mechanism {
+        b"PLAIN" | b"OAUTH" => Ok(1),
+        b"SCRAM" => Ok(2),
+        _ => Err(malformed("this SASL mechanism needs a client of Kafka 1.0 or later")),
+    }
+}

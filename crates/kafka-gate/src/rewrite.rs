@@ -1,0 +1,252 @@
+//! Replaces addresses, ids and leader epochs in the small messages that have them.
+
+use crate::pipe::{LENGTH_BYTES, malformed};
+use crate::requests::Request;
+use crate::session::Session;
+use crate::{apis, ids};
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::produce_response::LeaderIdAndEpoch;
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, DescribeClusterResponse, FindCoordinatorResponse, InitProducerIdRequest,
+    InitProducerIdResponse, ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetFetchResponse,
+    ProduceResponse, ProducerId, RequestHeader, ResponseHeader,
+};
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use primacy_kafka::link::{Guarded, authority};
+use std::io;
+use uuid::Uuid;
+
+const NO_EPOCH: i32 = -1;
+
+/// The new frame of a request that the gate decodes. It begins with room for its length.
+pub(crate) async fn request(frame: Bytes, request: &mut Request, session: &Session) -> io::Result<Vec<u8>> {
+    let (key, version) = (request.key, request.version);
+    let mut message = Message::new::<RequestHeader>(&frame, *request, key.request_header_version(version))?;
+    match key {
+        ApiKey::Metadata => {
+            let mut body: MetadataRequest = message.body()?;
+            let topics = body.topics.iter_mut().flatten();
+            to_real_ids(topics.map(|topic| &mut topic.topic_id).collect(), session).await;
+            message.with(&body)
+        }
+        ApiKey::ConsumerGroupHeartbeat => {
+            let mut body: ConsumerGroupHeartbeatRequest = message.body()?;
+            request.has_joined = body.member_epoch != 0;
+            let topics = body.topic_partitions.iter_mut().flatten();
+            to_real_ids(topics.map(|topic| &mut topic.topic_id).collect(), session).await;
+            message.with(&body)
+        }
+        _ => message.change(|body: &mut InitProducerIdRequest| {
+            request.is_transactional = body.transactional_id.is_some();
+        }),
+    }
+}
+
+/// Whether [`request`] must see the request.
+pub(crate) fn reads_request(request: Request) -> bool {
+    matches!(
+        (request.key, request.version),
+        (ApiKey::Metadata, 10..) | (ApiKey::ConsumerGroupHeartbeat | ApiKey::InitProducerId, _)
+    )
+}
+
+/// Whether [`answer`] must see the answer to the request.
+pub(crate) fn changes_answer(request: Request) -> bool {
+    match request.key {
+        ApiKey::ApiVersions
+        | ApiKey::Metadata
+        | ApiKey::FindCoordinator
+        | ApiKey::DescribeCluster
+        | ApiKey::ConsumerGroupHeartbeat
+        | ApiKey::ConsumerGroupDescribe => true,
+        // The coordinator of a transaction knows its producer by the id that it gave.
+        ApiKey::InitProducerId => !request.is_transactional,
+        ApiKey::Produce => request.version >= 10,
+        ApiKey::ListOffsets => request.version >= 4,
+        ApiKey::OffsetFetch => request.version >= 5,
+        _ => false,
+    }
+}
+
+/// The new frame of an answer. It begins with room for its length.
+pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session) -> io::Result<Vec<u8>> {
+    let key = request.key;
+    let unsupported = ResponseError::UnsupportedVersion.code().to_be_bytes();
+    if key == ApiKey::ApiVersions && frame.get(4..6) == Some(&unsupported) {
+        request.version = 0;
+    }
+    let mut message =
+        Message::new::<ResponseHeader>(&frame, request, key.response_header_version(request.version))?;
+    match key {
+        ApiKey::ApiVersions => message.change(cap_versions),
+        ApiKey::Metadata => message.change(|body| metadata(body, session)),
+        ApiKey::FindCoordinator => message.change(|body| coordinators(body, session)),
+        ApiKey::DescribeCluster => message.change(|body: &mut DescribeClusterResponse| {
+            body.cluster_id = text(&session.cluster_id);
+            for broker in &mut body.brokers {
+                announce(broker.broker_id, &mut broker.host, &mut broker.port, session);
+            }
+        }),
+        ApiKey::InitProducerId => message.change(|body: &mut InitProducerIdResponse| {
+            if body.error_code == 0 {
+                body.producer_id = ProducerId(ids::new_producer_id());
+            }
+        }),
+        ApiKey::Produce => message.change(|body: &mut ProduceResponse| {
+            body.node_endpoints.clear();
+            for partition in body.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
+                partition.current_leader = LeaderIdAndEpoch::default();
+            }
+        }),
+        ApiKey::ListOffsets => message.change(|body: &mut ListOffsetsResponse| {
+            for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                partition.leader_epoch = NO_EPOCH;
+            }
+        }),
+        ApiKey::OffsetFetch => message.change(committed_offsets),
+        ApiKey::ConsumerGroupDescribe => message.change(|body: &mut ConsumerGroupDescribeResponse| {
+            for member in body.groups.iter_mut().flat_map(|group| &mut group.members) {
+                let assignments = [&mut member.assignment, &mut member.target_assignment];
+                for topic in assignments.into_iter().flat_map(|assignment| &mut assignment.topic_partitions) {
+                    topic.topic_id = ids::topic_id(&topic.topic_name);
+                }
+            }
+        }),
+        _ => {
+            let mut body: ConsumerGroupHeartbeatResponse = message.body()?;
+            // The consumer has joined on the previous cluster. The first error would end it, and after the second
+            // it joins again.
+            if request.has_joined && body.error_code == ResponseError::GroupIdNotFound.code() {
+                body.error_code = ResponseError::UnknownMemberId.code();
+            }
+            let topics = body.assignment.iter_mut().flat_map(|assignment| &mut assignment.topic_partitions);
+            to_shown_ids(topics.map(|topic| &mut topic.topic_id).collect(), session).await?;
+            message.with(&body)
+        }
+    }
+}
+
+fn cap_versions(body: &mut ApiVersionsResponse) {
+    body.api_keys.retain_mut(|api| {
+        let max = ApiKey::try_from(api.api_key).ok().and_then(apis::version_max);
+        api.max_version = api.max_version.min(max.unwrap_or(-1));
+        api.min_version <= api.max_version
+    });
+}
+
+fn metadata(body: &mut MetadataResponse, session: &Session) {
+    if !body.brokers.is_empty() {
+        let live = body.brokers.iter().map(|broker| (broker.node_id.0, authority(&broker.host, broker.port)));
+        session.brokers.lock().replace(live.collect());
+    }
+    for broker in &mut body.brokers {
+        announce(broker.node_id, &mut broker.host, &mut broker.port, session);
+    }
+    if let Some(id) = &mut body.cluster_id {
+        *id = text(&session.cluster_id);
+    }
+    let mut ids = session.topic_ids.lock();
+    for topic in &mut body.topics {
+        topic.topic_id = match &topic.name {
+            Some(name) if !name.is_empty() => ids.learn(name, topic.topic_id),
+            // The client asked by id, and the broker refuses.
+            _ => ids.shown(topic.topic_id).unwrap_or(topic.topic_id),
+        };
+        for partition in &mut topic.partitions {
+            partition.leader_epoch = NO_EPOCH;
+        }
+    }
+}
+
+fn coordinators(body: &mut FindCoordinatorResponse, session: &Session) {
+    let batched = body.coordinators.iter_mut().map(|c| (c.node_id, &mut c.host, &mut c.port));
+    let all = batched.chain([(body.node_id, &mut body.host, &mut body.port)]);
+    for (id, host, port) in all.filter(|(id, host, _)| id.0 >= 0 && !host.is_empty()) {
+        session.brokers.lock().add(id.0, authority(host, *port));
+        announce(id, host, port, session);
+    }
+}
+
+/// Offsets that were committed without a gate have a leader epoch.
+fn committed_offsets(body: &mut OffsetFetchResponse) {
+    for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.committed_leader_epoch = NO_EPOCH;
+    }
+    let topics = body.groups.iter_mut().flat_map(|group| &mut group.topics);
+    for partition in topics.flat_map(|topic| &mut topic.partitions) {
+        partition.committed_leader_epoch = NO_EPOCH;
+    }
+}
+
+/// Replaces the address of a broker with that of its port at the gate.
+fn announce(id: BrokerId, host: &mut StrBytes, port: &mut i32, session: &Session) {
+    (*host, *port) = (text(&session.options.announce), session.port_of(id.0).into());
+}
+
+/// An id that the gate does not know stays, and the broker says that there is no such topic.
+async fn to_real_ids(mut ids: Vec<&mut Uuid>, session: &Session) {
+    ids.retain(|id| !id.is_nil());
+    if ids.iter().any(|id| session.topic_ids.lock().real(**id).is_none()) {
+        session.learn_topics().await;
+    }
+    let known = session.topic_ids.lock();
+    for id in ids {
+        *id = known.real(*id).unwrap_or(*id);
+    }
+}
+
+/// An id that the gate does not know ends the connection. The client asks again, after its own request for
+/// metadata has shown the id to the gate.
+async fn to_shown_ids(ids: Vec<&mut Uuid>, session: &Session) -> io::Result<()> {
+    if ids.iter().any(|id| session.topic_ids.lock().shown(**id).is_none()) {
+        session.learn_topics().await;
+    }
+    let known = session.topic_ids.lock();
+    for id in ids {
+        let unknown = || malformed(format!("the node's user does not see topic {id}; give it Describe"));
+        *id = known.shown(*id).ok_or_else(unknown)?;
+    }
+    Ok(())
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+/// A frame whose header is copied to the new frame already.
+struct Message {
+    rest: Guarded,
+    request: Request,
+    new: Vec<u8>,
+}
+
+impl Message {
+    fn new<Header: Decodable>(frame: &Bytes, request: Request, header_version: i16) -> io::Result<Message> {
+        let mut body = frame.clone();
+        Header::decode(&mut body, header_version).map_err(|error| broken(request, &error))?;
+        let new = [&[0; LENGTH_BYTES], &frame[..frame.len() - body.len()]].concat();
+        let flexible = request.key.request_header_version(request.version) >= 2;
+        Ok(Message { rest: Guarded::new(body, flexible), request, new })
+    }
+
+    fn body<Body: Decodable>(&mut self) -> io::Result<Body> {
+        Body::decode(&mut self.rest, self.request.version).map_err(|error| broken(self.request, &error))
+    }
+
+    fn with(mut self, body: &impl Encodable) -> io::Result<Vec<u8>> {
+        body.encode(&mut self.new, self.request.version).map_err(|error| broken(self.request, &error))?;
+        Ok(self.new)
+    }
+
+    fn change<Body: Decodable + Encodable>(mut self, change: impl FnOnce(&mut Body)) -> io::Result<Vec<u8>> {
+        let mut body = self.body()?;
+        change(&mut body);
+        self.with(&body)
+    }
+}
+
+fn broken(request: Request, error: &impl std::fmt::Display) -> io::Error {
+    malformed(format!("{:?} in version {} is malformed: {error}", request.key, request.version))
+}

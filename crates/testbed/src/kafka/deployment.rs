@@ -1,0 +1,153 @@
+//! Two Kafka clusters, `east` and `west`, and three nodes with a gate each.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, ensure};
+use serde_json::Value;
+
+use super::{KafkaCluster, KafkaOptions};
+use crate::{Cluster, ClusterOptions, Workdir, wait_for};
+
+/// The name of the group.
+pub const GROUP: &str = "events";
+
+/// JVMs start slowly on a busy machine.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// How a deployment is set up.
+#[derive(Debug)]
+pub struct KafkaDeploymentOptions {
+    /// The nodes. By default they are at east, north and west.
+    pub nodes: ClusterOptions,
+    /// The preferred cluster. By default it has one broker, and topics have three partitions.
+    pub east: KafkaOptions,
+    /// The other cluster.
+    pub west: KafkaOptions,
+    /// The lines of the group in groups.toml, without its name and its members.
+    pub group: String,
+    /// The directory of the clusters, and for the files of clients.
+    pub dir: Workdir,
+}
+
+impl KafkaDeploymentOptions {
+    /// All topics are mirrored.
+    pub fn new(binary: impl Into<PathBuf>) -> Result<Self> {
+        let dir = Workdir::create()?;
+        let [east, west] = ["east", "west"].map(|name| {
+            let mut options = KafkaOptions::new(name, dir.path().join(name));
+            options.config.push("num.partitions=3".to_owned());
+            options
+        });
+        let mut nodes = ClusterOptions::new(binary);
+        nodes.kafka_gates.push((GROUP.to_owned(), String::new()));
+        Ok(Self { nodes, east, west, group: "topics = [\".*\"]".to_owned(), dir })
+    }
+}
+
+/// A running deployment. Dropping it stops everything.
+#[derive(Debug)]
+pub struct KafkaDeployment {
+    /// The nodes.
+    pub nodes: Cluster,
+    /// The preferred cluster.
+    pub east: KafkaCluster,
+    /// The other cluster.
+    pub west: KafkaCluster,
+    /// Last, so that the processes end before their data is removed.
+    pub dir: Workdir,
+}
+
+impl KafkaDeployment {
+    /// Starts everything, and waits until `east` is the active cluster.
+    pub async fn start(options: KafkaDeploymentOptions) -> Result<Self> {
+        let KafkaDeploymentOptions { nodes, east, west, group, dir } = options;
+        let (east, west) = tokio::try_join!(KafkaCluster::start(east), KafkaCluster::start(west))?;
+        let deployment = Self { nodes: Cluster::start(nodes).await?, east, west, dir };
+        deployment.apply(&group).await?;
+        deployment.wait_active("east").await?;
+        Ok(deployment)
+    }
+
+    /// Applies the group with these lines.
+    pub async fn apply(&self, lines: &str) -> Result<()> {
+        let member = |cluster: &KafkaCluster, priority: u32| {
+            let (name, bootstrap) = (cluster.name(), cluster.bootstrap());
+            format!(
+                "[[kafka.member]]\nname = {name:?}\nsite = {name:?}\nbootstrap = {bootstrap:?}\npriority = {priority}\n"
+            )
+        };
+        let (east, west) = (member(&self.east, 200), member(&self.west, 100));
+        let file = self.nodes.dir().join("groups.toml");
+        std::fs::write(&file, format!("[[kafka]]\nname = {GROUP:?}\n{lines}\n{east}{west}"))?;
+        // The leader refuses some settings until every node has reported its version.
+        wait_for("the group to be applied", PATIENCE, async || {
+            self.nodes.cli().run(["apply", "-f", &file.display().to_string()]).await?.success().map(drop)
+        })
+        .await
+    }
+
+    /// The bootstrap addresses of the gates of these nodes, as clients take them.
+    pub fn gates(&self, nodes: &[u64]) -> Result<String> {
+        let gate = |id: &u64| self.nodes.node(*id)?.gate(GROUP).ok_or_else(|| anyhow!("n{id} has no gate"));
+        Ok(nodes.iter().map(gate).collect::<Result<Vec<_>>>()?.join(","))
+    }
+
+    /// The group in `status -o json`.
+    pub async fn status(&self) -> Result<Value> {
+        let answer: Value = self.nodes.cli().run(["status", GROUP, "-o", "json"]).await?.success()?.json()?;
+        answer["groups"].get(0).cloned().ok_or_else(|| anyhow!("there is no group {GROUP}"))
+    }
+
+    /// The same, as soon as `check` accepts it.
+    pub async fn wait_status(&self, what: &str, check: impl Fn(&Value) -> Result<()>) -> Result<Value> {
+        wait_for(what, PATIENCE, async || {
+            let group = self.status().await?;
+            check(&group).map_err(|error| anyhow!("{error}: {group}"))?;
+            Ok(group)
+        })
+        .await
+    }
+
+    /// Waits until that cluster is the active one.
+    pub async fn wait_active(&self, name: &str) -> Result<Value> {
+        self.wait_status(&format!("{name} to be the active cluster"), |group| {
+            ensure!(group["state"] == "serving" && group["primary"]["member"] == name, "not yet");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until a switchover to that cluster would start.
+    pub async fn wait_checks(&self, to: &str) -> Result<()> {
+        wait_for("the checks of a switchover to pass", PATIENCE, async || {
+            self.nodes.cli().run(["switchover", GROUP, "--to", to, "--dry-run"]).await?.success().map(drop)
+        })
+        .await
+    }
+
+    /// Makes that cluster the active one by a switchover, and returns its entry in the history. A busy machine may
+    /// miss the time limit of a switchover, so one that is refused or rolled back is repeated.
+    pub async fn switch_to(&self, to: &str) -> Result<Value> {
+        wait_for(&format!("a switchover to {to}"), PATIENCE, async || {
+            self.wait_checks(to).await?;
+            self.nodes.cli().run(["switchover", GROUP, "--to", to]).await?.success().map(drop)
+        })
+        .await?;
+        self.history().await?.pop().ok_or_else(|| anyhow!("the history is empty"))
+    }
+
+    /// The transitions in `history -o json`, the oldest first.
+    pub async fn history(&self) -> Result<Vec<Value>> {
+        let told = self.nodes.cli().run(["history", GROUP, "-o", "json"]).await?.success()?.stdout;
+        let mut all = told.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
+        all.sort_by_key(|transition| transition["epoch"].as_u64());
+        Ok(all)
+    }
+}
+
+/// A member of a group in `status -o json`; null if there is none of that name.
+pub fn member<'a>(group: &'a Value, name: &str) -> &'a Value {
+    let members = group["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    members.iter().find(|m| m["member"] == name).unwrap_or(&Value::Null)
+}

@@ -1,0 +1,94 @@
+//! The active cluster is lost, and comes back.
+
+use super::*;
+use primacy_testbed::kafka::{GROUP, member};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_failover_lost_is_counted_exported_and_replayed() {
+    const ALL: &str = "topics = [\".*\"]";
+    let mut d = deployment(|_| {}).await;
+    let gates = d.gates(&[1, 3]).unwrap();
+    let producer: FutureProducer = client(&gates).set("enable.idempotence", "true").create().unwrap();
+    create(&gates, "quiet").await;
+    send_all(&producer, "quiet", "quiet", 30).await;
+    let mut acknowledged = send_all(&producer, TOPIC, "copied", 30).await;
+    tokio::join!(records_of_both(&d, TOPIC), records_of_both(&d, "quiet"));
+    let quiet_id = topic_id(&d.east, "quiet");
+
+    d.apply(&format!("{ALL}\nmirror_rate = \"1 KiB/s\"")).await.unwrap();
+    for round in 0..20 {
+        acknowledged.extend(send_all(&producer, TOPIC, &format!("late-{round}"), 500).await);
+    }
+    let lags = |group: &Value| {
+        ensure!(member(group, "west")["mirror"]["lag"]["records"].as_u64() > Some(1_000), "no lag");
+        Ok(())
+    };
+    d.wait_status("the mirror to lag", lags).await.unwrap();
+    d.east.kill().unwrap();
+    let is_blocked = |group: &Value| {
+        ensure!(group["blocked"]["code"] == "cluster_down", "not yet");
+        Ok(())
+    };
+    d.wait_status("the group to be blocked", is_blocked).await.unwrap();
+    let cli = d.nodes.cli();
+    let refused = cli.run(["failover", GROUP]).await.unwrap();
+    assert!(
+        refused.status == Some(3) && refused.stderr.contains("records (max_lag 0 records)"),
+        "{refused:?}"
+    );
+    cli.run(["failover", GROUP, "--allow-data-loss"]).await.unwrap().success().unwrap();
+    let written_since = send_all(&producer, TOPIC, "since", 30).await;
+    let lost = missing(&acknowledged, &records(&d.west, TOPIC).await).len() as u64;
+    let estimate = d.history().await.unwrap().pop().unwrap()["lost"].clone();
+    assert!(lost > 0 && estimate["exact"] == false && estimate["records"].as_u64() > Some(0), "{estimate}");
+
+    d.apply(ALL).await.unwrap();
+    d.east.restart().await.unwrap();
+    d.wait_checks("east").await.unwrap();
+    let counted = d.history().await.unwrap().pop().unwrap()["lost"].clone();
+    assert_eq!((counted["records"].as_u64(), counted["exact"].as_bool()), (Some(lost), Some(true)));
+    assert_eq!(missing(&written_since, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
+    assert_eq!(topic_id(&d.east, "quiet"), quiet_id, "a topic without a tail was copied anew");
+
+    let notes = d.status().await.unwrap()["notes"].to_string();
+    assert!(notes.contains(&format!("east had {lost} records")) && notes.contains("host of n1"), "{notes}");
+    let config = d.nodes.node(1).unwrap().dir().join("node.toml").display().to_string();
+    // The second replay finds nothing to do.
+    for _ in 0..2 {
+        let words = ["kafka", "export", GROUP, "-c", &config, "--replay", "-o", "json"];
+        let files = cli.run(words).await.unwrap().success().unwrap().stdout;
+        let files = files.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let replayed = files.filter(|file| file["replayed"] == true && file["member"] == "east");
+        assert_eq!(replayed.map(|file| file["records"].as_u64().unwrap()).sum::<u64>(), lost);
+    }
+    d.switch_to("east").await.unwrap();
+    let records = records_of_both(&d, TOPIC).await;
+    let expected: BTreeSet<&String> =
+        acknowledged.iter().chain(&written_since).map(|seen| &seen.value).collect();
+    assert!(records.len() == expected.len() && records.values().all(|value| expected.contains(value)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_cluster_is_replaced_without_an_operator_and_taken_back() {
+    let automatic = "topics = [\".*\"]\nfailover = \"automatic\"\nmax_lag = \"30s\"";
+    let d = deployment(|options| automatic.clone_into(&mut options.group)).await;
+    let writer = Writer::start(&d.gates(&[1, 3]).unwrap());
+    writer.goes_on().await;
+    d.wait_checks("west").await.unwrap();
+
+    d.east.freeze().unwrap();
+    d.wait_active("west").await.unwrap();
+    writer.goes_on().await;
+    d.east.thaw().unwrap();
+    d.wait_checks("east").await.unwrap();
+    let failover = d.history().await.unwrap().pop().unwrap();
+    assert_eq!((&failover["cause"], &failover["lost"]["exact"]), (&"silence".into(), &true.into()));
+
+    d.switch_to("east").await.unwrap();
+    writer.goes_on().await;
+    let acknowledged = writer.stop().await;
+    let lost = missing(&acknowledged, &records_of_both(&d, TOPIC).await).len() as u64;
+    assert!(Some(lost) <= failover["lost"]["records"].as_u64(), "{lost} are lost: {failover}");
+}

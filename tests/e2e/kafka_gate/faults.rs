@@ -1,0 +1,128 @@
+//! Faults of a part: a broker, the node of a gate, the line to a site.
+
+use super::*;
+use primacy_testbed::kafka::GROUP;
+use primacy_testbed::{KafkaVersion, Process, Wan, WanOptions};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_go_on_without_one_broker_and_without_one_gate() {
+    const LARGE_BYTES: usize = 20 << 20;
+    let mut d = deployment(|options| {
+        options.east.brokers = 3;
+        options.east.config.push(format!("message.max.bytes={}", 2 * LARGE_BYTES));
+        options.group =
+            "topics = [\"orders\"]\nfailover = \"automatic\"\nmax_lag = \"any\"\ndown_after = \"10s\"".into();
+    })
+    .await;
+    let gates = d.gates(&[1, 2]).unwrap();
+    create(&gates, "other").await;
+    let mut config = client(&gates);
+    let producer: FutureProducer =
+        config.set("message.max.bytes", (2 * LARGE_BYTES).to_string()).create().unwrap();
+    let large = "x".repeat(LARGE_BYTES);
+    producer.send(FutureRecord::<(), _>::to("other").payload(&large), PATIENCE).await.unwrap();
+    let unanswered: FutureProducer = client(&gates).set("acks", "0").create().unwrap();
+    send_all(&unanswered, "other", "unanswered", 30).await;
+    wait_for("the records without an acknowledgement", PATIENCE, async || {
+        let found = records(&d.east, "other").await;
+        ensure!(found.len() == 31 && found.values().any(|value| *value == large), "{} records", found.len());
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    let writer = Writer::start(&gates);
+    writer.goes_on().await;
+    d.east.broker(1).unwrap().kill().unwrap();
+    writer.goes_on().await;
+    let broker = d.east.broker_mut(1).unwrap();
+    broker.spawn().unwrap();
+    broker.wait_ready().await.unwrap();
+    d.wait_checks("west").await.unwrap();
+    assert_eq!(d.history().await.unwrap().len(), 1, "the cluster was replaced for the loss of one broker");
+
+    // The ports of two brokers have no broker of their own in west.
+    for to in ["west", "east"] {
+        d.switch_to(to).await.unwrap();
+        writer.goes_on().await;
+    }
+    for node in [1, 2] {
+        d.nodes.node(node).unwrap().kill().unwrap();
+        writer.goes_on().await;
+        d.nodes.node_mut(node).unwrap().restart(PATIENCE).await.unwrap();
+    }
+    let acknowledged = writer.stop().await;
+    assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
+}
+
+#[test]
+fn a_site_that_is_cut_off_accepts_no_write_once_another_cluster_is_promoted() {
+    Wan::run(&WanOptions::with_rtt(Duration::from_millis(10)), async |wan| {
+        let host = |site: &str| wan.host(site).unwrap().clone();
+        let d = deployment(|options| {
+            (options.east.hosts, options.west.hosts) = (vec![host("east")], vec![host("west")]);
+            options.east.config.push("log.message.timestamp.type=LogAppendTime".to_owned());
+            options.nodes.wan = Some(wan.clone());
+        })
+        .await;
+        let producers = [("east", 1), ("west", 3)].map(|(site, node)| {
+            let at = (&*d.gates(&[node]).unwrap(), TOPIC);
+            let spec = Client::producer(KafkaVersion::V4_1, d.dir.path(), at, node as u32, 100).unwrap();
+            Client(Process::start_at(Some(&host(site)), &spec).unwrap())
+        });
+        tokio::join!(goes_on(&producers[0]), goes_on(&producers[1]));
+        d.wait_checks("west").await.unwrap();
+        goes_on(&producers[0]).await;
+
+        wan.isolate("east").unwrap();
+        let cut_ms = now_ms();
+        // An operator does not wait for `down_after`, so only the leases keep the clusters apart.
+        let mut cli = d.nodes.cli();
+        cli.endpoints.remove(0);
+        wait_for("a failover", PATIENCE, async || {
+            cli.run(["failover", GROUP, "--to", "west", "--allow-data-loss"]).await?;
+            let active =
+                cli.run(["primary", GROUP, "-o", "json"]).await?.success()?.json::<serde_json::Value>()?;
+            ensure!(active["member"] == "west" && active["state"] == "serving", "{active}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        goes_on(&producers[1]).await;
+        let failover = cli.run(["history", GROUP, "--last", "1", "-o", "json"]).await.unwrap();
+        let failover: serde_json::Value = failover.json().unwrap();
+        let promotion =
+            failover["phases"].as_array().unwrap().iter().find(|phase| phase["name"] == "promote");
+        let promoted = humantime::parse_rfc3339(promotion.unwrap()["started_at"].as_str().unwrap()).unwrap();
+        let promoted_ms = promoted.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+        assert!(has_records_since(&d.east, cut_ms), "the old cluster had no client during the cut");
+        assert!(!has_records_since(&d.east, promoted_ms), "both clusters accepted writes: {failover}");
+
+        wan.heal_all();
+        goes_on(&producers[0]).await;
+        d.wait_checks("east").await.unwrap();
+        let mut acknowledged = Vec::new();
+        for producer in &producers {
+            producer.0.terminate(PATIENCE).await.unwrap();
+            acknowledged.extend(producer.seen().unwrap());
+        }
+        let lost = missing(&acknowledged, &records_of_both(&d, TOPIC).await).len() as u64;
+        let reported = d.history().await.unwrap().pop().unwrap()["lost"].clone();
+        assert!(
+            lost > 0 && reported["exact"] == true && Some(lost) <= reported["records"].as_u64(),
+            "{lost}: {reported}"
+        );
+    })
+    .unwrap();
+}
+
+/// Whether the brokers have appended a record at that time or later.
+fn has_records_since(cluster: &KafkaCluster, since_ms: u64) -> bool {
+    let consumer: BaseConsumer = client(&cluster.internal_bootstrap().join(",")).create().unwrap();
+    let mut times = TopicPartitionList::new();
+    for partition in 0..PARTITIONS {
+        times.add_partition_offset(TOPIC, partition, Offset::Offset(since_ms.cast_signed())).unwrap();
+    }
+    let found = consumer.offsets_for_times(times, PATIENCE).unwrap();
+    found.elements().iter().any(|partition| partition.offset() != Offset::End)
+}

@@ -1,0 +1,183 @@
+//! Kafka groups behind gates: real clients follow switchovers and failovers, and the old cluster comes back.
+
+mod failover;
+mod faults;
+mod security;
+mod switchover;
+
+use crate::harness::{BINARY, PATIENCE};
+use anyhow::ensure;
+use parking_lot::Mutex;
+use primacy_testbed::kafka::{Client, KafkaDeployment, KafkaDeploymentOptions, Seen};
+use primacy_testbed::{KafkaCluster, wait_for};
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::task::JoinHandle;
+
+const TOPIC: &str = "orders";
+const PARTITIONS: i32 = 3;
+
+/// The value at each partition and offset.
+type Records = BTreeMap<(i32, i64), String>;
+
+async fn deployment(change: impl FnOnce(&mut KafkaDeploymentOptions)) -> KafkaDeployment {
+    let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
+    change(&mut options);
+    let deployment = KafkaDeployment::start(options).await.unwrap();
+    create(&deployment.gates(&[2]).unwrap(), TOPIC).await;
+    deployment
+}
+
+fn client(bootstrap: &str) -> ClientConfig {
+    ClientConfig::new().set("bootstrap.servers", bootstrap).clone()
+}
+
+async fn create(bootstrap: &str, topic: &str) {
+    let admin: AdminClient<DefaultClientContext> = client(bootstrap).create().unwrap();
+    let topic = NewTopic::new(topic, PARTITIONS, TopicReplication::Fixed(-1));
+    // A gate closes while its node has no lease, and an admin client does not try again.
+    wait_for("the topic", PATIENCE, async || {
+        match admin.create_topics([&topic], &AdminOptions::new()).await?.remove(0) {
+            Ok(_) | Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => Ok(()),
+            Err((_, error)) => Err(error.into()),
+        }
+    })
+    .await
+    .unwrap();
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
+}
+
+async fn send(producer: &FutureProducer, topic: &str, value: String) -> Result<Seen, KafkaError> {
+    let sent = producer.send(FutureRecord::to(topic).key(&value).payload(&value), PATIENCE).await;
+    let at = sent.map_err(|(error, _)| error)?;
+    Ok(Seen { at_ms: now_ms(), partition: at.partition, offset: at.offset, value })
+}
+
+/// Writes `count` records, and waits for their acknowledgements.
+async fn send_all(producer: &FutureProducer, topic: &str, prefix: &str, count: u32) -> Vec<Seen> {
+    let sending = (0..count).map(|n| send(producer, topic, format!("{prefix}.{n}")));
+    futures::future::try_join_all(sending).await.unwrap()
+}
+
+/// An idempotent producer of librdkafka that writes until it is stopped, for ten minutes at most.
+struct Writer {
+    stop: Arc<AtomicBool>,
+    acknowledged: Arc<Mutex<Vec<Seen>>>,
+    running: JoinHandle<()>,
+}
+
+impl Writer {
+    fn start(bootstrap: &str) -> Writer {
+        let producer: FutureProducer = client(bootstrap).set("enable.idempotence", "true").create().unwrap();
+        let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
+        let (stopping, seen) = (stop.clone(), acknowledged.clone());
+        let running = tokio::spawn(async move {
+            let mut pace = tokio::time::interval(Duration::from_millis(20));
+            for round in (0..30_000).take_while(|_| !stopping.load(Ordering::SeqCst)) {
+                pace.tick().await;
+                let sent = send_all(&producer, TOPIC, &format!("rdkafka-{round}"), 4).await;
+                seen.lock().extend(sent);
+            }
+        });
+        Writer { stop, acknowledged, running }
+    }
+
+    /// Waits until it has written a record after this call.
+    async fn goes_on(&self) {
+        let before = self.acknowledged.lock().len() + 4;
+        wait_for("librdkafka to write", PATIENCE, async || {
+            assert!(!self.running.is_finished(), "the producer has failed");
+            ensure!(self.acknowledged.lock().len() > before, "not yet");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+
+    async fn stop(self) -> Vec<Seen> {
+        self.stop.store(true, Ordering::SeqCst);
+        self.running.await.unwrap();
+        std::mem::take(&mut self.acknowledged.lock())
+    }
+}
+
+/// Waits until a producer has an acknowledgement from after this call.
+async fn goes_on(producer: &Client) {
+    let since_ms = now_ms();
+    wait_for(&format!("{} to write", producer.0.name()), PATIENCE, async || {
+        ensure!(
+            producer.seen()?.last().is_some_and(|last| last.at_ms > since_ms),
+            "{}",
+            producer.0.log_tail(5)
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+/// The committed records of a topic, read from the brokers directly.
+async fn records(cluster: &KafkaCluster, topic: &str) -> Records {
+    let mut config = client(&cluster.internal_bootstrap().join(","));
+    config.set("group.id", "judge").set("enable.auto.commit", "false").set("enable.partition.eof", "true");
+    let topic = topic.to_owned();
+    let read = move || {
+        let consumer: BaseConsumer = config.create().unwrap();
+        let mut assignment = TopicPartitionList::new();
+        for partition in 0..PARTITIONS {
+            assignment.add_partition_offset(&topic, partition, Offset::Beginning).unwrap();
+        }
+        consumer.assign(&assignment).unwrap();
+        let (started, mut records, mut ended) =
+            (Instant::now(), Records::new(), [false; PARTITIONS as usize]);
+        while ended.contains(&false) {
+            assert!(started.elapsed() < PATIENCE, "{topic} cannot be read to its end");
+            match consumer.poll(Duration::from_secs(1)) {
+                Some(Ok(record)) => {
+                    let value = String::from_utf8_lossy(record.payload().unwrap_or_default()).into_owned();
+                    records.insert((record.partition(), record.offset()), value);
+                }
+                Some(Err(KafkaError::PartitionEOF(partition))) => ended[partition as usize] = true,
+                Some(Err(_)) | None => {}
+            }
+        }
+        records
+    };
+    tokio::task::spawn_blocking(read).await.unwrap()
+}
+
+/// The records of a topic, once both clusters have the same ones at the same offsets.
+async fn records_of_both(deployment: &KafkaDeployment, topic: &str) -> Records {
+    wait_for("both clusters to be equal", PATIENCE, async || {
+        let (east, west) = tokio::join!(records(&deployment.east, topic), records(&deployment.west, topic));
+        ensure!(east == west, "east has {} records, and west {}", east.len(), west.len());
+        Ok(east)
+    })
+    .await
+    .unwrap()
+}
+
+/// Those of the acknowledged records that are not at their offsets.
+fn missing<'a>(acknowledged: &'a [Seen], records: &Records) -> Vec<&'a Seen> {
+    acknowledged
+        .iter()
+        .filter(|seen| records.get(&(seen.partition, seen.offset)) != Some(&seen.value))
+        .collect()
+}
+
+/// The id of a topic, which changes when the topic is copied anew.
+fn topic_id(cluster: &KafkaCluster, topic: &str) -> String {
+    std::fs::read_to_string(cluster.brokers()[0].data().join(format!("{topic}-0/partition.metadata")))
+        .unwrap()
+}

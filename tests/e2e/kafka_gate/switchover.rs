@@ -1,0 +1,129 @@
+//! Planned changes of the active cluster.
+
+use super::*;
+use primacy_testbed::kafka::{GROUP, longest_gap};
+use primacy_testbed::{KafkaVersion, Node};
+use rdkafka::producer::Producer;
+use std::collections::BTreeSet;
+
+/// `PRIMACY_TEST_SWITCHOVERS=40` makes a long run.
+fn switchovers() -> usize {
+    std::env::var("PRIMACY_TEST_SWITCHOVERS").map_or(4, |count| count.parse().unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
+    let d = deployment(|_| {}).await;
+    let (gates, dir) = (d.gates(&[1, 3]).unwrap(), d.dir.path());
+    let at = (gates.as_str(), TOPIC);
+    let producer = Client::start(&Client::producer(KafkaVersion::V4_1, dir, at, 1, 200).unwrap()).unwrap();
+    let consumers = ["classic", "consumer"].map(|protocol| {
+        let more = format!("--group-protocol {protocol} --enable-autocommit");
+        Client::start(&Client::consumer(KafkaVersion::V4_1, dir, at, protocol, &more).unwrap()).unwrap()
+    });
+    let writer = Writer::start(&gates);
+    consumers_have(&consumers, &send_all(&client(&gates).create().unwrap(), TOPIC, "first", 9).await).await;
+    goes_on(&producer).await;
+    d.wait_checks("west").await.unwrap();
+    let ids = [&d.east, &d.west].map(|cluster| topic_id(cluster, TOPIC));
+
+    for to in ["west", "east"].into_iter().cycle().take(switchovers()) {
+        let since_ms = now_ms();
+        let transition = d.switch_to(to).await.unwrap();
+        assert_eq!(transition["proof"], "acknowledged");
+        assert_eq!(transition["lost"], serde_json::json!({"bytes": 0, "records": 0, "exact": true}));
+        tokio::join!(goes_on(&producer), writer.goes_on());
+        let last = writer.acknowledged.lock().last().cloned();
+        consumers_have(&consumers, &Vec::from_iter(last)).await;
+        let gaps = [producer.seen().unwrap(), writer.acknowledged.lock().clone()];
+        eprintln!(
+            "to {to}: {} ms, {:?}",
+            transition["outage_ms"],
+            gaps.map(|seen| longest_gap(&seen, since_ms))
+        );
+    }
+
+    producer.0.terminate(PATIENCE).await.unwrap();
+    let acknowledged = [producer.seen().unwrap(), writer.stop().await].concat();
+    let records = records_of_both(&d, TOPIC).await;
+    assert_eq!((missing(&acknowledged, &records), producer.failures().unwrap()), (vec![], vec![]));
+    assert_eq!(records.values().collect::<BTreeSet<_>>().len(), records.len(), "a record was written twice");
+    consumers_have(&consumers, &acknowledged).await;
+    assert_eq!([&d.east, &d.west].map(|cluster| topic_id(cluster, TOPIC)), ids, "a topic was copied anew");
+}
+
+async fn consumers_have(consumers: &[Client], records: &[Seen]) {
+    for consumer in consumers {
+        wait_for("a consumer to read the records", PATIENCE, async || {
+            let read = consumer.seen()?.into_iter().map(|seen| ((seen.partition, seen.offset), seen.value));
+            let lacks = missing(records, &read.collect()).len();
+            ensure!(lacks == 0, "it lacks {lacks}: {}", consumer.0.log_tail(10));
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn committed_transactions_survive_switchovers_and_open_ones_are_aborted() {
+    let d = deployment(|_| {}).await;
+    let gates = d.gates(&[2]).unwrap();
+    d.wait_checks("west").await.unwrap();
+    let (id, mut committed) = (topic_id(&d.east, TOPIC), Vec::new());
+    for to in ["west", "east", "west"] {
+        let producer: FutureProducer = client(&gates).set("transactional.id", "billing").create().unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        producer.begin_transaction().unwrap();
+        committed.extend(send_all(&producer, TOPIC, &format!("kept-{}", committed.len()), 20).await);
+        producer.commit_transaction(PATIENCE).unwrap();
+        producer.begin_transaction().unwrap();
+        send_all(&producer, TOPIC, "open", 20).await;
+        // Consumers and the mirror get this record only when the transaction before it has ended.
+        let behind = format!("behind-{}", committed.len());
+        committed.extend(send_all(&client(&gates).create().unwrap(), TOPIC, &behind, 9).await);
+
+        d.switch_to(to).await.unwrap();
+        assert!(producer.commit_transaction(PATIENCE).is_err(), "an aborted transaction was committed");
+        let mut expected: Vec<String> = committed.iter().map(|seen| seen.value.clone()).collect();
+        expected.sort();
+        for cluster in [&d.east, &d.west] {
+            let mut found: Vec<String> = records(cluster, TOPIC).await.into_values().collect();
+            found.sort();
+            assert_eq!(found, expected, "at {} after the switchover to {to}", cluster.name());
+        }
+    }
+    d.wait_checks("east").await.unwrap();
+    assert_eq!(topic_id(&d.east, TOPIC), id, "the topic was copied anew");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_switchover_ends_without_loss_whenever_its_leader_dies() {
+    let mut d = deployment(|_| {}).await;
+    let writer = Writer::start(&d.gates(&[1, 3]).unwrap());
+    for point in ["start_transition", "confirm_fence", "confirm_rescue", "confirm_promotion", "confirm_open"]
+    {
+        let node = d.nodes.node_mut(2).unwrap();
+        node.set_env(vec![("PRIMACY_FAULT".to_owned(), format!("crash_after:{point}"))]);
+        node.restart(PATIENCE).await.unwrap();
+        // On a busy machine the leader may move, or the switchover end before that point.
+        wait_for("the leader to die", PATIENCE, async || {
+            let to = if d.status().await?["primary"]["member"] == "east" { "west" } else { "east" };
+            d.nodes.cli().run(["cluster", "transfer", "--to", "2"]).await?;
+            let told = d.nodes.cli().run(["switchover", GROUP, "--to", to]).await?;
+            ensure!(!d.nodes.node(2).map(Node::process)?.is_running(), "it still runs: {told:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        d.wait_status("the transition to end", |group| {
+            ensure!(group["state"] == "serving", "not yet");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        writer.goes_on().await;
+    }
+    let acknowledged = writer.stop().await;
+    assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
+}
