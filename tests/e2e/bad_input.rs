@@ -106,8 +106,8 @@ async fn servers_that_cannot_be_members_are_refused() {
 
     let stranger = plain(servers.path(), "stranger", &auth).await;
     let source = format!("replicaof 127.0.0.1 {}", stranger.port());
-    let of_stranger = plain(servers.path(), "of-stranger", &[auth[0], &source]).await;
-    bad.refuse(&with(of_stranger.address()), &["redis.x.member", "replica"]).await;
+    let of_unmanaged_replica = plain(servers.path(), "of-stranger", &[auth[0], &source]).await;
+    bad.refuse(&with(of_unmanaged_replica.address()), &["redis.x.member", "replica"]).await;
     bad.refuse(
         &with(stranger.address()),
         &["redis.x.member.b", "could restart writable", "replicates as", "redis-conf"],
@@ -125,8 +125,8 @@ async fn servers_that_cannot_be_members_are_refused() {
         plain(servers.path(), "secret", &["requirepass other", "user primacy on >wrong ~* &* +@all"]).await;
     bad.refuse(&with(secret.address()), &["password"]).await;
 
-    let nobody = format!("127.0.0.1:{}", ports::free().unwrap());
-    bad.refuse(&with(&nobody), &[&nobody]).await;
+    let unreachable = format!("127.0.0.1:{}", ports::free().unwrap());
+    bad.refuse(&with(&unreachable), &[&unreachable]).await;
 
     bad.refuse(&with(&fake("redis_version:5.0.14").await), &["6.2"]).await;
     bad.refuse(&with(&fake("redis_version:7.0.15\r\nredis_mode:sentinel").await), &["Sentinel"]).await;

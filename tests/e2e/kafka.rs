@@ -156,8 +156,8 @@ async fn status_shows_clusters_and_bad_groups_are_refused() {
     let same = w.groups_toml(&format!("localhost:{port}"));
     let told = w.refused(&format!("apply -f {same}")).await;
     assert!(told.contains("leads to the same server as east in group events"), "{told}");
-    let nobody = w.groups_toml("127.0.0.1:1");
-    let told = w.refused(&format!("apply -f {nobody}")).await;
+    let unreachable = w.groups_toml("127.0.0.1:1");
+    let told = w.refused(&format!("apply -f {unreachable}")).await;
     assert!(told.contains("kafka.events.member.west.bootstrap: 127.0.0.1:1 refuses connections"), "{told}");
 
     w.serve().await;

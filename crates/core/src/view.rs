@@ -221,7 +221,7 @@ pub struct View {
     /// The node to which this leader last granted the lease for the mirror into a member, and when.
     pub mirror_granted: BTreeMap<(GroupName, MemberName), (NodeId, Moment)>,
     /// Since when this leader knows the present `copy_node` and `degraded` of a group.
-    pub holder_since: BTreeMap<GroupName, Moment>,
+    pub copy_node_since: BTreeMap<GroupName, Moment>,
     /// What nodes report of their gates, present or not, in groups whose only fence is the gates.
     pub gates: BTreeMap<(GroupName, NodeId), GateReport>,
     /// Since when a member has been missing from the primary's list of replicas.

@@ -136,7 +136,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
             Command::ChangeFence { group, epoch, fence, at }
         }
         15 => Command::AppointWitness { group, epoch, node: d.flag.then_some(NodeId(d.back)), at },
-        16 => Command::AppointHolder { group, epoch, node: None, degraded: d.flag, at },
+        16 => Command::AppointCopyNode { group, epoch, node: None, degraded: d.flag, at },
         _ if d.flag => Command::Unblock { group, at },
         _ => Command::Block { group, epoch, reason: BlockReason::ManualFailover { member: to }, at },
     }

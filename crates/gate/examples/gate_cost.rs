@@ -13,7 +13,7 @@ mod common;
 
 use anyhow::{Context, Result, bail};
 use common::tracker::Asking;
-use common::{Stand, door_to, held_door_to};
+use common::{Stand, upstream_to, held_upstream_to};
 use primacy_gate::Upstream;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with, splice};
@@ -61,12 +61,12 @@ async fn compare(rounds: usize) -> Result<()> {
     };
     let ways = [
         Way { name: "direct", redis, sink },
-        Way { name: "gate", redis: gate(door_to(redis)).await, sink: gate(door_to(sink)).await },
+        Way { name: "gate", redis: gate(upstream_to(redis)).await, sink: gate(upstream_to(sink)).await },
         Way { name: "splice", redis: spliced(redis).await?, sink: spliced(sink).await? },
         Way {
             name: "held",
-            redis: gate(held_door_to(redis, Asking::new(redis, true).await)).await,
-            sink: gate(held_door_to(sink, Asking::new(redis, true).await)).await,
+            redis: gate(held_upstream_to(redis, Asking::new(redis, true).await)).await,
+            sink: gate(held_upstream_to(sink, Asking::new(redis, true).await)).await,
         },
     ];
     let mut figures = Figures::new();
@@ -90,13 +90,13 @@ async fn closing(connections: usize) -> Result<()> {
     let connections = connections.min((permitted - 500) / 4);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let target = listener.local_addr()?;
-    let stand = Stand::new(Some(door_to(target))).await;
+    let stand = Stand::new(Some(upstream_to(target))).await;
     let mut ends = Vec::new();
     for _ in 0..connections {
         ends.push((std::net::TcpStream::connect(stand.address)?, listener.accept().await?.0.into_std()?));
     }
     let until = common::in_time(Duration::from_millis(300));
-    stand.upstream.send(Some(Upstream { until: Some(until), ..door_to(target) }));
+    stand.upstream.send(Some(Upstream { until: Some(until), ..upstream_to(target) }));
     let closed = tokio::task::spawn_blocking(move || {
         let ms = || primacy_runtime::now().since(until).as_secs_f64() * 1_000.0;
         let mut first = None;

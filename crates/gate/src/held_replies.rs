@@ -171,7 +171,7 @@ impl HeldReplies {
 
     fn fail(&self, error: &io::Error, session: &UpstreamSession) {
         add(&self.counters.barriers_failed, 1);
-        tracing::warn!(epoch = session.epoch().0, %error, "held replies cannot be covered; the gate cuts its connections");
+        tracing::warn!(epoch = session.epoch().0, %error, "held replies cannot become durable; the gate cuts its connections");
         session.fail();
     }
 

@@ -9,7 +9,7 @@
 mod common;
 
 use common::tracker::Steered;
-use common::{Stand, door_to, held_door_to, read_to_the_end, soon};
+use common::{Stand, upstream_to, held_upstream_to, read_to_the_end, soon};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_core::{Moment, WallTime};
@@ -73,7 +73,7 @@ async fn connected(upstream: impl FnOnce(std::net::SocketAddr) -> Upstream) -> (
 async fn a_request_is_not_relayed_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
-    let (stand, mut client, mut target) = connected(door_to).await;
+    let (stand, mut client, mut target) = connected(upstream_to).await;
     clock.wake_after_ten_seconds();
     client.write_all(b"late").await.unwrap();
     assert_eq!(read_to_the_end(&mut target).await, b"");
@@ -85,7 +85,7 @@ async fn a_request_is_not_relayed_after_the_lease_ended() {
 async fn a_reply_is_not_relayed_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
-    let (_stand, mut client, mut target) = connected(door_to).await;
+    let (_stand, mut client, mut target) = connected(upstream_to).await;
     clock.wake_after_ten_seconds();
     target.write_all(b"late").await.unwrap();
     assert_eq!(read_to_the_end(&mut client).await, b"");
@@ -97,7 +97,7 @@ async fn a_held_reply_is_not_released_after_the_lease_ended() {
     let _installed = install(clock.clone());
     let (tracker, mut questions) = Steered::new();
     let held = tracker.clone();
-    let (stand, mut client, mut target) = connected(|target| held_door_to(target, held)).await;
+    let (stand, mut client, mut target) = connected(|target| held_upstream_to(target, held)).await;
     target.write_all(b"written").await.unwrap();
     let answer = soon("a barrier", questions.recv()).await.unwrap();
     clock.wake_after_ten_seconds();
@@ -111,7 +111,7 @@ async fn a_held_reply_is_not_released_after_the_lease_ended() {
 async fn a_new_connection_is_refused_after_the_lease_ended() {
     let clock = Arc::new(Stopped::default());
     let _installed = install(clock.clone());
-    let (stand, _client, _target) = connected(door_to).await;
+    let (stand, _client, _target) = connected(upstream_to).await;
     clock.wake_after_ten_seconds();
     assert_eq!(read_to_the_end(&mut stand.client().await).await, b"");
     assert_eq!(stand.gate.stats().refused_total, 1);

@@ -6,7 +6,7 @@
 mod common;
 
 use common::tracker::{Asked, Steered};
-use common::{Stand, door_to, eventually, held_door_to, read_to_the_end, soon};
+use common::{Stand, upstream_to, eventually, held_upstream_to, read_to_the_end, soon};
 use primacy_gate::StreamEnd;
 use std::io;
 use std::net::SocketAddr;
@@ -37,7 +37,7 @@ impl Scene {
 
     async fn of((tracker, questions): (Arc<Steered>, UnboundedReceiver<Asked>)) -> Scene {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let upstream = held_door_to(listener.local_addr().unwrap(), tracker.clone());
+        let upstream = held_upstream_to(listener.local_addr().unwrap(), tracker.clone());
         let stand = Stand::new(Some(upstream)).await;
         let client = stand.client().await;
         let (target, _) = soon("the gate", listener.accept()).await.unwrap();
@@ -226,7 +226,7 @@ async fn a_new_tracker_releases_held_replies_and_an_upstream_without_one_cuts_th
     scene.barrier().await.send(Ok(StreamEnd::At(100))).unwrap();
     let (nearer, mut questions) = Steered::new();
     nearer.cover_up_to(100);
-    scene.stand.upstream.send(Some(held_door_to(scene.address(), nearer.clone())));
+    scene.stand.upstream.send(Some(held_upstream_to(scene.address(), nearer.clone())));
     scene.client_hears(b"written").await;
     scene.target_says(b"again").await;
     let asked = soon("a barrier", questions.recv()).await.unwrap();
@@ -234,7 +234,7 @@ async fn a_new_tracker_releases_held_replies_and_an_upstream_without_one_cuts_th
     drop(asked.send(Ok(StreamEnd::At(100))));
     scene.client_hears(b"again").await;
     scene.target_says(b"never heard").await;
-    scene.stand.upstream.send(Some(door_to(scene.address())));
+    scene.stand.upstream.send(Some(upstream_to(scene.address())));
     scene.cut().await;
 }
 

@@ -4,7 +4,7 @@
 
 mod common;
 
-use common::{Stand, door_to, eventually, exchange, raise_open_files, thrifty_echo};
+use common::{Stand, upstream_to, eventually, exchange, raise_open_files, thrifty_echo};
 
 const CONNECTIONS: usize = 10_000;
 /// One of the client, two of the gate and one of the target: all of them are in this process.
@@ -27,7 +27,7 @@ async fn ten_thousand_idle_connections_hold_no_buffers() {
     if connections < CONNECTIONS {
         println!("{files} open files are permitted here: tested with {connections} connections");
     }
-    let stand = Stand::new(Some(door_to(thrifty_echo().await))).await;
+    let stand = Stand::new(Some(upstream_to(thrifty_echo().await))).await;
     // The first connection allocates what exists once: buffers of threads, tables.
     let mut clients = vec![stand.echoed_client().await];
     let before = resident_bytes();

@@ -7,7 +7,7 @@ mod common;
 
 use common::resp::{Reply, Resp};
 use common::tracker::Asking;
-use common::{Stand, door_to, eventually, held_door_to, soon};
+use common::{Stand, upstream_to, eventually, held_upstream_to, soon};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Scene {
         let server = RedisServer::start(options).await.unwrap();
         let redis = server.address().parse().unwrap();
         let tracker = Asking::new(redis, !steered).await;
-        let stand = Stand::new(Some(held_door_to(redis, tracker.clone()))).await;
+        let stand = Stand::new(Some(held_upstream_to(redis, tracker.clone()))).await;
         Scene { stand, tracker, redis, server, workdir }
     }
 
@@ -205,7 +205,7 @@ async fn standard_commands_work_with_held_replies_and_io_threads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn standard_commands_work_without_held_replies() {
     let scene = Scene::new(false, &[]).await;
-    let scene = Scene { stand: Stand::new(Some(door_to(scene.redis))).await, ..scene };
+    let scene = Scene { stand: Stand::new(Some(upstream_to(scene.redis))).await, ..scene };
     stock_commands(&scene).await;
     assert_eq!(scene.stand.gate.stats().barriers_total, 0);
 }

@@ -6,7 +6,7 @@
 mod common;
 
 use common::tracker::{Asked, Steered};
-use common::{Stand, eventually, held_door_to, in_time, read_to_the_end, server, soon};
+use common::{Stand, eventually, held_upstream_to, in_time, read_to_the_end, server, soon};
 use primacy_core::Epoch;
 use primacy_gate::{EVERYTHING, Passing, StreamEnd, Upstream};
 use std::io;
@@ -30,7 +30,7 @@ impl Scene {
     async fn new() -> Scene {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (tracker, questions) = Steered::new();
-        let upstream = held_door_to(listener.local_addr().unwrap(), tracker.clone());
+        let upstream = held_upstream_to(listener.local_addr().unwrap(), tracker.clone());
         let stand = Stand::new(Some(upstream.clone())).await;
         let client = stand.client().await;
         let (target, _) = soon("the gate", listener.accept()).await.unwrap();
@@ -46,7 +46,7 @@ impl Scene {
         let (next, _) = server(|stream| async move { drop(stream) }).await;
         let epoch = Epoch(self.upstream.epoch.0 + 1);
         let (tracker, _) = Steered::new();
-        self.stand.upstream.send(Some(Upstream { epoch, ..held_door_to(next, tracker) }));
+        self.stand.upstream.send(Some(Upstream { epoch, ..held_upstream_to(next, tracker) }));
     }
 
     async fn answer(&mut self, end: io::Result<StreamEnd>) {

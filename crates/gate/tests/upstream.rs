@@ -5,7 +5,7 @@
 mod common;
 
 use common::{
-    SOON, Stand, address_of, door_to, echo, eventually, exchange, in_time, options, read_to_the_end, soon,
+    SOON, Stand, address_of, upstream_to, echo, eventually, exchange, in_time, options, read_to_the_end, soon,
 };
 use primacy_core::Epoch;
 use primacy_gate::{GateOptions, Upstream};
@@ -18,12 +18,12 @@ use tokio::runtime::Handle;
 const LEASE: Duration = Duration::from_millis(200);
 
 fn leased(target: SocketAddr, lease: Duration) -> Upstream {
-    Upstream { until: Some(in_time(lease)), ..door_to(target) }
+    Upstream { until: Some(in_time(lease)), ..upstream_to(target) }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_pass_both_ways() {
-    let stand = Stand::new(Some(door_to(echo().await))).await;
+    let stand = Stand::new(Some(upstream_to(echo().await))).await;
     let mut client = stand.echoed_client().await;
     let block: Vec<u8> = (0..100_000_u32).map(|n| n as u8).collect();
     assert_eq!(exchange(&mut client, &block).await.unwrap(), block);
@@ -56,7 +56,7 @@ async fn an_expired_lease_does_not_open_the_gate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_the_lease_ends_every_connection() {
     let target = echo().await;
-    let stand = Stand::new(Some(door_to(target))).await;
+    let stand = Stand::new(Some(upstream_to(target))).await;
     let mut clients = Vec::new();
     for _ in 0..20 {
         clients.push(stand.echoed_client().await);
@@ -90,13 +90,13 @@ async fn a_renewal_keeps_connections() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_or_missing_upstream_ends_every_connection() {
     let (target, other) = (echo().await, echo().await);
-    let doors = [
+    let upstreams = [
         None,
-        Some(Upstream { epoch: Epoch(8), ..door_to(target) }),
-        Some(Upstream { target: address_of(other), ..door_to(target) }),
+        Some(Upstream { epoch: Epoch(8), ..upstream_to(target) }),
+        Some(Upstream { target: address_of(other), ..upstream_to(target) }),
     ];
-    for upstream in doors {
-        let stand = Stand::new(Some(door_to(target))).await;
+    for upstream in upstreams {
+        let stand = Stand::new(Some(upstream_to(target))).await;
         let mut client = stand.echoed_client().await;
         let opens_again = upstream.is_some();
         stand.upstream.send(upstream);
@@ -109,7 +109,7 @@ async fn a_changed_or_missing_upstream_ends_every_connection() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gate_is_closed_once_the_last_connection_is_gone() {
-    let stand = Stand::new(Some(door_to(echo().await))).await;
+    let stand = Stand::new(Some(upstream_to(echo().await))).await;
     let _client = stand.echoed_client().await;
     assert!(!stand.gate.is_closed());
     stand.upstream.send(None);
@@ -124,7 +124,7 @@ async fn the_gate_is_closed_once_the_last_connection_is_gone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gate_closes_when_the_sender_of_its_upstream_is_dropped() {
-    let stand = Stand::new(Some(door_to(echo().await))).await;
+    let stand = Stand::new(Some(upstream_to(echo().await))).await;
     let mut client = stand.echoed_client().await;
     let Stand { gate, address, upstream } = stand;
     drop(upstream);
@@ -136,7 +136,7 @@ async fn the_gate_closes_when_the_sender_of_its_upstream_is_dropped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_the_gate_resets_the_target_and_discards_unsent_bytes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let stand = Stand::new(Some(door_to(listener.local_addr().unwrap()))).await;
+    let stand = Stand::new(Some(upstream_to(listener.local_addr().unwrap()))).await;
     let mut client = stand.client().await;
     let (mut target, _) = soon("the gate", listener.accept()).await.unwrap();
     let block = vec![1; 1 << 16];
@@ -166,7 +166,7 @@ async fn closing_the_gate_resets_the_target_and_discards_unsent_bytes() {
 async fn more_connections_than_permitted_are_refused_until_one_ends() {
     let target = echo().await;
     let limited = GateOptions { connections_max: 2, ..options() };
-    let stand = Stand::with(Some(door_to(target)), limited).await;
+    let stand = Stand::with(Some(upstream_to(target)), limited).await;
     let first = stand.echoed_client().await;
     let mut second = stand.echoed_client().await;
     assert_eq!(read_to_the_end(&mut stand.client().await).await, b"");
@@ -193,7 +193,7 @@ async fn an_unreachable_target_closes_its_client_and_frees_the_slot() {
     let refusing = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     for target in [address, refusing] {
         let hasty = GateOptions { connect_within: Duration::from_millis(50), ..options() };
-        let stand = Stand::with(Some(door_to(target)), hasty).await;
+        let stand = Stand::with(Some(upstream_to(target)), hasty).await;
         assert_eq!(read_to_the_end(&mut stand.client().await).await, b"");
         assert_eq!(stand.gate.stats().unreachable_total, 1);
         eventually("its place to be free", async || stand.gate.connections() == 0).await;
@@ -205,7 +205,7 @@ async fn a_dropped_gate_leaves_nothing_behind() {
     let target = echo().await;
     let settled = || Handle::current().metrics().num_alive_tasks();
     let before = settled();
-    let stand = Stand::new(Some(door_to(target))).await;
+    let stand = Stand::new(Some(upstream_to(target))).await;
     let mut clients = Vec::new();
     for _ in 0..10 {
         clients.push(stand.echoed_client().await);

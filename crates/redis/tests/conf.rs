@@ -268,8 +268,8 @@ async fn the_control_user_can_close_the_link_of_a_silent_replica() {
     let closed = links.close_replica(&group(), &spec.members[0], &name("b"), DEADLINE).await;
     assert_eq!(closed, Ok(1));
     assert_eq!(a.info_field("connected_slaves").await.unwrap(), "0");
-    let stranger = links.close_replica(&group(), &spec.members[0], &name("nobody"), DEADLINE).await;
-    assert!(stranger.unwrap_err().contains("primacy-repl-nobody"));
+    let unknown = links.close_replica(&group(), &spec.members[0], &name("unknown"), DEADLINE).await;
+    assert!(unknown.unwrap_err().contains("primacy-repl-unknown"));
     b.thaw().unwrap();
     linked(b).await;
     assert_eq!(a.info_field("sync_full").await.unwrap(), copies, "it continued by a partial resync");

@@ -40,7 +40,7 @@ defects! {
     /// The leader grants leases without a valid quorum lease of its own.
     GrantWithoutQuorum,
     /// A new leader does not wait for the leases that the previous leader granted.
-    NewLeaderWaitsForNobody,
+    NewLeaderSkipsLeases,
     /// The safety times leave no margin for clock drift, nor for the time until a primary drops silent
     /// replicas.
     NoMargin,
@@ -90,7 +90,7 @@ defects! {
     /// A gate uses the offset of the witness instead of asking the primary for the offset to wait for.
     BarrierIsWitnessCount,
     /// The node that keeps the remote copy acknowledges a copy that joins the data of no candidate.
-    HolderJoinsNobody,
+    CopyJoinsNoCandidate,
     /// A gate stays open through a transition.
     GateIgnoresIntent,
     /// A gate opens without a lease.
@@ -100,7 +100,7 @@ defects! {
     /// A gate leads to a candidate before its promotion is committed.
     GateOpensEarly,
     /// The node that keeps the remote copy acknowledges bytes before they arrive.
-    HolderAcksAhead,
+    CopyNodeAcksAhead,
     /// The committed `min-replicas-to-write` is reported as in force although the value is one lower.
     RaisedByLess,
     /// A member that leaves the fence quorum still counts as a replica of the primary.
@@ -138,7 +138,7 @@ pub(crate) fn bend_times(defect: Option<Defect>, times: SafetyTimes) -> SafetyTi
 }
 
 pub(crate) fn bend_leading(defect: Option<Defect>, at: Moment) -> Moment {
-    if defect == Some(Defect::NewLeaderWaitsForNobody) { Moment(0) } else { at }
+    if defect == Some(Defect::NewLeaderSkipsLeases) { Moment(0) } else { at }
 }
 
 pub(crate) fn bend_min(defect: Option<Defect>, min: u64) -> u64 {

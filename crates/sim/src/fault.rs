@@ -82,7 +82,7 @@ pub(crate) enum Act {
         m: usize,
         by_ms: i64,
     },
-    Stranger,
+    Unmanaged,
     DemoteByHand,
     /// The next candidate restarts at the moment of its promotion.
     RestartCandidate,
@@ -112,7 +112,7 @@ pub(crate) const WORDS: &[&str] = &[
     "lose_site",
     "lose_primary_site",
     "wall_step",
-    "stranger",
+    "unmanaged",
     "demote_by_hand",
     "restart_candidate",
     "freeze_owner",
@@ -146,7 +146,7 @@ impl Act {
             Act::LoseSite { .. } => "lose_site",
             Act::LosePrimarySite => "lose_primary_site",
             Act::WallStep { .. } => "wall_step",
-            Act::Stranger => "stranger",
+            Act::Unmanaged => "unmanaged",
             Act::DemoteByHand => "demote_by_hand",
             Act::RestartCandidate => "restart_candidate",
             Act::FreezeOwner => "freeze_owner",
@@ -266,7 +266,7 @@ fn act(kind: usize, setup: &Setup, dice: &mut Dice) -> Option<Act> {
             let by_ms = dice.range(100, 5_000).cast_signed();
             Act::WallStep { m, by_ms: if by_ms % 2 == 0 { -by_ms } else { by_ms } }
         }
-        19 if redis => Act::Stranger,
+        19 if redis => Act::Unmanaged,
         20 if redis => Act::DemoteByHand,
         21 => Act::Operator(OperatorRequest::Switchover(if dice.chance(50) { Some(m) } else { None })),
         22 => Act::Operator(OperatorRequest::Failback),
@@ -332,7 +332,7 @@ impl World {
                 }
             }
             Act::WallStep { m, by_ms } => self.servers[m].wall_offset += by_ms * 1_000,
-            Act::Stranger => self.attach_stranger(i, primary),
+            Act::Unmanaged => self.attach_unmanaged_replica(i, primary),
             Act::DemoteByHand => {
                 if let Some(m) = primary.filter(|m| self.servers[*m].runs()) {
                     self.replicate_from(m, Source::Foreign);
@@ -431,21 +431,21 @@ impl World {
         }
     }
 
-    fn attach_stranger(&mut self, i: usize, primary: Option<usize>) {
+    fn attach_unmanaged_replica(&mut self, i: usize, primary: Option<usize>) {
         if let Some(m) = primary.filter(|m| self.servers[*m].runs()) {
-            let conn = self.dial(End::Stranger, End::Server(m), Kind::Replication);
+            let conn = self.dial(End::Unmanaged, End::Server(m), Kind::Replication);
             self.setup.faults[i].conn = Some(conn);
         }
     }
 
-    pub(crate) fn stranger_hears(&mut self, conn: ConnId, payload: &Payload) {
+    pub(crate) fn unmanaged_replica_hears(&mut self, conn: ConnId, payload: &Payload) {
         match payload {
             Payload::Accepted => {
-                let psync = Payload::Psync { who: Who::Stranger, replid: "?".to_owned(), from: 0 };
-                self.send(conn, End::Stranger, psync);
+                let psync = Payload::Psync { who: Who::Unmanaged, replid: "?".to_owned(), from: 0 };
+                self.send(conn, End::Unmanaged, psync);
             }
             Payload::Copy { at, .. } | Payload::Stream { to: at, .. } => {
-                self.send(conn, End::Stranger, Payload::Ack { offset: at.offset });
+                self.send(conn, End::Unmanaged, Payload::Ack { offset: at.offset });
             }
             _ => {}
         }
@@ -501,9 +501,9 @@ impl World {
                 self.net.loss.remove(&(b, a));
             }
             Act::LoseSite { .. } | Act::LosePrimarySite => self.each(&hit, World::site_returns),
-            Act::Stranger => {
+            Act::Unmanaged => {
                 if let Some(conn) = conn {
-                    self.close(conn, End::Stranger, Payload::Fin);
+                    self.close(conn, End::Unmanaged, Payload::Fin);
                 }
             }
             Act::Operator(OperatorRequest::Pause) => {

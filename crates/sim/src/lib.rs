@@ -3,7 +3,7 @@
 //! The problem: a cluster fails through sequences of events that no test author thinks of. The idea: one
 //! thread, one clock, one seed. The simulation uses `primacy-core` as it ships and models its environment: a
 //! log whose leaders are deposed, stale or late, links, clocks, Redis, gates and clients. It checks the
-//! invariants of the design after every event. The seed of a run reproduces a violation bit for bit.
+//! invariants after every event. The seed of a run reproduces a violation bit for bit.
 //!
 //! The simulation must not change a rule, and no rule may know that it is simulated.
 

@@ -244,7 +244,7 @@ pub(crate) enum Answer {
 pub(crate) enum Who {
     Member(usize),
     Witness(usize),
-    Stranger,
+    Unmanaged,
 }
 
 /// What travels over a connection. Large contents are boxed, because every event is moved several times. A

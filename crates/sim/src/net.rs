@@ -17,7 +17,7 @@ pub(crate) enum End {
     Node(usize),
     Server(usize),
     Client(usize),
-    Stranger,
+    Unmanaged,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

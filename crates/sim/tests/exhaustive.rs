@@ -1,10 +1,10 @@
 //! Every order of events in small worlds: the rules violate no invariant, and the search finds deliberate
-//! mistakes. `cargo xtask sim --exhaustive` searches larger worlds.
+//! defects. `cargo xtask sim --exhaustive` searches larger worlds.
 
-use primacy_sim::exhaustive::{Bounds, Mistake, search};
+use primacy_sim::exhaustive::{Bounds, Defect, search};
 
 const SMALL: Bounds =
-    Bounds { members: 2, faults: 1, writes: 1, steps: 4, states_max: 1_000_000, mistake: None };
+    Bounds { members: 2, faults: 1, writes: 1, steps: 4, states_max: 1_000_000, defect: None };
 
 #[test]
 fn small_worlds_violate_no_invariant() {
@@ -14,11 +14,11 @@ fn small_worlds_violate_no_invariant() {
 }
 
 #[test]
-fn the_search_finds_deliberate_mistakes() {
-    for (mistake, faults, steps) in
-        [(Mistake::LostFence, 1, 6), (Mistake::NoDrain, 2, 6), (Mistake::NoWaiting, 1, 10)]
+fn the_search_finds_deliberate_defects() {
+    for (defect, faults, steps) in
+        [(Defect::LostFence, 1, 6), (Defect::NoDrain, 2, 6), (Defect::NoWaiting, 1, 10)]
     {
-        let report = search(&Bounds { faults, steps, mistake: Some(mistake), ..SMALL });
-        assert!(report.found.is_some(), "{mistake:?} is not found: {report}");
+        let report = search(&Bounds { faults, steps, defect: Some(defect), ..SMALL });
+        assert!(report.found.is_some(), "{defect:?} is not found: {report}");
     }
 }

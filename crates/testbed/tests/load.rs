@@ -197,8 +197,8 @@ async fn a_frozen_member_that_wakes_up_and_accepts_writes_overlaps() {
 #[tokio::test]
 async fn a_load_without_a_primary_ends_in_time() {
     let options = LoadOptions { duration_max: Duration::from_millis(200), ..LoadOptions::default() };
-    let nobody = format!("127.0.0.1:{}", primacy_testbed::ports::free().unwrap());
-    let load = Load::start(options, StaticLocate::new([Target::new("a", nobody)])).unwrap();
+    let unreachable = format!("127.0.0.1:{}", primacy_testbed::ports::free().unwrap());
+    let load = Load::start(options, StaticLocate::new([Target::new("a", unreachable)])).unwrap();
     wait_for("a failure to show", DEADLINE, async || {
         anyhow::ensure!(load.progress().last_failure.is_some());
         Ok(())

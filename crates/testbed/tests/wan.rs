@@ -354,11 +354,11 @@ fn a_load_runs_at_a_host() {
         assert!(start.elapsed() >= 5 * RTT, "{:?}", start.elapsed());
         assert_eq!(wan.traffic("west", "east").unwrap().connections, 2);
         let failing = Load::start_at(west, LoadOptions::default(), || {
-            anyhow::bail!("nobody knows the primary");
+            anyhow::bail!("no node knows the primary");
             #[allow(unreachable_code)]
             Ok(StaticLocate::new([]))
         });
-        assert!(failing.unwrap_err().to_string().contains("nobody knows"));
+        assert!(failing.unwrap_err().to_string().contains("no node knows"));
     });
 }
 

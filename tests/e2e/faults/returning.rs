@@ -29,7 +29,7 @@ async fn a_primary_that_restarts_empty_wipes_no_standby() {
 }
 
 /// Kills the first member that becomes a primary, and returns its name.
-async fn kill_whoever_is_promoted(scene: &Scene, old: &str) -> String {
+async fn kill_the_candidate(scene: &Scene, old: &str) -> String {
     wait_for("a member to be promoted", PATIENCE, async || {
         for server in scene.d.group.servers().filter(|server| server.name() != old) {
             if server.info_field("role").await? == "master" {
@@ -49,7 +49,7 @@ async fn a_new_primary_that_is_killed_before_settle_is_replaced() {
     let old = scene.primary().await;
     let fault = Instant::now();
     scene.d.group.member(&old).unwrap().kill().unwrap();
-    let second = kill_whoever_is_promoted(&scene, &old).await;
+    let second = kill_the_candidate(&scene, &old).await;
     scene.written_at_the_third(fault, [&old, &second]).await;
     scene.writes_go_on(50).await;
     let outage = scene.outage(fault);

@@ -260,8 +260,8 @@ impl GroupStatusReport {
             .map(|blocked| format!("blocked since {} ({}): {}", blocked.since, blocked.code, blocked.reason));
         let waits = self.wait.iter().map(|wait| {
             let left =
-                wait.left_ms.map(|ms| format!(", {} more at most", millis(ms as f64))).unwrap_or_default();
-            format!("waits for {}{left}: {}", millis(wait.for_ms as f64), wait.reason)
+                wait.left_ms.map(|ms| format!(", at most {} more", millis(ms as f64))).unwrap_or_default();
+            format!("has waited {}{left}: {}", millis(wait.for_ms as f64), wait.reason)
         });
         let paused = self.paused.iter().map(|paused| {
             let why = paused.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();

@@ -44,7 +44,7 @@ pub(super) fn appoint_witness(
     })
 }
 
-pub(super) fn appoint_holder(
+pub(super) fn appoint_copy_node(
     state: &mut State,
     revision: Revision,
     name: &GroupName,

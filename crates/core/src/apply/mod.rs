@@ -112,8 +112,8 @@ impl State {
             Command::RecordOrphaned { group, epoch, member, bytes, records, at } => {
                 (transition::record_orphaned(self, revision, group, *epoch, member, *bytes, *records)?, *at)
             }
-            Command::AppointHolder { group, epoch, node, degraded, at } => {
-                (fence::appoint_holder(self, revision, group, *epoch, *node, *degraded)?, *at)
+            Command::AppointCopyNode { group, epoch, node, degraded, at } => {
+                (fence::appoint_copy_node(self, revision, group, *epoch, *node, *degraded)?, *at)
             }
             Command::ConfirmOpen { group, epoch, at } => {
                 (transition::confirm_open(self, revision, group, *epoch, *at)?, *at)

@@ -36,7 +36,7 @@ pub(super) fn notices_from(group: &Group, view: &View, gone: Moment) -> Moment {
 
 /// How much of the time since its last answer the primary spent on one command. It served no other client in
 /// that time.
-pub(super) fn served_nobody_for(group: &Group, view: &View, answered: Moment) -> Duration {
+pub(super) fn served_no_client_for(group: &Group, view: &View, answered: Moment) -> Duration {
     let primary = group.primary.as_ref();
     let report = primary.and_then(|p| reported(&group.spec.name, &p.member, view));
     report.map_or(Duration::ZERO, |report| report.at.since(report.since.max(answered)))

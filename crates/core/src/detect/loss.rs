@@ -45,7 +45,7 @@ pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment
         return Loss::Exact(0);
     }
     let Some((at, last)) = view.last_of_primary(group) else { return Loss::Unknown };
-    let since = end.since(at).saturating_sub(busy::served_nobody_for(group, view, at));
+    let since = end.since(at).saturating_sub(busy::served_no_client_for(group, view, at));
     if since >= UNKNOWN_AFTER && was_lost_at_once(group, view) {
         return Loss::Unknown;
     }

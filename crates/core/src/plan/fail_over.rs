@@ -17,7 +17,7 @@ const RULE: &str = "fail_over";
 const HOLD_OFF: Duration = Duration::from_secs(5);
 /// Replies may have relied on a node's copy of the stream. If that node is silent, the failover of a dead primary
 /// waits this long for it.
-const HOLDER_WITHIN: Duration = Duration::from_secs(2);
+const COPY_NODE_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
@@ -114,9 +114,9 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     let Some(best) = candidates.first() else {
         return Decision::Block(BlockReason::NoCandidate { detail: why_no_candidate(c) });
     };
-    if cause == Cause::Death && waits_for_holder(c, best, verdict) {
+    if cause == Cause::Death && waits_for_copy_node(c, best, verdict) {
         let reason = format!("the node that has the last writes of {} does not answer", primary.member);
-        c.wait(reason, ended, Some(ended.after(HOLDER_WITHIN)));
+        c.wait(reason, ended, Some(ended.after(COPY_NODE_WITHIN)));
         return Decision::Wait;
     }
     let until = if verdict.health == Health::Silent { Until::Notices } else { Until::Gone(ended) };
@@ -139,7 +139,7 @@ fn out_of_reach(c: &Context<'_>, primary: &Primary) -> bool {
 
 /// Whether to wait a moment for the copy that replies relied on: its node does not report yet, and there is
 /// no other tail.
-fn waits_for_holder(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict) -> bool {
+fn waits_for_copy_node(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict) -> bool {
     // Of a replaced process only the last answer is known. An answer of the next process does not show when
     // it ended.
     let gone_at = match verdict.health {
@@ -153,7 +153,7 @@ fn waits_for_holder(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict) ->
     };
     let late = c.group.spec.durability != Durability::Async
         && missing
-        && waited < HOLDER_WITHIN
+        && waited < COPY_NODE_WITHIN
         && detect::tail(c.group, c.view, &best.member.name, c.now) == Tail::None;
     late || c.awaits_a_tail(&best.member.name)
 }

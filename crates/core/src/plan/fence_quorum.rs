@@ -43,7 +43,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         return vec![];
     }
     if c.group.spec.fence == FencePolicy::None {
-        return unguarded(c, primary, member, status);
+        return without_fence(c, primary, member, status);
     }
     let held = remote_copy::steps(c, primary, member);
     if held.is_empty() { quorum(c, primary, member, status) } else { held }
@@ -130,16 +130,16 @@ fn appoint_witness(c: &Context<'_>) -> Vec<Step> {
 }
 
 /// Without a fence the primary needs no replica and refuses none. What an earlier fence policy set is undone.
-fn unguarded(c: &Context<'_>, primary: &Primary, member: &MemberSpec, status: &MemberStatus) -> Vec<Step> {
+fn without_fence(c: &Context<'_>, primary: &Primary, member: &MemberSpec, status: &MemberStatus) -> Vec<Step> {
     let others = c.group.spec.members.iter().filter(|m| m.name != primary.member);
-    let everybody = FenceQuorum { min_replicas: 0, replicas: others.map(|m| m.name.clone()).collect() };
-    if primary.fence != everybody {
-        return propose(change(c, primary, everybody));
+    let all_members = FenceQuorum { min_replicas: 0, replicas: others.map(|m| m.name.clone()).collect() };
+    if primary.fence != all_members {
+        return propose(change(c, primary, all_members));
     }
     if status.min_replicas == 0 && !misses_one(c, primary) {
         return vec![];
     }
-    let admit = everybody.replicas.into_iter().collect();
+    let admit = all_members.replicas.into_iter().collect();
     let kind = ActionKind::SetFence { min_replicas: 0, admit, refuse: vec![], to_commit: false };
     c.perform(RULE, primary.epoch, member, kind).into_iter().collect()
 }

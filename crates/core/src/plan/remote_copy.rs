@@ -31,7 +31,7 @@ pub(super) fn steps(c: &Context<'_>, primary: &Primary, member: &MemberSpec) -> 
         return vec![];
     }
     let (group, epoch) = (c.group.spec.name.clone(), primary.epoch);
-    let command = Command::AppointHolder { group, epoch, node, degraded, at: c.wall };
+    let command = Command::AppointCopyNode { group, epoch, node, degraded, at: c.wall };
     vec![Step { rule: RULE, kind: StepKind::Propose(command) }]
 }
 
@@ -52,8 +52,8 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let degraded = match (c.group.spec.on_no_site, unable_for) {
         (OnNoSite::Refuse, _) | (OnNoSite::Degrade, None) => false,
         (OnNoSite::Degrade, Some(unable)) => {
-            let nobody_new = node.is_none() || node == primary.copy_node;
-            primary.degraded || (nobody_new && unable >= Duration::from_millis(c.group.spec.down_after_ms))
+            let no_new_replica = node.is_none() || node == primary.copy_node;
+            primary.degraded || (no_new_replica && unable >= Duration::from_millis(c.group.spec.down_after_ms))
         }
     };
     (node, degraded)
@@ -62,7 +62,7 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
 /// Since when no node at another site acknowledges the stream, as far as this leader knows; none while one
 /// does.
 fn unable_since(c: &Context<'_>, primary: &Primary) -> Option<Moment> {
-    let appointed = c.view.holder_since.get(&c.group.spec.name).copied().unwrap_or(c.now);
+    let appointed = c.view.copy_node_since.get(&c.group.spec.name).copied().unwrap_or(c.now);
     let known = appointed.max(c.view.leading_since);
     match (primary.copy_node, c.view.copy_node(c.group)) {
         (Some(id), Some((_, report))) if report.covers && !report.sealed => {

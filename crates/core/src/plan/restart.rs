@@ -51,7 +51,11 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     if back.holds_each_write(c, primary) {
         return begin(c, primary, &verdict, back, Loss::Exact(0));
     }
-    if blocked_by.is_none() || c.has_just_woken() {
+    if blocked_by.is_none() {
+        return failover;
+    }
+    if c.has_just_woken() {
+        c.wait_for_reports();
         return failover;
     }
     match newest(c, primary, &members) {

@@ -5,6 +5,7 @@
 
 use super::Context;
 use crate::Moment;
+use crate::detect::CURRENT_WITHIN;
 
 /// What a group waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,5 +23,11 @@ impl Context<'_> {
     pub(super) fn wait(&self, reason: impl Into<String>, since: Moment, until: Option<Moment>) {
         let until = until.filter(|until| *until > self.now);
         self.waits.borrow_mut().get_or_insert_with(|| Wait { reason: reason.into(), since, until });
+    }
+
+    /// Notes that this leader has just begun, or woken up.
+    pub(super) fn wait_for_reports(&self) {
+        let since = self.view.awake_since.max(self.view.leading_since);
+        self.wait("the nodes must report to this leader", since, Some(since.after(CURRENT_WITHIN)));
     }
 }

@@ -196,7 +196,7 @@ pub enum Command {
         at: WallTime,
     },
     /// Appoints the node at another site that keeps the remote copy, or records that gates go on without one.
-    AppointHolder {
+    AppointCopyNode {
         /// The group.
         group: GroupName,
         /// The primary's epoch.

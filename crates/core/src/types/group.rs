@@ -393,7 +393,7 @@ pub enum RepliesOn {
 
 impl RepliesOn {
     /// Replies that no node can cover wait this long. Then the gates close.
-    pub const NOBODY_MAX: Duration = Duration::from_secs(5);
+    pub const NO_NODE_MAX: Duration = Duration::from_secs(5);
 }
 
 /// A group in the replicated state.

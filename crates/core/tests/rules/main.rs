@@ -10,7 +10,7 @@ mod common;
 mod endpoints;
 mod fail_over;
 mod first_primary;
-mod guarding;
+mod fence_quorum;
 mod kafka;
 mod leases;
 mod outcomes;

@@ -185,14 +185,14 @@ fn a_new_primary_stays_fenced_while_another_member_accepts_writes() {
 /// may keep it open for any length of time.
 #[test]
 fn a_silent_old_primary_that_may_accept_writes_keeps_the_new_one_fenced() {
-    let last_said = |stranger: bool, ms: u64| -> Scene {
+    let last_said = |unmanaged: bool, ms: u64| -> Scene {
         let mut scene = redis();
         scene.taken_over(Phase::Redirect);
         scene.transition().proof = Some(Proof::Expired { evidence: vec![], min_replicas: 2, undetached: 1 });
         scene.transition().started_at = WALL.before(Duration::from_secs(10));
         scene.view.primary_since.insert(scene.name(), ago(4_000));
         // A witness acknowledges no data.
-        let offset_bytes = u64::from(stranger);
+        let offset_bytes = u64::from(unmanaged);
         let replica = AttachedReplica { host: "10.9.9.9".into(), port: 1, online: true, offset_bytes };
         scene.answers("east", ago(ms), |s| {
             (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![replica] }, 1);

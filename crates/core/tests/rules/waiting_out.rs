@@ -40,7 +40,7 @@ impl Scene {
     }
 }
 
-fn counts_a_stranger(status: &mut MemberStatus) {
+fn counts_an_unmanaged_replica(status: &mut MemberStatus) {
     let MemberRole::Primary { replicas } = &mut status.role else { return };
     replicas.push(AttachedReplica { host: "10.9.9.9".into(), port: 6379, online: true, offset_bytes: 4_000 });
 }
@@ -51,7 +51,7 @@ fn waiting_proves_the_fence_if_enough_replicas_can_be_detached() {
     assert!(scene.waits());
     scene.silent("west", ago(1_000));
     assert!(scene.waits(), "west alone does not keep it open");
-    scene.primary_said(counts_a_stranger);
+    scene.primary_said(counts_an_unmanaged_replica);
     assert!(!scene.waits(), "west and the foreign replica do");
     scene.primary_said(|_| {});
     scene.silent("north", ago(1_000));

@@ -58,8 +58,8 @@ pub(crate) fn propose(command: &Command) -> String {
         Command::AppointWitness { node, .. } => {
             node.map_or("no witness".to_owned(), |node| format!("n{node} is the witness"))
         }
-        Command::AppointHolder { node, degraded, .. } => {
-            let tail_node = node.map_or("no holder".to_owned(), |node| format!("n{node} is the holder"));
+        Command::AppointCopyNode { node, degraded, .. } => {
+            let tail_node = node.map_or("no copy node".to_owned(), |node| format!("n{node} is the copy node"));
             if *degraded { format!("{tail_node}, and gates go on without one") } else { tail_node }
         }
         Command::RecordOrphaned { member, bytes, .. } => format!("{member} has {bytes} bytes of its own"),

@@ -24,7 +24,7 @@ pub fn event(event: &Event) -> String {
             format!("{member} is back with {bytes} bytes of its own")
         }
         Event::HolderAppointed { node, degraded, .. } => {
-            let copy_node = node.map_or("no holder".to_owned(), |n| format!("n{n} is the holder"));
+            let copy_node = node.map_or("no copy node".to_owned(), |n| format!("n{n} is the copy node"));
             if *degraded { format!("{copy_node}, and gates go on without one") } else { copy_node }
         }
         Event::TransitionEnded { outcome, lost, failure, .. } => {

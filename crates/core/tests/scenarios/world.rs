@@ -123,7 +123,7 @@ impl World {
             self.view.primary_since.insert(group(), self.now);
         }
         if primary.map(|p| (p.epoch, p.copy_node, p.degraded)) != held {
-            self.view.holder_since.insert(group(), self.now);
+            self.view.copy_node_since.insert(group(), self.now);
         }
         if self.phase() != phase {
             self.view.phase_since.insert(group(), self.now);
@@ -585,7 +585,7 @@ impl World {
             seen,
             ..View::default()
         };
-        self.view.holder_since.insert(group(), since);
+        self.view.copy_node_since.insert(group(), since);
         self.observe();
         self.settle();
     }

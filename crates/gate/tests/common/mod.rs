@@ -38,12 +38,12 @@ pub fn address_of(target: SocketAddr) -> Address {
     Address { host: target.ip().to_string(), port: target.port(), tls: false }
 }
 
-pub fn door_to(target: SocketAddr) -> Upstream {
+pub fn upstream_to(target: SocketAddr) -> Upstream {
     Upstream { epoch: Epoch(7), target: address_of(target), until: None, hold: None, passing: Passing::All }
 }
 
-pub fn held_door_to(target: SocketAddr, tracker: Arc<dyn DurabilityTracker>) -> Upstream {
-    Upstream { hold: Some(tracker), ..door_to(target) }
+pub fn held_upstream_to(target: SocketAddr, tracker: Arc<dyn DurabilityTracker>) -> Upstream {
+    Upstream { hold: Some(tracker), ..upstream_to(target) }
 }
 
 pub fn in_time(duration: Duration) -> Moment {

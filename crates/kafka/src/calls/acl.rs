@@ -1,6 +1,6 @@
 //! Single ACLs of topics and groups, to compare and copy them.
 
-use super::acls::{ALL_OPERATIONS, DENY, EVERYBODY, EVERYWHERE, Pattern, TOPIC, all_of};
+use super::acls::{ALL_OPERATIONS, DENY, ALL_USERS, EVERYWHERE, Pattern, TOPIC, all_of};
 use super::{WITHIN, text};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::error::ResponseError;
@@ -53,8 +53,8 @@ impl Acl {
     }
 
     /// Whether it holds for all users.
-    pub(crate) fn is_for_everybody(&self) -> bool {
-        self.principal == EVERYBODY
+    pub(crate) fn is_for_all_users(&self) -> bool {
+        self.principal == ALL_USERS
     }
 
     /// Whether it allows changes of a topic, or denies only those: of its records, its settings or its existence.
@@ -67,7 +67,7 @@ impl Acl {
     /// Whether the other one adds nothing to this one.
     pub(crate) fn includes(&self, other: &Acl) -> bool {
         (self.resource, self.permission) == (other.resource, other.permission)
-            && (self.principal == other.principal || self.is_for_everybody())
+            && (self.principal == other.principal || self.is_for_all_users())
             && (self.host == other.host || self.host == EVERYWHERE)
             && (self.operation == other.operation || self.operation == ALL_OPERATIONS)
             && self.pattern.covers(&other.pattern)
@@ -84,7 +84,7 @@ impl Acl {
         self.resource == right.resource
             && self.pattern.meets(&right.pattern)
             && (everything || self.operation == right.operation)
-            && (self.principal == right.principal || self.is_for_everybody() || right.is_for_everybody())
+            && (self.principal == right.principal || self.is_for_all_users() || right.is_for_all_users())
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) const DENY: i8 = 2;
 pub(super) const ALLOW: i8 = 3;
 
 /// All users, and all hosts.
-pub(super) const EVERYBODY: &str = "User:*";
+pub(super) const ALL_USERS: &str = "User:*";
 pub(super) const EVERYWHERE: &str = "*";
 
 /// The topics of an ACL: a name, and whether it is literal or a prefix.
@@ -104,7 +104,7 @@ impl WriteAcls {
     /// further ACL there does not change the rights of other users. (The first ACL of a topic may.)
     pub(crate) fn open_to<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a Pattern> {
         let denied = self.denied.get(principal);
-        let allowed = [principal, EVERYBODY].into_iter().filter_map(|who| self.allowed.get(who));
+        let allowed = [principal, ALL_USERS].into_iter().filter_map(|who| self.allowed.get(who));
         allowed.flatten().filter(move |pattern| denied.is_none_or(|denied| !denied.contains(pattern)))
     }
 

@@ -110,7 +110,7 @@ fn sort(missing: Vec<&Acl>, is_safe: impl Fn(&Acl) -> bool) -> Sorted<'_> {
     // A denial for all users would shut out the mirror too.
     (sorted.left, sorted.denials) = denials
         .into_iter()
-        .partition(|acl| acl.is_for_everybody() || acl.is_about_changes() || !is_safe(acl));
+        .partition(|acl| acl.is_for_all_users() || acl.is_about_changes() || !is_safe(acl));
     let denied = sorted.left.clone();
     for acl in rights {
         // Without the denial, the right would be larger than on the active cluster.

@@ -96,13 +96,13 @@ pub(super) async fn rejoin(
     while at < to {
         let Some((copy, copied)) = target.peek().await?.cloned() else { break };
         let is_foreign = !producers.wrote(&copy);
-        let stranger =
+        let other_producer =
             || Difference::Found(decisions::another_producer_wrote(partition, copy.base_offset, to));
         let Some((original, bytes)) = follow(source, partition, &mut next, &mut translation, at).await?
         else {
             if translation.is_some() {
                 if is_foreign {
-                    return Err(stranger());
+                    return Err(other_producer());
                 }
                 break;
             }
@@ -154,7 +154,7 @@ pub(super) async fn rejoin(
         };
         if !alike(&original, &plain(&original, bytes)?, &copy, &plain(&copy, copied)?) {
             if is_foreign {
-                return Err(stranger());
+                return Err(other_producer());
             }
             tracing::warn!(
                 partition,

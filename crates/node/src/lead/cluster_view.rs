@@ -553,7 +553,7 @@ impl LeaderState {
                 known.phase = phase;
                 self.view.phase_since.insert(name.clone(), now);
             }
-            self.follow_holder(group, now);
+            self.follow_copy_node(group, now);
             let live = [primary, phase.map(|(epoch, _)| epoch)];
             let over = |key: &ActionKey| key.group == *name && !live.contains(&Some(key.epoch));
             self.view.failures.retain(|key, _| !over(key));
@@ -585,7 +585,7 @@ impl LeaderState {
         self.view.remote_copies.retain(|(g, _), _| known(g));
         self.view.mirrors.retain(|(g, _), _| known(g));
         self.view.mirror_granted.retain(|(g, _), (_, at)| kept(g, *at));
-        self.view.holder_since.retain(|g, _| known(g));
+        self.view.copy_node_since.retain(|g, _| known(g));
         self.view.unattached.retain(|(g, _), _| known(g));
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn command_word(command: &Command) -> &'static str {
         Command::ChangeFence { .. } => "change_fence",
         Command::AppointWitness { .. } => "appoint_witness",
         Command::RecordOrphaned { .. } => "record_orphaned",
-        Command::AppointHolder { .. } => "appoint_holder",
+        Command::AppointCopyNode { .. } => "appoint_holder",
         Command::ConfirmPromotion { .. } => "confirm_promotion",
         Command::ConfirmOpen { .. } => "confirm_open",
         Command::Settle { .. } => "settle",

@@ -143,8 +143,8 @@ impl Observer {
                     }
                 }
                 groups = self.probe_requests.next() => {
-                    let nudged = groups.iter().filter_map(|group| members.get(group));
-                    nudged.flat_map(BTreeMap::values).for_each(|watched| watched.prober.probe_now());
+                    let requested = groups.iter().filter_map(|group| members.get(group));
+                    requested.flat_map(BTreeMap::values).for_each(|watched| watched.prober.probe_now());
                 }
                 () = until(recheck_at) => {
                     for (group, member) in rechecks.take_due(now()) {

@@ -12,7 +12,7 @@
 
 mod copy;
 mod kafka;
-mod said;
+mod replies;
 
 use super::covered::Covered;
 use super::{Intent, SiteServices, intent};
@@ -348,7 +348,7 @@ impl Gates {
         let mut followed = self.followed();
         let is_same = |f: &&Followed| (f.epoch, f.on) == (epoch, on) && f.following.is_some();
         if let Some(known) = followed.get(name).filter(is_same) {
-            let waiting = known.on == RepliesOn::NoNode && at.since(known.since) >= RepliesOn::NOBODY_MAX;
+            let waiting = known.on == RepliesOn::NoNode && at.since(known.since) >= RepliesOn::NO_NODE_MAX;
             return (!waiting).then(|| known.tracker.clone());
         }
         let covered = Arc::new(Covered::new());
@@ -412,11 +412,11 @@ impl DurabilityTracker for Held {
     }
 
     fn needs_none(&self, said: &[u8]) -> bool {
-        said::says_nothing_of_data(said)
+        replies::says_nothing_of_data(said)
     }
 
     fn refusal(&self, said: &[u8]) -> Option<usize> {
-        said::refusal_at(said)
+        replies::refusal_at(said)
     }
 
     fn want(&self, offset: u64) {

@@ -149,7 +149,7 @@ impl SiteServices {
         running.retain(|key, mirror| {
             let leased = self.leases.mirror(&key.0, &key.1, mirror.job.epoch, at).is_some();
             let is_wanted = wanted.get(key).is_some_and(|wanted| mirror.is(wanted));
-            let goes_on = leased && is_wanted && self.stranger(key, &mirror.job).is_none();
+            let goes_on = leased && is_wanted && self.wrong_cluster(key, &mirror.job).is_none();
             // A mirror that another node's mirror superseded starts anew once this node has the lease again.
             let goes_on = goes_on && !mirror.handle.work.is_superseded();
             if !goes_on {
@@ -175,7 +175,7 @@ impl SiteServices {
             if transition.is_some() {
                 continue;
             }
-            if let Some(trouble) = self.stranger(&key, &job) {
+            if let Some(trouble) = self.wrong_cluster(&key, &job) {
                 let idle = MirrorReport::nothing(at, job.epoch);
                 self.tell_mirror(&key, MirrorReport { trouble: Some(trouble), ..idle });
                 continue;
@@ -188,7 +188,7 @@ impl SiteServices {
 
     /// Why nothing may be copied: an address leads to the wrong cluster, or this node does not know yet where
     /// it leads.
-    fn stranger(&self, (group, member): &Key, job: &Job) -> Option<String> {
+    fn wrong_cluster(&self, (group, member): &Key, job: &Job) -> Option<String> {
         let Some((_, source)) = self.cluster_view.own_answer(group, &job.from) else {
             return Some(format!("{} has not answered this node yet", job.from));
         };

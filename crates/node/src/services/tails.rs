@@ -56,7 +56,7 @@ pub(crate) enum TailError {
     Gap { start_bytes: u64, missing_bytes: u64 },
     /// The node that keeps the tail does not answer.
     #[error("the node that keeps the tail: {0}")]
-    Holder(String),
+    TailNode(String),
     /// The candidate does not do what it is asked.
     #[error("{0}")]
     Candidate(String),
@@ -176,7 +176,7 @@ impl SiteServices {
                     let so_far = Position { offset_bytes: tail.end(), ..end.clone() };
                     let read = executor.read_tail(action, &from, &so_far, deadline.since(now())).await;
                     let all = read.is_ok() && so_far.offset_bytes >= end.offset_bytes;
-                    if all { Ok(()) } else { Err(TailError::Holder(why)) }
+                    if all { Ok(()) } else { Err(TailError::TailNode(why)) }
                 }
             };
             read?;
@@ -226,7 +226,7 @@ impl SiteServices {
         reach: &Position,
         within: Duration,
     ) -> Result<Source, TailError> {
-        let failed = |why: String| TailError::Holder(why);
+        let failed = |why: String| TailError::TailNode(why);
         let channel =
             self.peers.channel(address).ok_or_else(|| failed(format!("{address} is no address")))?;
         let request = v1::SealTailRequest {

@@ -67,7 +67,7 @@ impl Servers for Model {
     fn order(&mut self, m: usize, order: Order) {
         let world = &mut self.world;
         match order {
-            Order::Promote => world.replicate_from_nobody(m),
+            Order::Promote => world.stop_replicating(m),
             Order::Follow(Some(whom)) => world.replicate_from(m, Source::Member(whom)),
             Order::Follow(None) => world.replicate_from(m, Source::Nowhere),
             Order::MinReplicas(min) => world.set_min(m, min),
@@ -83,15 +83,15 @@ impl Servers for Model {
             Order::Freeze => world.freeze_server(m),
             Order::Thaw => world.thaw_server(m),
             Order::Attach => {
-                self.attached[m] = Some(world.dial(End::Stranger, End::Server(m), Kind::Replication));
+                self.attached[m] = Some(world.dial(End::Unmanaged, End::Server(m), Kind::Replication));
             }
             Order::Silence(silent) => {
-                world.net.cut_ends(End::Stranger, End::Server(m), silent);
+                world.net.cut_ends(End::Unmanaged, End::Server(m), silent);
                 world.release_stalled();
             }
             Order::Detach => {
                 if let Some(conn) = self.attached[m].take() {
-                    world.close(conn, End::Stranger, Payload::Fin);
+                    world.close(conn, End::Unmanaged, Payload::Fin);
                 }
             }
         }

@@ -90,7 +90,7 @@ impl<S: Servers> Stage<S> {
         let Look { primary, follows, linked, history, before, replicas, .. } = look;
         let role = match follows {
             _ if primary => "primary".to_owned(),
-            None => "replica of nobody".to_owned(),
+            None => "replica of none".to_owned(),
             Some(whom) => format!("replica of {}{}", self.names[whom], if linked { "" } else { ", cut off" }),
         };
         // Number the previous history before the current one.

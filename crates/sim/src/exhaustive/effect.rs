@@ -1,6 +1,6 @@
 //! The effect of an action on a server, in the same order of steps as the actions in `crates/redis`.
 
-use super::Mistake;
+use super::Defect;
 use super::world::{Flight, Link, Source, World, history};
 use crate::setup::member_number;
 use primacy_core::plan::conclude;
@@ -43,7 +43,7 @@ impl World {
     /// by closing its connection.
     fn may(&self, i: usize) -> bool {
         let epoch = self.flights[i].action.epoch;
-        self.bounds.mistake == Some(Mistake::AsksOnce)
+        self.bounds.defect == Some(Defect::AsksOnce)
             || self.has_quorum() && self.group().is_some_and(|g| g.authorises(epoch))
     }
 
@@ -81,7 +81,7 @@ impl World {
         match &action.kind {
             ActionKind::Fence { drain, .. } => {
                 self.close_others(m);
-                if self.bounds.mistake != Some(Mistake::LostFence) {
+                if self.bounds.defect != Some(Defect::LostFence) {
                     self.servers[m].min_replicas = FENCED_MIN_REPLICAS;
                 }
                 self.settle_links();
@@ -145,7 +145,7 @@ impl World {
         let caught_up = |to: &&MemberName| {
             let o = &self.servers[member_number(to)];
             let same = o.history == server.history && o.data.len() >= server.data.len();
-            (o.up && !o.frozen && same) || self.bounds.mistake == Some(Mistake::NoDrain)
+            (o.up && !o.frozen && same) || self.bounds.defect == Some(Defect::NoDrain)
         };
         let drained_us = drain.filter(caught_up).map(|_| 1);
         Outcome::Fenced { code: code.to_owned(), run_id: server.run_id(m), end, drained_us }
@@ -205,7 +205,7 @@ impl World {
 
     /// The candidate reads the tail that the witness kept.
     fn rescue(&mut self, m: usize) -> Result<Outcome, &'static str> {
-        let Some(w) = self.witness.clone() else { return Err("nobody kept a tail") };
+        let Some(w) = self.witness.clone() else { return Err("no node kept a tail") };
         let server = &mut self.servers[m];
         if server.history != w.history || (server.data.len() as u64) < w.start || server.is_primary() {
             return Err("the tail does not join");

@@ -31,13 +31,13 @@ pub struct Bounds {
     pub steps: u8,
     /// The search stops after this number of states.
     pub states_max: u64,
-    /// A deliberate mistake that the search must find.
-    pub mistake: Option<Mistake>,
+    /// A deliberate defect that the search must find.
+    pub defect: Option<Defect>,
 }
 
-/// Deliberate mistakes around the rules.
+/// Deliberate defects around the rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mistake {
+pub enum Defect {
     /// A fence is reported although it was not set.
     LostFence,
     /// The leader waits neither for leases to expire nor for a primary to drop silent replicas.
@@ -48,8 +48,8 @@ pub enum Mistake {
     NoDrain,
 }
 
-impl Mistake {
-    /// All mistakes.
-    pub const ALL: [Mistake; 4] =
-        [Mistake::LostFence, Mistake::NoWaiting, Mistake::AsksOnce, Mistake::NoDrain];
+impl Defect {
+    /// All defects.
+    pub const ALL: [Defect; 4] =
+        [Defect::LostFence, Defect::NoWaiting, Defect::AsksOnce, Defect::NoDrain];
 }

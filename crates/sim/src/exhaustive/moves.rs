@@ -114,7 +114,7 @@ impl World {
     pub(super) fn make(&mut self, one: Move) {
         match one {
             Move::Pass => self.pass(),
-            Move::Look => self.everybody_looks(),
+            Move::Look => self.every_node_probes(),
             Move::Commit => self.commit_pending(),
             Move::Arrive(i) => self.arrive(i),
             Move::Write(m) => self.write(m),
@@ -150,7 +150,7 @@ impl World {
         self.check();
     }
 
-    fn everybody_looks(&mut self) {
+    fn every_node_probes(&mut self) {
         self.settle_links();
         self.guard();
         self.look();
@@ -275,7 +275,7 @@ impl World {
         let after = known(self);
         if before.0 != after.0 {
             self.see().primary_since.insert(group(), now);
-            self.see().holder_since.insert(group(), now);
+            self.see().copy_node_since.insert(group(), now);
             self.promoted();
         }
         if before.1 != after.1 {

@@ -1,6 +1,6 @@
 //! Servers, nodes and the network between them, reduced to what safety rests on.
 
-use super::{Bounds, Mistake};
+use super::{Bounds, Defect};
 use crate::setup::{group, member, node_id, node_number, site};
 use primacy_core::view::{
     AttachedReplica, BootFence, Condition, ConnectFailure, FENCED_MIN_REPLICAS, LinkEnd, MemberRole,
@@ -124,7 +124,7 @@ impl World {
             promoted: 0,
         };
         let mut view = View { nodes: (0..NODES).map(|n| (node_id(n), site(n))).collect(), ..View::default() };
-        if bounds.mistake == Some(Mistake::NoWaiting) {
+        if bounds.defect == Some(Defect::NoWaiting) {
             view.times.passive_bound = Duration::ZERO;
             (view.times.lease_ttl, view.times.lease_margin) = (Duration::ZERO, Duration::ZERO);
         }
@@ -216,7 +216,7 @@ impl World {
         let now = self.now;
         self.see().primary_since.insert(group(), now);
         self.see().phase_since.insert(group(), now);
-        self.see().holder_since.insert(group(), now);
+        self.see().copy_node_since.insert(group(), now);
         self.look();
         self.think();
     }

@@ -120,7 +120,7 @@ fn unsettled(world: &World) -> Option<String> {
     }
     let m = member_number(&primary.member);
     let server = &world.servers[m];
-    if !server.is_primary() || !server.door_is_open() {
+    if !server.is_primary() || !server.accepts_writes() {
         return Some(format!(
             "m{m} is the primary and is not open ({} of {})",
             server.good, server.min_replicas

@@ -2,7 +2,7 @@
 //! intent the leader grants no lease that the plan does not wait for.
 
 use crate::node::Node;
-use crate::redis::{STRANGER, member_address};
+use crate::redis::{UNMANAGED, member_address};
 use crate::setup::node_id;
 use crate::world::World;
 use primacy_core::view::MemberRole;
@@ -46,7 +46,7 @@ pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
         let (_, last) = n.leader_state.as_ref()?.view.last_of_primary.values().next()?;
         match &last.role {
             MemberRole::Primary { replicas } => {
-                Some(replicas.iter().filter(|r| r.host == STRANGER || taken_out.contains(&r.host)).count()
+                Some(replicas.iter().filter(|r| r.host == UNMANAGED || taken_out.contains(&r.host)).count()
                     as u64)
             }
             MemberRole::Replica { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => None,

@@ -1,4 +1,4 @@
-//! The invariants of the design, one module each.
+//! The invariants, one module each.
 
 pub(crate) mod acknowledged;
 pub(crate) mod agreement;

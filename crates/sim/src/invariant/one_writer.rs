@@ -21,8 +21,8 @@ pub(crate) fn accepted(world: &mut World, m: usize, exempt: bool) {
         world.mark(Mark::WriteAfterThaw);
         return;
     }
-    if residue::stranger(world, m) || residue::miscounts(world, m) {
-        world.mark(Mark::StrangerKeptOpen);
+    if residue::unmanaged(world, m) || residue::miscounts(world, m) {
+        world.mark(Mark::UnmanagedKeptOpen);
         return;
     }
     let is_open = |o: &usize| world.servers[*o].is_open(now) && !residue::may_be_open(world, *o);

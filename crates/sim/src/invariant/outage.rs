@@ -43,7 +43,7 @@ pub(crate) fn note(world: &mut World) {
     }
     if now >= world.truth.outage_alone_since + ALONE_US && world.truth.settled {
         let Some(m) = world.truth.primary() else { return };
-        if world.servers[m].door_is_open() {
+        if world.servers[m].accepts_writes() {
             world.mark(Mark::NoCoordinator);
             world.truth.outage_alone_since = now;
         } else if now >= world.truth.outage_alone_since + ALONE_US + 2_000_000 {
@@ -65,7 +65,7 @@ fn settled(world: &World) -> bool {
     let members = replicas.filter_map(|(conn, r)| world.member_behind(*conn, r));
     over && group.spec.fence == FencePolicy::Witness
         && world.is_redis()
-        && world.servers[m].door_is_open()
+        && world.servers[m].accepts_writes()
         // The number in force is higher than the committed one until the fence quorum no
         // longer needs a removed member.
         && members.count() as u64 >= primary.fence.min_replicas.max(world.servers[m].min_replicas)

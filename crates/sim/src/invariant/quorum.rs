@@ -33,7 +33,7 @@ pub(crate) fn check(world: &mut World) {
     let attached = server.replicas.iter().filter(|(conn, _)| !world.truth.attached_before.contains(conn));
     let strange = attached.map(|(_, replica)| replica).find_map(|r| match r.who {
         Who::Member(o) if r.online && !admitted(o) && is_member(o) => Some(o),
-        Who::Member(_) | Who::Witness(_) | Who::Stranger => None,
+        Who::Member(_) | Who::Witness(_) | Who::Unmanaged => None,
     });
     if let Some(o) = strange {
         let text = format!("m{m} counts m{o}, which is not in the committed fence quorum of epoch {epoch}");

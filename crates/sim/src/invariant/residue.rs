@@ -1,4 +1,4 @@
-//! The exemptions from the invariants: what the design cannot prevent on a Redis that clients reach directly.
+//! The exemptions from the invariants: what Primacy cannot prevent on a Redis that clients reach directly.
 //! All of them are in this file.
 //!
 //! - After a freeze a process first runs the commands that its kernel received meanwhile, and only then
@@ -50,7 +50,7 @@ pub(crate) fn unmanaged_replicas(world: &World, m: usize) -> u64 {
 
 fn is_strange(world: &World, who: Who) -> bool {
     match who {
-        Who::Stranger => true,
+        Who::Unmanaged => true,
         Who::Member(m) => world.truth.taken_out.contains(&m),
         Who::Witness(_) => false,
     }
@@ -58,7 +58,7 @@ fn is_strange(world: &World, who: Who) -> bool {
 
 /// Whether one of these exemptions lets a server accept writes.
 pub(crate) fn may_be_open(world: &World, m: usize) -> bool {
-    stranger(world, m) || frozen_turn(world, m) || never_ours(world, m) || miscounts(world, m)
+    unmanaged(world, m) || frozen_turn(world, m) || never_ours(world, m) || miscounts(world, m)
 }
 
 /// Whether a server accepts writes because it counts a replica twice, or because its clock stepped back and
@@ -97,7 +97,7 @@ pub(crate) fn never_ours(world: &World, m: usize) -> bool {
 
 /// Whether a server accepts writes because of a replica that is not a member and that the
 /// leader could not know of.
-pub(crate) fn stranger(world: &World, m: usize) -> bool {
+pub(crate) fn unmanaged(world: &World, m: usize) -> bool {
     world.truth.strangers_known < unmanaged_replicas(world, m)
 }
 

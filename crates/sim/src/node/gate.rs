@@ -47,7 +47,7 @@ impl Gate {
     /// Until when the gate may release replies that rely on no other node.
     pub(super) fn alone_until(&self) -> Option<Moment> {
         let (_, on, since) = self.on?;
-        (on == RepliesOn::NoNode).then(|| since.after(RepliesOn::NOBODY_MAX))
+        (on == RepliesOn::NoNode).then(|| since.after(RepliesOn::NO_NODE_MAX))
     }
 }
 
@@ -68,8 +68,8 @@ impl World {
         }
         let last = group.epoch_last();
         let upstream = self.upstream(n, at);
-        let door_before = self.nodes[n].gate.as_ref().and_then(|g| g.upstream);
-        if door_before != upstream.map(|(d, _)| d) {
+        let upstream_before = self.nodes[n].gate.as_ref().and_then(|g| g.upstream);
+        if upstream_before != upstream.map(|(d, _)| d) {
             self.cut_gate(n);
             if let Some(gate) = self.nodes[n].gate.as_mut() {
                 gate.upstream = upstream.map(|(d, _)| d);
@@ -125,7 +125,7 @@ impl World {
         let Some(gate) = self.nodes[n].gate.as_mut() else { return false };
         match gate.on {
             Some((e, before, since)) if (e, before) == (epoch, on) => {
-                return on != RepliesOn::NoNode || at.since(since) < RepliesOn::NOBODY_MAX;
+                return on != RepliesOn::NoNode || at.since(since) < RepliesOn::NO_NODE_MAX;
             }
             _ => {
                 gate.on = Some((epoch, on, at));

@@ -75,12 +75,12 @@ impl World {
 
     fn take_in_own_reports(&mut self, n: usize) {
         let node = &self.nodes[n];
-        let (w, h, g) = (node.own_witness.clone(), node.own_holder.clone(), node.own_gates.clone());
+        let (w, h, g) = (node.own_witness.clone(), node.own_remote_copy.clone(), node.own_gates.clone());
         if let Some(report) = w {
             self.take_in_witness(n, n, report);
         }
         if let Some(report) = h {
-            self.take_in_holder(n, n, report);
+            self.take_in_remote_copy(n, n, report);
         }
         if let Some(report) = g {
             self.take_in_gates(n, n, report);
@@ -126,7 +126,7 @@ impl World {
         leader_state.view.witnesses.insert(key, report);
     }
 
-    pub(crate) fn take_in_holder(&mut self, n: usize, from: usize, report: RemoteCopyReport) {
+    pub(crate) fn take_in_remote_copy(&mut self, n: usize, from: usize, report: RemoteCopyReport) {
         let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
         let key = (group(), node_id(from));
         let before = leader_state.view.remote_copies.get(&key);
@@ -184,7 +184,7 @@ impl LeaderState {
         let held = group.primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded));
         if self.known.held != held {
             self.known.held = held;
-            self.view.holder_since.insert(name, at);
+            self.view.copy_node_since.insert(name, at);
         }
         let live = [primary, phase.map(|(epoch, _)| epoch)];
         self.view.failures.retain(|key, _| live.contains(&Some(key.epoch)));

@@ -58,13 +58,13 @@ pub(crate) struct Node {
     apply_due: Option<u64>,
     pub(crate) probers: Vec<Prober>,
     /// Stale replicas of the primary, if the primary is at this node's site.
-    unheard: StaleReplicas,
+    stale_replicas: StaleReplicas,
     /// The last observation of each member.
     pub(crate) own: BTreeMap<usize, Rc<Observation>>,
     /// The last observation of the previous process of each member.
     pub(crate) previous: BTreeMap<usize, Rc<Observation>>,
     pub(crate) own_witness: Option<WitnessReport>,
-    pub(crate) own_holder: Option<RemoteCopyReport>,
+    pub(crate) own_remote_copy: Option<RemoteCopyReport>,
     pub(crate) own_gates: Option<GateReport>,
     report_at: u64,
     news: bool,
@@ -101,11 +101,11 @@ impl Node {
             applied_term: 0,
             apply_due: None,
             probers: (0..members).map(|_| Prober::default()).collect(),
-            unheard: StaleReplicas::default(),
+            stale_replicas: StaleReplicas::default(),
             own: BTreeMap::new(),
             previous: BTreeMap::new(),
             own_witness: None,
-            own_holder: None,
+            own_remote_copy: None,
             own_gates: None,
             report_at: 0,
             news: false,
@@ -169,7 +169,7 @@ impl World {
     /// Makes the witness, the remote copy and the gate follow the replicated state and the leases.
     pub(crate) fn reconcile(&mut self, n: usize) {
         (self.nodes[n].reconcile, self.nodes[n].reconcile_at) = (false, Moment(u64::MAX));
-        self.reconcile_post(n);
+        self.reconcile_witness_session(n);
         self.reconcile_holding(n);
         self.reconcile_gate(n);
         let at = self.clock(n);

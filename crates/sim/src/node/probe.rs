@@ -351,7 +351,7 @@ impl World {
             self.close(conn, End::Node(n), Payload::Fin);
         }
         self.tell_sighting_of(n, m, at);
-        self.close_unheard(n, m, &status, at);
+        self.close_stale_replicas(n, m, &status, at);
     }
 
     /// The process on this node's host has exited, and the kernel has told this node.

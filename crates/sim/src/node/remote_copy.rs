@@ -78,7 +78,7 @@ impl World {
         let mine = group.spec.durability == Durability::Site && primary.copy_node == Some(node_id(n));
         let node = &mut self.nodes[n];
         if node.remote_copy.as_ref().is_some_and(|h| h.epoch != epoch) {
-            (node.remote_copy, node.own_holder) = (None, None);
+            (node.remote_copy, node.own_remote_copy) = (None, None);
         }
         if mine && node.remote_copy.is_none() {
             node.remote_copy = Some(RemoteCopy::new(epoch, at));
@@ -104,7 +104,7 @@ impl World {
         }
         let now = self.nodes[n].remote_copy.as_ref().map(|h| (h.following, h.sealed_for));
         if now != Some(before) {
-            self.note_holder(n);
+            self.note_remote_copy(n);
         }
     }
 
@@ -128,14 +128,14 @@ impl World {
             return Err("this node keeps no tail of that epoch".to_owned());
         }
         self.seal_copy(n, epoch);
-        self.note_holder(n);
+        self.note_remote_copy(n);
         let tail = self.nodes[n].remote_copy.as_ref().and_then(|h| h.tail.clone());
         let tail = tail.ok_or("this node keeps no tail of that epoch")?;
         // The last bytes that the primary sent may never have left its site.
         Ok(Sealed { replid: tail.replid, start: tail.start, end: tail.end, complete: false })
     }
 
-    fn note_holder(&mut self, n: usize) {
+    fn note_remote_copy(&mut self, n: usize) {
         let at = self.clock(n);
         let Some(report) = self.nodes[n].remote_copy.as_mut().map(|h| {
             h.told_at = at;
@@ -144,11 +144,11 @@ impl World {
             return;
         };
         let character = |r: &RemoteCopyReport| (r.epoch, r.sealed, r.covers);
-        let before = self.nodes[n].own_holder.replace(report.clone());
+        let before = self.nodes[n].own_remote_copy.replace(report.clone());
         if before.is_none_or(|b| character(&b) != character(&report)) {
             self.has_news(n);
         }
-        self.take_in_holder(n, n, report);
+        self.take_in_remote_copy(n, n, report);
     }
 
     /// The highest offset of any candidate outside the primary's site, by this node's
@@ -241,8 +241,8 @@ impl World {
         let relied_on =
             primary.is_some_and(|p| p.copy_node == Some(node_id(n))) && intent(group) == Intent::None;
         let reach = self.reach_elsewhere(n).filter(|_| relied_on);
-        let joins_not = self.has(Defect::HolderJoinsNobody);
-        let ahead = if self.has(Defect::HolderAcksAhead) { 4_000 } else { 0 };
+        let joins_not = self.has(Defect::CopyJoinsNoCandidate);
+        let ahead = if self.has(Defect::CopyNodeAcksAhead) { 4_000 } else { 0 };
         let Some(remote_copy) = self.nodes[n].remote_copy.as_mut() else { return };
         let joins = remote_copy.tail.as_ref().is_some_and(|t| {
             let reached = reach.as_ref().is_some_and(|(r, id)| *r >= t.start && t.replid == *id);
@@ -255,10 +255,10 @@ impl World {
             remote_copy.acknowledged = end;
         }
         if remote_copy.set_covers(joins && fed, at) || at >= remote_copy.told_at.after(TOLD_EVERY) {
-            self.note_holder(n);
+            self.note_remote_copy(n);
         }
         if grew {
-            self.coverage.mark(Mark::HolderAcknowledged);
+            self.coverage.mark(Mark::CopyNodeAcknowledged);
             self.tail_grew(n);
         }
     }

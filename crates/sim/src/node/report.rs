@@ -31,7 +31,7 @@ impl World {
             left_at: self.now,
             seen: node.previous.iter().chain(&node.own).map(|(m, o)| (*m, o.clone())).collect(),
             witness: node.own_witness.clone(),
-            copy_node: node.own_holder.clone(),
+            copy_node: node.own_remote_copy.clone(),
             gates: node.own_gates.clone().map(|gates| GateReport { at, ..gates }),
             mirrors: node.mirrors.reports.iter().map(|(m, report)| (*m, report.clone())).collect(),
         };
@@ -61,7 +61,7 @@ impl World {
         }
         if let Some(mut report) = batch.copy_node {
             (report.at, report.since) = (ours(report.at), ours(report.since));
-            self.take_in_holder(n, from, report);
+            self.take_in_remote_copy(n, from, report);
         }
         if let Some(mut report) = batch.gates {
             report.at = ours(report.at);

@@ -9,7 +9,7 @@ use primacy_core::{FencePolicy, GroupKind, Moment};
 
 impl World {
     /// A member has reported its state as of `at`.
-    pub(crate) fn close_unheard(&mut self, n: usize, m: usize, status: &MemberStatus, at: Moment) {
+    pub(crate) fn close_stale_replicas(&mut self, n: usize, m: usize, status: &MemberStatus, at: Moment) {
         if self.has(Defect::SilentKept) {
             return;
         }
@@ -23,7 +23,7 @@ impl World {
         let others = group.spec.members.iter().filter(|o| member_number(&o.name) != m);
         let probers = &node.probers;
         let heard = |name: &_| probers[member_number(name)].answered_at();
-        for member in node.unheard.to_close(others, status, at, heard) {
+        for member in node.stale_replicas.to_close(others, status, at, heard) {
             self.ask_member(n, m, None, Control::CloseReplica { member: member_number(&member) });
         }
     }

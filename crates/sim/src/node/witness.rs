@@ -108,7 +108,7 @@ pub(crate) fn intent(group: &Group) -> Intent {
 }
 
 impl World {
-    pub(crate) fn reconcile_post(&mut self, n: usize) {
+    pub(crate) fn reconcile_witness_session(&mut self, n: usize) {
         let at = self.clock(n);
         let Some(group) = self.nodes[n].group() else { return };
         let (intent, last) = (intent(group), group.epoch_last());
@@ -140,7 +140,7 @@ impl World {
             return;
         }
         if intent == Intent::Unplanned {
-            self.seal_post(n, last);
+            self.seal_witness_session(n, last);
         } else if !mine || (lease.is_none() && !keeps_on) {
             self.close_witness_session(n);
         } else if witness_session.over && intent == Intent::None {
@@ -382,7 +382,7 @@ impl World {
         self.note_witness(n);
     }
 
-    pub(crate) fn seal_post(&mut self, n: usize, epoch: Epoch) {
+    pub(crate) fn seal_witness_session(&mut self, n: usize, epoch: Epoch) {
         let unsealed = self.has(Defect::UnsealedTail);
         if !unsealed {
             self.close_witness_session(n);
@@ -402,7 +402,7 @@ impl World {
             return copy;
         };
         let complete = witness_session.ended == Some(LinkEnd::Eof) || self.has(Defect::RescueCutShort);
-        self.seal_post(n, epoch);
+        self.seal_witness_session(n, epoch);
         let tail = self.nodes[n].witness_session.as_ref().and_then(|p| p.tail.clone());
         let own = tail.map(|tail| Sealed { replid: tail.replid, start: tail.start, end: tail.end, complete });
         copy.into_iter().chain(own).max_by_key(|sealed| sealed.end.offset).ok_or("it has nothing".to_owned())

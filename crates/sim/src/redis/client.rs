@@ -15,7 +15,7 @@ impl World {
         let now = self.now;
         let server = &mut self.servers[m];
         server.clients.insert(conn);
-        if !server.loading && server.door_is_open() && now < server.paused_until {
+        if !server.loading && server.accepts_writes() && now < server.paused_until {
             server.paused.push((conn, id, bytes));
             return;
         }
@@ -45,7 +45,7 @@ impl World {
             return;
         }
         let server = &self.servers[m];
-        let ok = self.is_endpoint() || (!server.loading && server.door_is_open());
+        let ok = self.is_endpoint() || (!server.loading && server.accepts_writes());
         if ok && !self.is_endpoint() {
             self.append(m, bytes);
             self.servers[m].keys += 1;

@@ -152,7 +152,7 @@ impl World {
         if let Some(id) = expected.filter(|id| replid(server.replid) != **id && !promoted(id)) {
             return Answer::Refused(format!("it holds another history than {id}"), true);
         }
-        self.replicate_from_nobody(m);
+        self.stop_replicating(m);
         self.servers[m].promoted_from = expected.map(id_of);
         if !self.has(Defect::NotRefusedAtPromotion) {
             self.switch_users(m, admit, refuse);

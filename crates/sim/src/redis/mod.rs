@@ -124,7 +124,7 @@ pub(crate) struct Server {
 }
 
 /// The address of a replica that is not a member.
-pub(crate) const STRANGER: &str = "10.8.8.8";
+pub(crate) const UNMANAGED: &str = "10.8.8.8";
 
 impl Server {
     pub(crate) fn new(site: usize, place: Place, replid: u32) -> Server {
@@ -179,11 +179,11 @@ impl Server {
 
     /// Whether the server would accept a client's write now.
     pub(crate) fn is_open(&self, now: u64) -> bool {
-        self.runs() && !self.loading && now >= self.paused_until && self.door_is_open()
+        self.runs() && !self.loading && now >= self.paused_until && self.accepts_writes()
     }
 
     /// The same, but without regard to pauses and freezes.
-    pub(crate) fn door_is_open(&self) -> bool {
+    pub(crate) fn accepts_writes(&self) -> bool {
         match self.source {
             None => self.min_replicas <= self.good,
             Some(_) => !self.read_only,
@@ -321,7 +321,7 @@ fn attached(_: &Server, replica: &Replica, _: u64) -> AttachedReplica {
     let (host, port) = match replica.who {
         Who::Member(m) => member_address(m),
         Who::Witness(n) => node_address(n),
-        Who::Stranger => (STRANGER.to_owned(), 6379),
+        Who::Unmanaged => (UNMANAGED.to_owned(), 6379),
     };
     AttachedReplica { host, port, online: replica.online, offset_bytes: replica.acked }
 }

@@ -138,7 +138,7 @@ impl World {
     }
 
     /// The server becomes a primary with a new replication id that continues its history.
-    pub(crate) fn replicate_from_nobody(&mut self, m: usize) {
+    pub(crate) fn stop_replicating(&mut self, m: usize) {
         if self.servers[m].source.is_none() {
             return;
         }

@@ -105,7 +105,7 @@ impl World {
             End::Node(n) => nodes[n],
             End::Server(m) => servers[m],
             End::Client(c) => clients[c],
-            End::Stranger => 0,
+            End::Unmanaged => 0,
         });
         for (at, conn, to, payload) in released {
             self.schedule(at, Event::Segment { conn, to, payload });
@@ -119,7 +119,7 @@ impl World {
         let (host_up, listens) = match end {
             End::Node(n) => (self.nodes[n].host_up, self.nodes[n].alive),
             End::Server(m) => (self.servers[m].host_up, self.servers[m].up),
-            End::Client(_) | End::Stranger => (true, true),
+            End::Client(_) | End::Unmanaged => (true, true),
         };
         if !host_up {
             return false;

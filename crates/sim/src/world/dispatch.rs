@@ -107,9 +107,9 @@ impl World {
                 self.end_of(conn, to, &payload);
                 self.client_hears(c, conn, &payload);
             }
-            End::Stranger => {
+            End::Unmanaged => {
                 self.end_of(conn, to, &payload);
-                self.stranger_hears(conn, &payload);
+                self.unmanaged_replica_hears(conn, &payload);
             }
         }
     }

@@ -163,7 +163,7 @@ impl World {
     fn run_before_us(&mut self) {
         let running = self.setup.running;
         for m in 0..running {
-            self.replicate_from_nobody(m);
+            self.stop_replicating(m);
             self.set_min(m, 0);
             self.servers[m].keys = 1;
         }
@@ -215,7 +215,7 @@ impl World {
             End::Node(n) => self.setup.nodes[n],
             End::Server(m) => self.servers[m].site,
             End::Client(c) => self.clients[c].setup.site,
-            End::Stranger => 0,
+            End::Unmanaged => 0,
         }
     }
 

@@ -302,8 +302,8 @@ impl World {
     fn kept_from(&self, n: usize, promise: Promise) -> Option<u64> {
         let node = &self.nodes[n];
         let by_witness = || node.witness_session.as_ref()?.tail.as_ref();
-        let by_holder = || node.remote_copy.as_ref()?.tail.as_ref();
-        let tail = if promise == Promise::Site { by_holder() } else { by_witness() };
+        let by_copy_node = || node.remote_copy.as_ref()?.tail.as_ref();
+        let tail = if promise == Promise::Site { by_copy_node() } else { by_witness() };
         tail.map(|tail| tail.start)
     }
 
@@ -312,7 +312,7 @@ impl World {
     pub(crate) fn member_behind(&self, conn: ConnId, replica: &Replica) -> Option<usize> {
         match replica.who {
             Who::Member(o) => self.net.holds(conn, End::Server(o)).then_some(o),
-            Who::Witness(_) | Who::Stranger => None,
+            Who::Witness(_) | Who::Unmanaged => None,
         }
     }
 

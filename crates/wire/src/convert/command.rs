@@ -153,7 +153,7 @@ fn kind_of(command: &Command) -> Kind {
             node_id: node.map(|n| n.0),
             at_us: at.0,
         }),
-        Command::AppointHolder { group, epoch, node, degraded, at } => {
+        Command::AppointCopyNode { group, epoch, node, degraded, at } => {
             Kind::AppointHolder(command::AppointHolder {
                 group: group.as_str().to_owned(),
                 epoch: epoch.0,
@@ -303,7 +303,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             node: c.node_id.map(NodeId),
             at: WallTime(c.at_us),
         },
-        Kind::AppointHolder(c) => Command::AppointHolder {
+        Kind::AppointHolder(c) => Command::AppointCopyNode {
             group: parsed(&c.group, "group")?,
             epoch: Epoch(c.epoch),
             node: c.node_id.map(NodeId),

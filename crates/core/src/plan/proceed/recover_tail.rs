@@ -55,6 +55,7 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     };
     if let Some(why) = why {
         if c.has_just_woken() {
+            c.wait_for_reports();
             return vec![];
         }
         if let Some(silent) = silent_for(c, t) {

@@ -89,13 +89,13 @@ impl LeaderState {
     }
 
     /// Notes since when this node knows the current `copy_node`.
-    pub(super) fn follow_holder(&mut self, group: &Group, now: Moment) {
+    pub(super) fn follow_copy_node(&mut self, group: &Group, now: Moment) {
         let name = &group.spec.name;
         let held = group.primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded));
         let known = self.known.entry(name.clone()).or_default();
         if known.held != held {
             known.held = held;
-            self.view.holder_since.insert(name.clone(), now);
+            self.view.copy_node_since.insert(name.clone(), now);
         }
     }
 }

@@ -43,7 +43,7 @@ impl Seen<'_> {
             }
             notes.extend(status.as_cluster().into_iter().flat_map(|c| c.troubles(&m.name)));
         }
-        notes.extend(self.stranger());
+        notes.extend(self.wrong_cluster());
         if mirror.engine == MirrorEngine::External {
             notes.push(
                 "mirror = \"external\": lag is the most that a standby may lack, by what that mirror wrote down last"
@@ -55,7 +55,7 @@ impl Seen<'_> {
     }
 
     /// Reports that the active cluster's addresses lead to another cluster than the one that was made active.
-    fn stranger(&self) -> Option<String> {
+    fn wrong_cluster(&self) -> Option<String> {
         let primary = self.group.primary.as_ref()?;
         let member = self.group.spec.member(&primary.member)?;
         let found = &self.last_answer(member)?.run_id;

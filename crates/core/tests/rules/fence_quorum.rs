@@ -189,9 +189,9 @@ fn a_witness_that_misses_the_primary_while_others_reach_it_is_replaced() {
 fn the_remote_copy_is_at_another_site_than_the_primary() {
     let mut scene = redis();
     scene.group.spec.durability = Durability::Site;
-    assert_eq!(scene.steps(), ["n2 is the holder"]);
+    assert_eq!(scene.steps(), ["n2 is the copy node"]);
     scene.primary().copy_node = Some(NodeId(1));
-    assert_eq!(scene.steps(), ["n2 is the holder"], "n1 is lost with the site");
+    assert_eq!(scene.steps(), ["n2 is the copy node"], "n1 is lost with the site");
     scene.primary().copy_node = Some(NodeId(3));
     scene.copies(3, 2_000, 5_000);
     assert!(scene.steps().is_empty());
@@ -207,11 +207,11 @@ fn a_new_leader_takes_no_node_for_silent() {
         scene.view.heard = [(NodeId(2), NOW), (NodeId(4), NOW)].into();
         scene.view.witnesses.clear();
         scene.view.leading_since = ago(leads_for_ms);
-        scene.view.holder_since.insert(scene.name(), ago(leads_for_ms));
+        scene.view.copy_node_since.insert(scene.name(), ago(leads_for_ms));
         scene.steps()
     };
     assert!(steps("west", 3, 1_499).is_empty(), "replies wait for the present remote copy");
-    assert_eq!(steps("west", 3, 1_500), ["no holder"]);
+    assert_eq!(steps("west", 3, 1_500), ["no copy node"]);
     assert!(steps("east", 3, 1_000).is_empty(), "n1 is the witness still");
 }
 
@@ -221,12 +221,12 @@ fn gates_go_on_without_a_remote_copy_after_down_after() {
     (scene.group.spec.durability, scene.group.spec.on_no_site) = (Durability::Site, OnNoSite::Degrade);
     scene.primary().copy_node = Some(NodeId(3));
     let mut unable_for = |ms: u64| {
-        scene.view.holder_since.insert(scene.name(), ago(ms));
+        scene.view.copy_node_since.insert(scene.name(), ago(ms));
         scene.steps()
     };
     assert!(unable_for(999).is_empty());
-    assert_eq!(unable_for(1_000), ["n3 is the holder, and gates go on without one"]);
-    assert_eq!(unable_for(1_500), ["n2 is the holder"], "another node gets the stream");
+    assert_eq!(unable_for(1_000), ["n3 is the copy node, and gates go on without one"]);
+    assert_eq!(unable_for(1_500), ["n2 is the copy node"], "another node gets the stream");
 }
 
 /// `west` receives a full copy from the primary. The primary does not count it until the copy is complete.
