@@ -22,18 +22,27 @@ fn is_idle_line(line: &[u8]) -> bool {
     line.starts_with(b"-BUSY ") || (line.starts_with(b"+") && line.ends_with(b"] \"ROLE\""))
 }
 
-/// The position of the first error by which a server that is being replaced refuses a request.
+/// The position of the first error by which a server that is being replaced refuses a request. A value may contain
+/// such a line, so values are skipped by their lengths. Bytes that do not begin with a reply have no refusal: they
+/// may be the rest of a value.
 pub(super) fn refusal_at(said: &[u8]) -> Option<usize> {
-    let lines = said.split_inclusive(|byte| *byte == b'\n');
-    let refuses = |line: &[u8]| REFUSALS.iter().any(|refusal| line.starts_with(refusal));
     let mut at = 0;
-    for line in lines {
-        if refuses(line) {
+    loop {
+        let rest = said.get(at..)?;
+        if REFUSALS.iter().any(|refusal| rest.starts_with(refusal)) {
             return Some(at);
         }
-        at += line.len();
+        let line = &rest[..rest.windows(2).position(|pair| pair == b"\r\n")?];
+        at += line.len() + 2;
+        match line.split_first()? {
+            (b'$', b"-1") => {}
+            (b'$' | b'=' | b'!', length) => {
+                at = at.checked_add(str::from_utf8(length).ok()?.parse::<usize>().ok()?)?.checked_add(2)?;
+            }
+            (kind, _) if b"+-:*%~>|_#,(".contains(kind) => {}
+            _ => return None,
+        }
     }
-    None
 }
 
 #[cfg(test)]
@@ -65,5 +74,15 @@ mod tests {
         assert_eq!(refusal_at(format!("+OK\r\n:1\r\n{refused}").as_bytes()), Some(9));
         assert_eq!(refusal_at(b"-UNBLOCKED force unblock\r\n"), Some(0));
         assert_eq!(refusal_at(b"+OK\r\n-ERR unknown command\r\n"), None);
+    }
+
+    #[test]
+    fn a_value_that_looks_like_a_refusal_is_none() {
+        let value = "-READONLY job\r\n-EXECABORT job";
+        let popped = format!("*2\r\n$4\r\njobs\r\n${}\r\n{value}\r\n$-1\r\n", value.len());
+        assert_eq!(refusal_at(popped.as_bytes()), None);
+        assert_eq!(refusal_at(format!("{popped}-READONLY no\r\n").as_bytes()), Some(popped.len()));
+        assert_eq!(refusal_at(&popped.as_bytes()[..30]), None);
+        assert_eq!(refusal_at(b"rest of a value\r\n-READONLY job\r\n"), None);
     }
 }
