@@ -40,7 +40,10 @@ fn a_silent_primary_is_waited_for_until_the_passive_bound() {
     scene.silent("east", ago(1_500));
     scene.in_phase(Phase::Fence, Cause::Silence);
     let told = wait(&scene.group, &scene.view, NOW, WALL).unwrap();
-    assert_eq!(told.reason, "east does not answer, and may accept writes until it notices that its replicas are gone");
+    assert_eq!(
+        told.reason,
+        "east does not answer, and may accept writes until it notices that its replicas are gone"
+    );
     assert_eq!(told.since, ago(1_000));
     assert_eq!(told.until, None, "its replicas are not detached yet");
 }

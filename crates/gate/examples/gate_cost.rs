@@ -13,7 +13,7 @@ mod common;
 
 use anyhow::{Context, Result, bail};
 use common::tracker::Asking;
-use common::{Stand, upstream_to, held_upstream_to};
+use common::{Stand, held_upstream_to, upstream_to};
 use primacy_gate::Upstream;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with, splice};

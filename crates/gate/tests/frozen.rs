@@ -9,7 +9,7 @@
 mod common;
 
 use common::tracker::Steered;
-use common::{Stand, upstream_to, held_upstream_to, read_to_the_end, soon};
+use common::{Stand, held_upstream_to, read_to_the_end, soon, upstream_to};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_core::{Moment, WallTime};

@@ -6,7 +6,7 @@
 mod common;
 
 use common::tracker::{Asked, Steered};
-use common::{Stand, upstream_to, eventually, held_upstream_to, read_to_the_end, soon};
+use common::{Stand, eventually, held_upstream_to, read_to_the_end, soon, upstream_to};
 use primacy_gate::StreamEnd;
 use std::io;
 use std::net::SocketAddr;

@@ -4,7 +4,7 @@
 
 mod common;
 
-use common::{Stand, upstream_to, eventually, exchange, raise_open_files, thrifty_echo};
+use common::{Stand, eventually, exchange, raise_open_files, thrifty_echo, upstream_to};
 
 const CONNECTIONS: usize = 10_000;
 /// One of the client, two of the gate and one of the target: all of them are in this process.

@@ -7,7 +7,7 @@ mod common;
 
 use common::resp::{Reply, Resp};
 use common::tracker::Asking;
-use common::{Stand, upstream_to, eventually, held_upstream_to, soon};
+use common::{Stand, eventually, held_upstream_to, soon, upstream_to};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::net::SocketAddr;
 use std::sync::Arc;

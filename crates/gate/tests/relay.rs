@@ -4,7 +4,7 @@
 
 mod common;
 
-use common::{Stand, upstream_to, eventually, options, read_to_the_end, server, soon};
+use common::{Stand, eventually, options, read_to_the_end, server, soon, upstream_to};
 use primacy_gate::GateOptions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -140,7 +140,8 @@ async fn the_target_receives_the_client_address_in_a_proxy_header() {
         stream.write_all(format!("{source} {destination}").as_bytes()).await.unwrap();
     })
     .await;
-    let stand = Stand::with(Some(upstream_to(target)), GateOptions { proxy_protocol: true, ..options() }).await;
+    let stand =
+        Stand::with(Some(upstream_to(target)), GateOptions { proxy_protocol: true, ..options() }).await;
     let mut client = stand.client().await;
     client.write_all(b"hello").await.unwrap();
     let expected = format!("{} {}", client.local_addr().unwrap(), stand.address);

@@ -5,7 +5,7 @@
 mod common;
 
 use common::{
-    SOON, Stand, address_of, upstream_to, echo, eventually, exchange, in_time, options, read_to_the_end, soon,
+    SOON, Stand, address_of, echo, eventually, exchange, in_time, options, read_to_the_end, soon, upstream_to,
 };
 use primacy_core::Epoch;
 use primacy_gate::{GateOptions, Upstream};

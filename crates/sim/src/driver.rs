@@ -72,13 +72,13 @@ pub struct Request {
     /// Fails if a situation never occurred, even after few runs.
     #[arg(long)]
     coverage: bool,
-    /// Makes this deliberate mistake around the code that ships, which an invariant must find.
+    /// Makes this deliberate defect around the code that ships, which an invariant must find.
     #[arg(long)]
     defect: Option<String>,
 }
 
 impl Request {
-    /// The deliberate mistake that is asked for. Ends the program if it is none of `all`.
+    /// The deliberate defect that is asked for. Ends the program if it is none of `all`.
     pub fn defect<D: Copy + Debug>(&self, all: &[D]) -> Option<D> {
         let name = self.defect.as_deref()?;
         let found = all.iter().copied().find(|defect| format!("{defect:?}").eq_ignore_ascii_case(name));

@@ -4,7 +4,7 @@
 
 use clap::Parser;
 use primacy_sim::driver::Request;
-use primacy_sim::exhaustive::{Bounds, Mistake, search};
+use primacy_sim::exhaustive::{self, Bounds, search};
 use primacy_sim::{Defect, RulesSimulator};
 use std::process::ExitCode;
 
@@ -53,7 +53,7 @@ fn exhaustive(arguments: &Arguments) -> ExitCode {
         writes: arguments.writes,
         steps: arguments.steps,
         states_max: arguments.states,
-        mistake: arguments.request.defect(&Mistake::ALL),
+        defect: arguments.request.defect(&exhaustive::Defect::ALL),
     });
     println!("{report}");
     if report.found.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS }

@@ -12,7 +12,7 @@ use crate::world::{Event, World};
 /// Simulates the rules that ship.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RulesSimulator {
-    /// A deliberate mistake in the adapters.
+    /// A deliberate defect in the adapters.
     pub defect: Option<Defect>,
 }
 

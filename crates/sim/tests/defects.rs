@@ -1,5 +1,5 @@
-//! Each deliberate mistake in the adapters violates an invariant with a known seed. The same seed
-//! passes without the mistake.
+//! Each deliberate defect in the adapters violates an invariant with a known seed. The same seed
+//! passes without the defect.
 
 use primacy_sim::driver::{Options, Simulator};
 use primacy_sim::{Defect, RulesSimulator};

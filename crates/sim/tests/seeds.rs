@@ -1,4 +1,4 @@
-//! Seeds that once found a mistake pass now. Thousands of other seeds pass and cover every situation.
+//! Seeds that once found a defect pass now. Thousands of other seeds pass and cover every situation.
 
 #![allow(clippy::unwrap_used)]
 

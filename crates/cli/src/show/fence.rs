@@ -15,12 +15,17 @@ pub(crate) struct FenceReport {
     /// How many of `replicas` and the witness are attached, as of the primary's last answer.
     pub(crate) attached: Option<u64>,
     /// Attached replicas that do not belong to the fence quorum.
+    pub(crate) unmanaged_replicas: u64,
+    /// The same under its first name.
     pub(crate) strangers: u64,
     pub(crate) witness_node: Option<u64>,
     /// None if the answering node does not know.
     pub(crate) witness: Option<WitnessStatusReport>,
     /// The time until the last lease ends. None if the answering node has granted none.
     pub(crate) lease_left_ms: Option<u64>,
+    /// The node that keeps the remote copy.
+    pub(crate) copy_node: Option<u64>,
+    /// The same under its first name.
     pub(crate) holder_node: Option<u64>,
     /// Whether gates stay open without a remote copy.
     pub(crate) degraded: bool,
@@ -71,7 +76,7 @@ impl FenceReport {
         } else {
             "has the stream at another site"
         };
-        lines.extend(self.holder_node.map(|node| format!("remote copy: n{node} {copy_node}")));
+        lines.extend(self.copy_node.map(|node| format!("remote copy: n{node} {copy_node}")));
         lines
     }
 }
@@ -98,6 +103,7 @@ impl From<v1::FenceStatus> for FenceReport {
             min_replicas_in_force: fence.min_replicas_in_force,
             replicas: fence.replicas,
             attached: fence.attached,
+            unmanaged_replicas: fence.strangers,
             strangers: fence.strangers,
             witness_node: fence.witness_node,
             witness: fence.witness.map(|witness| WitnessStatusReport {
@@ -108,6 +114,7 @@ impl From<v1::FenceStatus> for FenceReport {
                 age_ms: witness.age_ms,
             }),
             lease_left_ms: fence.lease_left_ms,
+            copy_node: fence.holder_node,
             holder_node: fence.holder_node,
             degraded: fence.degraded,
         }

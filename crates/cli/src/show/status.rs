@@ -387,6 +387,7 @@ mod tests {
             min_replicas_in_force: Some(2),
             replicas: vec!["north-a".into(), "west-a".into()],
             attached: Some(2),
+            unmanaged_replicas: 0,
             strangers: 0,
             witness_node: Some(1),
             witness: Some(WitnessStatusReport {
@@ -397,6 +398,7 @@ mod tests {
                 age_ms: 21,
             }),
             lease_left_ms: Some(2_400),
+            copy_node: None,
             holder_node: None,
             degraded: false,
         }
@@ -526,7 +528,7 @@ mod tests {
             attached: None,
             witness: Some(witness),
             lease_left_ms: Some(0),
-            holder_node: Some(3),
+            copy_node: Some(3),
             ..fence()
         };
         expect![[r"
@@ -552,7 +554,7 @@ mod tests {
         report.groups[0].group.last_transition = None;
         report.groups[0].group.primary = None;
         report.groups[0].members.drain(1..);
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"holder_node":null,"degraded":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[]}]}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"unmanaged_replicas":0,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"copy_node":null,"holder_node":null,"degraded":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[]}]}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
     }
 }

@@ -130,7 +130,12 @@ fn appoint_witness(c: &Context<'_>) -> Vec<Step> {
 }
 
 /// Without a fence the primary needs no replica and refuses none. What an earlier fence policy set is undone.
-fn without_fence(c: &Context<'_>, primary: &Primary, member: &MemberSpec, status: &MemberStatus) -> Vec<Step> {
+fn without_fence(
+    c: &Context<'_>,
+    primary: &Primary,
+    member: &MemberSpec,
+    status: &MemberStatus,
+) -> Vec<Step> {
     let others = c.group.spec.members.iter().filter(|m| m.name != primary.member);
     let all_members = FenceQuorum { min_replicas: 0, replicas: others.map(|m| m.name.clone()).collect() };
     if primary.fence != all_members {

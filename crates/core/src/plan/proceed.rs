@@ -249,8 +249,10 @@ fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdic
         let silent = verdict.since.unwrap_or(c.now);
         return confirm_fence(c, t, RULE, proof, Until::Shut(c.now), silent);
     }
-    let reason =
-        format!("{} does not answer, and may accept writes until it notices that its replicas are gone", from.name);
+    let reason = format!(
+        "{} does not answer, and may accept writes until it notices that its replicas are gone",
+        from.name
+    );
     c.wait(reason, phase_since(c), Some(detect::expires_at(c.group, t, c.view)));
     let stuck = c.now.since(phase_since(c)) >= WAIT_OUT_WITHIN;
     if stuck && !detect::can_be_waited_out(c.group, c.view, c.now) {

@@ -53,7 +53,8 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
         (OnNoSite::Refuse, _) | (OnNoSite::Degrade, None) => false,
         (OnNoSite::Degrade, Some(unable)) => {
             let no_new_replica = node.is_none() || node == primary.copy_node;
-            primary.degraded || (no_new_replica && unable >= Duration::from_millis(c.group.spec.down_after_ms))
+            primary.degraded
+                || (no_new_replica && unable >= Duration::from_millis(c.group.spec.down_after_ms))
         }
     };
     (node, degraded)

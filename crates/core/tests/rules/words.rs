@@ -59,7 +59,8 @@ pub(crate) fn propose(command: &Command) -> String {
             node.map_or("no witness".to_owned(), |node| format!("n{node} is the witness"))
         }
         Command::AppointCopyNode { node, degraded, .. } => {
-            let tail_node = node.map_or("no copy node".to_owned(), |node| format!("n{node} is the copy node"));
+            let tail_node =
+                node.map_or("no copy node".to_owned(), |node| format!("n{node} is the copy node"));
             if *degraded { format!("{tail_node}, and gates go on without one") } else { tail_node }
         }
         Command::RecordOrphaned { member, bytes, .. } => format!("{member} has {bytes} bytes of its own"),

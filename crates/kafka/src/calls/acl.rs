@@ -1,6 +1,6 @@
 //! Single ACLs of topics and groups, to compare and copy them.
 
-use super::acls::{ALL_OPERATIONS, DENY, ALL_USERS, EVERYWHERE, Pattern, TOPIC, all_of};
+use super::acls::{ALL_OPERATIONS, ALL_USERS, DENY, EVERYWHERE, Pattern, TOPIC, all_of};
 use super::{WITHIN, text};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::error::ResponseError;

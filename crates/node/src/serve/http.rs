@@ -268,9 +268,10 @@ fn fence_json(f: &v1::FenceStatus) -> Value {
     });
     json!({
         "min_replicas": f.min_replicas, "min_replicas_in_force": f.min_replicas_in_force,
-        "replicas": f.replicas, "attached": f.attached, "strangers": f.strangers,
+        "replicas": f.replicas, "attached": f.attached,
+        "unmanaged_replicas": f.strangers, "strangers": f.strangers,
         "witness_node": f.witness_node, "witness": witness, "lease_left_ms": f.lease_left_ms,
-        "holder_node": f.holder_node, "degraded": f.degraded,
+        "copy_node": f.holder_node, "holder_node": f.holder_node, "degraded": f.degraded,
     })
 }
 

@@ -50,6 +50,5 @@ pub enum Defect {
 
 impl Defect {
     /// All defects.
-    pub const ALL: [Defect; 4] =
-        [Defect::LostFence, Defect::NoWaiting, Defect::AsksOnce, Defect::NoDrain];
+    pub const ALL: [Defect; 4] = [Defect::LostFence, Defect::NoWaiting, Defect::AsksOnce, Defect::NoDrain];
 }

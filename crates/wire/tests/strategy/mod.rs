@@ -458,7 +458,13 @@ fn safety_command() -> impl Strategy<Value = Command> {
             }
         ),
         (group_name(), epoch(), node(), any::<bool>(), wall()).prop_map(
-            |(group, epoch, node, degraded, at)| Command::AppointCopyNode { group, epoch, node, degraded, at }
+            |(group, epoch, node, degraded, at)| Command::AppointCopyNode {
+                group,
+                epoch,
+                node,
+                degraded,
+                at
+            }
         ),
     ]
 }
