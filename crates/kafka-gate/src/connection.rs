@@ -4,7 +4,7 @@ use crate::leased::{Leased, Peer};
 use crate::pipe::Pipe;
 use crate::session::{Session, Stage};
 use crate::{requests, responses};
-use primacy_gate::{add, keep_alive};
+use primacy_gate::keep_alive;
 use primacy_kafka::link::secure;
 use primacy_runtime::{Stream, connect_tcp, sleep, timeout};
 use std::io;
@@ -16,6 +16,9 @@ use tokio_rustls::TlsAcceptor;
 
 /// How long connecting to one broker may take, TLS included. Then the gate tries the next one.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+
+/// The pause when no broker can be reached.
+const CONNECT_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// How long a client may take for its TLS handshake.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
@@ -38,10 +41,13 @@ pub(crate) struct Connection<'a> {
     pub(crate) awaited: Arc<()>,
 }
 
+/// A connection to a broker, and the address of that broker.
+pub(crate) type Broker = (Box<dyn Stream>, String);
+
 /// Relays until either side is done.
-pub(crate) async fn serve(client: TcpStream, port: Option<usize>, session: &Arc<Session>) {
+pub(crate) async fn serve(client: TcpStream, broker: Broker, port: Option<usize>, session: &Arc<Session>) {
     let (group, peer) = (&session.options.group, client.peer_addr().ok());
-    match relay(client, port, session).await {
+    match relay(client, broker, port, session).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::info!(group, ?peer, %error, "the Kafka gate closed a connection");
         }
@@ -50,9 +56,13 @@ pub(crate) async fn serve(client: TcpStream, port: Option<usize>, session: &Arc<
     }
 }
 
-async fn relay(client: TcpStream, port: Option<usize>, session: &Arc<Session>) -> io::Result<()> {
+async fn relay(
+    client: TcpStream,
+    (broker, address): Broker,
+    port: Option<usize>,
+    session: &Arc<Session>,
+) -> io::Result<()> {
     let client = greet(client, session).await?;
-    let (broker, address) = connect(port, session).await?;
     let connection = Connection { session, port, broker: address, awaited: Arc::default() };
     let ((from_client, to_client), (from_broker, to_broker)) =
         (tokio::io::split(client), tokio::io::split(broker));
@@ -78,18 +88,20 @@ async fn greet(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn 
 }
 
 /// Connects to the broker of the port, or else to another one. That tells the client where its partitions are.
-async fn connect(port: Option<usize>, session: &Arc<Session>) -> io::Result<(Box<dyn Stream>, String)> {
+/// Tries until a broker accepts.
+pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> Broker {
     session.learn_brokers().await;
-    let addresses = session.brokers.lock().addresses_for(port, &session.access.bootstrap);
-    for address in addresses {
-        let opened = timeout(CONNECT_WITHIN, open(&address, session)).await;
-        match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(broker) => return Ok((broker, address)),
-            Err(error) => tracing::debug!(address, %error, "the Kafka gate cannot reach a broker"),
+    loop {
+        let addresses = session.brokers.lock().addresses_for(port, &session.access.bootstrap);
+        for address in addresses {
+            let opened = timeout(CONNECT_WITHIN, open(&address, session)).await;
+            match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(broker) => return (broker, address),
+                Err(error) => tracing::debug!(address, %error, "the Kafka gate cannot reach a broker"),
+            }
         }
+        sleep(CONNECT_AGAIN_AFTER).await;
     }
-    add(&session.counters.unreachable, 1);
-    Err(io::ErrorKind::HostUnreachable.into())
 }
 
 async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {

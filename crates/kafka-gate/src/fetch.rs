@@ -1,4 +1,4 @@
-//! Removes the leader epochs from an answer to Fetch, while its records stream through.
+//! Removes the leader epochs from Fetch, and from its answer while the records stream through.
 //!
 //! A consumer that knows a leader epoch of one cluster takes the lower epoch of the next one for a truncation,
 //! and skips records. The checksum of a batch does not cover its epoch.
@@ -9,6 +9,30 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The first version with batches. Earlier ones have no epochs.
 pub(crate) const VERSION_MIN: i16 = 4;
+
+/// The first version whose request has leader epochs.
+pub(crate) const EPOCH_VERSION_MIN: i16 = 9;
+
+/// Passes a request on. The cursor is before its frame. librdkafka sends the epoch 0 when it knows none, and a
+/// broker refuses that once the partition has had another leader.
+pub(crate) async fn pass_request<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    pipe: &mut Pipe<R, W>,
+) -> io::Result<()> {
+    // The key, the version and the correlation id; then the client id.
+    pipe.pass(LENGTH_BYTES + 8).await?;
+    pipe.string(false).await?;
+    // The replica, the limits, the isolation level and the fetch session.
+    pipe.pass(25).await?;
+    for _ in 0..pipe.length(false).await? {
+        pipe.string(false).await?;
+        for _ in 0..pipe.length(false).await? {
+            // The partition, the epoch, two offsets and a limit.
+            pipe.peek::<8>().await?[4..].fill(0xff);
+            pipe.pass(28).await?;
+        }
+    }
+    pipe.pass_rest().await
+}
 
 /// Passes an answer on. The cursor is before its frame.
 pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
@@ -58,10 +82,11 @@ pub(crate) async fn batches<const N: usize, R: AsyncRead + Unpin, W: AsyncWrite 
 mod tests {
     use super::*;
     use crate::pipe::tests::{batch, walked};
-    use kafka_protocol::messages::FetchResponse;
+    use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     use kafka_protocol::messages::fetch_response::{
         AbortedTransaction, FetchableTopicResponse, PartitionData,
     };
+    use kafka_protocol::messages::{FetchRequest, FetchResponse, RequestHeader};
     use kafka_protocol::protocol::Encodable;
     use proptest::prelude::*;
 
@@ -76,6 +101,22 @@ mod tests {
         let mut frame = vec![0, 0, 0, 9];
         FetchResponse::default().with_responses(vec![topic; 2]).encode(&mut frame, version).unwrap();
         frame
+    }
+
+    #[test]
+    fn a_request_has_no_epochs() {
+        let request = |version: i16, epoch: i32| {
+            let partition = FetchPartition::default().with_partition(3).with_current_leader_epoch(epoch);
+            let topic = FetchTopic::default().with_partitions(vec![partition; 2]);
+            let mut frame = Vec::new();
+            RequestHeader::default().with_client_id(Some("c".into())).encode(&mut frame, 1).unwrap();
+            FetchRequest::default().with_topics(vec![topic; 2]).encode(&mut frame, version).unwrap();
+            frame
+        };
+        for version in EPOCH_VERSION_MIN..=11 {
+            let passed = walked(&request(version, 0), 7, async |pipe| pass_request(pipe).await);
+            assert_eq!(passed.unwrap(), request(version, -1));
+        }
     }
 
     proptest! {

@@ -1,6 +1,6 @@
 //! One gate: its ports, and where it leads.
 
-use crate::connection;
+use crate::connection::{self, Broker};
 use crate::session::{Session, Stage};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
@@ -16,6 +16,10 @@ use tokio::sync::watch;
 /// How long a new connection waits for a closed gate to open. A client that is refused waits longer and longer
 /// before it tries again.
 const WAITS_MAX: Duration = Duration::from_secs(3);
+
+/// How long a new connection waits for a broker. Several clients take a connection that is closed before its first
+/// answer for a fatal error, so this is longer than an automatic failover takes.
+const CONNECTS_MAX: Duration = Duration::from_secs(30);
 
 /// How a gate is configured.
 #[derive(Clone, Debug)]
@@ -136,19 +140,34 @@ impl Shared {
         }
     }
 
-    /// Ends by itself: without a session after [`WAITS_MAX`], else with the session at the latest.
+    /// Ends by itself: without a broker after [`CONNECTS_MAX`], else with the session at the latest.
     async fn serve(self: Arc<Self>, client: TcpStream, port: Option<usize>, _slot: ConnectionSlot) {
-        let mut sessions = self.session.subscribe();
-        let serves = |session: &Arc<Session>| session.is_open() && session.stage() == Stage::Serving;
-        let opened = async { sessions.wait_for(|s| s.as_ref().is_some_and(serves)).await.ok()?.clone() };
-        let Ok(Some(session)) = timeout(WAITS_MAX, opened).await else {
-            return add(&self.counters.refused, 1);
+        let (session, broker) = match timeout(CONNECTS_MAX, self.connect(port)).await {
+            Ok(Some(connected)) => connected,
+            Ok(None) => return add(&self.counters.refused, 1),
+            Err(_) => return add(&self.counters.unreachable, 1),
         };
         add(&self.counters.accepted, 1);
         tokio::select! {
             biased;
             () = session.is_over() => add(&self.counters.cut, 1),
-            () = connection::serve(client, port, &session) => {}
+            () = connection::serve(client, broker, port, &session) => {}
+        }
+    }
+
+    /// Connects to a broker of the active cluster, also if that changes meanwhile. None if the gate stays closed.
+    async fn connect(&self, port: Option<usize>) -> Option<(Arc<Session>, Broker)> {
+        let mut sessions = self.session.subscribe();
+        let serves = |session: &Arc<Session>| session.is_open() && session.stage() == Stage::Serving;
+        loop {
+            let opened = async { sessions.wait_for(|s| s.as_ref().is_some_and(serves)).await.ok()?.clone() };
+            let session = timeout(WAITS_MAX, opened).await.ok()??;
+            tokio::select! {
+                biased;
+                () = session.reaches(|stage| stage != Stage::Serving) => {}
+                () = session.is_over() => {}
+                broker = connection::connect(port, &session) => return Some((session, broker)),
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use crate::pipe::{Pipe, malformed};
 use crate::responses::Expected;
 use crate::session::{Awaited, Stage};
-use crate::{apis, produce, rewrite};
+use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_runtime::now;
@@ -120,6 +120,7 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let (session, Request { key, version, .. }) = (connection.session, *request);
     match (key, version) {
         (ApiKey::Produce, _) => return produce::pass(pipe, version, session.epoch).await,
+        (ApiKey::Fetch, fetch::EPOCH_VERSION_MIN..) => fetch::pass_request(pipe).await?,
         _ if rewrite::reads_request(*request) => {
             let frame = pipe.remove(DECODED_BYTES_MAX).await?;
             pipe.insert(&mut rewrite::request(frame.into(), request, session).await?).await?;

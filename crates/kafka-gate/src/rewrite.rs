@@ -10,8 +10,9 @@ use kafka_protocol::messages::produce_response::LeaderIdAndEpoch;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, DescribeClusterResponse, FindCoordinatorResponse, InitProducerIdRequest,
-    InitProducerIdResponse, ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetFetchResponse,
-    ProduceResponse, ProducerId, RequestHeader, ResponseHeader,
+    InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceResponse, ProducerId,
+    RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use primacy_kafka::link::{Guarded, authority};
@@ -38,6 +39,17 @@ pub(crate) async fn request(frame: Bytes, request: &mut Request, session: &Sessi
             to_real_ids(topics.map(|topic| &mut topic.topic_id).collect(), session).await;
             message.with(&body)
         }
+        ApiKey::ListOffsets => message.change(|body: &mut ListOffsetsRequest| {
+            for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                partition.current_leader_epoch = NO_EPOCH;
+            }
+        }),
+        // The consumer may have joined on the previous cluster, and a refusal here would end it.
+        ApiKey::OffsetFetch => message.change(|body: &mut OffsetFetchRequest| {
+            for group in &mut body.groups {
+                (group.member_id, group.member_epoch) = (None, NO_EPOCH);
+            }
+        }),
         _ => message.change(|body: &mut InitProducerIdRequest| {
             request.is_transactional = body.transactional_id.is_some();
         }),
@@ -48,7 +60,10 @@ pub(crate) async fn request(frame: Bytes, request: &mut Request, session: &Sessi
 pub(crate) fn reads_request(request: Request) -> bool {
     matches!(
         (request.key, request.version),
-        (ApiKey::Metadata, 10..) | (ApiKey::ConsumerGroupHeartbeat | ApiKey::InitProducerId, _)
+        (ApiKey::Metadata, 10..)
+            | (ApiKey::ListOffsets, 4..)
+            | (ApiKey::OffsetFetch, 9..)
+            | (ApiKey::ConsumerGroupHeartbeat | ApiKey::InitProducerId, _)
     )
 }
 
@@ -66,6 +81,7 @@ pub(crate) fn changes_answer(request: Request) -> bool {
         ApiKey::Produce => request.version >= 10,
         ApiKey::ListOffsets => request.version >= 4,
         ApiKey::OffsetFetch => request.version >= 5,
+        ApiKey::OffsetCommit => request.version >= 9,
         _ => false,
     }
 }
@@ -106,6 +122,11 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
             }
         }),
         ApiKey::OffsetFetch => message.change(committed_offsets),
+        ApiKey::OffsetCommit => message.change(|body: &mut OffsetCommitResponse| {
+            for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                let_join_again(&mut partition.error_code);
+            }
+        }),
         ApiKey::ConsumerGroupDescribe => message.change(|body: &mut ConsumerGroupDescribeResponse| {
             for member in body.groups.iter_mut().flat_map(|group| &mut group.members) {
                 let assignments = [&mut member.assignment, &mut member.target_assignment];
@@ -116,15 +137,21 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         }),
         _ => {
             let mut body: ConsumerGroupHeartbeatResponse = message.body()?;
-            // The consumer has joined on the previous cluster. The first error would end it, and after the second
-            // it joins again.
-            if request.has_joined && body.error_code == ResponseError::GroupIdNotFound.code() {
-                body.error_code = ResponseError::UnknownMemberId.code();
+            if request.has_joined {
+                let_join_again(&mut body.error_code);
             }
             let topics = body.assignment.iter_mut().flat_map(|assignment| &mut assignment.topic_partitions);
             to_shown_ids(topics.map(|topic| &mut topic.topic_id).collect(), session).await?;
             message.with(&body)
         }
+    }
+}
+
+/// A consumer that has joined its group on the previous cluster ends when there is no such group. When only the
+/// member is unknown, it joins again.
+fn let_join_again(error_code: &mut i16) {
+    if *error_code == ResponseError::GroupIdNotFound.code() {
+        *error_code = ResponseError::UnknownMemberId.code();
     }
 }
 

@@ -3,7 +3,11 @@
 use super::*;
 use primacy_testbed::kafka::{GROUP, member};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+/// The first request of a client, in version 0, with the correlation id 7 and without a client id.
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_failover_lost_is_counted_exported_and_replayed() {
@@ -32,6 +36,9 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
         Ok(())
     };
     d.wait_status("the group to be blocked", is_blocked).await.unwrap();
+    // This connection waits for a broker, and gets one of the next cluster.
+    let mut early = TcpStream::connect(d.gates(&[2]).unwrap()).await.unwrap();
+    early.write_all(&API_VERSIONS).await.unwrap();
     let cli = d.nodes.cli();
     let refused = cli.run(["failover", GROUP]).await.unwrap();
     assert!(
@@ -39,6 +46,8 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
         "{refused:?}"
     );
     cli.run(["failover", GROUP, "--allow-data-loss"]).await.unwrap().success().unwrap();
+    let (_length, correlation_id) = (early.read_i32().await.unwrap(), early.read_i32().await.unwrap());
+    assert_eq!(correlation_id, 7);
     let written_since = send_all(&producer, TOPIC, "since", 30).await;
     let lost = missing(&acknowledged, &records(&d.west, TOPIC).await).len() as u64;
     let estimate = d.history().await.unwrap().pop().unwrap()["lost"].clone();

@@ -16,7 +16,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -127,34 +127,44 @@ async fn goes_on(producer: &Client) {
     .unwrap();
 }
 
+/// A consumer of librdkafka that reads all partitions of a topic from their start, and is in no group.
+fn assigned(bootstrap: &str, topic: &str) -> BaseConsumer {
+    let mut config = client(bootstrap);
+    config.set("group.id", "judge").set("enable.auto.commit", "false").set("enable.partition.eof", "true");
+    let (consumer, mut assignment): (BaseConsumer, _) = (config.create().unwrap(), TopicPartitionList::new());
+    for partition in 0..PARTITIONS {
+        assignment.add_partition_offset(topic, partition, Offset::Beginning).unwrap();
+    }
+    consumer.assign(&assignment).unwrap();
+    consumer
+}
+
+/// Adds the next record to `records`, if one comes soon. Returns the partition whose end it has reached instead.
+fn read(consumer: &BaseConsumer, records: &mut Records) -> Option<i32> {
+    match consumer.poll(Duration::from_secs(1))? {
+        Ok(record) => {
+            let value = String::from_utf8_lossy(record.payload().unwrap_or_default()).into_owned();
+            let before = records.insert((record.partition(), record.offset()), value);
+            assert_eq!(before, None, "it was read twice");
+            None
+        }
+        Err(KafkaError::PartitionEOF(partition)) => Some(partition),
+        Err(_) => None,
+    }
+}
+
 /// The committed records of a topic, read from the brokers directly.
 async fn records(cluster: &KafkaCluster, topic: &str) -> Records {
-    let mut config = client(&cluster.internal_bootstrap().join(","));
-    config.set("group.id", "judge").set("enable.auto.commit", "false").set("enable.partition.eof", "true");
-    let topic = topic.to_owned();
-    let read = move || {
-        let consumer: BaseConsumer = config.create().unwrap();
-        let mut assignment = TopicPartitionList::new();
-        for partition in 0..PARTITIONS {
-            assignment.add_partition_offset(&topic, partition, Offset::Beginning).unwrap();
-        }
-        consumer.assign(&assignment).unwrap();
-        let (started, mut records, mut ended) =
-            (Instant::now(), Records::new(), [false; PARTITIONS as usize]);
-        while ended.contains(&false) {
-            assert!(started.elapsed() < PATIENCE, "{topic} cannot be read to its end");
-            match consumer.poll(Duration::from_secs(1)) {
-                Some(Ok(record)) => {
-                    let value = String::from_utf8_lossy(record.payload().unwrap_or_default()).into_owned();
-                    records.insert((record.partition(), record.offset()), value);
-                }
-                Some(Err(KafkaError::PartitionEOF(partition))) => ended[partition as usize] = true,
-                Some(Err(_)) | None => {}
-            }
+    let consumer = assigned(&cluster.internal_bootstrap().join(","), topic);
+    let read_all = move || {
+        let (started, mut records, mut ended) = (Instant::now(), Records::new(), BTreeSet::new());
+        while ended.len() < PARTITIONS as usize {
+            assert!(started.elapsed() < PATIENCE, "the topic cannot be read to its end");
+            ended.extend(read(&consumer, &mut records));
         }
         records
     };
-    tokio::task::spawn_blocking(read).await.unwrap()
+    tokio::task::spawn_blocking(read_all).await.unwrap()
 }
 
 /// The records of a topic, once both clusters have the same ones at the same offsets.

@@ -4,7 +4,6 @@ use super::*;
 use primacy_testbed::kafka::{GROUP, longest_gap};
 use primacy_testbed::{KafkaVersion, Node};
 use rdkafka::producer::Producer;
-use std::collections::BTreeSet;
 
 /// `PRIMACY_TEST_SWITCHOVERS=40` makes a long run.
 fn switchovers() -> usize {
@@ -13,7 +12,9 @@ fn switchovers() -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
-    let d = deployment(|_| {}).await;
+    let mut d = deployment(|_| {}).await;
+    // So the leader epochs are higher at east than at west.
+    d.east.restart().await.unwrap();
     let (gates, dir) = (d.gates(&[1, 3]).unwrap(), d.dir.path());
     let at = (gates.as_str(), TOPIC);
     let producer = Client::start(&Client::producer(KafkaVersion::V4_1, dir, at, 1, 200).unwrap()).unwrap();
@@ -21,7 +22,7 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
         let more = format!("--group-protocol {protocol} --enable-autocommit");
         Client::start(&Client::consumer(KafkaVersion::V4_1, dir, at, protocol, &more).unwrap()).unwrap()
     });
-    let writer = Writer::start(&gates);
+    let (writer, reader, mut read_so_far) = (Writer::start(&gates), assigned(&gates, TOPIC), Records::new());
     consumers_have(&consumers, &send_all(&client(&gates).create().unwrap(), TOPIC, "first", 9).await).await;
     goes_on(&producer).await;
     d.wait_checks("west").await.unwrap();
@@ -34,7 +35,8 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
         assert_eq!(transition["lost"], serde_json::json!({"bytes": 0, "records": 0, "exact": true}));
         tokio::join!(goes_on(&producer), writer.goes_on());
         let last = writer.acknowledged.lock().last().cloned();
-        consumers_have(&consumers, &Vec::from_iter(last)).await;
+        consumers_have(&consumers, last.as_slice()).await;
+        reads(&reader, &mut read_so_far, last.as_slice());
         let gaps = [producer.seen().unwrap(), writer.acknowledged.lock().clone()];
         eprintln!(
             "to {to}: {} ms, {:?}",
@@ -49,7 +51,19 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
     assert_eq!((missing(&acknowledged, &records), producer.failures().unwrap()), (vec![], vec![]));
     assert_eq!(records.values().collect::<BTreeSet<_>>().len(), records.len(), "a record was written twice");
     consumers_have(&consumers, &acknowledged).await;
+    reads(&reader, &mut read_so_far, &acknowledged);
     assert_eq!([&d.east, &d.west].map(|cluster| topic_id(cluster, TOPIC)), ids, "a topic was copied anew");
+}
+
+/// Reads until the consumer has had these records.
+fn reads(consumer: &BaseConsumer, so_far: &mut Records, wanted: &[Seen]) {
+    let started = Instant::now();
+    for seen in wanted {
+        while so_far.get(&(seen.partition, seen.offset)) != Some(&seen.value) {
+            assert!(started.elapsed() < PATIENCE, "librdkafka has not read {seen:?}");
+            read(consumer, so_far);
+        }
+    }
 }
 
 async fn consumers_have(consumers: &[Client], records: &[Seen]) {

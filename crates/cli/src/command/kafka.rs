@@ -44,7 +44,7 @@ pub(crate) async fn run(KafkaCommand::Export(args): KafkaCommand, screen: Screen
             "cannot read {dir}: {error}; run this on the node's host, as the node's user"
         ))
     })?;
-    let mut reports = Vec::new();
+    let (mut reports, mut replayed) = (Vec::new(), 0);
     for mut export in exports {
         for file in export.files.iter_mut().filter(|file| args.replay && !file.is_replayed) {
             exports::replay(&node, &args.group, file).await.map_err(|error| {
@@ -53,6 +53,7 @@ pub(crate) async fn run(KafkaCommand::Export(args): KafkaCommand, screen: Screen
                     "{error}; the next replay begins again with the first record of {path}"
                 ))
             })?;
+            replayed += file.records;
         }
         reports.extend(export.files.iter().map(|file| ExportedFileReport::new(&export, file)));
     }
@@ -60,6 +61,9 @@ pub(crate) async fn run(KafkaCommand::Export(args): KafkaCommand, screen: Screen
         reports.iter().try_for_each(|report| screen.object(report))?;
     } else {
         screen.write(&exports_text(&args.group, &reports, screen))?;
+        if args.replay {
+            screen.line(&format!("records written to the active cluster now: {replayed}"))?;
+        }
     }
     Ok(())
 }

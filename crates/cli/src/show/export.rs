@@ -39,7 +39,9 @@ impl ExportedFileReport {
 
 pub(crate) fn exports_text(group: &GroupName, files: &[ExportedFileReport], screen: Screen) -> String {
     if files.is_empty() {
-        return format!("this node has exported no records of {group}\n");
+        return format!(
+            "this node has exported no records of {group}; `primacy status {group}` names a node that has\n"
+        );
     }
     let columns = [
         right("EPOCH"),

@@ -3,7 +3,7 @@
 use super::{Stamp, gathered, ms, to_the_us};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
-use crate::screen::units::{ago, bytes, count, millis};
+use crate::screen::units::{ago, bytes, millis, plural};
 use primacy_core::{Loss, PhaseRecord, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
@@ -23,8 +23,8 @@ impl LostReport {
     /// `0 lost`, `up to 12 KiB lost`, `an unknown amount lost`.
     pub(crate) fn words(self) -> String {
         match (self.records, self.exact) {
-            (Some(records), false) => return format!("about {} records lost", count(records)),
-            (Some(records @ 1..), true) => return format!("{} records lost", count(records)),
+            (Some(records), false) => return format!("about {} lost", plural(records, "record")),
+            (Some(records @ 1..), true) => return format!("{} lost", plural(records, "record")),
             (Some(0) | None, _) => {}
         }
         match (self.bytes, self.exact) {
@@ -265,7 +265,9 @@ fn why(transition: &TransitionReport) -> String {
         lines.push(format!("{} rescued from n{node}", bytes(transition.rescued_bytes)));
     }
     if let (Some(orphaned), Some(from)) = (transition.orphaned_bytes, &transition.from) {
-        lines.push(format!("{} that only {from} had were dropped when it returned", bytes(orphaned)));
+        let done = if transition.lost.records.is_some() { "exported" } else { "dropped" };
+        let told = format!("{} that only {from} had were {done} when it returned", bytes(orphaned));
+        lines.extend((orphaned > 0).then_some(told));
     }
     let phases: Vec<String> =
         transition.phases.iter().map(|phase| format!("{} {}", phase.name, millis(phase.ms))).collect();

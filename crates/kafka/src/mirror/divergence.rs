@@ -81,11 +81,12 @@ pub(super) async fn resolve(
         }
     }
     context.status.send_modify(|status| status.exported = Some(comparison.exported));
-    if diverged.is_empty() {
-        return Ok(());
-    }
+    // Also without a tail: the next switchover must find the count in the history.
     while !exports.is_counted.holds() {
         sleep(COUNTED_EVERY).await;
+    }
+    if diverged.is_empty() {
+        return Ok(());
     }
     comparison.delete(&diverged, &places, &log_ends).await
 }
