@@ -16,6 +16,9 @@ pub const FRESH: Duration = Duration::from_secs(3);
 /// a lost broker.
 const UNAVAILABLE_MIN_MS: u64 = 30_000;
 
+/// A sample that was older when the cluster last answered says nothing of the loss.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(30);
+
 /// A cluster may serve its clients for this long after its last answer to a node.
 const PROBED_EVERY: Duration = Duration::from_millis(200);
 
@@ -111,6 +114,10 @@ pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Est
     let seen = verdict(group, &primary.member, view, now);
     let silent_since = seen.since.filter(|_| seen.health != Health::Up);
     let served_until = silent_since.map_or(now, |since| since.after(PROBED_EVERY));
+    let sample_age = served_until.since(sampled_at);
+    if sample_age > SAMPLE_AGE_MAX {
+        return unknown;
+    }
     // A node that is cut off with the cluster keeps its gates open until its lease ends.
     let unheard = view.nodes.keys().chain(view.learners.keys()).filter(|node| !is_heard(**node, view, now));
     let granted = |node: &NodeId| view.granted.get(&(group.spec.name.clone(), *node)).copied();
@@ -118,7 +125,9 @@ pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Est
     let leased_until = leased_until.max().filter(|until| *until > served_until);
     let unseen_ms = leased_until.unwrap_or(served_until).since(sampled_at).as_millis() as u64;
     let unseen = report.sampled_records_per_second.saturating_mul(unseen_ms).div_ceil(1_000);
-    let records = report.lag.records.saturating_add(unseen).max(leased_until.is_some().into());
+    // An idle group may have been written while no mirror looked.
+    let was_unwatched = leased_until.is_some() || sample_age > FRESH;
+    let records = report.lag.records.saturating_add(unseen).max(was_unwatched.into());
     Estimate { lost: Loss::AboutRecords(records), ms: report.lag.ms.saturating_add(unseen_ms) }
 }
 

@@ -177,6 +177,17 @@ fn the_loss_is_the_lag_and_what_clients_may_have_written_since() {
 }
 
 #[test]
+fn an_old_sample_of_an_idle_group_does_not_show_that_nothing_is_lost() {
+    let mut scene = lost(LagBudget::Any);
+    (scene.report().lag.records, scene.report().sampled_records_per_second) = (0, 0);
+    let estimates = [4_800, 4_801, 31_801].map(|ago_ms| {
+        scene.report().sampled_at = Some(ago(ago_ms));
+        scene.estimate()
+    });
+    assert_eq!(estimates, [Loss::AboutRecords(0), Loss::AboutRecords(1), Loss::Unknown]);
+}
+
+#[test]
 fn an_automatic_failover_starts_only_within_max_lag() {
     for within in [LagBudget::Records(307), LagBudget::Ms(300), LagBudget::Any] {
         assert_eq!(lost(within).steps(), ["start east -> north (silence)"]);
