@@ -38,6 +38,7 @@ fn every_documented_command_exists() {
         "history",
         "cluster",
         "redis-conf",
+        "kafka",
         "demo",
         "completions",
     ];
