@@ -219,6 +219,7 @@ mod tests {
             gaps: GapPolicy::Refuse,
             max_lag: LagBudget::Any,
             entrance: crate::Entrance::Gate,
+            rejoin: crate::Rejoin::Whole,
         };
         let nothing = Position { replid: String::new(), offset_bytes: 0 };
         Group {

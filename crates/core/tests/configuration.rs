@@ -49,6 +49,7 @@ fn kafka() -> GroupSpec {
         gaps: GapPolicy::Refuse,
         max_lag: LagBudget::Any,
         entrance: primacy_core::Entrance::Direct,
+        rejoin: primacy_core::Rejoin::Whole,
     };
     let members = vec![at("dallas", 1), at("oslo", 2)];
     GroupSpec {

@@ -122,6 +122,22 @@ async fn a_probe_reports_the_cluster_and_partitions_without_enough_replicas() {
     });
     assert_eq!(answered.await.unwrap().cluster_id, cluster.cluster_id());
     cluster.broker(1).unwrap().thaw().unwrap();
+
+    // The last broker goes on answering, and names a controller in its metadata.
+    let has_controller = async |wanted: bool| {
+        wait_for("the verdict on the controller", DEADLINE, async || {
+            let status = whole(&mut ClusterProbe::new(access(&cluster, None), None)).await?.status;
+            anyhow::ensure!(status.controller.is_some() == wanted, "{status:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    };
+    has_controller(true).await;
+    for id in [2, 3] {
+        cluster.broker(id).unwrap().kill().unwrap();
+    }
+    has_controller(false).await;
 }
 
 #[tokio::test]

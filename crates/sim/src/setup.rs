@@ -302,6 +302,7 @@ fn as_kafka(spec: GroupSpec) -> GroupSpec {
             gaps: GapPolicy::Translate,
             max_lag: LagBudget::Any,
             entrance: primacy_core::Entrance::Direct,
+            rejoin: primacy_core::Rejoin::Whole,
         }),
         members: spec.members.into_iter().map(bootstrapped).collect(),
         ..spec

@@ -18,6 +18,7 @@ pub mod ledger;
 pub mod load;
 pub mod ports;
 pub mod process;
+pub mod programs;
 pub mod redis_address;
 pub mod redis_group;
 pub mod redis_sentinel;

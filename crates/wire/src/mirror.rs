@@ -94,6 +94,22 @@ impl From<v1::MirrorItem> for MirrorItem {
     }
 }
 
+impl From<&Exported> for v1::MirrorExport {
+    fn from(e: &Exported) -> Self {
+        let Exported { records, bytes, diverged_topics, anew_records, .. } = *e;
+        let partitions = e.partitions.iter().map(Into::into).collect();
+        Self { records, bytes, partitions, diverged_topics, anew_records }
+    }
+}
+
+impl From<v1::MirrorExport> for Exported {
+    fn from(e: v1::MirrorExport) -> Self {
+        let v1::MirrorExport { records, bytes, partitions, diverged_topics, anew_records } = e;
+        let partitions = partitions.into_iter().map(Into::into).collect();
+        Self { records, bytes, partitions, diverged_topics, anew_records }
+    }
+}
+
 /// Makes the message for a period, sent at `now` by this node's clock.
 pub fn period_to_wire(period: &MirrorPeriod, now: Moment) -> v1::MirrorPeriod {
     let age_us = |at: Moment| now.since(at).as_micros() as u64;
@@ -156,7 +172,8 @@ pub fn to_wire(
         backlog_ms: report.backlog_ms,
         missing_rights: report.missing_rights.clone(),
         ending: report.ending.clone().map(|e| v1::MirrorEnding { epoch: e.epoch.0, failure: e.failure }),
-        exported: report.exported.map(|e| v1::MirrorExport { records: e.records, bytes: e.bytes }),
+        exported: report.exported.as_ref().map(Into::into),
+        left_out_records: report.left_out_records,
         trouble: report.trouble.clone(),
         writes_as: report.writes_as.clone(),
         topics: report.topics.iter().map(Into::into).collect(),
@@ -194,7 +211,8 @@ pub fn from_wire(
         backlog_ms: report.backlog_ms,
         missing_rights: report.missing_rights,
         ending: report.ending.map(|e| MirrorEnding { epoch: Epoch(e.epoch), failure: e.failure }),
-        exported: report.exported.map(|e| Exported { records: e.records, bytes: e.bytes }),
+        exported: report.exported.map(Into::into),
+        left_out_records: report.left_out_records,
         trouble: report.trouble,
         writes_as: report.writes_as,
         topics: report.topics.into_iter().map(Into::into).collect(),
@@ -240,7 +258,8 @@ mod tests {
             backlog_ms: 11,
             missing_rights: Some("Write on topic orders".into()),
             ending: Some(MirrorEnding { epoch: Epoch(9), failure: Some("why".into()) }),
-            exported: Some(Exported { records: 4, bytes: 400 }),
+            exported: Some(Exported { records: 4, bytes: 400, anew_records: 7, ..Exported::default() }),
+            left_out_records: 3,
             trouble: None,
             writes_as: Some("primacy-mirror-2".into()),
             topics: vec![item.clone()],

@@ -104,6 +104,23 @@ pub(crate) enum Verdict {
 }
 
 impl Figure {
+    /// A figure without a peer.
+    pub(crate) fn of(
+        name: &'static str,
+        title: impl Into<String>,
+        unit: &'static str,
+        ours: Vec<f64>,
+        goal: Goal,
+    ) -> anyhow::Result<Figure> {
+        let ours = Samples::new(ours).ok_or_else(|| anyhow::anyhow!("{name} has no samples"))?;
+        Ok(Figure { name, title: title.into(), unit, ours, peer: None, goal, note: None })
+    }
+
+    /// The same figure beside the samples of a peer.
+    pub(crate) fn beside(self, name: &'static str, samples: Vec<f64>) -> Figure {
+        Figure { peer: Samples::new(samples).map(|samples| Peer { name, samples }), ..self }
+    }
+
     /// Our median as a multiple of the peer's.
     pub(crate) fn ratio(&self) -> Option<f64> {
         let peer = self.peer.as_ref()?.samples.median();

@@ -95,6 +95,10 @@ enum Subject {
     KafkaFar,
     /// Records that consumer groups read twice after a failover, compared with MirrorMaker 2.
     KafkaReaders,
+    /// Switchovers and failovers of a Kafka group, as each client library sees them.
+    KafkaRedirect,
+    /// The Kafka gate, compared with a direct connection.
+    KafkaGate,
     /// Memory and CPU time of nodes that watch 100 groups.
     Watch100,
 }
@@ -159,6 +163,8 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),
         Subject::KafkaReaders => kafka::readers_figures(plan).await,
+        Subject::KafkaRedirect => kafka::redirect_figures(binary, plan).await,
+        Subject::KafkaGate => kafka::gate_figures(binary, plan).await,
         Subject::Watch100 => watch::figures(binary, plan).await,
     }
 }

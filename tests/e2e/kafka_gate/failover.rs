@@ -58,6 +58,11 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
     d.wait_checks("east").await.unwrap();
     let counted = d.history().await.unwrap().pop().unwrap()["lost"].clone();
     assert_eq!((counted["records"].as_u64(), counted["exact"].as_bool()), (Some(lost), Some(true)));
+    let partitions = d.history().await.unwrap().pop().unwrap()["orphaned_partitions"].clone();
+    assert_eq!(
+        partitions.as_array().unwrap().iter().filter_map(|p| p["records"].as_u64()).sum::<u64>(),
+        lost
+    );
     assert_eq!(missing(&written_since, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
     assert_eq!(topic_id(&d.east, "quiet"), quiet_id, "a topic without a tail was copied anew");
 
@@ -100,4 +105,50 @@ async fn a_frozen_cluster_is_replaced_without_an_operator_and_taken_back() {
     let acknowledged = writer.stop().await;
     let lost = missing(&acknowledged, &records_of_both(&d, TOPIC).await).len() as u64;
     assert!(Some(lost) <= failover["lost"]["records"].as_u64(), "{lost} are lost: {failover}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recent_rejoin_protects_new_records_and_no_switchover_loses_the_old_ones() {
+    let mut d = deployment(|options| options.group.push_str("\nrejoin = \"recent\"")).await;
+    let producer: FutureProducer = client(&d.gates(&[1, 3]).unwrap()).create().unwrap();
+    let old = send_all(&producer, TOPIC, "old", 30).await;
+    records_of_both(&d, TOPIC).await;
+    d.west.kill().unwrap();
+    send_all(&producer, TOPIC, "lost", 30).await;
+    d.east.kill().unwrap();
+    d.west.restart().await.unwrap();
+    let cli = d.nodes.cli();
+    let told = wait_for("a failover", PATIENCE, async || {
+        cli.run(["failover", GROUP, "--allow-data-loss", "--dry-run"]).await?.success()
+    });
+    assert!(told.await.unwrap().stdout.contains("(rejoin recent)"));
+    cli.run(["failover", GROUP, "--allow-data-loss"]).await.unwrap().success().unwrap();
+
+    d.east.restart().await.unwrap();
+    let names_the_old_records = |group: &Value| {
+        ensure!(group["notes"].to_string().contains("30 old records have no standby on east"), "not yet");
+        Ok(())
+    };
+    d.wait_status("the old records to be named", names_the_old_records).await.unwrap();
+    let new = send_all(&producer, TOPIC, "new", 30).await;
+    wait_for("the standby to have the new records alone", PATIENCE, async || {
+        let held = records(&d.east, TOPIC).await;
+        ensure!(held.len() == new.len() && missing(&new, &held).is_empty(), "{held:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    d.nodes.node_mut(1).unwrap().restart(PATIENCE).await.unwrap();
+    wait_for("a refusal for the old records", PATIENCE, async || {
+        let refused = cli.run(["failback", GROUP, "--dry-run"]).await?;
+        ensure!(refused.status == Some(3) && refused.stderr.contains("lacks 30 old records"), "{refused:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    let admin: AdminClient<DefaultClientContext> = client(&d.east.bootstrap().join(",")).create().unwrap();
+    admin.delete_topics(&[TOPIC], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    d.switch_to("east").await.unwrap();
+    assert_eq!(missing(&[old, new].concat(), &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
 }

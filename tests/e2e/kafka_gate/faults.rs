@@ -94,7 +94,7 @@ fn a_site_that_is_cut_off_accepts_no_write_once_another_cluster_is_promoted() {
         let promotion =
             failover["phases"].as_array().unwrap().iter().find(|phase| phase["name"] == "promote");
         let promoted = humantime::parse_rfc3339(promotion.unwrap()["started_at"].as_str().unwrap()).unwrap();
-        let promoted_ms = promoted.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+        let promoted_ms = promoted.duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as u64;
         assert!(has_records_since(&d.east, cut_ms), "the old cluster had no client during the cut");
         assert!(!has_records_since(&d.east, promoted_ms), "both clusters accepted writes: {failover}");
 

@@ -2,6 +2,7 @@
 
 mod failover;
 mod faults;
+mod libraries;
 mod security;
 mod switchover;
 
@@ -9,6 +10,7 @@ use crate::harness::{BINARY, PATIENCE};
 use anyhow::ensure;
 use parking_lot::Mutex;
 use primacy_testbed::kafka::{Client, KafkaDeployment, KafkaDeploymentOptions, Seen};
+use primacy_testbed::programs::now_ms;
 use primacy_testbed::{KafkaCluster, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -19,7 +21,7 @@ use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 const TOPIC: &str = "orders";
@@ -52,10 +54,6 @@ async fn create(bootstrap: &str, topic: &str) {
     })
     .await
     .unwrap();
-}
-
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
 async fn send(producer: &FutureProducer, topic: &str, value: String) -> Result<Seen, KafkaError> {

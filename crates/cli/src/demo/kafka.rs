@@ -1,7 +1,7 @@
 //! The Kafka demo: two real clusters, clients behind gates, and changes of the active cluster.
 //!
-//! The problem: "nothing acknowledged is lost" is a claim until it is checked. The idea: Kafka's own programs
-//! write and read, and print each record. At the end, the demo reads both clusters completely, and looks for each
+//! The problem: "nothing acknowledged is lost" is a claim until it is checked. The idea: applications in Java
+//! and Python write and read, and print each record. At the end, the demo reads both clusters completely, and looks for each
 //! acknowledged record at its offset.
 
 mod report;
@@ -11,13 +11,14 @@ pub(super) use report::KafkaDemoReport;
 use super::timeline::Timeline;
 use crate::screen::units::count;
 use anyhow::{Context, Result, anyhow, ensure};
-use primacy_testbed::kafka::{Client, Jvm, KafkaDeployment, KafkaDeploymentOptions, java, member};
+use primacy_testbed::kafka::{Application, Jvm, KafkaDeployment, KafkaDeploymentOptions, java, member};
 use primacy_testbed::{KafkaCluster, KafkaVersion, Process, wait_for};
 use report::{Act, Records};
 use std::ffi::OsString;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 const TOPIC: &str = "orders";
+const LIBRARIES: [&str; 2] = ["java-4.1", "librdkafka"];
 const RECORDS_PER_SECOND: u32 = 500;
 const SETTINGS: &str = "topics = [\"orders\"]\nfailover = \"automatic\"\nmax_lag = \"10s\"";
 const CALM: Duration = Duration::from_secs(4);
@@ -27,8 +28,7 @@ const PATIENCE: Duration = Duration::from_mins(1);
 /// The deployment and its clients. Dropping it stops everything.
 struct Story {
     timeline: Timeline,
-    producer: Client,
-    consumer: Client,
+    applications: Vec<Application>,
     deployment: KafkaDeployment,
     acts: Vec<Act>,
 }
@@ -52,16 +52,15 @@ impl Story {
         "demo".clone_into(&mut options.nodes.name);
         SETTINGS.clone_into(&mut options.group);
         let deployment = KafkaDeployment::start(options).await?;
-        let (gates, dir, version) = (deployment.gates(&[1, 2])?, deployment.dir.path(), KafkaVersion::V4_1);
-        let producer =
-            Client::start(&Client::producer(version, dir, (&gates, TOPIC), 1, RECORDS_PER_SECOND)?)?;
-        let consumer = Client::start(&Client::consumer(version, dir, (&gates, TOPIC), "readers", "")?)?;
-        let story = Story { timeline: timeline.clone(), producer, consumer, deployment, acts: Vec::new() };
+        let (gates, dir) = (deployment.gates(&[1, 2])?, deployment.dir.path());
+        let start = |library| Application::start(library, dir, (&gates, TOPIC), RECORDS_PER_SECOND / 2);
+        let applications = LIBRARIES.into_iter().map(start).collect::<Result<_>>()?;
+        let story = Story { timeline: timeline.clone(), applications, deployment, acts: Vec::new() };
         story.clients_go_on().await?;
         story.live("west", |_| true).await?;
         story.timeline.say(&format!(
-            "east is active and mirrored to west; through the gates a producer writes {} records a second, and a \
-             consumer reads them",
+            "east is active and mirrored to west; through the gates a Java and a Python application write {} \
+             records a second, and each reads them all",
             count(RECORDS_PER_SECOND.into())
         ));
         Ok(story)
@@ -94,8 +93,10 @@ impl Story {
         self.timeline.effect("the leader has made west active, and the clients are there");
         self.deployment.east.restart().await?;
         self.deployment.wait_checks("east").await?;
-        let lost = self.deployment.history().await?.pop().map(|failover| failover["lost"].clone());
-        act.0.reported = lost.and_then(|lost| lost["records"].as_u64());
+        let failover = self.deployment.history().await?.pop().unwrap_or_default();
+        act.0.reported = failover["lost"]["records"].as_u64();
+        let opened = humantime::parse_rfc3339(failover["opened_at"].as_str().unwrap_or_default())?;
+        act.0.opened_ms = Some(opened.duration_since(std::time::UNIX_EPOCH)?.as_millis() as u64);
         self.end(act, "east", |_| true).await?;
         self.timeline.effect("east is back as the standby; what only it had is counted and exported");
         Ok(())
@@ -121,17 +122,11 @@ impl Story {
         Ok(node)
     }
 
-    /// Waits until the consumer has read a record that was written after this call.
+    /// Waits until each application has read a record that it wrote after this call.
     async fn clients_go_on(&self) -> Result<()> {
-        let since_ms = now_ms();
-        wait_for("the clients to go on", PATIENCE, async || {
-            let written = self.producer.seen()?.into_iter().find(|seen| seen.at_ms > since_ms);
-            let written = written.ok_or_else(|| anyhow!("{}", self.producer.0.log_tail(5)))?;
-            let is_read = self.consumer.seen()?.iter().any(|read| read.value == written.value);
-            ensure!(is_read, "{}", self.consumer.0.log_tail(5));
-            Ok(())
-        })
-        .await
+        try_join_all(self.applications.iter().map(|application| application.goes_on(PATIENCE)))
+            .await
+            .map(drop)
     }
 
     /// Waits until the mirror into `standby` is live on a node that `wanted` accepts. Returns the node, and the
@@ -153,13 +148,19 @@ impl Story {
         Ok((node, largest.get()))
     }
 
-    /// Stops the producer, and compares both clusters.
+    /// Stops the applications, and compares both clusters.
     async fn finish(self) -> Result<KafkaDemoReport> {
-        self.timeline.say("stopping the producer, and reading both clusters from end to end");
-        self.producer.0.terminate(PATIENCE).await?;
-        let (acknowledged, deployment) = (self.producer.seen()?, &self.deployment);
-        let last = |partition| acknowledged.iter().rev().find(|seen| seen.partition == partition);
-        let written: u64 = (0..3).filter_map(last).map(|seen| seen.offset.unsigned_abs() + 1).sum();
+        self.timeline.say("stopping the applications, and reading both clusters from end to end");
+        let (mut seen, deployment) = (Vec::new(), &self.deployment);
+        for application in &self.applications {
+            application.stop()?;
+            seen.push((application.written()?, application.read()?));
+        }
+        let acknowledged = || seen.iter().flat_map(|(written, _)| written);
+        let end = |partition| {
+            acknowledged().filter(|seen| seen.partition == partition).map(|seen| seen.offset).max()
+        };
+        let written: u64 = (0..3).filter_map(end).map(|offset| offset.unsigned_abs() + 1).sum();
         let records = wait_for("the standby to have everything", PATIENCE, async || {
             let group = deployment.status().await?;
             let [east, west] =
@@ -170,7 +171,7 @@ impl Story {
         .await?;
         let (east, west) =
             tokio::try_join!(self.read(&deployment.east, records), self.read(&deployment.west, records))?;
-        Ok(KafkaDemoReport::new(&self.acts, &acknowledged, &self.consumer.seen()?, &east, &west))
+        Ok(KafkaDemoReport::new(&self.acts, &seen, &east, &west))
     }
 
     /// Reads all records of a cluster with Kafka's own consumer.
@@ -200,8 +201,4 @@ impl Story {
         };
         Ok(std::fs::read_to_string(&log)?.lines().filter_map(record).collect())
     }
-}
-
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -4,7 +4,7 @@ use super::{Stamp, gathered, ms, to_the_us};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
 use crate::screen::units::{ago, bytes, millis, plural};
-use primacy_core::{Loss, PhaseRecord, Proof, Transition};
+use primacy_core::{Loss, OrphanedPartition, PhaseRecord, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
 
@@ -52,6 +52,18 @@ impl PhaseReport {
     }
 }
 
+/// The records of one partition that only a former active cluster had.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct OrphanedPartitionReport {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) offset: u64,
+    pub(crate) records: u64,
+}
+
+/// A table names so many partitions.
+const PARTITIONS_SHOWN: usize = 5;
+
 /// `history G -o json`, one object a transition.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct TransitionReport {
@@ -75,6 +87,8 @@ pub(crate) struct TransitionReport {
     pub(crate) rescued_bytes: u64,
     /// How many bytes the old primary had and the new one lacks, counted when the old primary returned.
     pub(crate) orphaned_bytes: Option<u64>,
+    /// For a Kafka cluster: the partitions with the most of them.
+    pub(crate) orphaned_partitions: Vec<OrphanedPartitionReport>,
     pub(crate) phases: Vec<PhaseReport>,
     /// `settled`, `rolled_back`, or `waiting` while it is under way.
     pub(crate) outcome: String,
@@ -269,6 +283,9 @@ fn why(transition: &TransitionReport) -> String {
         let told = format!("{} that only {from} had were {done} when it returned", bytes(orphaned));
         lines.extend((orphaned > 0).then_some(told));
     }
+    lines.extend(transition.orphaned_partitions.iter().take(PARTITIONS_SHOWN).map(|p| {
+        format!("{}-{}: {} from offset {}", p.topic, p.partition, plural(p.records, "record"), p.offset)
+    }));
     let phases: Vec<String> =
         transition.phases.iter().map(|phase| format!("{} {}", phase.name, millis(phase.ms))).collect();
     if !phases.is_empty() {
@@ -302,6 +319,12 @@ impl From<&PhaseRecord> for PhaseReport {
 
 impl From<&Transition> for TransitionReport {
     fn from(transition: &Transition) -> Self {
+        let partition = |p: &OrphanedPartition| OrphanedPartitionReport {
+            topic: p.topic.clone(),
+            partition: p.partition,
+            offset: p.offset.unsigned_abs(),
+            records: p.records,
+        };
         TransitionReport {
             group: transition.group.to_string(),
             epoch: transition.epoch.0,
@@ -317,6 +340,7 @@ impl From<&Transition> for TransitionReport {
             rescued_from_node: transition.rescue.map(|node| node.0),
             rescued_bytes: transition.rescued_bytes,
             orphaned_bytes: transition.orphaned_bytes,
+            orphaned_partitions: transition.orphaned_partitions.iter().map(partition).collect(),
             phases: transition.phases.iter().map(PhaseReport::from).collect(),
             outcome: transition.outcome.map_or("waiting", |outcome| outcome.word()).to_owned(),
             failure: transition.failure.clone(),
@@ -365,6 +389,7 @@ pub(crate) mod tests {
             rescued_from_node: Some(3),
             rescued_bytes: 12_288,
             orphaned_bytes: None,
+            orphaned_partitions: vec![],
             phases: vec![phase("fence", 0, 400, "detached"), phase("promote", 400, 1_100, "verified")],
             outcome: "settled".into(),
             failure: None,
@@ -390,6 +415,7 @@ pub(crate) mod tests {
             rescued_from_node: None,
             rescued_bytes: 0,
             orphaned_bytes: None,
+            orphaned_partitions: vec![],
             outcome: "rolled_back".into(),
             failure: Some(
                 "east-a did not read up to the end within 2s, and so the old primary was opened again".into(),
@@ -400,7 +426,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_json_has_the_documented_fields() {
-        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true}}"#]]
+        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true}}"#]]
             .assert_eq(&serde_json::to_string(&report()).unwrap());
     }
 

@@ -109,8 +109,9 @@ impl State {
             Command::AppointWitness { group, epoch, node, at } => {
                 (fence::appoint_witness(self, revision, group, *epoch, *node)?, *at)
             }
-            Command::RecordOrphaned { group, epoch, member, bytes, records, at } => {
-                (transition::record_orphaned(self, revision, group, *epoch, member, *bytes, *records)?, *at)
+            Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, at } => {
+                let orphaned = transition::Orphaned { member, bytes: *bytes, records: *records, partitions };
+                (transition::record_orphaned(self, revision, group, *epoch, orphaned)?, *at)
             }
             Command::AppointCopyNode { group, epoch, node, degraded, at } => {
                 (fence::appoint_copy_node(self, revision, group, *epoch, *node, *degraded)?, *at)

@@ -5,9 +5,9 @@
 
 use super::{Rejected, State};
 use crate::{
-    Epoch, Event, FenceQuorum, Group, GroupKind, GroupName, Lineage, Loss, MemberName, NodeId, Phase,
-    PhaseRecord, Position, Primary, Proof, Revision, StartTransition, Transition, TransitionOutcome,
-    WallTime,
+    Epoch, Event, FenceQuorum, Group, GroupKind, GroupName, Lineage, Loss, MemberName, NodeId,
+    OrphanedPartition, Phase, PhaseRecord, Position, Primary, Proof, Revision, StartTransition, Transition,
+    TransitionOutcome, WallTime,
 };
 
 /// What ends the fence phase.
@@ -33,6 +33,15 @@ pub(super) struct Promotion<'a> {
     pub(super) lineage: &'a Lineage,
     pub(super) fence: &'a FenceQuorum,
     pub(super) witness: Option<NodeId>,
+}
+
+/// What only an old primary had.
+#[derive(Clone, Copy)]
+pub(super) struct Orphaned<'a> {
+    pub(super) member: &'a MemberName,
+    pub(super) bytes: u64,
+    pub(super) records: Option<u64>,
+    pub(super) partitions: &'a [OrphanedPartition],
 }
 
 pub(super) fn start(
@@ -64,6 +73,7 @@ pub(super) fn start(
         rescue: start.rescue,
         rescued_bytes: 0,
         orphaned_bytes: None,
+        orphaned_partitions: Vec::new(),
         phase: Phase::Fence,
         phase_since: start.at,
         phases: Vec::new(),
@@ -365,9 +375,7 @@ pub(super) fn record_orphaned(
     revision: Revision,
     name: &GroupName,
     epoch: Epoch,
-    member: &MemberName,
-    bytes: u64,
-    records: Option<u64>,
+    Orphaned { member, bytes, records, partitions }: Orphaned<'_>,
 ) -> Result<Vec<Event>, Rejected> {
     let group = state.group_mut(name)?;
     let found = group.epoch_last();
@@ -380,6 +388,7 @@ pub(super) fn record_orphaned(
         return Ok(vec![]);
     }
     t.orphaned_bytes = Some(bytes);
+    t.orphaned_partitions = partitions.to_vec();
     // An estimate is never below the measured loss.
     if let Loss::AtMost(estimate) = &mut t.lost {
         *estimate = bytes.max(*estimate);

@@ -8,7 +8,7 @@ use super::{Checked, Checklist, Refusal, Request};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
 use crate::view::{MirrorItem, MirrorMode, MirrorReport};
-use crate::{Loss, MemberName, MirrorEngine, Primary, StartTransition};
+use crate::{Loss, MemberName, MirrorEngine, Primary, Rejoin, StartTransition};
 
 /// The largest lag at the start of a switchover. The mirror must catch up while the gates are closed.
 const LAG_MAX_MS: u64 = 500;
@@ -53,13 +53,33 @@ pub(super) fn failover(
             (false, true) => ", accepted".to_owned(),
             (false, false) => format!("; accept that with: primacy failover {name} --allow-data-loss"),
         };
-        let detail = format!("it would lose {} (max_lag {}){verdict}", amount(estimate.lost), mirror.max_lag);
+        let left_out = chosen.map(|to| kafka::left_out(c.group, &to.name, c.view)).unwrap_or_default();
+        let detail = format!(
+            "it would lose {} (max_lag {}){left_out}{verdict}",
+            amount(estimate.lost),
+            mirror.max_lag
+        );
         list.check("loss_over_budget", within || request.allow_data_loss, detail);
+        list.check("rejoin", true, cost_of_rejoin(c, &primary.member, mirror.rejoin));
     }
     Ok(list.finish(|| {
         let start = start_endpoint(c, Some(primary), chosen?, asked(request, false));
         Some(StartTransition { lost: estimate?.lost, loss_accepted: request.allow_data_loss, ..start })
     }))
+}
+
+/// What it takes to make the active cluster a standby after a failover.
+fn cost_of_rejoin(c: &Context<'_>, active: &MemberName, rejoin: Rejoin) -> String {
+    let answer = c.view.freshest(&c.group.spec.name, active).and_then(|(_, status)| status.as_cluster());
+    let records = answer.map_or_else(|| "all".to_owned(), |cluster| format!("up to {}", cluster.end_records));
+    let what = match rejoin {
+        Rejoin::Whole => format!("{records} records are copied anew"),
+        Rejoin::Recent => format!("{records} old records stay without a standby"),
+    };
+    format!(
+        "when {active} is back, the topics that diverged are deleted there, and {what} (rejoin {})",
+        rejoin.word()
+    )
 }
 
 /// Refuses unless clients come through gates. During a transition all gates are closed, and another check fails.
@@ -109,7 +129,14 @@ fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &Mirro
         |kind: &str, item: &MirrorItem| Some(format!("{kind} {}: {}", item.name, item.problem.as_ref()?));
     let verifying = report.topics.iter().find(|topic| topic.state == "verifying");
     let verifying = verifying.map(|topic| format!("topic {} is not compared yet; try again", topic.name));
-    let problem = report.topics.iter().find_map(|topic| why("topic", topic)).or(verifying);
+    let left_out = (report.left_out_records > 0).then(|| {
+        format!(
+            "{to} lacks {} old records that rejoin = \"recent\" has left out; wait until they expire, or delete \
+             their topics on {to} to have them copied whole",
+            report.left_out_records
+        )
+    });
+    let problem = report.topics.iter().find_map(|topic| why("topic", topic)).or(verifying).or(left_out);
     let fine = || format!("all {} are aligned or translated", report.topic_count);
     list.check("topics", problem.is_none(), problem.unwrap_or_else(fine));
 

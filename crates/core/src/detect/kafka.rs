@@ -12,7 +12,7 @@ use std::time::Duration;
 /// How old a sample of a mirror, or an answer of a cluster, may be and still count as present.
 pub const FRESH: Duration = Duration::from_secs(3);
 
-/// How long most partitions must be unavailable at least. Kafka itself takes about 10 s to replace the leaders of
+/// How long the controller or most partitions must be unavailable at least. Kafka itself takes about 10 s to replace the leaders of
 /// a lost broker.
 const UNAVAILABLE_MIN_MS: u64 = 30_000;
 
@@ -67,7 +67,8 @@ pub fn why_no_gates(group: &Group, view: &View, now: Moment) -> Option<String> {
     })
 }
 
-/// Whether a quorum of sites has found most partitions of the cluster unavailable for too long.
+/// Whether a quorum of sites has found the cluster without a controller, or most of its partitions
+/// unavailable, for too long.
 pub fn is_unavailable(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool {
     let bound_ms = group.spec.down_after_ms.max(UNAVAILABLE_MIN_MS);
     let sites = view.of(&group.spec.name, member).filter_map(|(_, site, seen)| match &seen.reach {
@@ -129,6 +130,14 @@ pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Est
     let was_unwatched = leased_until.is_some() || sample_age > FRESH;
     let records = report.lag.records.saturating_add(unseen).max(was_unwatched.into());
     Estimate { lost: Loss::AboutRecords(records), ms: report.lag.ms.saturating_add(unseen_ms) }
+}
+
+/// The old records that a failover gives up besides its loss, as the end of a sentence. Empty without any.
+pub fn left_out(group: &Group, to: &MemberName, view: &View) -> String {
+    match mirror(group, to, view).map_or(0, |(_, report)| report.left_out_records) {
+        0 => String::new(),
+        records => format!(", and {records} old records that rejoin = \"recent\" has left out"),
+    }
 }
 
 /// How the mirror into the candidate ended for this transition, once its node has said so. That node had the

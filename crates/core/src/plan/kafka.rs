@@ -45,7 +45,8 @@ fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
 /// Waits until no mirror writes to the candidate any more.
 fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
     let passed = |lost: Loss, note: String| {
-        let (group, epoch) = (t.group.clone(), t.epoch);
+        let (group, epoch, note) =
+            (t.group.clone(), t.epoch, note + &kafka::left_out(c.group, &t.to, c.view));
         Some(Command::ConfirmRescue { group, epoch, end: None, fetched_bytes: 0, lost, note, at: c.wall })
     };
     let Some(ending) = kafka::ending(c.group, t, c.view) else {
@@ -71,13 +72,14 @@ fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
 fn record_export(c: &Context<'_>) -> Option<Command> {
     c.group.spec.members.iter().find_map(|m| {
         let replaced = c.group.replacement_of(&m.name).filter(|t| t.orphaned_bytes.is_none())?;
-        let exported = kafka::mirror(c.group, &m.name, c.view)?.1.exported?;
+        let exported = kafka::mirror(c.group, &m.name, c.view)?.1.exported.as_ref()?;
         Some(Command::RecordOrphaned {
             group: c.group.spec.name.clone(),
             epoch: replaced.epoch,
             member: m.name.clone(),
             bytes: exported.bytes,
             records: Some(exported.records),
+            partitions: exported.partitions.clone(),
             at: c.wall,
         })
     })

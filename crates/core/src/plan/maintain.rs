@@ -79,6 +79,7 @@ fn orphaned(c: &Context<'_>, primary: &Primary, m: &MemberSpec, status: &MemberS
         member: m.name.clone(),
         bytes,
         records: None,
+        partitions: Vec::new(),
         at: c.wall,
     })
 }

@@ -3,7 +3,7 @@
 
 use super::{
     BlockReason, Cause, Epoch, Evidence, FenceQuorum, GroupName, GroupSpec, Lineage, Loss, MemberName,
-    NodeId, Position, Proof, Term, WallTime,
+    NodeId, OrphanedPartition, Position, Proof, Term, WallTime,
 };
 
 /// The intent of a transition.
@@ -192,6 +192,8 @@ pub enum Command {
         bytes: u64,
         /// For a Kafka cluster: the number of records in these bytes.
         records: Option<u64>,
+        /// For a Kafka cluster: the partitions with these records.
+        partitions: Vec<OrphanedPartition>,
         /// When it was proposed.
         at: WallTime,
     },

@@ -41,6 +41,43 @@ impl Entrance {
     }
 }
 
+/// What a former active cluster gets of a topic that diverged and was deleted there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejoin {
+    /// Every record.
+    Whole,
+    /// The records from now on. They have a standby at once, and the older ones have none.
+    Recent,
+}
+
+impl Rejoin {
+    /// The word in configuration files.
+    pub fn word(self) -> &'static str {
+        match self {
+            Rejoin::Whole => "whole",
+            Rejoin::Recent => "recent",
+        }
+    }
+}
+
+/// The records of one partition that only a former active cluster had.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrphanedPartition {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset of the first of them on that cluster.
+    pub offset: i64,
+    /// Their number.
+    pub records: u64,
+}
+
+impl OrphanedPartition {
+    /// The history keeps so many partitions of a transition: those with the most records.
+    pub const KEPT_MAX: usize = 100;
+}
+
 /// What to do about offsets without a record: those of transaction markers and of compacted records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapPolicy {
@@ -126,6 +163,8 @@ pub struct MirrorSpec {
     pub max_lag: LagBudget,
     /// How clients reach the active cluster.
     pub entrance: Entrance,
+    /// What a former active cluster gets of the topics that diverged.
+    pub rejoin: Rejoin,
 }
 
 #[cfg(test)]

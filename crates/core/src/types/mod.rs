@@ -27,7 +27,9 @@ pub use group::{
 pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
 pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
-pub use mirror::{Entrance, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec};
+pub use mirror::{
+    Entrance, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, OrphanedPartition, Rejoin,
+};
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
 pub use proof::{Evidence, Finding, Proof};
 pub use time::{Moment, WallTime};

@@ -1,6 +1,9 @@
 //! One replicated change of primary: its cause, its phase and its loss.
 
-use super::{Epoch, Evidence, GroupName, Loss, LossBudget, MemberName, NodeId, Position, Proof, WallTime};
+use super::{
+    Epoch, Evidence, GroupName, Loss, LossBudget, MemberName, NodeId, OrphanedPartition, Position, Proof,
+    WallTime,
+};
 use std::fmt;
 
 /// Why a transition starts.
@@ -165,6 +168,8 @@ pub struct Transition {
     /// The bytes that the old primary held and the new one lacked, when the old one came back; none while
     /// that is unknown.
     pub orphaned_bytes: Option<u64>,
+    /// For a Kafka cluster: the partitions with these bytes.
+    pub orphaned_partitions: Vec<OrphanedPartition>,
     /// Its phase.
     pub phase: Phase,
     /// When the present phase began.

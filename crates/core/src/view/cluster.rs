@@ -50,7 +50,8 @@ pub struct ClusterStatus {
     pub leaderless: PartitionList,
     /// Partitions with fewer in-sync replicas than they should have.
     pub under_replicated: PartitionList,
-    /// For how long more than half of the partitions have had no leader that answers, in milliseconds.
+    /// For how long it has had no controller, or more than half of its partitions no leader that answers, in
+    /// milliseconds.
     pub unavailable_ms: u64,
     /// Missing rights and versions that are too old, each with its remedy.
     pub problems: Vec<String>,
@@ -69,7 +70,7 @@ impl ClusterStatus {
             format!("{member} is degraded: {} have {lack}; bring its brokers back", list.words())
         });
         let mut troubles: Vec<String> = degraded.collect();
-        if self.unavailable_ms > 0 {
+        if self.unavailable_ms > 0 && self.controller.is_some() {
             troubles.push(format!("most partitions of {member} do not answer; bring its brokers back"));
         }
         if self.controller.is_none() && self.brokers > 0 {

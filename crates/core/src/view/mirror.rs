@@ -2,7 +2,7 @@
 
 use super::MirrorPeriod;
 use super::period::follow;
-use crate::{Epoch, Moment};
+use crate::{Epoch, Moment, OrphanedPartition};
 
 /// The kind of synchronisation that a mirror does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,12 +76,18 @@ pub struct MirrorEnding {
 }
 
 /// What a standby had from an earlier active cluster, and the present one lacks. It is saved in files.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exported {
     /// The number of records.
     pub records: u64,
     /// Their size in the files.
     pub bytes: u64,
+    /// The partitions with the most of them.
+    pub partitions: Vec<OrphanedPartition>,
+    /// How many topics diverged, and are deleted on the standby.
+    pub diverged_topics: u64,
+    /// How many of their records are copied anew.
+    pub anew_records: u64,
 }
 
 /// A mirror into one member at one moment.
@@ -119,6 +125,8 @@ pub struct MirrorReport {
     pub ending: Option<MirrorEnding>,
     /// Set once every partition of the standby is compared with the active cluster, after a change of that.
     pub exported: Option<Exported>,
+    /// Old records that the active cluster still has, and that `rejoin = "recent"` has left out.
+    pub left_out_records: u64,
     /// The Kafka user as which it writes, if brokers refuse the writes of earlier owners by their users; else
     /// none.
     pub writes_as: Option<String>,
@@ -159,6 +167,7 @@ impl MirrorReport {
             missing_rights: None,
             ending: None,
             exported: None,
+            left_out_records: 0,
             writes_as: None,
             trouble: None,
             topics: Vec::new(),
@@ -178,6 +187,7 @@ impl MirrorReport {
         {
             (self.sampled_at, self.lag) = (before.sampled_at, before.lag);
             self.sampled_records_per_second = before.sampled_records_per_second;
+            self.left_out_records = before.left_out_records;
             if self.topics.is_empty() {
                 (self.topics, self.topic_count) = (before.topics.clone(), before.topic_count);
             }
@@ -194,7 +204,7 @@ impl MirrorReport {
 
     /// Whether the leader may have waited for the difference.
     pub fn is_awaited_after(&self, before: &MirrorReport) -> bool {
-        (&self.ending, self.exported) != (&before.ending, before.exported)
+        (&self.ending, &self.exported) != (&before.ending, &before.exported)
     }
 
     /// How much of the copy is done, in thousandths; all of it when nothing is left.

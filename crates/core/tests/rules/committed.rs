@@ -235,8 +235,15 @@ fn the_largest_number_of_orphaned_bytes_is_kept() {
         let mut state = scene.state();
         let mut record = |bytes| {
             let (group, member) = (scene.name(), member("east"));
-            let command =
-                Command::RecordOrphaned { group, epoch: NEXT, member, bytes, records: None, at: WALL };
+            let command = Command::RecordOrphaned {
+                group,
+                epoch: NEXT,
+                member,
+                bytes,
+                records: None,
+                partitions: vec![],
+                at: WALL,
+            };
             let events = apply(&mut state, &command).unwrap().len();
             (events, state.groups[&scene.name()].transition.as_ref().unwrap().lost)
         };

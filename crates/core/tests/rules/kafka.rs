@@ -8,7 +8,7 @@ use primacy_core::view::{
 };
 use primacy_core::{
     Cause, Command, Entrance, Epoch, FailoverMode, GapPolicy, GroupKind, LagBudget, Loss, MirrorEngine,
-    MirrorSpec, NodeId, Phase,
+    MirrorSpec, NodeId, OrphanedPartition, Phase,
 };
 
 /// `east` is active. n2 mirrors 1,000 records a second to `north`, which lacks 7. Each node has an open gate.
@@ -22,6 +22,7 @@ fn kafka(max_lag: LagBudget) -> Scene {
         gaps: GapPolicy::Translate,
         max_lag,
         entrance: Entrance::Gate,
+        rejoin: primacy_core::Rejoin::Whole,
     });
     let mut report = MirrorReport::nothing(NOW, EPOCH);
     (report.running, report.mode, report.sampled_at) = (true, MirrorMode::Live, Some(ago(100)));
@@ -103,6 +104,7 @@ fn each_check_of_a_switchover_can_refuse_it() {
     assert_eq!(after(|s| s.report().lag.ms = 9_000), "none", "a transaction is open");
     assert_eq!(after(|s| s.report().groups = item("", Some("why"))), "groups");
     assert_eq!(after(|s| s.report().missing_rights = Some("Write".to_owned())), "rights");
+    assert_eq!(after(|s| s.report().left_out_records = 1), "topics");
 }
 
 #[test]
@@ -240,15 +242,18 @@ fn the_count_of_an_export_replaces_an_estimate_once() {
         let mut scene = kafka(LagBudget::Any);
         scene.in_phase(Phase::Settle, Cause::Silence).lost = before;
         (scene.primary().member, scene.primary().epoch) = (member("north"), NEXT);
-        let exported = Some(Exported { records: 4, bytes: 400 });
+        let partitions =
+            vec![OrphanedPartition { topic: "orders".into(), partition: 2, offset: 9, records: 4 }];
+        let exported =
+            Some(Exported { records: 4, bytes: 400, partitions: partitions.clone(), ..Exported::default() });
         let report = MirrorReport { exported, ..MirrorReport::nothing(NOW, NEXT) };
         scene.view.mirrors.insert((scene.name(), member("east")), [(NodeId(1), report)].into());
         let mut state = scene.state();
         state.apply(99, &scene.proposed()).unwrap();
         scene.group = state.groups[&scene.name()].clone();
         assert_eq!(
-            scene.group.transition.as_ref().map(|t| (t.lost, t.orphaned_bytes)),
-            Some((after, Some(400)))
+            scene.group.transition.as_ref().map(|t| (t.lost, t.orphaned_bytes, &t.orphaned_partitions)),
+            Some((after, Some(400), &partitions))
         );
         assert_eq!(scene.steps(), ["settle: north is the active cluster"]);
     }

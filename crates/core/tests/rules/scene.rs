@@ -308,6 +308,7 @@ impl Scene {
             rescue: None,
             rescued_bytes: 0,
             orphaned_bytes: None,
+            orphaned_partitions: Vec::new(),
             phase,
             phase_since: since,
             phases: vec![],

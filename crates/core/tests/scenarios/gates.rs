@@ -1,4 +1,4 @@
-//! The gates to the endpoints of a group, as their nodes keep them.
+//! The gates to the endpoints or Kafka clusters of a group, as their nodes keep them.
 
 use crate::world::{World, group};
 use primacy_core::view::GateReport;
@@ -56,11 +56,16 @@ impl World {
             }
             self.gates.insert(node, gate);
         }
-        let led_to: BTreeSet<&str> = self.gates.values().filter_map(|g| g.leads_to(self.now)).collect();
+        self.keep_mirrors();
+        let led_to = self.gates_lead_to();
         if led_to.len() > 1 {
             let text = format!("    GATES LEAD TO SEVERAL: {led_to:?}");
             self.say(text);
         }
+    }
+
+    pub fn gates_lead_to(&self) -> BTreeSet<String> {
+        self.gates.values().filter_map(|g| g.leads_to(self.now)).map(str::to_owned).collect()
     }
 
     pub fn tell_gates(&mut self) {

@@ -4,6 +4,7 @@
 
 mod copy_node;
 mod gates;
+mod mirrors;
 mod script;
 mod server;
 mod words;

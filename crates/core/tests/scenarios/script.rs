@@ -5,8 +5,9 @@ use crate::world::{World, group};
 use primacy_core::check::{self, Checked, Request};
 use primacy_core::view::View;
 use primacy_core::{
-    Cause, Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, GroupState, LossBudget,
-    MemberName, MemberSpec, NodeId, OnNoSite, Probe, SiteName, detect,
+    Cause, Command, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec,
+    GroupState, LagBudget, LossBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite,
+    Probe, Rejoin, SiteName, detect,
 };
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
         "nodes" => nodes(world, args),
         "group" => configure(world, GroupKind::Redis, args),
         "endpoint" => configure(world, GroupKind::Endpoint, args),
+        "kafka" => configure(world, GroupKind::Kafka, args),
+        "produce" => world.produce(number(args[0])),
         "remove" => {
             let at = world.wall();
             propose(world, &Command::ConfigureGroups { groups: vec![], prune: true, by: "ops".into(), at });
@@ -86,9 +89,19 @@ fn nodes(world: &mut World, args: &[&str]) {
     }
 }
 
-/// `group MEMBER@SITE[:PRIORITY]... [key=value...]`, and the same for endpoints
+/// `group MEMBER@SITE[:PRIORITY]... [key=value...]`, and the same for endpoints and Kafka
 fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
-    let endpoint = kind == GroupKind::Endpoint;
+    let (endpoint, kafka) = (kind != GroupKind::Redis, kind == GroupKind::Kafka);
+    let mirror = kafka.then(|| MirrorSpec {
+        engine: MirrorEngine::Builtin,
+        topics: vec![".*".to_owned()],
+        groups: vec![".*".to_owned()],
+        rate_max_bytes: None,
+        gaps: GapPolicy::Translate,
+        max_lag: LagBudget::Records(10),
+        entrance: Entrance::Gate,
+        rejoin: Rejoin::Whole,
+    });
     let mut spec = GroupSpec {
         name: group(),
         kind,
@@ -101,7 +114,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
         busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability: if endpoint { Durability::Async } else { Durability::Local },
         on_no_site: OnNoSite::Refuse,
-        mirror: None,
+        mirror,
         members: vec![],
     };
     for (i, arg) in args.iter().enumerate() {
@@ -118,7 +131,8 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
                 let (site, priority) = rest.split_once(':').unwrap_or((rest, "100"));
                 let address: primacy_core::Address = format!("10.0.0.{}:6379", i + 1).parse().unwrap();
                 let server = world.servers.entry(name.to_owned());
-                server.or_insert_with(|| Server::fenced(name, address.clone())).endpoint = endpoint;
+                let server = server.or_insert_with(|| Server::fenced(name, address.clone()));
+                (server.endpoint, server.kafka) = (endpoint, kafka);
                 world.sites.insert(name.to_owned(), SiteName::new(site).unwrap());
                 spec.members.push(MemberSpec {
                     name: MemberName::new(name).unwrap(),
@@ -239,7 +253,8 @@ fn status(world: &mut World) {
         let verdict = detect::verdict(g, &m.name, view, world.now);
         let s = &world.servers[m.name.as_str()];
         if s.endpoint {
-            lines.push(format!("    {}: {}", m.name, verdict.health.word()));
+            let records = if s.kafka { format!(", {} records", s.offset) } else { String::new() };
+            lines.push(format!("    {}: {}{records}", m.name, verdict.health.word()));
             lines.extend(verdict.evidence.iter().map(|e| format!("        {e}")));
             continue;
         }

@@ -1,7 +1,7 @@
 //! A model of a Redis server, as far as the rules see it.
 
 use primacy_core::Address;
-use primacy_core::view::{AttachedReplica, BootFence, Condition, MemberRole, MemberStatus};
+use primacy_core::view::{AttachedReplica, BootFence, ClusterStatus, Condition, MemberRole, MemberStatus};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
@@ -9,6 +9,8 @@ pub struct Server {
     pub address: Address,
     /// A stateless service, and not a Redis server.
     pub endpoint: bool,
+    /// An endpoint that is a Kafka cluster.
+    pub kafka: bool,
     pub run: u32,
     pub pid: u32,
     pub alive: bool,
@@ -45,6 +47,7 @@ impl Server {
         Server {
             address,
             endpoint: false,
+            kafka: false,
             run: 1,
             pid: 1000,
             alive: true,
@@ -86,6 +89,15 @@ impl Server {
     }
 
     pub fn status(&self, name: &str, attached: &[(Address, u64)]) -> MemberStatus {
+        if self.kafka {
+            let status = ClusterStatus {
+                brokers: 1,
+                controller: Some(1),
+                end_records: self.offset,
+                ..ClusterStatus::default()
+            };
+            return MemberStatus::cluster(name.to_owned(), "4.1".to_owned(), status, 100);
+        }
         if self.endpoint {
             return MemberStatus::endpoint(100);
         }

@@ -37,6 +37,8 @@ pub enum Lane {
     Produce,
     /// Group offsets.
     Offsets,
+    /// Questions that a broker passes on to the controller. They hang while there is none.
+    Controller,
 }
 
 /// What a coordinator coordinates.

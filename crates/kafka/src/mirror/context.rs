@@ -1,6 +1,7 @@
 //! What the parts of one mirror share.
 
 use super::producers::Producers;
+use super::recent::Recent;
 use super::retention::{self, Repeats};
 use super::translation::Translation;
 use super::writers::Writers;
@@ -26,6 +27,8 @@ pub(super) struct Context {
     pub(super) writers: Option<Writers>,
     /// The producers that records are written with.
     pub(super) producers: Producers,
+    /// The partitions that begin at the present end of their source.
+    pub(super) recent: Recent,
     pub(super) status: watch::Sender<MirrorStatus>,
     /// Requests another survey of both clusters.
     pub(super) look: Notify,
@@ -70,6 +73,7 @@ impl Context {
             target,
             writers,
             producers: Producers::default(),
+            recent: Recent::default(),
             status,
             look: Notify::new(),
             publish: Notify::new(),

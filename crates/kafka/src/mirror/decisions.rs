@@ -3,6 +3,7 @@
 //! A record that was copied to a wrong offset cannot be moved, because a log only grows. So each decision
 //! here is to leave the topic alone, unless the facts prove that the copy is exact.
 
+use super::kept::Kept;
 use super::translation::Translation;
 use super::{Gaps, Remedy, Unaligned};
 use crate::batch::{BadBatch, Header};
@@ -22,54 +23,6 @@ pub(super) struct Facts {
     /// The end of the target leader's log.
     pub(super) target_log_end: i64,
     pub(super) kept: Option<Kept>,
-}
-
-/// What the mirror saved about a partition: the topics with these two ids are equal up to `offset`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Kept {
-    pub(super) source_id: Uuid,
-    pub(super) target_id: Uuid,
-    pub(super) offset: i64,
-    /// How offsets correspond, if gaps make them differ.
-    pub(super) moved: Option<Moved>,
-}
-
-/// How a partition corresponds to its copy without gaps.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Moved {
-    /// How far the source was copied.
-    pub(super) reached: i64,
-    pub(super) translation: Translation,
-}
-
-impl Kept {
-    /// Encodes it as the metadata of a committed offset.
-    pub(super) fn metadata(&self) -> String {
-        let ids = format!("{} {}", self.source_id, self.target_id);
-        match &self.moved {
-            None => format!("aligned {ids}"),
-            Some(moved) => format!("translated {ids} {} {}", moved.reached, moved.translation.write()),
-        }
-    }
-
-    /// Decodes a committed offset with its metadata. None if the mirror did not write it.
-    pub(super) fn read(offset: i64, metadata: &str) -> Option<Kept> {
-        let mut words = metadata.split(' ');
-        let moves = match words.next()? {
-            "aligned" => false,
-            "translated" => true,
-            _ => return None,
-        };
-        let source_id = Uuid::parse_str(words.next()?).ok()?;
-        let target_id = Uuid::parse_str(words.next()?).ok()?;
-        let moved = if moves {
-            let reached = words.next()?.parse().ok()?;
-            Some(Moved { reached, translation: Translation::read(words.next()?)? })
-        } else {
-            None
-        };
-        words.next().is_none().then_some(Kept { source_id, target_id, offset, moved })
-    }
 }
 
 /// How copying a partition starts.
@@ -366,6 +319,7 @@ pub(super) fn refused(partition: i32, offset: Option<i64>, why: &str) -> Unalign
 #[cfg(test)]
 #[allow(clippy::panic)]
 mod tests {
+    use super::super::kept::Moved;
     use super::*;
 
     const A: Uuid = Uuid::from_u128(1);
@@ -381,7 +335,13 @@ mod tests {
             target_start: 0,
             target_end,
             target_log_end: target_end,
-            kept: kept.map(|(source_id, offset)| Kept { source_id, target_id: B, offset, moved: None }),
+            kept: kept.map(|(source_id, offset)| Kept {
+                source_id,
+                target_id: B,
+                offset,
+                moved: None,
+                first: 0,
+            }),
         }
     }
 
@@ -433,15 +393,16 @@ mod tests {
         );
         // The topic was deleted on the standby, as the remedy says. The saved progress belongs to the old
         // topic.
-        let kept = Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 60, moved: None });
+        let kept =
+            Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 60, moved: None, first: 0 });
         assert_eq!(begin(0, &Facts { kept, ..facts(0, None) }), Beginning::Fill { from: 0, to: 10 });
     }
 
     #[test]
     fn saved_progress_survives_a_round_trip() {
-        let kept = Kept { source_id: A, target_id: B, offset: 7, moved: None };
+        let kept = Kept { source_id: A, target_id: B, offset: 7, moved: None, first: 0 };
         assert_eq!(Kept::read(7, &kept.metadata()), Some(kept));
-        let kept = behind_gaps(90, 60);
+        let kept = Kept { first: 5, ..behind_gaps(90, 60) };
         assert_eq!(Kept::read(60, &kept.metadata()), Some(kept));
         for other in ["", "aligned", "aligned x y", "translated x y 4 0:0:1", "somebody's metadata"] {
             assert_eq!(Kept::read(7, other), None, "{other}");
@@ -452,7 +413,7 @@ mod tests {
     fn behind_gaps(reached: i64, offset: i64) -> Kept {
         let mut translation = Translation::equal_up_to(50);
         translation.note(reached - (offset - 50), 50, offset - 50);
-        Kept { source_id: A, target_id: B, offset, moved: Some(Moved { reached, translation }) }
+        Kept { source_id: A, target_id: B, offset, moved: Some(Moved { reached, translation }), first: 0 }
     }
 
     #[test]

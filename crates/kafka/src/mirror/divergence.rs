@@ -8,8 +8,9 @@
 //! are synced and read back, their records are counted in the history, and it has not grown since.
 
 use super::context::Context;
-use super::decisions::Kept;
 use super::inherit::{Inherited, inherit};
+use super::kept::Kept;
+use super::topics::is_compacted_at_source;
 use super::{Exports, ledger, words};
 use crate::batch::{self, Placed};
 use crate::calls::{
@@ -18,7 +19,9 @@ use crate::calls::{
 use crate::export::Writer;
 use crate::link::{LinkError, Topology, Wanted};
 use futures::StreamExt;
+use primacy_core::OrphanedPartition;
 use primacy_core::view::Exported;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -80,7 +83,10 @@ pub(super) async fn resolve(
             diverged.insert(&*suspect.place.0);
         }
     }
-    context.status.send_modify(|status| status.exported = Some(comparison.exported));
+    let recent = comparison.count_cost(&diverged).await.map_err(words)?;
+    comparison.exported.partitions.sort_by_key(|partition| Reverse(partition.records));
+    comparison.exported.partitions.truncate(OrphanedPartition::KEPT_MAX);
+    context.status.send_modify(|status| status.exported = Some(comparison.exported.clone()));
     // Also without a tail: the next switchover must find the count in the history.
     while !exports.is_counted.holds() {
         sleep(COUNTED_EVERY).await;
@@ -88,7 +94,9 @@ pub(super) async fn resolve(
     if diverged.is_empty() {
         return Ok(());
     }
-    comparison.delete(&diverged, &places, &log_ends).await
+    comparison.delete(&diverged, &places, &log_ends).await?;
+    context.recent.note(&recent, context.plan.gaps);
+    Ok(())
 }
 
 impl<'c> Comparison<'c> {
@@ -146,6 +154,27 @@ impl<'c> Comparison<'c> {
             Some(Suspect { place, equal_to, source_from, is_inherited, is_unlike: false })
         });
         suspects.collect()
+    }
+
+    /// Counts what is copied anew of these topics. Returns the partitions that get only new records, with their ends.
+    async fn count_cost(&mut self, diverged: &BTreeSet<&str>) -> Result<BTreeMap<Place, i64>, LinkError> {
+        let (context, source) = (self.context, &self.source);
+        let mut whole = BTreeSet::new();
+        for topic in diverged {
+            // The old records of a compacted topic are its present values.
+            if !self.exports.is_recent || is_compacted_at_source(context, topic).await? {
+                whole.insert(*topic);
+            }
+        }
+        let places = source.places(|name, _| diverged.contains(name));
+        let ask = |at| ends(&context.source, source, &places, at);
+        let (starts, log_ends) = tokio::try_join!(ask(At::Start), ask(At::End))?;
+        let (anew, recent): (BTreeMap<_, _>, _) =
+            log_ends.into_iter().partition(|(place, _)| whole.contains(&*place.0));
+        let records = anew.iter().map(|(place, end)| end - starts.get(place).unwrap_or(&0));
+        self.exported.anew_records = records.sum::<i64>().unsigned_abs();
+        self.exported.diverged_topics = diverged.len() as u64;
+        Ok(recent)
     }
 
     /// One offset for each of these partitions of the target.
@@ -213,12 +242,12 @@ impl<'c> Comparison<'c> {
             sleep(FAILED_FOR).await;
             why
         };
-        let (from, mut exported) = (tail.next, self.exported);
+        let (from, mut records, mut saved_bytes) = (tail.next, 0, self.exported.bytes);
         let saving = async {
             let mut file = Writer::create(dir, place, from).await?;
             // The node needs the same disk for its log.
             let disk = rustix::fs::statvfs(dir)?;
-            let bytes_max = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(exported.bytes) / 2;
+            let bytes_max = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(saved_bytes) / 2;
             loop {
                 let (header, bytes) = match tail.batch().await {
                     Ok(Some(batch)) => batch,
@@ -226,9 +255,9 @@ impl<'c> Comparison<'c> {
                     Err(why) => return Ok(Err(why)),
                 };
                 let copied = if header.is_dense() { (from - header.base_offset).max(0) } else { 0 };
-                exported.records += (i64::from(header.count) - copied).unsigned_abs();
-                exported.bytes += bytes.len() as u64;
-                if exported.bytes > bytes_max {
+                records += (i64::from(header.count) - copied).unsigned_abs();
+                saved_bytes += bytes.len() as u64;
+                if saved_bytes > bytes_max {
                     return Err(std::io::Error::other("they need more than half of the free space"));
                 }
                 file.write(&header, &bytes).await?;
@@ -242,7 +271,10 @@ impl<'c> Comparison<'c> {
             Ok(read) => read?,
             Err(e) => return Err(failed(e.to_string()).await),
         }
-        self.exported = exported;
+        self.exported.records += records;
+        self.exported.bytes = saved_bytes;
+        let (topic, partition) = (place.0.to_string(), place.1);
+        self.exported.partitions.push(OrphanedPartition { topic, partition, offset: from, records });
         Ok(())
     }
 
@@ -266,12 +298,13 @@ impl<'c> Comparison<'c> {
         if topics.is_empty() {
             return Ok(());
         }
-        let Exported { records, bytes } = self.exported;
+        let Exported { records, bytes, anew_records, .. } = self.exported;
         tracing::warn!(
             group = self.context.plan.group,
             topics = topics.join(", "),
             records,
             bytes,
+            anew_records,
             dir = %self.exports.dir.display(),
             "the standby had records that the active cluster lacks; they are exported, and these topics are copied anew"
         );

@@ -9,7 +9,8 @@ mod log_starts;
 mod recognise;
 
 use super::context::{Context, Surveyed};
-use super::decisions::{self, Kept, Take};
+use super::decisions::{self, Take};
+use super::kept::Kept;
 use super::part::{Origin, Part, Phase};
 use super::prepare::{self, Asked, Outcome, Prepared};
 use super::pull::{self, Pull, PullKey, Pulled};
@@ -261,13 +262,13 @@ impl Engine {
         match outcome {
             Outcome::Ready { source_start, source_end, first_copy, drops_keyless, kept } => {
                 self.troubles.remove(&(PREPARING, index));
-                part.source_start = source_start;
                 part.catches_up_to = source_end;
                 part.first_copy = first_copy;
                 if drops_keyless {
                     part.keyless_before = source_end;
                 }
                 part.kept = Some(Kept { moved: None, ..kept.clone() });
+                part.begins_at(source_start);
                 let next = kept.moved.as_ref().map_or(kept.offset, |moved| moved.reached);
                 let translation = kept.moved.clone().map(|moved| Arc::new(Mutex::new(moved.translation)));
                 part.run(next, kept.offset, translation, producer);

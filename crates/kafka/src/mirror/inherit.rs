@@ -4,7 +4,7 @@
 //! target's topic, the record holds in the other direction too. If the target copied the same topic, both are
 //! equal as far as both got. This module is pure.
 
-use super::decisions::{Kept, Moved};
+use super::kept::{Kept, Moved};
 use super::translation::Both;
 use uuid::Uuid;
 
@@ -39,12 +39,15 @@ pub(super) fn inherit(
             target_id,
             offset: end.source,
             moved,
+            first: 0,
         }));
     }
     let own = own.filter(|own| own.source_id == at_source.source_id)?;
     let common = reached(own).min(reached(at_source));
     Some(match (&own.moved, &at_source.moved) {
-        (None, None) => Inherited::Equal(Kept { source_id, target_id, offset: common, moved: None }),
+        (None, None) => {
+            Inherited::Equal(Kept { source_id, target_id, offset: common, moved: None, first: 0 })
+        }
         (None, Some(_)) => Inherited::Unlike(common),
         (Some(moved), _) => Inherited::Unlike(moved.translation.floor(common)),
     })
@@ -60,7 +63,7 @@ mod tests {
     const C: Uuid = Uuid::from_u128(3);
 
     fn kept(source_id: Uuid, target_id: Uuid, offset: i64) -> Kept {
-        Kept { source_id, target_id, offset, moved: None }
+        Kept { source_id, target_id, offset, moved: None, first: 0 }
     }
 
     /// Offset 10 of the source is a marker, and so is its last one, 16.

@@ -3,7 +3,7 @@
 //! transactional id, and with it the order of its owners.
 
 use super::context::{Context, Surveyed};
-use super::decisions::Kept;
+use super::kept::Kept;
 use super::part::Part;
 use super::prepare::Asked;
 use super::retention::Repeats;

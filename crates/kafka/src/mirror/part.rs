@@ -3,7 +3,7 @@
 use super::Lag;
 use super::clock::LagClock;
 use super::context::SharedTranslation;
-use super::decisions::{Kept, Moved};
+use super::kept::{Kept, Moved};
 use super::translation::Translation;
 use crate::batch::{self, Producer};
 use crate::calls::Place;
@@ -104,6 +104,8 @@ pub(super) struct Part {
     pub(super) catches_up_to: i64,
     /// Where the source's log begins. If that is beyond `next`, it is inside a batch.
     pub(super) source_start: i64,
+    /// How many records the source has before the first one of a copy that is not whole.
+    pub(super) left_out: u64,
     /// The end of what the target has acknowledged.
     pub(super) acked: i64,
     /// Where this copy started.
@@ -155,6 +157,7 @@ impl Part {
             refusals: 0,
             catches_up_to: 0,
             source_start: 0,
+            left_out: 0,
             acked: 0,
             from: 0,
             first_copy: false,
@@ -457,6 +460,7 @@ impl Part {
 
     /// The source reported where its log begins. Records before that are not missing.
     pub(super) fn begins_at(&mut self, start: i64) {
+        self.left_out = self.kept.as_ref().map_or(0, |kept| (kept.first - start).max(0).unsigned_abs());
         if !self.is_running() {
             self.source_start = start;
             self.clock.reached(start);

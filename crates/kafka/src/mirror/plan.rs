@@ -39,6 +39,8 @@ pub struct Exports {
     pub dir: PathBuf,
     /// Whether their number is in the history, or is not needed there. Until then no topic is deleted.
     pub is_counted: Authority,
+    /// Whether a topic that diverged gets only the records from now on, unless it is compacted.
+    pub is_recent: bool,
 }
 
 impl MirrorPlan {

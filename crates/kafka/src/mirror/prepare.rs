@@ -2,8 +2,10 @@
 //! fills the offsets of records that the source has deleted.
 
 use super::context::{Context, Surveyed};
-use super::decisions::{self, Beginning, Facts, Kept, Moved, Rejoin};
+use super::decisions::{self, Beginning, Facts, Rejoin};
 use super::fill;
+use super::kept::{Kept, Moved};
+use super::recent::{self, Leap};
 use super::recheck;
 use super::topics::{is_compacted_at_source, is_compacted_on_standby, settle};
 use super::translation::{Both, Translation};
@@ -160,8 +162,17 @@ async fn prepare(
         Ok(drops_keyless) => drops_keyless,
         Err(outcome) => return outcome,
     };
-    let mut moved = None;
-    let beginning = decisions::begin(*partition, &facts, gaps);
+    let (mut moved, mut first) = (None, recent::first(context, &facts));
+    let leap = context.recent.take(&asked.place, &facts);
+    let beginning = match leap {
+        None => decisions::begin(*partition, &facts, gaps),
+        Some(Leap::Fill) => Beginning::Fill { from: 0, to: facts.source_end },
+        Some(Leap::Translate) => {
+            let translation = Translation::from_here(facts.source_end, 0);
+            moved = Some(Moved { reached: facts.source_end, translation });
+            Beginning::Copy(0)
+        }
+    };
     // The semaphore is never closed.
     let _turn = match beginning {
         Beginning::Wait | Beginning::Refuse(_) | Beginning::Copy(_) => None,
@@ -193,12 +204,12 @@ async fn prepare(
         }
         Beginning::Fill { from, to } => match fill::fill(context, surveyed, &asked.place, from, to).await {
             Ok(next) => next,
-            Err(fill::Failure::NoFillers(first, _)) if gaps == Gaps::Translate => {
+            Err(fill::Failure::NoFillers(start, _)) if gaps == Gaps::Translate => {
                 let translation = match from {
-                    0 => Translation::from_here(first, 0),
+                    0 => Translation::from_here(start, 0),
                     from => Translation::equal_up_to(from),
                 };
-                moved = Some(Moved { reached: first, translation });
+                moved = Some(Moved { reached: start, translation });
                 from
             }
             Err(fill::Failure::Refused(why) | fill::Failure::NoFillers(_, why)) => {
@@ -207,7 +218,10 @@ async fn prepare(
             Err(fill::Failure::Later(why)) => return Outcome::Later(why),
         },
     };
-    let kept = Kept { source_id: facts.source_id, target_id: facts.target_id, offset: next, moved };
+    if leap.is_some() {
+        first = moved.as_ref().map_or(next, |moved| moved.reached);
+    }
+    let kept = Kept { source_id: facts.source_id, target_id: facts.target_id, offset: next, moved, first };
     let first_copy = facts.target_log_end == 0;
     let (source_start, source_end) = (facts.source_start, facts.source_end);
     Outcome::Ready { source_start, source_end, first_copy, drops_keyless, kept }

@@ -5,7 +5,8 @@
 //! would leave both clusters different for good. The idea: whenever copying starts, and when the source has a
 //! new leader, the mirror reads the last common record again.
 
-use super::decisions::{Facts, Kept};
+use super::decisions::Facts;
+use super::kept::Kept;
 use super::translation::Both;
 use super::verify::Difference;
 use super::{Remedy, Unaligned};
@@ -80,7 +81,7 @@ pub(super) fn replaced(partition: i32, at: Both) -> Unaligned {
 
 #[cfg(test)]
 mod tests {
-    use super::super::decisions::Moved;
+    use super::super::kept::Moved;
     use super::super::translation::Translation;
     use super::*;
     use uuid::Uuid;
@@ -96,7 +97,7 @@ mod tests {
             target_start: 0,
             target_end: end,
             target_log_end: end,
-            kept: kept.map(|offset| Kept { source_id: id, target_id: id, offset, moved: None }),
+            kept: kept.map(|offset| Kept { source_id: id, target_id: id, offset, moved: None, first: 0 }),
         }
     }
 

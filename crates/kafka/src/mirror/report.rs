@@ -63,6 +63,8 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     let copyable = parts.iter().filter(|part| part.open_from.is_none_or(|open| part.reached < open));
     let backlog_seconds = copyable.map(|part| part.lag(0.0, now).seconds).fold(0.0, f64::max);
     let progress = progress(parts, meter);
+    let left_out =
+        parts.iter().filter(|part| engine.is_at_source(&part.place.0)).map(|part| part.left_out).sum();
     let mode = mode(parts, now);
     // Only lanes with a request in flight count. The ends of all other partitions are read apart from
     // fetches.
@@ -75,6 +77,7 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
         status.topics = topics;
         status.lag = lag;
         status.backlog_seconds = backlog_seconds;
+        status.left_out_records = left_out;
         status.progress = progress;
         status.mode = mode;
         if sampled > status.sampled {

@@ -45,6 +45,8 @@ pub struct MirrorStatus {
     pub sampled_records_per_second: f64,
     /// What only the target had, once all its partitions are compared after a change of the active cluster.
     pub exported: Option<Exported>,
+    /// Old records that the source still has, and that copies from the present end have left out.
+    pub left_out_records: u64,
 }
 
 /// The three kinds of synchronisation.
@@ -223,6 +225,7 @@ impl MirrorStatus {
             sampled: None,
             sampled_records_per_second: 0.0,
             exported: None,
+            left_out_records: 0,
         }
     }
 

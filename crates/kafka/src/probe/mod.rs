@@ -8,6 +8,7 @@
 //!
 //! This module must not judge. It reports what the cluster answered.
 
+mod controller;
 mod rights;
 
 use crate::calls::{At, ends};
@@ -43,8 +44,10 @@ pub struct ClusterProbe {
     cluster: Option<Cluster>,
     partitions: ClusterStatus,
     partitions_at: Option<Moment>,
-    /// Since when most partitions have had no leader that answers.
+    /// Since when the controller has been missing, or most partitions have had no leader that answers.
     unavailable_since: Option<Moment>,
+    /// Whether no controller answered the last question.
+    lacks_controller: bool,
     rights: Vec<String>,
     rights_at: Option<Moment>,
 }
@@ -59,6 +62,7 @@ impl ClusterProbe {
             partitions: ClusterStatus::default(),
             partitions_at: None,
             unavailable_since: None,
+            lacks_controller: false,
             rights: Vec::new(),
             rights_at: None,
         }
@@ -93,7 +97,7 @@ impl ClusterProbe {
         let old = connection.versions_of(ApiKey::DescribeCluster).is_none();
         let mut status = ClusterStatus {
             brokers: topology.brokers.len() as u64,
-            controller: topology.controller,
+            controller: topology.controller.filter(|_| !self.lacks_controller),
             ..self.partitions.clone()
         };
         if old {
@@ -122,20 +126,25 @@ impl ClusterProbe {
             let topology = cluster.topology(Wanted::All).await.ok()?;
             let mut status = partitions(&topology);
             let places = topology.places(|_, topic| !topic.internal);
-            let ends = ends(&cluster, &topology, &places, At::End).await.unwrap_or_default();
-            let is_unavailable = 2 * ends.len() < places.len();
+            let (ends, lacks_controller) = tokio::join!(
+                ends(&cluster, &topology, &places, At::End),
+                controller::is_missing(&cluster, &topology)
+            );
+            let ends = ends.unwrap_or_default();
+            let is_unavailable = lacks_controller || 2 * ends.len() < places.len();
             status.end_records = ends.into_values().filter_map(|end| u64::try_from(end).ok()).sum();
             let rights = match patterns {
                 Some(patterns) => Some(missing_rights(&cluster, &topology, &patterns, writes).await),
                 None => None,
             };
-            Some(Details { status, rights, unavailable_at: is_unavailable.then_some(now) })
+            Some(Details { status, rights, lacks_controller, unavailable_at: is_unavailable.then_some(now) })
         })
     }
 
     /// Keeps the result of [`ClusterProbe::more`].
     pub fn take_in(&mut self, details: Details) {
         self.partitions = details.status;
+        self.lacks_controller = details.lacks_controller;
         self.unavailable_since =
             details.unavailable_at.and(self.unavailable_since.or(details.unavailable_at));
         if let Some((at, since)) = details.unavailable_at.zip(self.unavailable_since) {
@@ -152,7 +161,8 @@ impl ClusterProbe {
 pub struct Details {
     status: ClusterStatus,
     rights: Option<Vec<String>>,
-    /// When it was asked, if most partitions had no leader that answered.
+    lacks_controller: bool,
+    /// When it was asked, if the controller was missing or most partitions had no leader that answered.
     unavailable_at: Option<Moment>,
 }
 

@@ -258,6 +258,7 @@ impl SiteServices {
             exports: job.is_after_change.then(|| Exports {
                 dir: exports::dir(&self.config.node.data_dir, group, member, job.epoch),
                 is_counted: Authority::new(move || is_counted.load(Ordering::Acquire)),
+                is_recent: job.spec.rejoin == primacy_core::Rejoin::Recent,
             }),
         };
         info!(%group, %member, from = %job.from, epoch = job.epoch.0, "the mirror on this node starts");

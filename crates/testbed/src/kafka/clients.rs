@@ -71,7 +71,11 @@ impl Client {
 
     /// The records so far.
     pub fn seen(&self) -> Result<Vec<Seen>> {
-        let records = self.events(&["producer_send_success", "record_data"])?;
+        self.records(&["producer_send_success", "record_data"])
+    }
+
+    pub(super) fn records(&self, names: &[&str]) -> Result<Vec<Seen>> {
+        let records = self.events(names)?;
         Ok(records.into_iter().map(serde_json::from_value).collect::<Result<_, _>>()?)
     }
 

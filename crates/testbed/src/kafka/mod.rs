@@ -5,12 +5,14 @@
 //! classes from the archive that `scripts/setup` made. Each is a [`Process`](crate::Process) that can be
 //! killed, frozen and restarted, and that ends when it is dropped.
 
+mod application;
 mod broker;
 mod clients;
 mod cluster;
 mod deployment;
 mod install;
 
+pub use application::{Application, LIBRARIES};
 pub use broker::Broker;
 pub use clients::{Client, Seen, longest_gap};
 pub use cluster::{KafkaCluster, KafkaOptions};

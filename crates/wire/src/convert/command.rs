@@ -162,13 +162,14 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
-        Command::RecordOrphaned { group, epoch, member, bytes, records, at } => {
+        Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, at } => {
             Kind::RecordOrphaned(command::RecordOrphaned {
                 group: group.as_str().to_owned(),
                 epoch: epoch.0,
                 member: member.as_str().to_owned(),
                 bytes: *bytes,
                 records: *records,
+                partitions: partitions.iter().map(Into::into).collect(),
                 at_us: at.0,
             })
         }
@@ -316,6 +317,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             member: parsed(&c.member, "member")?,
             bytes: c.bytes,
             records: c.records,
+            partitions: c.partitions.into_iter().map(Into::into).collect(),
             at: WallTime(c.at_us),
         },
         Kind::ConfirmOpen(c) => Command::ConfirmOpen {

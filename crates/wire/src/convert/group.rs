@@ -6,7 +6,7 @@ use crate::{WireError, v1};
 use primacy_core::{
     BlockReason, Blocked, Durability, Entrance, Epoch, FailoverMode, FencePolicy, FenceQuorum, GapPolicy,
     Group, GroupKind, GroupSpec, GroupState, LagBudget, MemberSpec, MirrorEngine, MirrorSpec, NodeId,
-    OnNoSite, Pause, Primary, Probe, Revision, StandbyLag, WallTime,
+    OnNoSite, Pause, Primary, Probe, Rejoin, Revision, StandbyLag, WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -140,6 +140,7 @@ impl From<&MirrorSpec> for v1::MirrorSpec {
             gaps: v1::GapPolicy::from(mirror.gaps).into(),
             max_lag: Some(mirror.max_lag.into()),
             direct: mirror.entrance == Entrance::Direct,
+            rejoin_recent: mirror.rejoin == Rejoin::Recent,
         }
     }
 }
@@ -156,6 +157,7 @@ impl TryFrom<v1::MirrorSpec> for MirrorSpec {
             gaps: chosen::<v1::GapPolicy, _>(mirror.gaps, "gaps")?,
             max_lag: required(mirror.max_lag, "max_lag")?,
             entrance: if mirror.direct { Entrance::Direct } else { Entrance::Gate },
+            rejoin: if mirror.rejoin_recent { Rejoin::Recent } else { Rejoin::Whole },
         })
     }
 }

@@ -2,7 +2,9 @@
 
 use super::{chosen, each, mirror, optional, optional_parsed, parsed, required};
 use crate::{WireError, v1};
-use primacy_core::{Cause, Epoch, NodeId, Phase, PhaseRecord, Transition, TransitionOutcome, WallTime};
+use primacy_core::{
+    Cause, Epoch, NodeId, OrphanedPartition, Phase, PhaseRecord, Transition, TransitionOutcome, WallTime,
+};
 
 mirror!(Phase { Fence, Rescue, Promote, Redirect, Settle, RollBack });
 mirror!(TransitionOutcome { Settled, RolledBack });
@@ -67,6 +69,18 @@ impl TryFrom<v1::PhaseRecord> for PhaseRecord {
     }
 }
 
+impl From<&OrphanedPartition> for v1::OrphanedPartition {
+    fn from(p: &OrphanedPartition) -> Self {
+        Self { topic: p.topic.clone(), partition: p.partition, offset: p.offset, records: p.records }
+    }
+}
+
+impl From<v1::OrphanedPartition> for OrphanedPartition {
+    fn from(p: v1::OrphanedPartition) -> Self {
+        Self { topic: p.topic, partition: p.partition, offset: p.offset, records: p.records }
+    }
+}
+
 impl From<&Transition> for v1::Transition {
     fn from(t: &Transition) -> Self {
         let (cause, refusal) = cause_to_wire(t.cause);
@@ -88,6 +102,7 @@ impl From<&Transition> for v1::Transition {
             rescue: t.rescue.map(|n| n.0),
             rescued_bytes: t.rescued_bytes,
             orphaned_bytes: t.orphaned_bytes,
+            orphaned_partitions: t.orphaned_partitions.iter().map(Into::into).collect(),
             phase: v1::Phase::from(t.phase).into(),
             phase_since_us: t.phase_since.0,
             phases: t.phases.iter().map(Into::into).collect(),
@@ -125,6 +140,7 @@ impl TryFrom<v1::Transition> for Transition {
             rescue: t.rescue.map(NodeId),
             rescued_bytes: t.rescued_bytes,
             orphaned_bytes: t.orphaned_bytes,
+            orphaned_partitions: t.orphaned_partitions.into_iter().map(Into::into).collect(),
             phase: chosen::<v1::Phase, _>(t.phase, "phase")?,
             phase_since: WallTime(t.phase_since_us),
             phases: each(t.phases, "phases")?,

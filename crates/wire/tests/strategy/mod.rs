@@ -166,7 +166,7 @@ prop_compose! {
         Transition {
             group, epoch, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue,
             rescued_bytes, orphaned_bytes, phase, phase_since, phases, detected_at, started_at, closed_at, opened_at, lost, outcome,
-            failure, loss_accepted, to_run_id,
+            failure, loss_accepted, to_run_id, orphaned_partitions: orphaned_partitions(orphaned_bytes),
         }
     }
 }
@@ -196,6 +196,16 @@ fn node() -> BoxedStrategy<Option<NodeId>> {
     option::of(number().prop_map(NodeId)).boxed()
 }
 
+fn orphaned_partitions(records: Option<u64>) -> Vec<primacy_core::OrphanedPartition> {
+    let one = |records| primacy_core::OrphanedPartition {
+        topic: "orders".into(),
+        partition: 1,
+        offset: 2,
+        records,
+    };
+    records.into_iter().map(one).collect()
+}
+
 fn durability() -> impl Strategy<Value = Durability> {
     proptest::sample::select(vec![Durability::Async, Durability::Local, Durability::Site])
 }
@@ -221,6 +231,7 @@ prop_compose! {
             gaps,
             max_lag,
             entrance,
+            rejoin: if builtin { primacy_core::Rejoin::Recent } else { primacy_core::Rejoin::Whole },
         }
     }
 }
@@ -454,7 +465,15 @@ fn safety_command() -> impl Strategy<Value = Command> {
         (group_name(), epoch(), member_name(), number(), wall()).prop_map(
             |(group, epoch, member, bytes, at)| {
                 let records = (bytes % 2 == 0).then_some(bytes / 2);
-                Command::RecordOrphaned { group, epoch, member, bytes, records, at }
+                Command::RecordOrphaned {
+                    group,
+                    epoch,
+                    member,
+                    bytes,
+                    records,
+                    partitions: orphaned_partitions(records),
+                    at,
+                }
             }
         ),
         (group_name(), epoch(), node(), any::<bool>(), wall()).prop_map(

@@ -7,12 +7,16 @@
 mod child;
 mod ends;
 mod far;
+mod gate;
 mod mirrors;
 mod readers;
+mod redirect;
 
 pub(crate) use child::run as run_child;
 pub(crate) use far::figures as far_figures;
+pub(crate) use gate::figures as gate_figures;
 pub(crate) use readers::figures as readers_figures;
+pub(crate) use redirect::figures as redirect_figures;
 
 use anyhow::{Context, Result};
 use ends::Watched;

@@ -90,13 +90,14 @@ async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds
     let _writer = writer(clusters, topic, records, 100, PER_SECOND.into())?;
     // A cluster that has just started refuses offsets for a while, and so does one
     // without any committed offset.
-    wait_for("offsets to be taken", DEADLINE, async || commit(&clusters.a, &group, topic, 0).await).await?;
+    wait_for("offsets to be taken", DEADLINE, async || commit(&clusters.a, &group, (topic, 1), 0).await)
+        .await?;
     wait_for("offsets to be told", DEADLINE, async || committed(&clusters.b, &group, topic).await).await?;
     // The measurement begins once the offsets of the group are mirrored.
     let mut read = 0;
     loop {
         read = source.records().await.max(read);
-        commit(&clusters.a, &group, topic, read).await?;
+        commit(&clusters.a, &group, (topic, 1), read).await?;
         if committed(&clusters.b, &group, mirror.topic()).await?.is_some_and(|offset| offset > 10) {
             break;
         }
@@ -106,7 +107,7 @@ async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(seconds) / 2 {
         read = source.records().await.max(read);
-        commit(&clusters.a, &group, topic, read).await?;
+        commit(&clusters.a, &group, (topic, 1), read).await?;
         tokio::time::sleep(COMMIT_EVERY).await;
     }
     clusters.a.kill()?;
@@ -125,12 +126,18 @@ async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds
     })
 }
 
-async fn commit(cluster: &KafkaCluster, group: &str, topic: &str, offset: u64) -> Result<()> {
+/// Commits the same offset for the first partitions of a topic.
+pub(super) async fn commit(
+    cluster: &KafkaCluster,
+    group: &str,
+    (topic, partitions): (&str, i32),
+    offset: u64,
+) -> Result<()> {
     let partition = OffsetCommitRequestPartition::default()
-        .with_partition_index(0)
         .with_committed_offset(i64::try_from(offset)?)
         .with_committed_leader_epoch(-1);
-    let topic = OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
+    let partitions = (0..partitions).map(|index| partition.clone().with_partition_index(index)).collect();
+    let topic = OffsetCommitRequestTopic::default().with_name(name(topic)).with_partitions(partitions);
     let request = OffsetCommitRequest::default()
         .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
         .with_generation_id_or_member_epoch(-1)

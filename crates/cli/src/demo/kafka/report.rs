@@ -21,6 +21,8 @@ pub(super) struct Act {
     pub(super) lag_records_max: u64,
     /// The lost records in the history, if the active cluster changed.
     pub(super) reported: Option<u64>,
+    /// When the gates opened at the new cluster, if the old one may have had records of its own.
+    pub(super) opened_ms: Option<u64>,
 }
 
 /// An event, and what clients saw until the next one.
@@ -32,6 +34,7 @@ struct KafkaDemoEvent {
     lost: u64,
     reported: Option<u64>,
     read_twice: u64,
+    writers_at_once: u64,
     live_after_ms: f64,
     lag_records_max: u64,
 }
@@ -54,31 +57,43 @@ pub(crate) struct KafkaDemoReport {
 }
 
 impl KafkaDemoReport {
+    /// `applications` has what each one wrote and read.
     pub(super) fn new(
         acts: &[Act],
-        written: &[Seen],
-        read: &[Seen],
+        applications: &[(Vec<Seen>, Vec<Seen>)],
         active: &Records,
         standby: &Records,
     ) -> Self {
         let is_lost = |seen: &Seen| {
             active.get(&(seen.partition, seen.offset)).is_none_or(|(value, _)| *value != seen.value)
         };
-        let mut values = BTreeSet::new();
-        let twice: Vec<&Seen> = read.iter().filter(|seen| !values.insert(&seen.value)).collect();
+        let twice = applications.iter().flat_map(|(_, read)| {
+            let mut values = BTreeSet::new();
+            read.iter().filter(move |seen| !values.insert(&seen.value))
+        });
+        let twice: Vec<&Seen> = twice.collect();
         let events = acts.iter().enumerate().map(|(n, act)| {
             // The records of the last moment before an event are those that it may lose.
             let begins =
                 |n: usize| if n == 0 { 0 } else { acts.get(n).map_or(u64::MAX, |act| act.at_ms - 2_000) };
             let during = |seen: &Seen| (begins(n)..begins(n + 1)).contains(&seen.at_ms);
-            let acknowledged: Vec<Seen> = written.iter().filter(|seen| during(seen)).cloned().collect();
+            let of_each =
+                applications.iter().map(|(written, _)| written.iter().filter(|seen| during(seen)).cloned());
+            let of_each: Vec<Vec<Seen>> = of_each.map(Iterator::collect).collect();
+            let outage =
+                of_each.iter().map(|written| longest_gap(written, act.at_ms)).max().unwrap_or_default();
+            let acknowledged = of_each.concat();
+            // Only the old cluster can have acknowledged a record that is lost.
+            let is_late =
+                |seen: &Seen| is_lost(seen) && act.opened_ms.is_some_and(|opened| seen.at_ms > opened);
             KafkaDemoEvent {
                 event: act.event.clone(),
-                outage_ms: longest_gap(&acknowledged, act.at_ms).as_secs_f64() * 1e3,
+                outage_ms: outage.as_secs_f64() * 1e3,
                 acknowledged: acknowledged.len() as u64,
                 lost: acknowledged.iter().filter(|seen| is_lost(seen)).count() as u64,
                 reported: act.reported,
                 read_twice: twice.iter().filter(|seen| during(seen)).count() as u64,
+                writers_at_once: 1 + u64::from(acknowledged.iter().any(is_late)),
                 live_after_ms: act.live_after.as_secs_f64() * 1e3,
                 lag_records_max: act.lag_records_max,
             }
@@ -92,6 +107,9 @@ impl KafkaDemoReport {
 
     /// Why the demo failed, if it did.
     pub(crate) fn problem(&self) -> Option<String> {
+        if let Some(event) = self.events.iter().find(|event| event.writers_at_once > 1) {
+            return Some(format!("{}: both clusters accepted writes at once", event.event));
+        }
         let unreported = self.events.iter().find(|event| event.lost > event.reported.unwrap_or(0));
         if let Some(KafkaDemoEvent { event, lost, reported, .. }) = unreported {
             return Some(format!(
@@ -106,9 +124,9 @@ impl KafkaDemoReport {
     }
 
     pub(crate) fn text(&self, screen: Screen) -> String {
-        let numbers = ["OUTAGE", "ACKNOWLEDGED", "LOST", "REPORTED", "READ TWICE"].map(right);
-        let [outage, acknowledged, lost, reported, twice] = numbers;
-        let mut table = Table::new([left("EVENT"), outage, acknowledged, lost, reported, twice]);
+        let numbers =
+            ["OUTAGE", "ACKNOWLEDGED", "LOST", "REPORTED", "READ TWICE", "WRITERS AT ONCE"].map(right);
+        let mut table = Table::new([left("EVENT")].into_iter().chain(numbers));
         for event in &self.events {
             let cells = [
                 event.event.clone(),
@@ -117,6 +135,7 @@ impl KafkaDemoReport {
                 count(event.lost),
                 event.reported.map_or_else(|| "-".to_owned(), count),
                 count(event.read_twice),
+                count(event.writers_at_once),
             ];
             table.row(cells.map(|cell| (cell, Tone::Plain)));
         }
@@ -137,14 +156,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_above_the_reported_one_and_a_standby_that_differs_fail_the_demo() {
+    fn an_unreported_loss_a_second_writer_and_a_standby_that_differs_fail_the_demo() {
         let seen = |offset: i64| Seen { at_ms: 9_000, partition: 0, offset, value: offset.to_string() };
         let held: Records = [((0, 0), ("0".to_owned(), String::new())), ((0, 1), Default::default())].into();
-        let passes = |reported, standby: &Records| {
-            let acts = [Act { at_ms: 9_000, reported, ..Act::default() }];
-            KafkaDemoReport::new(&acts, &[seen(0), seen(1)], &[], &held, standby).passed
+        let passes = |reported, opened_ms, standby: &Records| {
+            let acts = [Act { at_ms: 9_000, reported, opened_ms: Some(opened_ms), ..Act::default() }];
+            KafkaDemoReport::new(&acts, &[(vec![seen(0), seen(1)], vec![])], &held, standby).passed
         };
-        assert!(passes(Some(1), &held));
-        assert!(!passes(Some(0), &held) && !passes(None, &held) && !passes(Some(1), &Records::new()));
+        assert!(passes(Some(1), 9_500, &held));
+        assert!(!passes(Some(0), 9_500, &held) && !passes(None, 9_500, &held));
+        assert!(!passes(Some(1), 9_500, &Records::new()) && !passes(Some(1), 8_500, &held));
     }
 }

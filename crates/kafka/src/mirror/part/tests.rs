@@ -109,7 +109,8 @@ fn small_waiting_batches_are_joined_and_stay_joined() {
 #[test]
 fn progress_before_the_first_gap_is_saved_as_equal() {
     let (mut part, now) = running(100, &[10, 10]);
-    part.kept = Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 100, moved: None });
+    part.kept =
+        Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 100, moved: None, first: 0 });
     part.leave_out(121);
     sent(&mut part, now);
     part.taken(100);

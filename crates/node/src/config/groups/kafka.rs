@@ -4,7 +4,7 @@ use super::{Shape, read_common, read_members};
 use crate::config::section::{Section, Wrong, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget,
-    LossBudget, MirrorEngine, MirrorSpec, OnNoSite, Probe,
+    LossBudget, MirrorEngine, MirrorSpec, OnNoSite, Probe, Rejoin,
 };
 use primacy_kafka::Patterns;
 use toml::Value;
@@ -56,7 +56,9 @@ fn read_mirror(section: &Section<'_>) -> Option<MirrorSpec> {
     let groups = section.optional("groups", patterns).unwrap_or_else(|| vec![ALL.to_owned()]);
     let entrances = [("gate", Entrance::Gate), ("direct", Entrance::Direct)];
     let entrance = section.optional("entrance", |v| word(v, &entrances)).unwrap_or(Entrance::Gate);
-    Some(MirrorSpec { engine, topics: topics?, groups, rate_max_bytes, gaps, max_lag, entrance })
+    let rejoins = [("whole", Rejoin::Whole), ("recent", Rejoin::Recent)];
+    let rejoin = section.optional("rejoin", |v| word(v, &rejoins)).unwrap_or(Rejoin::Whole);
+    Some(MirrorSpec { engine, topics: topics?, groups, rate_max_bytes, gaps, max_lag, entrance, rejoin })
 }
 
 /// The addresses of some brokers of the cluster.

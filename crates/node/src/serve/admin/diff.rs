@@ -66,6 +66,7 @@ fn mirror_lines(known: Option<&MirrorSpec>, wanted: Option<&MirrorSpec>) -> Vec<
             ("gaps", m.gaps.word().to_owned()),
             ("max_lag", m.max_lag.to_string()),
             ("entrance", m.entrance.word().to_owned()),
+            ("rejoin", m.rejoin.word().to_owned()),
         ]
     };
     let (Some(known), Some(wanted)) = (known, wanted) else { return vec![] };

@@ -1,7 +1,7 @@
 //! The status of Kafka clusters and of the mirrors between them.
 
 use super::Seen;
-use primacy_core::view::{MemberStatus, MirrorReport};
+use primacy_core::view::{MemberStatus, MirrorMode, MirrorReport};
 use primacy_core::{GroupKind, LagBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, detect};
 use primacy_wire::v1::server_status::Cluster;
 use primacy_wire::{mirror, v1};
@@ -88,11 +88,29 @@ impl Seen<'_> {
                 let what = if item.state.is_empty() { "group" } else { "topic" };
                 notes.push(format!("mirror to {}: {what} {}: {problem}", m.name, item.name));
             }
-            if let Some(exported) = report.exported.filter(|exported| exported.records > 0) {
+            if let Some(exported) = report.exported.as_ref().filter(|exported| exported.records > 0) {
                 notes.push(format!(
                     "{} had {} records that the active cluster lacks; on the host of n{node} run: primacy kafka \
                      export {} -c node.toml",
                     m.name, exported.records, self.group.spec.name
+                ));
+            }
+            let copied_anew = report.exported.as_ref().filter(|_| report.mode != MirrorMode::Live);
+            if let Some(exported) = copied_anew.filter(|exported| exported.diverged_topics > 0) {
+                notes.push(format!(
+                    "{} topics of {} diverged and are deleted there; {} records are copied anew (rejoin {})",
+                    exported.diverged_topics,
+                    m.name,
+                    exported.anew_records,
+                    mirror.rejoin.word()
+                ));
+            }
+            if report.left_out_records > 0 {
+                notes.push(format!(
+                    "{} old records have no standby on {name} (rejoin recent); delete their topics on {name} to have \
+                     them copied whole",
+                    report.left_out_records,
+                    name = m.name
                 ));
             }
             notes.extend(self.over_budget(m, report, mirror.max_lag));

@@ -1,0 +1,109 @@
+//! An application that writes a topic and reads it, with one client library and its default settings.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::{Client, KafkaVersion, Seen};
+use crate::programs::{self, now_ms};
+use crate::wait_for;
+
+/// The client libraries. `java-4.1-848` uses the group protocol of KIP-848.
+pub const LIBRARIES: [&str; 9] = [
+    "java-4.1",
+    "java-4.1-848",
+    "java-3.9",
+    "librdkafka",
+    "franz-go",
+    "sarama",
+    "kafkajs",
+    "aiokafka",
+    "python",
+];
+
+/// The processes of an application. Dropping it kills them.
+#[derive(Debug)]
+pub struct Application {
+    /// One of [`LIBRARIES`]. It is the name of the consumer group too.
+    pub library: &'static str,
+    clients: Vec<Client>,
+}
+
+impl Application {
+    /// Whether `scripts/setup` has installed what the library needs.
+    pub fn is_installed(library: &str) -> bool {
+        java(library)
+            .map_or_else(|| programs::is_installed(&format!("kafka-{library}")), KafkaVersion::is_installed)
+    }
+
+    /// Starts writing and reading a topic that exists.
+    pub fn start(
+        library: &'static str,
+        dir: &Path,
+        (bootstrap, topic): (&str, &str),
+        per_second: u32,
+    ) -> Result<Self> {
+        let dir = dir.join(library);
+        std::fs::create_dir_all(&dir)?;
+        let specs = if let Some(version) = java(library) {
+            let protocol = if library.ends_with("848") { "consumer" } else { "classic" };
+            let more = format!("--group-protocol {protocol} --enable-autocommit");
+            vec![
+                Client::producer(version, &dir, (bootstrap, topic), 1, per_second)?,
+                Client::consumer(version, &dir, (bootstrap, topic), library, &more)?,
+            ]
+        } else {
+            let args = [bootstrap, topic, library, library, &per_second.to_string()];
+            vec![programs::spec(&format!("kafka-{library}"), &args, &dir)?]
+        };
+        Ok(Self { library, clients: specs.iter().map(Client::start).collect::<Result<_>>()? })
+    }
+
+    /// The records that were acknowledged so far.
+    pub fn written(&self) -> Result<Vec<Seen>> {
+        self.records("producer_send_success")
+    }
+
+    /// The records that were read so far.
+    pub fn read(&self) -> Result<Vec<Seen>> {
+        self.records("record_data")
+    }
+
+    /// How many records the producer has given up.
+    pub fn given_up(&self) -> Result<usize> {
+        self.clients.iter().map(|client| Ok(client.failures()?.len())).sum()
+    }
+
+    /// Waits until it has read a record that was acknowledged after this call.
+    pub async fn goes_on(&self, deadline: Duration) -> Result<()> {
+        let since_ms = now_ms();
+        wait_for(&format!("{} to write and read", self.library), deadline, async || {
+            let (written, read) = (self.written()?, self.read()?);
+            let mut new = written.iter().filter(|seen| seen.at_ms > since_ms);
+            let is_read = new.any(|seen| read.iter().rev().any(|read| read.value == seen.value));
+            ensure!(
+                is_read,
+                "{}",
+                self.clients.iter().map(|client| client.0.log_tail(5)).collect::<String>()
+            );
+            Ok(())
+        })
+        .await
+    }
+
+    /// Kills it. What it has seen stays.
+    pub fn stop(&self) -> Result<()> {
+        self.clients.iter().try_for_each(|client| client.0.kill())
+    }
+
+    fn records(&self, name: &str) -> Result<Vec<Seen>> {
+        Ok(self.clients.iter().map(|client| client.records(&[name])).collect::<Result<Vec<_>>>()?.concat())
+    }
+}
+
+fn java(library: &str) -> Option<KafkaVersion> {
+    library
+        .strip_prefix("java-")
+        .map(|rest| if rest == "3.9" { KafkaVersion::V3_9 } else { KafkaVersion::V4_1 })
+}
