@@ -1,0 +1,33 @@
+import io.grpc.Grpc;
+import io.grpc.InsecureChannelCredentials;
+import primacy.v1.DirectoryGrpc;
+import primacy.v1.DirectoryOuterClass.GetPrimaryRequest;
+import primacy.v1.DirectoryOuterClass.WatchRequest;
+
+/** Prints the address of the primary of a group, and again at each change. Arguments: ADDRESS GROUP. */
+public final class Follow {
+    public static void main(String[] args) {
+        if (args.length != 2) {
+            System.err.println("arguments: ADDRESS GROUP");
+            System.exit(1);
+        }
+        var channel = Grpc.newChannelBuilder(args[0], InsecureChannelCredentials.create()).build();
+        var directory = DirectoryGrpc.newBlockingStub(channel);
+        var group = args[1];
+
+        var primary = directory.getPrimary(GetPrimaryRequest.newBuilder().setGroup(group).build());
+        if (primary.hasAddress()) {
+            System.out.println(primary.getAddress());
+        }
+
+        // A watch from the revision of the answer misses no change.
+        var request = WatchRequest.newBuilder().addGroups(group).setFromRevision(primary.getRevision());
+        directory.watch(request.build()).forEachRemaining(response -> {
+            for (var event : response.getEventsList()) {
+                if (event.hasPrimaryChanged()) {
+                    System.out.println(event.getPrimaryChanged().getAddress());
+                }
+            }
+        });
+    }
+}
