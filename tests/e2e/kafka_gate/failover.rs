@@ -116,6 +116,8 @@ async fn a_recent_rejoin_protects_new_records_and_no_switchover_loses_the_old_on
     d.west.kill().unwrap();
     send_all(&producer, TOPIC, "lost", 30).await;
     d.east.kill().unwrap();
+    // The mirror has read them, and would still deliver them.
+    d.nodes.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
     d.west.restart().await.unwrap();
     let cli = d.nodes.cli();
     let told = wait_for("a failover", PATIENCE, async || {
