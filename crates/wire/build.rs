@@ -4,7 +4,9 @@
 use prost::Message;
 use std::{env, error::Error, fs, path::PathBuf};
 
-const PROTOS: [&str; 9] = [
+const PROTOS: [&str; 11] = [
+    "primacy/v1/access.proto",
+    "primacy/v1/oversight.proto",
     "primacy/v1/admin.proto",
     "primacy/v1/command.proto",
     "primacy/v1/directory.proto",

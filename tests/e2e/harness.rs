@@ -29,7 +29,11 @@ pub async fn deployment() -> Deployment {
 }
 
 pub fn client(d: &Deployment) -> Client {
-    Client::builder(d.cluster.endpoints()).deadline(Duration::from_secs(10)).build().unwrap()
+    let mut builder = Client::builder(d.cluster.endpoints()).deadline(Duration::from_secs(10));
+    if let Some([ca, certificate, key]) = d.cluster.admin_pems().unwrap() {
+        builder = builder.authorities(ca).certificate(certificate, key);
+    }
+    builder.build().unwrap()
 }
 
 struct BySdk(Client);

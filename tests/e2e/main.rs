@@ -25,6 +25,7 @@ mod leader_faults;
 mod names;
 mod nodes;
 mod power_cut;
+mod security;
 mod site_durability;
 mod switchover;
 mod tls;

@@ -1,11 +1,12 @@
 //! The command line: the global options, and the list of commands.
 
 use crate::command::{
-    apply, check, cluster, completions, demo, failback, failover, groups, history, kafka, pause, primary,
-    redis_conf, resume, serve, status, switchover, watch,
+    access, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover, groups,
+    history, kafka, pause, primary, redis_conf, resume, serve, status, switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
+use std::path::PathBuf;
 use std::time::Duration;
 
 const ABOUT: &str =
@@ -69,6 +70,26 @@ pub(crate) struct Global {
     /// Log details to standard error; give it twice for more
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
+
+    /// Use TLS, and trust the nodes that this authority has signed
+    #[arg(long, global = true, env = "PRIMACY_CA_FILE", hide_env_values = true, value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+
+    /// Your client certificate
+    #[arg(long, global = true, env = "PRIMACY_CERT_FILE", hide_env_values = true, value_name = "FILE")]
+    pub(crate) cert_file: Option<PathBuf>,
+
+    /// Its key
+    #[arg(long, global = true, env = "PRIMACY_KEY_FILE", hide_env_values = true, value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
+
+    /// A file with your token, instead of a certificate
+    #[arg(long, global = true, env = "PRIMACY_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
+    pub(crate) token_file: Option<PathBuf>,
+
+    /// Ask the node of this node.toml with its own certificate, which has every role
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) as_node: Option<PathBuf>,
 }
 
 /// The commands, in the order of the help.
@@ -85,6 +106,12 @@ pub(crate) enum Command {
     Pause(pause::PauseArgs),
     Resume(resume::ResumeArgs),
     Apply(apply::ApplyArgs),
+    Approve(approve::ApproveArgs),
+    Audit(audit::AuditArgs),
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
     Check(check::CheckArgs),
     RedisConf(redis_conf::RedisConfArgs),
     Serve(serve::ServeArgs),
@@ -96,7 +123,7 @@ pub(crate) enum Command {
     Completions(completions::CompletionsArgs),
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     match humantime::parse_duration(text) {
         Ok(duration) if duration.is_zero() => Err("it must be longer than zero".to_owned()),
         Ok(duration) => Ok(duration),

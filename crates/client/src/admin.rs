@@ -1,6 +1,7 @@
 //! The operator's requests, typed.
 
 use crate::call::{RetryPolicy, answer};
+use crate::channel::Channel;
 use crate::endpoint::Endpoint;
 use crate::error::Failed;
 use crate::pool::Pool;
@@ -10,7 +11,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
-use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 use v1::admin_client::AdminClient;
 
@@ -23,9 +23,9 @@ pub struct Admin {
 
 type Node = AdminClient<Channel>;
 
-/// A request, whether it may be repeated, and its answer.
+/// The client of a service; then each request, whether it may be repeated, and its answer.
 macro_rules! unary {
-    ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident, $policy:ident, $what:literal;)+) => {
+    ($client:ident: $($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident, $policy:ident, $what:literal;)+) => {
         impl Admin {
             $(
                 $(#[$doc])*
@@ -33,15 +33,17 @@ macro_rules! unary {
                 /// # Errors
                 /// A refusal of the cluster, or a cluster that cannot be reached: see [`ClientError`].
                 pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, ClientError> {
-                    let ask = |mut node: Node, request| async move { node.$name(request).await };
+                    let ask = |channel, request| async move { $client::new(channel).$name(request).await };
                     self.unary(RetryPolicy::$policy, $what, request, ask).await
                 }
             )+
         }
     };
 }
+pub(crate) use unary;
 
 unary! {
+    AdminClient:
     /// Replaces the replicated groups by the given ones. The answer lists problems; they are not errors.
     apply_groups(ApplyGroupsRequest) -> ApplyGroupsResponse, Repeatable, "apply";
     /// Stops automatic action for a group.
@@ -149,7 +151,7 @@ impl Admin {
         self.pool.call(RetryPolicy::Read, what, ask).await
     }
 
-    async fn unary<Q, A, F, Fut>(
+    pub(crate) async fn unary<Q, A, F, Fut>(
         &self,
         policy: RetryPolicy,
         what: &str,
@@ -158,14 +160,13 @@ impl Admin {
     ) -> Result<A, ClientError>
     where
         Q: Clone,
-        F: Fn(Node, Q) -> Fut,
+        F: Fn(Channel, Q) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         self.locate_leader(policy).await?;
         let (request, ask) = (&request, &ask);
-        let ask = |endpoint: Arc<Endpoint>| async move {
-            answer(ask(AdminClient::new(endpoint.channel()?), request.clone()).await)
-        };
+        let ask =
+            |endpoint: Arc<Endpoint>| async move { answer(ask(endpoint.channel()?, request.clone()).await) };
         self.pool.call(policy, what, ask).await
     }
 

@@ -1,13 +1,15 @@
 //! Settings of a client.
 
 use crate::cache::Cache;
+use crate::channel::Headers;
 use crate::pool::Pool;
 use crate::{Client, ClientError, v1};
-use primacy_core::Address;
+use primacy_core::{Address, WallTime};
+use primacy_tls::{Pems, Tls};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time limits of calls.
+/// Time limits of calls, and credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// One call, all attempts included.
@@ -25,6 +27,8 @@ pub(crate) struct Settings {
     pub(crate) backoff_max: Duration,
     /// How long a node is skipped after three failures in a row. The time grows while the node keeps failing.
     pub(crate) open_wait: Duration,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) headers: Headers,
 }
 
 impl Default for Settings {
@@ -37,6 +41,8 @@ impl Default for Settings {
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
             open_wait: Duration::from_millis(250),
+            tls: None,
+            headers: Headers::default(),
         }
     }
 }
@@ -47,11 +53,12 @@ impl Default for Settings {
 pub struct Builder {
     endpoints: Vec<String>,
     settings: Settings,
+    pems: Option<Pems>,
 }
 
 impl Builder {
     pub(crate) fn new(endpoints: Vec<String>) -> Self {
-        Self { endpoints, settings: Settings::default() }
+        Self { endpoints, settings: Settings::default(), pems: None }
     }
 
     /// Sets how long a call may take, all attempts included. The default is 10 s.
@@ -79,11 +86,36 @@ impl Builder {
         self
     }
 
+    /// Uses TLS, and trusts the nodes whose certificates these authorities have signed (PEM).
+    pub fn authorities(mut self, pem: impl Into<Vec<u8>>) -> Self {
+        self.pems.get_or_insert_default().ca = pem.into();
+        self
+    }
+
+    /// Proves an identity by a client certificate and its key (PEM). Needs [`Builder::authorities`].
+    pub fn certificate(mut self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
+        self.pems.get_or_insert_default().own = Some((certificate.into(), key.into()));
+        self
+    }
+
+    /// Proves an identity by a token. Needs [`Builder::authorities`]: a token is never sent without TLS.
+    pub fn token(mut self, secret: impl Into<String>) -> Self {
+        self.settings.headers.token = Some(secret.into());
+        self
+    }
+
+    /// Lets the requests of an admin go without an approval. The reason goes into the audit trail.
+    pub fn emergency(mut self, reason: impl Into<String>) -> Self {
+        self.settings.headers.emergency = Some(reason.into());
+        self
+    }
+
     /// Creates a client that connects with its first call.
     ///
     /// # Errors
-    /// [`ClientError::Invalid`] when there is no address, or when one is not `HOST:PORT`.
-    pub fn build(self) -> Result<Client, ClientError> {
+    /// [`ClientError::Invalid`] when there is no address, or when one is not `HOST:PORT`; when a certificate or a
+    /// key cannot be used.
+    pub fn build(mut self) -> Result<Client, ClientError> {
         if self.endpoints.is_empty() {
             return Err(invalid("no node is given"));
         }
@@ -93,6 +125,18 @@ impl Builder {
                 return Err(invalid(format!("{endpoint:?} is not HOST:PORT")));
             }
         }
+        if self.settings.headers.token.is_some() && self.pems.is_none() {
+            let (reason, remedy) =
+                ("it would be sent without TLS".to_owned(), "name the authority too".to_owned());
+            return Err(ClientError::Invalid { field: "token".to_owned(), reason, remedy });
+        }
+        let now = WallTime(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64);
+        let tls = self.pems.as_ref().map(|pems| Tls::new(pems, now)).transpose();
+        self.settings.tls = tls.map_err(|e| ClientError::Invalid {
+            field: e.key.to_owned(),
+            reason: e.reason,
+            remedy: e.remedy,
+        })?;
         let pool = Arc::new(Pool::new(&self.endpoints, self.settings));
         Ok(Client { cache: Arc::new(Cache::new(Arc::clone(&pool))), pool })
     }

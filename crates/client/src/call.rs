@@ -38,6 +38,8 @@ struct Record {
     last_answered: Option<Failed>,
     /// The last failure without an answer from a node.
     last_unanswered: Option<Failed>,
+    /// Why TLS has failed with a node.
+    untrusted: Option<String>,
 }
 
 impl Pool {
@@ -63,6 +65,12 @@ impl Pool {
         loop {
             if let Some(done) = self.round(policy, &ask, deadline, &mut record).await? {
                 return Ok(done);
+            }
+            // Only a node that works can help, and it would have answered.
+            if let Some(why) =
+                record.untrusted.take().filter(|_| record.last_answered.is_none() && !record.in_doubt)
+            {
+                return Err(Failed::Untrusted(why).into());
             }
             let pause = pauses.next().unwrap_or(self.settings.backoff_max);
             if Instant::now() + pause >= deadline {
@@ -168,9 +176,11 @@ impl Pool {
             Some(Failed::Later(message) | Failed::Unknown(message)) => {
                 ClientError::NoLeader { detail: message }
             }
-            Some(Failed::Unreached(cause) | Failed::Lost(cause)) => ClientError::Unreachable {
-                detail: format!("tried {nodes} for {within:?}; the last failed: {cause}"),
-            },
+            Some(Failed::Unreached(cause) | Failed::Untrusted(cause) | Failed::Lost(cause)) => {
+                ClientError::Unreachable {
+                    detail: format!("tried {nodes} for {within:?}; the last failed: {cause}"),
+                }
+            }
             Some(Failed::Final(error)) => error,
             None => ClientError::Unreachable {
                 detail: format!("all of {nodes} failed a moment ago; wait before you try again"),
@@ -186,6 +196,10 @@ impl Record {
             Failed::Lost(_) => (true, false),
             Failed::Unknown(_) => (true, true),
             Failed::Unreached(_) => (false, false),
+            Failed::Untrusted(why) => {
+                self.untrusted = Some(why.clone());
+                (false, false)
+            }
             Failed::Final(_) | Failed::Elsewhere(_) | Failed::Stale { .. } | Failed::Later(_) => {
                 (false, true)
             }

@@ -1,24 +1,20 @@
 //! One node: its channel, and the circuit breaker that skips the node while it keeps failing.
 
 use crate::builder::Settings;
+use crate::channel::{self, Channel};
 use crate::error::Failed;
 use recloser::{AsyncRecloser, Recloser};
 use std::fmt;
 use std::future::Future;
 use std::sync::OnceLock;
 use std::time::Duration;
-use tonic::transport::Channel;
-
-/// After this time without data the client sends a ping. After the same time without an answer it closes the
-/// connection.
-const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The longest time that a failing node is skipped, in multiples of `open_wait`.
 const OPEN_WAITS_MAX: u32 = 8;
 
 pub(crate) struct Endpoint {
     address: String,
-    connect_max: Duration,
+    settings: Settings,
     channel: OnceLock<Channel>,
     breaker: AsyncRecloser,
 }
@@ -43,7 +39,7 @@ impl Endpoint {
                 wait * 2u32.saturating_pow(failures).min(OPEN_WAITS_MAX)
             })
             .build();
-        Self { address, connect_max: settings.connect_max, channel: OnceLock::new(), breaker: breaker.into() }
+        Self { address, settings: settings.clone(), channel: OnceLock::new(), breaker: breaker.into() }
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -55,15 +51,8 @@ impl Endpoint {
         if let Some(channel) = self.channel.get() {
             return Ok(channel.clone());
         }
-        let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", self.address))
-            .map_err(|error| Failed::Unreached(error.to_string()))?
-            .connect_timeout(self.connect_max)
-            .tcp_nodelay(true)
-            .tcp_keepalive(Some(KEEPALIVE))
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE)
-            .keep_alive_while_idle(true);
-        Ok(self.channel.get_or_init(|| endpoint.connect_lazy()).clone())
+        let channel = channel::lazy(&self.address, &self.settings)?;
+        Ok(self.channel.get_or_init(|| channel).clone())
     }
 
     /// Runs `attempt` unless the breaker skips this node, and records the result.

@@ -90,6 +90,8 @@ pub(crate) enum Failed {
     Later(String),
     /// The node could not be reached. Nothing was done.
     Unreached(String),
+    /// One side does not trust the other. Nothing was done, and waiting does not help.
+    Untrusted(String),
     /// The answer was lost. The request may have been executed.
     Lost(String),
     /// The node does not know whether the request was executed.
@@ -102,6 +104,7 @@ impl Failed {
         match self {
             Failed::Unreached(_) | Failed::Lost(_) => true,
             Failed::Final(_)
+            | Failed::Untrusted(_)
             | Failed::Elsewhere(_)
             | Failed::Stale { .. }
             | Failed::Later(_)
@@ -146,6 +149,9 @@ fn of_transport(status: Status) -> Failed {
         let why = "plain HTTP answers there: is it the `http` port of a node? its gRPC port is that of `listen`, usually 7101";
         return Failed::Unreached(why.to_owned());
     }
+    if let Some(why) = tls_failure(&root(&status)) {
+        return Failed::Untrusted(why);
+    }
     let mut source = std::error::Error::source(&status);
     let mut deepest = None;
     while let Some(cause) = source {
@@ -162,6 +168,23 @@ fn of_transport(status: Status) -> Failed {
         }
         (None, _) => Failed::Final(ClientError::Other(status)),
     }
+}
+
+/// The cause and the remedy, if TLS has failed. HTTP/2 keeps only the text of such an error.
+fn tls_failure(error: &str) -> Option<String> {
+    let remedies = [
+        ("not valid for name", "ask the node by a name that its certificate has"),
+        (
+            "invalid peer certificate",
+            "the certificate of the node is not trusted: is this the cluster's authority?",
+        ),
+        ("received fatal alert", "the node does not accept this client's certificate"),
+        (
+            "received corrupt message",
+            "the node speaks no TLS: give it [tls], or connect without an authority",
+        ),
+    ];
+    remedies.iter().find(|(words, _)| error.contains(words)).map(|(_, remedy)| format!("{error}; {remedy}"))
 }
 
 fn root(error: &dyn std::error::Error) -> String {
@@ -186,6 +209,7 @@ impl From<Failed> for ClientError {
             Failed::Stale { age_ms, bound_ms } => ClientError::Stale { age_ms, bound_ms },
             Failed::Later(detail) => ClientError::NoLeader { detail },
             Failed::Unreached(detail) => ClientError::Unreachable { detail },
+            Failed::Untrusted(message) => ClientError::Refused { rule: "tls".to_owned(), message },
             Failed::Lost(detail) | Failed::Unknown(detail) => {
                 ClientError::TimedOut { outcome_unknown: true, detail }
             }

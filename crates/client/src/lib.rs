@@ -18,10 +18,12 @@
 //!
 //! This crate must not know the rules that choose a primary.
 
+mod access;
 mod admin;
 mod builder;
 mod cache;
 mod call;
+mod channel;
 mod directory;
 mod endpoint;
 mod error;

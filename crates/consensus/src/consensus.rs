@@ -9,7 +9,8 @@ use crate::propose::Committed;
 use crate::reads::{self, Reads};
 use crate::service::{MESSAGE_BYTES_MAX, RaftService, Service};
 use crate::{
-    ChangeError, Config, Grpc, Halted, LeaderHint, Link, Peer, ProposeError, ReadError, StartError, Transport,
+    ChangeError, Config, Grpc, Halted, LeaderHint, Link, Peer, Plain, ProposeError, ReadError, StartError,
+    Transport,
 };
 use crate::{founding, leadership, promise, succession, upkeep};
 use openraft::Raft;
@@ -56,7 +57,7 @@ impl Consensus {
     /// # Errors
     /// [`StartError`] when the data directory cannot be used, or when the cluster knows that it was emptied.
     pub async fn start(config: Config) -> Result<Consensus, StartError> {
-        Self::start_over(config, Arc::new(Grpc)).await
+        Self::start_over(config, Arc::new(Grpc(Arc::new(Plain)))).await
     }
 
     /// Like [`Consensus::start`], over another transport.
@@ -123,6 +124,12 @@ impl Consensus {
     /// The same service for a [`Transport`] within this process.
     pub fn service(&self) -> Arc<dyn Link> {
         Arc::new(Service::new(self.0.core.clone()))
+    }
+
+    /// Opens the link to a node, so that an election finds it open.
+    pub async fn open_link(&self, peer: &Peer) {
+        // A node that is down is tried again at the next call.
+        let _ = self.0.core.identity.identify(peer).await;
     }
 
     /// The id of this node's data directory.

@@ -43,5 +43,7 @@ pub use error::{ChangeError, Halted, LeaderHint, ProposeError, ReadError, StartE
 pub use leadership::LeadershipView;
 pub use membership::{Member, Membership};
 pub use propose::Committed;
-pub use service::RaftService;
-pub use transport::{Grpc, IdleConnection, Link, Replies, Reply, Requests, Transport, connector};
+pub use service::{ProvenNode, RaftService};
+pub use transport::{
+    Dial, Grpc, IdleConnection, Link, Plain, Replies, Reply, Requests, Transport, connector,
+};

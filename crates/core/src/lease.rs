@@ -237,6 +237,7 @@ mod tests {
                 on_no_site: OnNoSite::Refuse,
                 mirror: Some(mirror),
                 members: vec![member("east", 1), member("west", 2)],
+                policy: crate::Policy::default(),
             },
             primary: Some(Primary {
                 member: MemberName::new("east").unwrap(),

@@ -95,6 +95,8 @@ impl Engine {
             services: services.clone(),
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
             stopping,
+            neighbours: Arc::default(),
+            refused: serve::Refused::default(),
         });
         let executor = ActionExecutor::new(links.clone());
         let probe_requests = Arc::new(ProbeRequests::default());

@@ -11,10 +11,13 @@
 // This crate also runs in simulations.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
+mod certificates;
 pub mod config;
+mod dial;
 mod engine;
 pub mod exports;
 mod lead;
+mod neighbours;
 mod node;
 mod observe;
 mod open_files;

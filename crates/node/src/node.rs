@@ -4,13 +4,14 @@
 //! continues to plan. Then its streams end, then its services, then consensus.
 
 use crate::config::NodeConfig;
+use crate::dial::Dialer;
 use crate::engine::{Engine, consensus_config};
 use crate::peers::Peers;
 use crate::serve::For;
 use crate::services::Gates;
-use crate::{open_files, serve, telemetry};
+use crate::{certificates, neighbours, open_files, serve, telemetry};
 use futures::future::{self, FutureExt};
-use primacy_consensus::Consensus;
+use primacy_consensus::{Consensus, Grpc};
 use primacy_core::NodeId;
 use primacy_redis::TailServer;
 use primacy_runtime::{Task, spawn, timeout, watch};
@@ -88,8 +89,11 @@ impl Node {
             address,
             error,
         })?;
-        let consensus = Consensus::start(consensus_config(&config)).await?;
-        let mut engine = Engine::with_gates(&config, consensus.clone(), Peers::default(), announce, gates);
+        let dialer = |consensus| Arc::new(Dialer { tls: config.tls.clone(), consensus });
+        let consensus =
+            Consensus::start_over(consensus_config(&config), Arc::new(Grpc(dialer(None)))).await?;
+        let peers = Peers::over(dialer(Some(consensus.clone())));
+        let mut engine = Engine::with_gates(&config, consensus.clone(), peers, announce, gates);
         let shared = engine.shared.clone();
         let stopping = shared.stopping.clone();
         let (health, health_service) = tonic_health::server::health_reporter();
@@ -97,6 +101,9 @@ impl Node {
         engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
         engine.tasks.add("health", spawn(serve::follow_health(shared.clone(), health)));
         engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
+        engine.tasks.add("certificates", spawn(certificates::follow(shared.clone())));
+        engine.tasks.add("neighbours", spawn(neighbours::run(shared.clone())));
+        engine.tasks.add("audit", spawn(serve::keep_trail(shared.clone())));
         let mut services = Vec::new();
         if let Some(http) = http {
             let serving = serve::serve_http(shared.clone(), http, stopped(stopping.clone()));

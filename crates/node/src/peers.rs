@@ -3,8 +3,9 @@
 //! tokio.
 
 use parking_lot::Mutex;
-use primacy_consensus::connector;
+use primacy_consensus::{Dial, connector};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 use tonic::body::Body;
@@ -34,17 +35,16 @@ pub struct Peers {
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
-impl Default for Peers {
-    fn default() -> Self {
-        Peers::new(over_tcp)
-    }
-}
-
 impl Peers {
     /// `open` returns a channel to an address (`HOST:PORT`) at once, without a connection; `None` if the
     /// address is invalid.
     pub fn new(open: impl Fn(&str) -> Option<Channel> + Send + Sync + 'static) -> Peers {
         Peers { open: Box::new(open), channels: Mutex::default() }
+    }
+
+    /// Channels over real connections.
+    pub(crate) fn over(dial: Arc<dyn Dial>) -> Peers {
+        Peers::new(move |address| over_tcp(dial.clone(), address))
     }
 
     /// The channel to `address` (`HOST:PORT`); `None` if the address is invalid.
@@ -62,7 +62,7 @@ impl Peers {
     }
 }
 
-fn over_tcp(address: &str) -> Option<Channel> {
+fn over_tcp(dial: Arc<dyn Dial>, address: &str) -> Option<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
     let endpoint = endpoint
         .initial_stream_window_size(WINDOW_BYTES)
@@ -70,7 +70,7 @@ fn over_tcp(address: &str) -> Option<Channel> {
         .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
         .keep_alive_timeout(KEEP_ALIVE_WITHIN)
         .keep_alive_while_idle(true);
-    let channel = endpoint.connect_with_connector_lazy(connector(address, CONNECT_WITHIN));
+    let channel = endpoint.connect_with_connector_lazy(connector(dial, None, address, CONNECT_WITHIN));
     let status = |error: tonic::transport::Error| Status::from_error(error.into());
     Some(BoxCloneService::new(ServiceExt::<http::Request<Body>>::map_err(channel, status)))
 }

@@ -261,6 +261,7 @@ mod tests {
             on_no_site: OnNoSite::Refuse,
             mirror: None,
             members: vec![member("east-a", 1), member("west-a", 2)],
+            policy: primacy_core::Policy::default(),
         }
     }
 

@@ -56,6 +56,7 @@ async fn start_with(lines: &[&str]) -> Group {
         on_no_site: OnNoSite::Refuse,
         mirror: None,
         members: vec![member("a"), member("b")],
+        policy: primacy_core::Policy::default(),
     };
     let secrets = ConfSecrets { username: "primacy".into(), password: Some(PASSWORD.into()) };
     let mut servers = Vec::new();

@@ -281,6 +281,7 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
         on_no_site: if dice.chance(50) { OnNoSite::Refuse } else { OnNoSite::Degrade },
         mirror: None,
         members,
+        policy: primacy_core::Policy::default(),
     }
 }
 

@@ -20,6 +20,8 @@ pub struct Cli {
     pub binary: PathBuf,
     /// `host:port` of the nodes.
     pub endpoints: Vec<String>,
+    /// The flags that prove an identity.
+    pub login: Vec<OsString>,
 }
 
 /// The output of a command, and its exit code.
@@ -47,6 +49,7 @@ impl Cli {
         let running = Command::new(&self.binary)
             .arg("--endpoints")
             .arg(self.endpoints.join(","))
+            .args(&self.login)
             .args(&args)
             .stdin(Stdio::null())
             .kill_on_drop(true)
@@ -98,7 +101,7 @@ mod tests {
         let path = script.into_temp_path().keep().unwrap();
         std::fs::write(&path, "#!/bin/sh\necho \"$@\"\necho oops >&2\nexit 3\n").unwrap();
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
-        Cli { binary: path, endpoints: vec!["127.0.0.1:1".into(), "127.0.0.1:2".into()] }
+        Cli { binary: path, endpoints: vec!["127.0.0.1:1".into(), "127.0.0.1:2".into()], login: vec![] }
     }
 
     #[tokio::test]

@@ -31,7 +31,7 @@ mod workdir;
 
 pub use binary::on_path;
 pub use cli::{Cli, CliOutput};
-pub use coordinator::{Cluster, ClusterOptions, Node};
+pub use coordinator::{Certificates, Cluster, ClusterOptions, Node};
 pub use deployment::{Deployment, DeploymentOptions, MemberConfig, PrimaryAnswer};
 pub use kafka::{Broker, KafkaCluster, KafkaOptions, KafkaVersion};
 pub use ledger::Ledger;

@@ -16,6 +16,15 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// The domain of Primacy's errors.
 pub const DOMAIN: &str = "primacy";
 
+/// The rule that refuses a caller without an identity.
+pub const NO_IDENTITY: &str = "no_identity";
+
+/// The rule that refuses a caller without the role for its request.
+pub const MISSING_ROLE: &str = "missing_role";
+
+/// The header with the reason for which a request goes without an approval.
+pub const EMERGENCY: &str = "primacy-emergency-bin";
+
 /// Longer texts are truncated to this size in bytes, because they travel in HTTP headers.
 pub const TEXT_BYTES_MAX: usize = 1_024;
 
@@ -39,7 +48,7 @@ pub enum Refusal {
         /// The leader, if known.
         leader: Option<LeaderHint>,
     },
-    /// A rule forbids it. `FAILED_PRECONDITION`.
+    /// A rule forbids it. `FAILED_PRECONDITION`, except for [`NO_IDENTITY`] and [`MISSING_ROLE`].
     #[error("{message}")]
     Rule {
         /// The rule's name, such as `transition_in_progress`.
@@ -101,12 +110,19 @@ fn not_leader(leader: Option<&LeaderHint>) -> String {
 }
 
 impl Refusal {
+    /// The refusal by a rule.
+    pub fn rule(code: &str, message: impl Into<String>) -> Refusal {
+        Refusal::Rule { code: code.to_owned(), message: message.into() }
+    }
+
     /// The standard gRPC code of the refusal.
     pub fn code(&self) -> Code {
         match self {
             Refusal::NotLeader { .. } | Refusal::Stale { .. } | Refusal::Unavailable { .. } => {
                 Code::Unavailable
             }
+            Refusal::Rule { code, .. } if code == NO_IDENTITY => Code::Unauthenticated,
+            Refusal::Rule { code, .. } if code == MISSING_ROLE => Code::PermissionDenied,
             Refusal::Rule { .. } => Code::FailedPrecondition,
             Refusal::Invalid { .. } => Code::InvalidArgument,
             Refusal::NotFound { .. } => Code::NotFound,
@@ -218,6 +234,7 @@ impl From<&Rejected> for Refusal {
             | Rejected::WrongPhase { .. }
             | Rejected::Paused { .. }
             | Rejected::AlreadyPrimary { .. }
+            | Rejected::Oversight { .. }
             | Rejected::NeverPromoted { .. } => Refusal::Rule { code, message },
         }
     }

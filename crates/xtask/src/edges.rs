@@ -21,18 +21,19 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("runtime", &["core"]),
     ("wire", &["core"]),
+    ("tls", &["core"]),
     ("storage", &["core", "runtime", "wire"]),
     ("consensus", &["core", "runtime", "wire", "storage"]),
     ("redis", &["core", "runtime"]),
     ("gate", &["core", "runtime"]),
     ("kafka", &["core", "runtime"]),
     ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
-    ("node", &["core", "runtime", "wire", "consensus", "redis", "gate", "kafka", "kafka-gate"]),
-    ("client", &["core", "wire"]),
+    ("node", &["core", "runtime", "wire", "tls", "consensus", "redis", "gate", "kafka", "kafka-gate"]),
+    ("client", &["core", "wire", "tls"]),
     ("testbed", &["core", "client"]),
     ("sim", &["core"]),
     ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "node", "sim"]),
-    ("cli", &["core", "client", "node", "wire", "redis", "testbed"]),
+    ("cli", &["core", "client", "node", "wire", "tls", "redis", "testbed"]),
     ("bench", &["testbed", "client", "core", "wire", "kafka"]),
     ("chaos", &["testbed", "client", "core", "wire"]),
     ("fuzz", &["core", "runtime", "wire", "storage", "redis", "node"]),
@@ -45,7 +46,7 @@ const PREFIX: &str = "primacy-";
 /// Whether a crate may use a library of others, `dev` only in its tests.
 fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
-        _ if package == "core" && !dev => library == "thiserror",
+        _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2"),
         "sled" => package == "storage",
         "redis" => {
             matches!(package, "redis" | "testbed" | "bench") || dev && matches!(package, "client" | "cli")

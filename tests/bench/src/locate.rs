@@ -8,10 +8,19 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_client::Client;
 use primacy_client::v1::Primary;
-use primacy_testbed::{Locate, Target};
+use primacy_testbed::{Cluster, Locate, Target};
 
 /// After a failure a writer waits this long for news before it tries again.
 const NEWS: Duration = Duration::from_millis(5);
+
+/// A client of the admin.
+pub(crate) fn client(cluster: &Cluster) -> Result<Client> {
+    let mut builder = Client::builder(cluster.endpoints());
+    if let Some([ca, certificate, key]) = cluster.admin_pems()? {
+        builder = builder.authorities(ca).certificate(certificate, key);
+    }
+    Ok(builder.build()?)
+}
 
 /// One SDK client for all writers of a load.
 pub(crate) struct SdkLocate {
@@ -22,8 +31,8 @@ pub(crate) struct SdkLocate {
 
 impl SdkLocate {
     /// Connects and looks the group up once, so that the cache has the primary before the fault.
-    pub(crate) async fn new(endpoints: Vec<String>, group: &str) -> Result<Self> {
-        let client = Client::connect(endpoints).await?;
+    pub(crate) async fn new(cluster: &Cluster, group: &str) -> Result<Self> {
+        let client = client(cluster)?;
         let last = client.primary(group).await?;
         Ok(Self { client, group: group.to_owned(), last: Mutex::new(Some(last)) })
     }

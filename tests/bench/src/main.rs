@@ -25,6 +25,7 @@ mod redis_benchmark;
 mod show;
 mod site;
 mod switchover;
+mod tls;
 mod usage;
 mod wan_failover;
 mod watch;
@@ -99,6 +100,8 @@ enum Subject {
     KafkaRedirect,
     /// The Kafka gate, compared with a direct connection.
     KafkaGate,
+    /// Commits, reads, failovers and switchovers with TLS, compared with plain connections.
+    Tls,
     /// Memory and CPU time of nodes that watch 100 groups.
     Watch100,
 }
@@ -165,6 +168,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::KafkaReaders => kafka::readers_figures(plan).await,
         Subject::KafkaRedirect => kafka::redirect_figures(binary, plan).await,
         Subject::KafkaGate => kafka::gate_figures(binary, plan).await,
+        Subject::Tls => Box::pin(tls::figures(binary, plan)).await,
         Subject::Watch100 => watch::figures(binary, plan).await,
     }
 }

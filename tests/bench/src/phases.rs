@@ -4,7 +4,6 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use primacy_client::Client;
 use primacy_testbed::Deployment;
 use primacy_wire::v1::{HistoryRequest, Phase, Transition};
 
@@ -12,7 +11,7 @@ use crate::figure::Samples;
 
 /// The last transition of the deployment's group, finished or not.
 pub(crate) async fn last_transition(ours: &Deployment) -> Result<Transition> {
-    let client = Client::connect(ours.cluster.endpoints()).await?;
+    let client = crate::locate::client(&ours.cluster)?;
     let request = HistoryRequest { group: ours.group.name().to_owned(), last: 1 };
     client.admin().history(request).await?.transitions.pop().context("the group has no history")
 }

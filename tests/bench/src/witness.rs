@@ -21,7 +21,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("witness: starting a deployment with a witness, one without, and one with another replica");
     let unfenced = |members| Deployment::start_serving(small(binary, members, &["fence = \"none\""]));
     let with = Ours::start_with(small(binary, 2, &[]));
-    let (mut ours, peer, replica) = try_join3(with, unfenced(2), unfenced(3)).await?;
+    let (mut ours, peer, replica) = Box::pin(try_join3(with, unfenced(2), unfenced(3))).await?;
     let primary = ours.ready().await?;
     let with = ours.deployment.group.member(&primary)?;
     let (without, replica) = (primary_of(&peer).await?, primary_of(&replica).await?);

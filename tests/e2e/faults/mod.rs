@@ -250,7 +250,7 @@ async fn fence_is_whole(d: &Deployment, min_replicas: u64) {
 /// Waits until each node names the same primary and epoch in a local read.
 async fn all_nodes_agree(d: &Deployment, primary: &PrimaryAnswer) {
     for node in d.cluster.nodes() {
-        let cli = Cli { binary: BINARY.into(), endpoints: vec![node.address().to_owned()] };
+        let cli = Cli { binary: BINARY.into(), endpoints: vec![node.address().to_owned()], login: vec![] };
         wait_for(&format!("n{} to agree", node.id()), PATIENCE, async || {
             let output =
                 cli.run(["primary", GROUP, "--consistency", "local", "-o", "json"]).await?.success()?;

@@ -1,8 +1,8 @@
-use super::{Ask, failure_of, invalid_file, requested_by};
+use super::{Ask, Emergency, failure_of, invalid_file, requested_by};
 use crate::exit::Failure;
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
-use primacy_node::config::GroupsFile;
+use primacy_node::config::{FileSettings, GroupsFile};
 use primacy_wire::v1;
 use std::path::PathBuf;
 
@@ -11,6 +11,7 @@ use std::path::PathBuf;
 /// This command checks the file first. Then the leader checks it against the cluster and the servers: each
 /// server must answer, be new enough, and belong to no other member. If anything is wrong, the command lists
 /// every problem and changes nothing. Groups that the file does not mention stay, unless --prune is given.
+/// The same holds for grants, if the file has any.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy apply -f groups.toml --dry-run    what would change
@@ -30,18 +31,39 @@ pub(crate) struct ApplyArgs {
     /// Remove groups that the file does not have; their servers keep running as they are
     #[arg(long)]
     prune: bool,
+
+    #[command(flatten)]
+    emergency: Emergency,
 }
 
 pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
-    let groups = GroupsFile::load(&args.file).map_err(|problems| invalid_file(&args.file, &problems))?;
+    let (groups, settings) =
+        GroupsFile::load_all(&args.file).map_err(|problems| invalid_file(&args.file, &problems))?;
     let request = v1::ApplyGroupsRequest {
         groups: groups.iter().map(v1::GroupSpec::from).collect(),
         prune: args.prune,
         dry_run: args.dry_run,
         requested_by: requested_by(),
     };
-    let answer = ask.client.admin().apply_groups(request).await.map_err(|error| failure_of(&error))?;
-    let report = ApplyReport::new(answer, args.dry_run);
+    let admin = ask.client_in(&args.emergency)?.admin();
+    let change = async |dry_run| match settings_request(&settings, args.prune, dry_run) {
+        Some(request) => admin
+            .change_settings(request)
+            .await
+            .map(|answer| answer.lines)
+            .map_err(|error| failure_of(&error)),
+        None => Ok(vec![]),
+    };
+    // The settings are checked before anything changes. They change first, because `approvals = 2` protects them.
+    let mut lines = change(true).await?;
+    if !lines.is_empty() && !args.dry_run {
+        let checked = admin.apply_groups(v1::ApplyGroupsRequest { dry_run: true, ..request.clone() }).await;
+        if checked.map_err(|error| failure_of(&error))?.problems.is_empty() {
+            lines = change(false).await?;
+        }
+    }
+    let answer = admin.apply_groups(request).await.map_err(|error| failure_of(&error))?;
+    let report = ApplyReport { settings: lines, ..ApplyReport::new(answer, args.dry_run) };
     if ask.screen.json() {
         ask.screen.object(&report)?;
     } else if report.problems.is_empty() {
@@ -52,4 +74,20 @@ pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
     }
     let list = problems_text(&report.problems);
     Err(Failure::usage(format!("{} cannot be applied; nothing was changed\n{list}", args.file.display())))
+}
+
+/// None if the file says nothing about the settings.
+fn settings_request(
+    settings: &FileSettings,
+    prune: bool,
+    dry_run: bool,
+) -> Option<v1::ChangeSettingsRequest> {
+    let grant = settings.grants.as_ref()?.iter().map(Into::into).collect();
+    Some(v1::ChangeSettingsRequest {
+        grant,
+        prune,
+        dry_run,
+        requested_by: requested_by(),
+        ..Default::default()
+    })
 }

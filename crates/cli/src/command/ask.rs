@@ -1,9 +1,12 @@
 //! The client of one command, and the exit code for each of its errors.
 
+use super::{Emergency, invalid_file};
 use crate::args::Global;
 use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
-use primacy_client::{Client, ClientError};
+use primacy_client::{Builder, Client, ClientError};
+use primacy_node::config::{NodeConfig, Secret, TlsFiles};
+use primacy_tls::Pems;
 use primacy_wire::{WireError, v1};
 use std::time::Duration;
 use tonic::Code;
@@ -14,16 +17,83 @@ pub(crate) struct Ask {
     pub(crate) screen: Screen,
     /// How long the command may wait for an answer.
     pub(crate) timeout: Duration,
+    pub(super) login: Login,
+}
+
+/// Which nodes are asked, and as whom.
+#[derive(Default)]
+pub(super) struct Login {
+    endpoints: Vec<String>,
+    pems: Option<Pems>,
+    token: Option<Secret>,
+}
+
+impl Login {
+    fn of(global: &Global) -> Result<Login, Failure> {
+        let (endpoints, files) = match &global.as_node {
+            None => (global.endpoints.clone(), files(global)?),
+            Some(path) => {
+                let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
+                (vec![config.node.advertise], config.tls.map(|tls| TlsFiles { crl: None, ..tls.files }))
+            }
+        };
+        let pems = files
+            .map(|files| files.read())
+            .transpose()
+            .map_err(|e| Failure::usage(e.reason).remedy(e.remedy))?;
+        let token = global.token_file.as_ref().filter(|_| global.as_node.is_none());
+        let token = token
+            .map(|file| Secret::load(file).map_err(|problems| invalid_file(file, &problems)))
+            .transpose()?;
+        Ok(Login { endpoints, pems, token })
+    }
+
+    fn builder(&self, endpoints: &[String], timeout: Duration) -> Builder {
+        let mut builder = Client::builder(endpoints).deadline(timeout);
+        if let Some(Pems { ca, own, .. }) = self.pems.clone() {
+            builder = own
+                .into_iter()
+                .fold(builder.authorities(ca), |builder, (cert, key)| builder.certificate(cert, key));
+        }
+        self.token.iter().fold(builder, |builder, token| builder.token(token.expose()))
+    }
+}
+
+fn files(global: &Global) -> Result<Option<TlsFiles>, Failure> {
+    let own = global.cert_file.clone().zip(global.key_file.clone());
+    if own.is_none() && (global.cert_file.is_some() || global.key_file.is_some()) {
+        return Err(Failure::usage("a certificate and its key belong together")
+            .remedy("name both: --cert-file and --key-file"));
+    }
+    if global.ca_file.is_none() && (own.is_some() || global.token_file.is_some()) {
+        return Err(Failure::usage("a certificate or a token needs TLS")
+            .remedy("name the cluster's authority: --ca-file"));
+    }
+    Ok(global.ca_file.clone().map(|ca| TlsFiles { ca, own, crl: None }))
 }
 
 impl Ask {
     /// Opens no connection yet.
     pub(crate) fn new(global: &Global, screen: Screen) -> Result<Self, Failure> {
-        let client = Client::builder(global.endpoints.clone())
-            .deadline(global.timeout)
+        let login = Login::of(global)?;
+        let client =
+            login.builder(&login.endpoints, global.timeout).build().map_err(|error| failure_of(&error))?;
+        Ok(Ask { client, screen, timeout: global.timeout, login })
+    }
+
+    /// The client for a request that may go without its approval.
+    pub(crate) fn client_in(&self, emergency: &Emergency) -> Result<Client, Failure> {
+        let Some(reason) = &emergency.emergency else { return Ok(self.client.clone()) };
+        self.login
+            .builder(&self.login.endpoints, self.timeout)
+            .emergency(reason)
             .build()
-            .map_err(|error| failure_of(&error))?;
-        Ok(Ask { client, screen, timeout: global.timeout })
+            .map_err(|error| failure_of(&error))
+    }
+
+    /// A client of one node alone.
+    pub(crate) fn client_of(&self, address: &str) -> Result<Client, ClientError> {
+        self.login.builder(&[address.to_owned()], self.timeout).build()
     }
 
     /// The site of the primary, if it is known.

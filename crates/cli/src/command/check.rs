@@ -47,7 +47,10 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
     let mut wrong = Vec::new();
     if let Some((path, loaded)) = node {
         let (warnings, notes) = match &loaded {
-            Ok(node) => ([node.warnings.clone(), gates].concat(), vec![node.cluster.timings.arithmetic()]),
+            Ok(node) => (
+                [node.warnings.clone(), gates, Vec::from_iter(node.openness())].concat(),
+                vec![node.cluster.timings.arithmetic()],
+            ),
             Err(_) => (vec![], vec![]),
         };
         wrong.extend(report(path, loaded.err(), &warnings, notes, screen)?);

@@ -1,5 +1,5 @@
 use super::transition::{Wanted, follow};
-use super::{Ask, Asked, failure_of, requested_by};
+use super::{Ask, Asked, Emergency, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1;
@@ -36,6 +36,9 @@ pub(crate) struct FailoverArgs {
 
     #[command(flatten)]
     asked: Asked,
+
+    #[command(flatten)]
+    emergency: Emergency,
 }
 
 pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
@@ -48,6 +51,11 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         reason: args.asked.reason,
         requested_by: requested_by(),
     };
-    let news = ask.client.admin().failover(request).await.map_err(|error| failure_of(&error))?;
+    let news = ask
+        .client_in(&args.emergency)?
+        .admin()
+        .failover(request)
+        .await
+        .map_err(|error| failure_of(&error))?;
     follow(&wanted, news, ask).await
 }

@@ -1,7 +1,11 @@
 //! One file for each command: its arguments, its help, and what it does.
 
+pub(crate) mod access;
 pub(crate) mod apply;
+pub(crate) mod approve;
 mod ask;
+pub(crate) mod audit;
+pub(crate) mod cert;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod completions;
@@ -42,6 +46,14 @@ pub(crate) struct Asked {
     pub(crate) reason: Option<String>,
 }
 
+/// The way around an approval.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Emergency {
+    /// Go without the approval of a second person. Needs the role admin; status, log and audit trail show the reason
+    #[arg(long, value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) emergency: Option<String>,
+}
+
 /// Runs the command.
 pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let screen = Screen::stdout(cli.global.output);
@@ -71,6 +83,10 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Pause(args) => pause::run(args, &ask()?).await,
         Command::Resume(args) => resume::run(args, &ask()?).await,
         Command::Apply(args) => apply::run(args, &ask()?).await,
+        Command::Approve(args) => approve::run(args, &ask()?).await,
+        Command::Audit(args) => audit::run(args, &ask()?).await,
+        Command::Access(command) => access::run(command, &ask()?).await,
+        Command::Cert(command) => cert::run(command, screen),
         Command::RedisConf(args) => redis_conf::run(args, &ask()?).await,
         Command::Cluster(command) => cluster::run(command, &ask()?).await,
         Command::Kafka(command) => kafka::run(command, screen).await,

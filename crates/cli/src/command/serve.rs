@@ -35,7 +35,7 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
     };
     let filter = (global.verbose > 0).then_some(if global.verbose == 1 { "debug,h2=info" } else { "trace" });
     let _logging = init_logging(format, filter).map_err(|error| Failure::usage(error.to_string()))?;
-    for warning in &config.warnings {
+    for warning in config.warnings.iter().chain(&config.openness()) {
         tracing::warn!(key = warning.key, remedy = warning.remedy, "{}", warning.reason);
     }
     let mut stop = Stop::listen()?;

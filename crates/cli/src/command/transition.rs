@@ -149,7 +149,12 @@ mod tests {
     async fn told(news: Vec<News>, dry_run: bool, stays_open: bool) -> Result<(), Failure> {
         let client = Client::builder(["127.0.0.1:1"]).deadline(Duration::from_millis(50)).build().unwrap();
         let screen = Screen { format: Format::Json, tty: false, colour: false };
-        let ask = Ask { client, screen, timeout: Duration::from_millis(50) };
+        let ask = Ask {
+            client,
+            screen,
+            timeout: Duration::from_millis(50),
+            login: super::super::ask::Login::default(),
+        };
         let news = stream::iter(news.into_iter().map(|news| Ok(TransitionProgress { news: Some(news) })));
         let wanted = Wanted { verb: "switchover", group: "features", dry_run };
         if stays_open {

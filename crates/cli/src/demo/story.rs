@@ -66,15 +66,20 @@ impl Stage {
         let mut options = DeploymentOptions::new(binary);
         options.cluster = ClusterOptions {
             name: "demo".to_owned(),
+            tls: true,
             redis: Some(Credentials { username: "primacy".to_owned(), password: password() }),
             ..options.cluster
         };
         timeline.say(
-            "starting three nodes and three redis-servers, at the sites east, north and west of this machine",
+            "starting three nodes with TLS and three redis-servers, at the sites east, north and west of this machine",
         );
         let deployment = Deployment::start_serving(options).await?;
         let group = deployment.group.name().to_owned();
-        let client = Client::builder(deployment.cluster.endpoints()).deadline(PATIENCE).build()?;
+        let [ca, certificate, key] =
+            deployment.cluster.admin_pems()?.context("the demo has no certificates")?;
+        let client =
+            Client::builder(deployment.cluster.endpoints()).authorities(ca).certificate(certificate, key);
+        let client = client.deadline(PATIENCE).build()?;
         let load = Load::start(
             load_options(&deployment),
             Arc::new(ByPrimacy { client: client.clone(), group: group.clone() }),

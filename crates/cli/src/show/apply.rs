@@ -30,6 +30,8 @@ pub(crate) struct ProblemReport {
 pub(crate) struct ApplyReport {
     pub(crate) dry_run: bool,
     pub(crate) changes: Vec<ChangeReport>,
+    /// What changes beside the groups, such as a grant, one a line.
+    pub(crate) settings: Vec<String>,
     pub(crate) problems: Vec<ProblemReport>,
     /// None when nothing was changed.
     pub(crate) revision: Option<u64>,
@@ -66,6 +68,7 @@ impl ApplyReport {
             let lines = change.lines.iter().flat_map(|line| ["    ", line, "\n"]);
             text.extend(lines);
         }
+        text.extend(self.settings.iter().flat_map(|line| ["~ ", line, "\n"]));
         text + &self.sum(same) + "\n"
     }
 
@@ -73,7 +76,7 @@ impl ApplyReport {
         let changed = self.changes.len() as u64 - same;
         let (changed_words, same_words) = (plural(changed, "group"), plural(same, "group"));
         match (changed, self.dry_run, self.revision) {
-            (0, ..) => format!("nothing to change, {same_words} as in the file"),
+            (0, ..) if self.settings.is_empty() => format!("nothing to change, {same_words} as in the file"),
             (_, true, _) => format!("{changed_words} would change, {same_words} unchanged (dry run)"),
             (_, false, Some(revision)) => {
                 format!("{changed_words} changed, {same_words} unchanged, revision {revision}")
@@ -103,6 +106,7 @@ impl ApplyReport {
         ApplyReport {
             dry_run,
             changes: changes.collect(),
+            settings: Vec::new(),
             problems,
             revision: changed.then_some(answer.revision),
         }
@@ -139,6 +143,7 @@ mod tests {
                 change("events", "unchanged", &[]),
                 change("old", "removed", &[]),
             ],
+            settings: Vec::new(),
             problems: Vec::new(),
             revision: Some(58),
         }
@@ -183,7 +188,7 @@ mod tests {
     #[test]
     fn json() {
         let report = ApplyReport { changes: report().changes[..1].to_vec(), ..report() };
-        expect![[r#"{"dry_run":false,"changes":[{"group":"features","kind":"changed","lines":["down_after: 1s -> 2s"]}],"problems":[],"revision":58}"#]]
+        expect![[r#"{"dry_run":false,"changes":[{"group":"features","kind":"changed","lines":["down_after: 1s -> 2s"]}],"settings":[],"problems":[],"revision":58}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
     }
 }

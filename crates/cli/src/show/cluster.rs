@@ -1,5 +1,6 @@
 //! The coordinator nodes.
 
+use super::{Stamp, printable};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
 use crate::screen::units::{count, millis};
@@ -21,6 +22,8 @@ pub(crate) struct NodeReport {
     /// The last index up to which its log equals the leader's.
     pub(crate) matched_index: Option<u64>,
     pub(crate) version: Option<String>,
+    pub(crate) tls: Option<String>,
+    pub(crate) certificate_ends_at: Option<Stamp>,
 }
 
 /// The leader.
@@ -39,6 +42,7 @@ pub(crate) struct ClusterReport {
     pub(crate) revision: u64,
     pub(crate) leader: Option<LeaderReport>,
     pub(crate) nodes: Vec<NodeReport>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl ClusterReport {
@@ -71,7 +75,14 @@ impl ClusterReport {
             let lost = "no majority of the nodes answers: primaries go on serving, nothing is promoted; start the others";
             lines += &(screen.tone(Tone::Bad, lost) + "\n");
         }
-        lines
+        lines + &self.warning_lines(screen)
+    }
+
+    fn warning_lines(&self, screen: Screen) -> String {
+        self.warnings
+            .iter()
+            .map(|warning| screen.tone(Tone::Busy, &format!("warning: {}", printable(warning))) + "\n")
+            .collect()
     }
 
     /// A line for each site where `groups` have members but there is no node.
@@ -110,6 +121,7 @@ impl ClusterReport {
             right("HEARD"),
             right("MATCHED"),
             left("VERSION"),
+            left("TLS"),
         ];
         let mut table = Table::new(columns);
         for node in &self.nodes {
@@ -124,9 +136,10 @@ impl ClusterReport {
                 or_dash(node.last_heard_ms.map(|heard| format!("{} ago", millis(heard as f64)))),
                 or_dash(node.matched_index.map(count)),
                 or_dash(node.version.clone()),
+                or_dash(node.tls.clone()),
             ]);
         }
-        format!("{}\n\n{}", self.headline(screen), screen.text(&table))
+        format!("{}\n{}\n{}", self.headline(screen), self.warning_lines(screen), screen.text(&table))
     }
 }
 
@@ -179,8 +192,16 @@ impl From<v1::ClusterStatusResponse> for ClusterReport {
             last_heard_ms: node.last_heard_ms,
             matched_index: node.matched_index,
             version: node.version,
+            certificate_ends_at: node.facts.as_ref().and_then(|facts| facts.certificate_ends_us).map(Stamp),
+            tls: node.facts.map(|facts| facts.tls),
         });
-        ClusterReport { cluster: status.cluster, revision: status.revision, leader, nodes: nodes.collect() }
+        ClusterReport {
+            cluster: status.cluster,
+            revision: status.revision,
+            leader,
+            nodes: nodes.collect(),
+            warnings: status.warnings,
+        }
     }
 }
 
@@ -202,6 +223,8 @@ pub(crate) mod tests {
             last_heard_ms,
             matched_index: (id != 3).then_some(12_057),
             version: (id != 3).then(|| "0.1.0".to_owned()),
+            certificate_ends_at: None,
+            tls: None,
         };
         ClusterReport {
             cluster: "prod".into(),
@@ -218,20 +241,21 @@ pub(crate) mod tests {
                 node(3, "west", Some(12_000)),
                 node(4, "west", Some(18)),
             ],
+            warnings: Vec::new(),
         }
     }
 
     #[test]
     fn nodes_in_a_table() {
-        expect![[r"
+        expect![[r#"
             prod  3/4 nodes  leader n1 east  term 4  revision 57
 
-            NODE  SITE   ADDRESS        ROLE      STATE             HEARD  MATCHED  VERSION
-            n1    east   10.0.0.1:7101  leader    up           0.0 ms ago   12,057  0.1.0
-            n2    north  10.0.0.2:7101  follower  up            31 ms ago   12,057  0.1.0
-            n3    west   10.0.0.3:7101  follower  unreachable    12 s ago        -  -
-            n4    west   10.0.0.4:7101  learner   up            18 ms ago   12,057  0.1.0
-        "]]
+            NODE  SITE   ADDRESS        ROLE      STATE             HEARD  MATCHED  VERSION  TLS
+            n1    east   10.0.0.1:7101  leader    up           0.0 ms ago   12,057  0.1.0    -
+            n2    north  10.0.0.2:7101  follower  up            31 ms ago   12,057  0.1.0    -
+            n3    west   10.0.0.3:7101  follower  unreachable    12 s ago        -  -        -
+            n4    west   10.0.0.4:7101  learner   up            18 ms ago   12,057  0.1.0    -
+        "#]]
         .assert_eq(&report().text(PLAIN));
         assert_eq!(report().troubles(PLAIN), "n3 west (10.0.0.3:7101) unreachable for 12 s\n");
         let mut lost = report();
@@ -272,7 +296,7 @@ pub(crate) mod tests {
     #[test]
     fn json() {
         let report = ClusterReport { nodes: report().nodes[2..3].to_vec(), ..report() };
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[{"id":3,"site":"west","address":"10.0.0.3:7101","voter":true,"leader":false,"reachable":false,"last_heard_ms":12000,"matched_index":null,"version":null}]}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[{"id":3,"site":"west","address":"10.0.0.3:7101","voter":true,"leader":false,"reachable":false,"last_heard_ms":12000,"matched_index":null,"version":null,"tls":null,"certificate_ends_at":null}],"warnings":[]}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
         let done = DoneReport { done: "paused", group: "features".into(), revision: 60, already: None };
         assert_eq!(

@@ -5,7 +5,9 @@
 //!
 //! This module must not ask the cluster or the clock. It computes ages from a given time.
 
+pub(crate) mod access;
 pub(crate) mod apply;
+pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod event;
 pub(crate) mod export;
@@ -48,6 +50,11 @@ impl Serialize for Stamp {
 /// that this version does not know becomes `unknown`.
 pub(crate) fn word(name: Option<&str>, prefix: &str) -> String {
     name.and_then(|name| name.strip_prefix(prefix)).map_or_else(|| "unknown".to_owned(), str::to_lowercase)
+}
+
+/// Text of a user on one line, without the characters that control a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] }).collect()
 }
 
 /// Microseconds as milliseconds with all their digits.

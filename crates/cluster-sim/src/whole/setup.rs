@@ -92,6 +92,7 @@ pub(super) fn spec(setup: &Setup) -> Option<GroupSpec> {
         on_no_site: OnNoSite::Refuse,
         mirror: None,
         members: (1..=dice.pick(&[2, 3, 3])).map(member).collect::<Option<Vec<_>>>()?,
+        policy: primacy_core::Policy::default(),
     })
 }
 

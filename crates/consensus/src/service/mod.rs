@@ -8,7 +8,7 @@ mod append;
 mod grpc;
 mod snapshot;
 
-pub use grpc::RaftService;
+pub use grpc::{ProvenNode, RaftService};
 
 use crate::Halted;
 use crate::codec;

@@ -1,6 +1,6 @@
 //! Links over gRPC. Each peer has one HTTP/2 connection, opened at its first use and again after a failure.
 
-use super::{IdleConnection, Link, Replies, Reply, Requests, Transport, connector};
+use super::{Dial, IdleConnection, Link, Replies, Reply, Requests, Transport, connector};
 use crate::Peer;
 use crate::service::MESSAGE_BYTES_MAX;
 use futures::future::BoxFuture;
@@ -27,9 +27,9 @@ const KEEPALIVE_EVERY: Duration = Duration::from_secs(2);
 /// How long the answer to a probe may take.
 const KEEPALIVE_WITHIN: Duration = Duration::from_secs(3);
 
-/// gRPC between nodes.
-#[derive(Clone, Debug, Default)]
-pub struct Grpc;
+/// gRPC between nodes, over these connections. Idle connections carry no data, and so are always plain.
+#[derive(Clone)]
+pub struct Grpc(pub Arc<dyn Dial>);
 
 impl Transport for Grpc {
     fn link(&self, peer: &Peer) -> Arc<dyn Link> {
@@ -39,7 +39,12 @@ impl Transport for Grpc {
                     .http2_keep_alive_interval(KEEPALIVE_EVERY)
                     .keep_alive_timeout(KEEPALIVE_WITHIN)
                     .keep_alive_while_idle(true)
-                    .connect_with_connector_lazy(connector(&peer.address, CONNECT_WITHIN));
+                    .connect_with_connector_lazy(connector(
+                        self.0.clone(),
+                        Some(peer.id),
+                        &peer.address,
+                        CONNECT_WITHIN,
+                    ));
                 Arc::new(GrpcLink { channel })
             }
             Err(e) => Arc::new(NoLink { reason: format!("{:?} is no address: {e}", peer.address) }),

@@ -7,7 +7,7 @@
 mod connector;
 mod grpc;
 
-pub use connector::connector;
+pub use connector::{Dial, Plain, connector};
 pub use grpc::Grpc;
 
 use crate::Peer;

@@ -121,7 +121,7 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn new(nodes: u64) -> Self {
-        Self::over(nodes, |_| Arc::new(Grpc))
+        Self::over(nodes, |_| Arc::new(Grpc(Arc::new(primacy_consensus::Plain))))
     }
 
     pub(crate) fn over(nodes: u64, transport: impl Fn(u64) -> Arc<dyn Transport> + 'static) -> Self {

@@ -6,10 +6,12 @@
 
 mod configure;
 mod fence;
+mod oversee;
 mod rejected;
 mod transition;
 
 pub use configure::check as check_groups;
+pub use oversee::Overseen;
 pub use rejected::Rejected;
 
 use crate::{
@@ -57,6 +59,8 @@ pub struct State {
     pub events: VecDeque<EventBatch>,
     /// Events up to and including this revision are deleted.
     pub compacted: Revision,
+    /// Who may do what, and who did what.
+    pub overseen: Overseen,
 }
 
 impl State {
@@ -136,6 +140,7 @@ impl State {
                 (self.block(revision, group, *epoch, reason, *at)?, *at)
             }
             Command::Unblock { group, at } => (self.unblock(revision, group)?, *at),
+            Command::Oversee(oversight) => return oversee::apply(self, index, oversight),
         };
         self.publish(revision, at, &events);
         Ok(events)

@@ -91,6 +91,14 @@ pub enum Rejected {
         /// What to do.
         remedy: String,
     },
+    /// A rule about the settings or the approvals refuses it.
+    #[error("{message}")]
+    Oversight {
+        /// The rule's name.
+        code: &'static str,
+        /// Why, and what to do.
+        message: String,
+    },
 }
 
 impl Rejected {
@@ -107,6 +115,7 @@ impl Rejected {
             Rejected::AlreadyPrimary { .. } => "already_primary",
             Rejected::NeverPromoted { .. } => "never_promoted",
             Rejected::InvalidGroup { .. } => "invalid_group",
+            Rejected::Oversight { code, .. } => code,
         }
     }
 }

@@ -2,8 +2,8 @@
 //! alone.
 
 use super::{
-    BlockReason, Cause, Epoch, Evidence, FenceQuorum, GroupName, GroupSpec, Lineage, Loss, MemberName,
-    NodeId, OrphanedPartition, Position, Proof, Term, WallTime,
+    Act, Approval, BlockReason, Cause, Epoch, Evidence, FenceQuorum, GroupName, GroupSpec, Lineage, Loss,
+    MemberName, NodeId, OrphanedPartition, Position, Proof, Settings, Term, WallTime,
 };
 
 /// The intent of a transition.
@@ -288,4 +288,40 @@ pub enum Command {
         /// When it was proposed.
         at: WallTime,
     },
+    /// A command that versions before 0.3.0 do not know. It changes no group by itself.
+    Oversee(Box<Oversight>),
+}
+
+/// The commands by which the cluster keeps track of who does what.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Oversight {
+    /// Every node knows these commands. This is the first of them.
+    Begin {
+        /// When it was proposed.
+        at: WallTime,
+    },
+    /// Adds an act to the audit trail, in the same entry of the log as its effect.
+    Audit {
+        /// The act.
+        act: Act,
+        /// The id of the request that this act approves or rejects.
+        ends: Option<String>,
+        /// The effect. If it is rejected, the trail stays as it is.
+        effect: Option<Command>,
+    },
+    /// Replaces the settings, unless their version shows that they were changed meanwhile.
+    ChangeSettings(Settings),
+    /// A request begins to wait for a second person.
+    AwaitApproval {
+        /// The request.
+        approval: Approval,
+        /// When it was proposed.
+        at: WallTime,
+    },
+}
+
+impl From<Oversight> for Command {
+    fn from(oversight: Oversight) -> Command {
+        Command::Oversee(Box::new(oversight))
+    }
 }

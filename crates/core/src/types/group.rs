@@ -2,7 +2,7 @@
 
 use super::{
     Address, Epoch, FenceQuorum, GroupName, Hindrance, Lineage, Loss, LossBudget, MemberName, MirrorSpec,
-    NodeId, Phase, Revision, SiteName, Transition, WallTime,
+    NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
 };
 use std::collections::VecDeque;
 use std::fmt;
@@ -149,6 +149,8 @@ pub struct GroupSpec {
     pub on_no_site: OnNoSite,
     /// What is copied between its clusters. Only a Kafka group has this.
     pub mirror: Option<MirrorSpec>,
+    /// What the operators demand of it.
+    pub policy: Policy,
     /// At least two, in the order of the file.
     pub members: Vec<MemberSpec>,
 }

@@ -1,7 +1,9 @@
 //! The words of Primacy as types: names, times, groups, transitions, commands, events, actions.
 
+mod access;
 mod action;
 mod address;
+mod audit;
 mod command;
 mod event;
 mod fence;
@@ -11,13 +13,17 @@ mod lineage;
 mod loss;
 mod mirror;
 mod name;
+mod policy;
 mod proof;
+mod settings;
 mod time;
 mod transition;
 
+pub use access::{AccessRole, Grant, GroupPattern, GroupPatternError, Identity, IdentityError, Scope, Token};
 pub use action::{Action, ActionKey, ActionKind, Outcome, Promoted, Promotion};
 pub use address::{Address, AddressError};
-pub use command::{Command, StartTransition};
+pub use audit::{Act, ActOutcome, Approval, AuditEntry, AuditTrail, Retention};
+pub use command::{Command, Oversight, StartTransition};
 pub use event::{Event, EventBatch};
 pub use fence::FenceQuorum;
 pub use group::{
@@ -31,6 +37,8 @@ pub use mirror::{
     Entrance, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, OrphanedPartition, Rejoin,
 };
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
+pub use policy::Policy;
 pub use proof::{Evidence, Finding, Proof};
+pub use settings::Settings;
 pub use time::{Moment, WallTime};
 pub use transition::{Cause, Phase, PhaseRecord, Transition, TransitionOutcome};

@@ -18,6 +18,11 @@ impl WallTime {
     pub fn before(self, by: Duration) -> WallTime {
         WallTime(self.0.saturating_sub(by.as_micros() as u64))
     }
+
+    /// `self` moved on by `by`.
+    pub fn after(self, by: Duration) -> WallTime {
+        WallTime(self.0.saturating_add(u64::try_from(by.as_micros()).unwrap_or(u64::MAX)))
+    }
 }
 
 /// RFC 3339 in UTC with milliseconds. The date is Howard Hinnant's `civil_from_days`.

@@ -20,5 +20,6 @@ pub(crate) fn group(name: GroupName, kind: GroupKind, members: Vec<MemberSpec>) 
         on_no_site: OnNoSite::Refuse,
         mirror: None,
         members,
+        policy: primacy_core::Policy::default(),
     }
 }

@@ -116,6 +116,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
         on_no_site: OnNoSite::Refuse,
         mirror,
         members: vec![],
+        policy: primacy_core::Policy::default(),
     };
     for (i, arg) in args.iter().enumerate() {
         match arg.split_once('=') {

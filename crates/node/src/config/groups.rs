@@ -5,11 +5,11 @@ mod kafka;
 use super::section::{
     self, Findings, Section, Wrong, boolean, duration, integer, parsed, plain_address, string, word,
 };
-use super::{Problem, Problems};
+use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::check_groups;
 use primacy_core::{
     Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MemberName,
-    MemberSpec, OnNoSite, Probe, Rejected, SiteName, State,
+    MemberSpec, OnNoSite, Policy, Probe, Rejected, SiteName, State,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -30,6 +30,14 @@ impl GroupsFile {
     /// # Errors
     /// All problems of the file at once.
     pub fn load(path: &Path) -> Result<Vec<GroupSpec>, Problems> {
+        GroupsFile::load_all(path).map(|(groups, _)| groups)
+    }
+
+    /// The same with the settings that belong to no group.
+    ///
+    /// # Errors
+    /// As [`GroupsFile::load`].
+    pub fn load_all(path: &Path) -> Result<(Vec<GroupSpec>, FileSettings), Problems> {
         GroupsFile::from_table(&section::read(path)?)
     }
 
@@ -39,10 +47,10 @@ impl GroupsFile {
     /// As [`GroupsFile::load`].
     pub fn parse(text: &str) -> Result<Vec<GroupSpec>, Problems> {
         let table = section::parse(text).map_err(|wrong| wrong.of("groups.toml"))?;
-        GroupsFile::from_table(&table)
+        GroupsFile::from_table(&table).map(|(groups, _)| groups)
     }
 
-    fn from_table(table: &Table) -> Result<Vec<GroupSpec>, Problems> {
+    fn from_table(table: &Table) -> Result<(Vec<GroupSpec>, FileSettings), Problems> {
         let findings = Findings::default();
         let root = Section::new("", table, &findings);
         let listed: [(Reader, Vec<Section<'_>>); 3] = [
@@ -50,6 +58,7 @@ impl GroupsFile {
             (kafka::read, root.sections("kafka")),
             (read_endpoint, root.sections("endpoint")),
         ];
+        let settings = settings::read(&root);
         root.finish();
         let mut whole = true;
         let mut groups = Vec::new();
@@ -63,7 +72,7 @@ impl GroupsFile {
         }
         let mut problems = findings.into_vec();
         problems.extend(check(&groups));
-        if whole && problems.is_empty() { Ok(groups) } else { Err(Problems(problems)) }
+        if whole && problems.is_empty() { Ok((groups, settings)) } else { Err(Problems(problems)) }
     }
 }
 
@@ -74,6 +83,7 @@ struct Common {
     name: Option<GroupName>,
     failover: FailoverMode,
     down_after_ms: u64,
+    policy: Policy,
 }
 
 fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMode) -> Common {
@@ -86,7 +96,8 @@ fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMod
     let modes = [("automatic", FailoverMode::Automatic), ("manual", FailoverMode::Manual)];
     let failover = section.optional("failover", |v| word(v, &modes)).unwrap_or(failover);
     let down_after = section.optional("down_after", |v| duration(v, "\"1s\"")).unwrap_or(DOWN_AFTER);
-    Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64 }
+    let policy = Policy { needs_approval: section.optional("approvals", |v| integer(v, 1, 2)) == Some(2) };
+    Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
 }
 
 fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
@@ -124,6 +135,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
         durability,
         on_no_site,
         mirror: None,
+        policy: common.policy,
         members: members?,
     })
 }
@@ -147,6 +159,7 @@ fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
         durability: Durability::Async,
         on_no_site: OnNoSite::Refuse,
         mirror: None,
+        policy: common.policy,
         members: members?,
     })
 }
@@ -199,6 +212,19 @@ fn endpoint_address(section: &Section<'_>) -> Option<Vec<Address>> {
         let text = string(v, "an address", "\"10.0.0.1:8000\"")?;
         plain_address(text, "write HOST:PORT").map(|address| vec![address])
     })
+}
+
+/// Reads a list of at least one string.
+pub(super) fn texts<'v>(value: &'v Value, what: &str, example: &str) -> Result<Vec<&'v str>, Wrong> {
+    let remedy = || format!("write a list of {what}, such as {example}");
+    let items = value.as_array().ok_or_else(|| Wrong::new("it is not a list", remedy()))?;
+    if items.is_empty() {
+        return Err(Wrong::new("it is an empty list", remedy()));
+    }
+    let text = |item: &'v Value| {
+        item.as_str().ok_or_else(|| Wrong::new(format!("{item} is not a string"), remedy()))
+    };
+    items.iter().map(text).collect()
 }
 
 /// Reads a size such as `"64 MiB"`.

@@ -12,8 +12,10 @@ mod kafka;
 mod node;
 mod problem;
 mod section;
+mod settings;
 mod text;
 mod timings;
+mod tls;
 
 pub(crate) use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
@@ -23,7 +25,10 @@ pub(crate) use groups::problem_of;
 pub use kafka::KafkaAccess;
 pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer};
 pub use problem::{Problem, Problems};
+pub use settings::FileSettings;
 pub use timings::{Profile, Timings};
+pub(crate) use tls::{RENEW_BEFORE, of_node as tls_of_node};
+pub use tls::{TlsFiles, TlsMode, TlsSection};
 
 #[cfg(test)]
 mod tests;

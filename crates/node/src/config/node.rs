@@ -7,8 +7,10 @@ use super::section::{
     self, Findings, Section, Wrong, duration, integer, parsed, plain_address, string, word,
 };
 use super::timings::{self, Profile, Timings};
+use super::tls::{self, TlsMode, TlsSection};
 use super::{Problem, Problems};
 use primacy_core::{GroupName, GroupSpec, NodeId, SiteName};
+use primacy_tls::NodeNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -25,6 +27,8 @@ pub struct NodeConfig {
     pub node: NodeSection,
     /// `[cluster]`.
     pub cluster: ClusterSection,
+    /// `[tls]`.
+    pub tls: Option<TlsSection>,
     /// `[redis.*]`.
     pub redis: RedisAccess,
     /// `[kafka.*]`.
@@ -118,6 +122,8 @@ impl NodeConfig {
         let root = Section::new("", table, &findings);
         let node = table_of(&root, "node").and_then(|section| read_node(section, base));
         let cluster = table_of(&root, "cluster").and_then(read_cluster);
+        let own = node.as_ref().zip(cluster.as_ref()).map(|(node, cluster)| (node.id, cluster.name.as_str()));
+        let tls = root.section("tls").and_then(|section| tls::read(section, base, own, &warned));
         let redis = root.section("redis").map(|section| credentials::read(&section, base, &warned));
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
         let gates: Vec<Option<GateConfig>> =
@@ -131,7 +137,32 @@ impl NodeConfig {
         let (node, cluster) = findings.conclude(node.zip(cluster))?;
         let gates = gates.into_iter().flatten().collect();
         let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
-        Ok(NodeConfig { node, cluster, redis, kafka, gates, warnings: warned.into_vec() })
+        Ok(NodeConfig { node, cluster, tls, redis, kafka, gates, warnings: warned.into_vec() })
+    }
+
+    /// Reads only what a certificate for the node needs. The files that `node.toml` names may not exist yet.
+    ///
+    /// # Errors
+    /// The problems of `[node]` and `[cluster]`.
+    pub fn load_names(path: &Path) -> Result<(NodeSection, NodeNames), Problems> {
+        let (table, findings, none) = (section::read(path)?, Findings::default(), Table::new());
+        let root = Section::new("", &table, &findings);
+        let node = table_of(&root, "node").and_then(|section| read_node(section, Path::new("")));
+        let of_tls = root.section("tls").unwrap_or_else(|| Section::new("tls", &none, &findings));
+        let names = table_of(&root, "cluster")
+            .and_then(read_cluster)
+            .and_then(|cluster| tls::names(&of_tls, &cluster.name));
+        findings.conclude(node.zip(names))
+    }
+
+    /// Whether this node serves only callers with an identity.
+    pub fn is_closed(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require)
+    }
+
+    /// Says that this node serves anybody, and how to end that.
+    pub fn openness(&self) -> Option<Problem> {
+        tls::openness(self.tls.as_ref())
     }
 
     /// The gates that would not work for clients of these groups.

@@ -1,9 +1,10 @@
 //! `primacy.v1.Directory`: names the primary, with the consistency that the client asked for.
 
 use super::answer::{self, Fresh};
+use super::caller::Caller;
 use super::forward::{Route, UNARY_WITHIN};
 use super::{Shared, refuse, watch};
-use primacy_core::{GroupName, Moment};
+use primacy_core::{AccessRole, GroupName, Moment, Scope};
 use primacy_wire::v1::directory_server::Directory;
 use primacy_wire::{Refusal, v1};
 use std::sync::Arc;
@@ -90,6 +91,7 @@ impl Directory for DirectoryService {
     ) -> Result<Response<v1::Primary>, Status> {
         let (metadata, _, message) = request.into_parts();
         let group: GroupName = refuse::name(&message.group, "group")?;
+        self.0.permit(&Caller::of(&metadata), AccessRole::Viewer, Scope::Group(&group), "primary")?;
         let fresh = match self.0.read_at(&metadata, consistency(message.consistency)?).await? {
             Read::Here(fresh) => fresh,
             Read::Leader(channel) => {
@@ -107,19 +109,21 @@ impl Directory for DirectoryService {
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         let (metadata, _, message) = request.into_parts();
-        let fresh = match self.0.read_at(&metadata, consistency(message.consistency)?).await? {
-            Read::Here(fresh) => fresh,
+        let mut list = match self.0.read_at(&metadata, consistency(message.consistency)?).await? {
+            Read::Here(fresh) => self.0.summaries(fresh, primacy_runtime::now()),
             Read::Leader(channel) => {
                 let call = |mut client: v1::directory_client::DirectoryClient<_>, request| async move {
                     client.list_groups(request).await
                 };
-                return self.0.read_at_leader(channel, &metadata, message, call).await;
+                self.0.read_at_leader(channel, &metadata, message, call).await?.into_inner()
             }
         };
-        Ok(Response::new(self.0.summaries(fresh, primacy_runtime::now())))
+        let caller = Caller::of(&metadata);
+        self.0.consensus.read(|state| list.groups.retain(|summary| caller.sees(state, &summary.group)));
+        Ok(Response::new(list))
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        watch::open(&self.0, request.get_ref()).map(Response::new)
+        watch::open(&self.0, Caller::of(request.metadata()), request.get_ref()).map(Response::new)
     }
 }

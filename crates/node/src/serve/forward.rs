@@ -2,6 +2,7 @@
 //! again.
 
 use crate::peers::Channel;
+use crate::serve::caller::{CALLER, Caller};
 use crate::serve::{Shared, refuse};
 use primacy_consensus::LeadershipView;
 use primacy_wire::v1::admin_client::AdminClient;
@@ -56,6 +57,10 @@ impl Shared {
         let mut request = Request::new(message);
         let me = AsciiMetadataValue::from(self.me.0);
         request.metadata_mut().insert(FORWARDED, me);
+        // Without it, the leader would take this node for the caller.
+        if metadata.contains_key(CALLER) {
+            Caller::of(metadata).mark(request.metadata_mut());
+        }
         if metadata.contains_key("grpc-timeout") {
             request.set_timeout(refuse::deadline(metadata, UNARY_WITHIN));
         }
@@ -68,14 +73,14 @@ impl Shared {
         channel: Channel,
         metadata: &MetadataMap,
         message: Q,
-        call: impl FnOnce(AdminClient<Channel>, Request<Q>) -> F,
+        call: impl FnOnce(Channel, Request<Q>) -> F,
     ) -> Result<Response<A>, Status>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let request = self.forwarded(metadata, message);
         let within = refuse::deadline(metadata, UNARY_WITHIN) + SLACK;
-        let answer = self.answered(within, MOVED_CHANGE, call(AdminClient::new(channel), request));
+        let answer = self.answered(within, MOVED_CHANGE, call(channel, request));
         answer.await.unwrap_or_else(|why| Err(lost(why))).map_err(named)
     }
 
@@ -183,6 +188,24 @@ pub(crate) fn named(status: Status) -> Status {
     }
     lost(status.message())
 }
+
+/// Answers here if this node leads, with the message and the metadata. Otherwise asks the leader for the same method.
+macro_rules! at_leader {
+    ($self:ident, $request:ident, $client:ident::$method:ident, $here:expr) => {{
+        let (metadata, _, message) = $request.into_parts();
+        match $self.0.route(&metadata)? {
+            $crate::serve::forward::Route::Leader(channel) => {
+                let call = |channel, request| async move { $client::new(channel).$method(request).await };
+                $self.0.ask_leader(channel, &metadata, message, call).await
+            }
+            $crate::serve::forward::Route::Here => {
+                let answer: Result<_, Status> = $here(message, &metadata).await;
+                answer.map(Response::new)
+            }
+        }
+    }};
+}
+pub(crate) use at_leader;
 
 fn lost(why: &str) -> Status {
     let message = format!(

@@ -1,11 +1,14 @@
 //! All gRPC services on one port, and the read-only ones on another.
 
 use super::Shared;
-use super::admin::AdminService;
+use super::admin::{AccessService, AdminService};
+use super::admission;
 use super::directory::DirectoryService;
-use super::guests::{Guests, Limits, Silence};
+use super::guests::{Guests, Silence};
 use super::site::SiteService;
+use primacy_tls::Protocol;
 use primacy_wire::FILE_DESCRIPTOR_SET;
+use primacy_wire::v1::access_server::AccessServer;
 use primacy_wire::v1::admin_server::AdminServer;
 use primacy_wire::v1::directory_server::{DirectoryServer, SERVICE_NAME as DIRECTORY};
 use primacy_wire::v1::site_server::SiteServer;
@@ -46,6 +49,9 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
         .add_service(
             AdminServer::new(AdminService(shared.clone())).max_decoding_message_size(REQUEST_BYTES_MAX),
         )
+        .add_service(
+            AccessServer::new(AccessService(shared.clone())).max_decoding_message_size(REQUEST_BYTES_MAX),
+        )
         .add_service(SiteServer::new(SiteService(shared.clone())).max_decoding_message_size(REPORT_BYTES_MAX))
 }
 
@@ -75,7 +81,8 @@ pub(crate) async fn serve<H: Health>(
     let mut server = Server::builder()
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_WITHIN));
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_WITHIN))
+        .layer(admission::layer(shared.clone()));
     let router = server.add_routes(routes).add_service(health);
     let router = match reflection.build_v1() {
         Ok(service) => router.add_service(service),
@@ -84,9 +91,10 @@ pub(crate) async fn serve<H: Health>(
             router
         }
     };
-    let guests = Guests::new(listener, Limits::new(Silence::BeforeFirst(FIRST_WORD_WITHIN)), "grpc");
+    let guests =
+        Guests::new(listener, &shared, "grpc", Protocol::Grpc, Silence::BeforePreface(FIRST_WORD_WITHIN));
     let incoming = futures::stream::unfold(guests, |mut guests| async move {
-        let (guest, _) = guests.next().await;
+        let guest = guests.next().await;
         Some((Ok::<_, Infallible>(guest), guests))
     });
     router.serve_with_incoming_shutdown(incoming, stop).await

@@ -1,116 +1,126 @@
-//! Limits how many connections a port accepts, and how long they may be silent.
+//! The connections of a port: their limits, their handshakes, and how long they may be silent.
 //!
-//! The problem: each connection costs a file and memory before it has sent anything, and the other nodes use
-//! the same port. The idea: a port has a limit for all connections and a lower one for each address, so that
-//! one host cannot keep the others out. A connection that is silent for too long is closed. Connections
-//! beyond a limit are closed at once.
+//! A port takes TLS and plain connections, and tells them apart by the first byte. Each handshake has a task of its own,
+//! so a slow one delays no other. Connections beyond a limit are closed at once.
 //!
-//! This module must not know the protocol.
+//! This module must not know the protocol above TLS, or what a caller may do.
 
+use super::Shared;
+use super::limits::{self, Rate, Slot, Slots};
+use crate::certificates::note_failed_handshake;
+use crate::config::TlsSection;
+use crate::neighbours::Neighbours;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use metrics::counter;
 use parking_lot::Mutex;
-use primacy_runtime::{Sleep, sleep};
-use std::collections::BTreeMap;
+use primacy_core::{Identity, WallTime};
+use primacy_runtime::{Sleep, Stream, Task, now, sleep, spawn, timeout};
+use primacy_tls::Protocol;
 use std::future::Future;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// The most connections of a port.
-const ALL_MAX: usize = 4_096;
-/// The most connections of one address. All clients of a site may share one.
-const ONE_MAX: usize = 1_024;
 /// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 22;
+/// The length of the preface of HTTP/2. Its keep-alive messages begin only after that.
+const PREFACE_BYTES: usize = 24;
+/// A connection is closed when so many of its requests were refused for the lack of an identity.
+const REFUSALS_MAX: u32 = 100;
 
 /// When silence closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Silence {
-    /// Only before the first byte: the protocol has keep-alive messages of its own.
-    BeforeFirst(Duration),
+    /// Only before the preface is complete: the protocol has keep-alive messages of its own.
+    BeforePreface(Duration),
     /// At any time.
     Between(Duration),
 }
 
-/// The limits of a port, and its open connections by address.
+/// Where a connection comes from.
 #[derive(Debug)]
-pub(crate) struct Limits {
-    all_max: usize,
-    one_max: usize,
+pub(crate) struct Origin {
+    pub(crate) address: SocketAddr,
+    pub(crate) is_tls: bool,
+    /// What its certificate proves, and when that ends.
+    pub(crate) certified: Option<(Identity, WallTime)>,
+    pub(crate) refusals: AtomicU32,
+}
+
+/// What a port accepts.
+struct Rules {
+    /// The label in the metrics.
+    port: &'static str,
     silence: Silence,
-    seated: Mutex<BTreeMap<IpAddr, usize>>,
-}
-
-impl Limits {
-    /// The limits of the ports of a node.
-    pub(crate) fn new(silence: Silence) -> Arc<Self> {
-        Self::of(ALL_MAX, ONE_MAX, silence)
-    }
-
-    fn of(all_max: usize, one_max: usize, silence: Silence) -> Arc<Self> {
-        Arc::new(Self { all_max, one_max, silence, seated: Mutex::default() })
-    }
-
-    fn slot(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
-        let mut seated = self.seated.lock();
-        let all: usize = seated.values().sum();
-        let one = seated.get(&address).copied().unwrap_or(0);
-        if all >= self.all_max || one >= self.one_max {
-            return None;
-        }
-        seated.insert(address, one + 1);
-        Some(ConnectionSlot { limits: self.clone(), address })
-    }
-}
-
-/// Counts as one connection until it is dropped.
-struct ConnectionSlot {
-    limits: Arc<Limits>,
-    address: IpAddr,
-}
-
-impl Drop for ConnectionSlot {
-    fn drop(&mut self) {
-        let mut seated = self.limits.seated.lock();
-        if let Some(count) = seated.get_mut(&self.address) {
-            *count -= 1;
-            if *count == 0 {
-                seated.remove(&self.address);
-            }
-        }
-    }
+    protocol: Protocol,
+    tls: Option<TlsSection>,
+    neighbours: Arc<Neighbours>,
+    slots: Arc<Slots>,
+    handshakes: Mutex<Rate>,
 }
 
 /// A listener that accepts only as many connections as its limits permit.
 pub(crate) struct Guests {
     listener: TcpListener,
-    limits: Arc<Limits>,
-    port: &'static str,
+    rules: Arc<Rules>,
+    greeting: FuturesUnordered<Task<Option<Guest>>>,
 }
 
 impl Guests {
     /// `port` is the label in the metrics.
-    pub(crate) fn new(listener: TcpListener, limits: Arc<Limits>, port: &'static str) -> Self {
-        Self { listener, limits, port }
+    pub(crate) fn new(
+        listener: TcpListener,
+        shared: &Shared,
+        port: &'static str,
+        protocol: Protocol,
+        silence: Silence,
+    ) -> Self {
+        let (tls, neighbours) = (shared.config.tls.clone(), shared.neighbours.clone());
+        let (slots, handshakes) =
+            (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
+        let rules = Arc::new(Rules { port, silence, protocol, tls, neighbours, slots, handshakes });
+        Self { listener, rules, greeting: FuturesUnordered::new() }
     }
 
-    /// The next accepted connection.
-    pub(crate) async fn next(&mut self) -> (Guest, SocketAddr) {
+    /// The next connection that is ready for its protocol.
+    pub(crate) async fn next(&mut self) -> Guest {
         loop {
-            match self.listener.accept().await {
-                Ok((stream, address)) => match self.limits.slot(address.ip()) {
-                    Some(slot) => return (Guest::new(stream, slot), address),
-                    None => counter!("primacy_connections_refused_total", "port" => self.port).increment(1),
+            let accepted = tokio::select! {
+                biased;
+                Some(greeted) = self.greeting.next() => match greeted {
+                    Ok(Some(guest)) => return guest,
+                    Ok(None) | Err(_) => continue,
                 },
-                Err(error) if is_the_peers(&error) => {}
+                accepted = self.listener.accept() => accepted,
+            };
+            let rules = &self.rules;
+            match accepted {
+                Ok((stream, address)) => {
+                    // An IPv4 caller of an IPv6 socket has a mapped address.
+                    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+                    match rules.slots.take(address.ip(), rules.neighbours.is_host(address.ip())) {
+                        Some(slot) => self.greeting.push(spawn(greet(rules.clone(), stream, address, slot))),
+                        None => rules.count_refusal(),
+                    }
+                }
+                // The client has closed the connection before it was accepted.
+                Err(e)
+                    if matches!(
+                        e.kind(),
+                        io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
+                    ) => {}
                 Err(error) => {
-                    tracing::warn!(port = self.port, %error, "connections cannot be accepted");
+                    tracing::warn!(port = rules.port, %error, "connections cannot be accepted");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -118,9 +128,36 @@ impl Guests {
     }
 }
 
-/// Whether the client closed the connection before it was accepted. That is no fault of this node.
-fn is_the_peers(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)
+impl Rules {
+    fn count_refusal(&self) {
+        counter!("primacy_connections_refused_total", "port" => self.port).increment(1);
+    }
+}
+
+async fn greet(rules: Arc<Rules>, stream: TcpStream, address: SocketAddr, slot: Slot) -> Option<Guest> {
+    // Small messages must not wait. If the option cannot be set, they only take longer.
+    let _ = stream.set_nodelay(true);
+    let (Silence::BeforePreface(limit) | Silence::Between(limit)) = rules.silence;
+    let guest = |stream: Box<dyn Stream>, is_tls, certified| {
+        let origin = Arc::new(Origin { address, is_tls, certified, refusals: AtomicU32::new(0) });
+        let patience = Some(Box::pin(sleep(limit)));
+        Some(Guest { stream, origin, silence: rules.silence, patience, read_bytes: 0, _slot: slot })
+    };
+    let Some(tls) = &rules.tls else { return guest(Box::new(stream), false, None) };
+    let mut first = [0];
+    timeout(limit, stream.peek(&mut first)).await.ok()?.ok()?;
+    if first != [HANDSHAKE] {
+        return guest(Box::new(stream), false, None);
+    }
+    if !rules.neighbours.is_host(address.ip()) && !rules.handshakes.lock().admits(address.ip(), now()) {
+        rules.count_refusal();
+        return None;
+    }
+    let secured = timeout(HANDSHAKE_WITHIN, tls.present.accept(stream, rules.protocol)).await;
+    let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
+    let certified = secured.peer().and_then(|peer| Some((peer.identity(&tls.names)?, peer.ends_at)));
+    guest(Box::new(secured), true, certified)
 }
 
 impl axum::serve::Listener for Guests {
@@ -128,7 +165,9 @@ impl axum::serve::Listener for Guests {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Guest, SocketAddr) {
-        self.next().await
+        let guest = self.next().await;
+        let address = guest.origin.address;
+        (guest, address)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -138,33 +177,31 @@ impl axum::serve::Listener for Guests {
 
 /// An accepted connection.
 pub(crate) struct Guest {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
+    pub(crate) origin: Arc<Origin>,
+    silence: Silence,
     /// Ends when the connection has been silent for too long; `None` if it may be silent.
     patience: Option<Pin<Box<Sleep>>>,
-    slot: ConnectionSlot,
+    read_bytes: usize,
+    _slot: Slot,
 }
 
 impl Guest {
-    fn new(stream: TcpStream, slot: ConnectionSlot) -> Self {
-        // Small messages must not wait. If the option cannot be set, they only take longer.
-        let _ = stream.set_nodelay(true);
-        let (Silence::BeforeFirst(limit) | Silence::Between(limit)) = slot.limits.silence;
-        Self { stream, patience: Some(Box::pin(sleep(limit))), slot }
-    }
-
-    fn heard(&mut self) {
-        self.patience = match self.slot.limits.silence {
-            Silence::BeforeFirst(_) => None,
-            Silence::Between(limit) => Some(Box::pin(sleep(limit))),
-        };
+    fn heard(&mut self, bytes: usize) {
+        self.read_bytes = self.read_bytes.saturating_add(bytes);
+        match self.silence {
+            Silence::BeforePreface(_) if self.read_bytes < PREFACE_BYTES => {}
+            Silence::BeforePreface(_) => self.patience = None,
+            Silence::Between(limit) => self.patience = Some(Box::pin(sleep(limit))),
+        }
     }
 }
 
-impl Connected for Guest {
-    type ConnectInfo = TcpConnectInfo;
+impl tonic::transport::server::Connected for Guest {
+    type ConnectInfo = Arc<Origin>;
 
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> Arc<Origin> {
+        self.origin.clone()
     }
 }
 
@@ -174,10 +211,13 @@ impl AsyncRead for Guest {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.origin.refusals.load(Ordering::Relaxed) >= REFUSALS_MAX {
+            return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
+        }
         let before = buf.filled().len();
         match Pin::new(&mut self.stream).poll_read(cx, buf) {
             Poll::Ready(Ok(())) if buf.filled().len() > before => {
-                self.heard();
+                self.heard(buf.filled().len() - before);
                 Poll::Ready(Ok(()))
             }
             Poll::Ready(end) => Poll::Ready(end),
@@ -223,10 +263,19 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    async fn guests(all_max: usize, one_max: usize, silence: Silence) -> (Guests, SocketAddr) {
+    async fn guests(all: u32, one: u32, silence: Silence) -> (Guests, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        (Guests::new(listener, Limits::of(all_max, one_max, silence), "test"), address)
+        let rules = Rules {
+            port: "test",
+            silence,
+            protocol: Protocol::Other,
+            tls: None,
+            neighbours: Arc::default(),
+            slots: Slots::new(limits::Bounds { all, one }),
+            handshakes: Mutex::new(Rate::new(limits::HANDSHAKES)),
+        };
+        (Guests { listener, rules: Arc::new(rules), greeting: FuturesUnordered::new() }, address)
     }
 
     /// Whether the other side closes the connection instead of being silent.
@@ -236,11 +285,11 @@ mod tests {
 
     #[tokio::test]
     async fn connections_beyond_the_limit_of_an_address_are_refused_until_one_closes() {
-        let (mut guests, address) = guests(9, 2, Silence::BeforeFirst(LONG)).await;
+        let (mut guests, address) = guests(9, 2, Silence::BeforePreface(LONG)).await;
         let _first = TcpStream::connect(address).await.unwrap();
         let _second = TcpStream::connect(address).await.unwrap();
-        let (held, _) = guests.next().await;
-        let (_also, _) = guests.next().await;
+        let held = guests.next().await;
+        let _also = guests.next().await;
         let mut third = TcpStream::connect(address).await.unwrap();
         tokio::select! {
             _ = guests.next() => panic!("a third was let in"),
@@ -251,26 +300,13 @@ mod tests {
         guests.next().await;
     }
 
-    #[test]
-    fn limits_apply_to_each_address_and_to_all_together() {
-        let limits = Limits::of(3, 2, Silence::Between(LONG));
-        let address = |n: u8| IpAddr::from([10, 0, 0, n]);
-        let _one = limits.slot(address(1)).unwrap();
-        let _two = limits.slot(address(1)).unwrap();
-        assert!(limits.slot(address(1)).is_none());
-        let other = limits.slot(address(2)).unwrap();
-        assert!(limits.slot(address(3)).is_none());
-        drop(other);
-        assert!(limits.slot(address(3)).is_some());
-    }
-
     #[tokio::test]
     async fn a_silent_connection_is_closed() {
         let limit = Duration::from_millis(20);
-        for silence in [Silence::BeforeFirst(limit), Silence::Between(limit)] {
+        for silence in [Silence::BeforePreface(limit), Silence::Between(limit)] {
             let (mut guests, address) = guests(1, 1, silence).await;
             let mut stream = TcpStream::connect(address).await.unwrap();
-            let (mut guest, _) = guests.next().await;
+            let mut guest = guests.next().await;
             let error = guest.read_u8().await.unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);
             drop(guest);
@@ -279,14 +315,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silence_after_the_first_byte_closes_a_connection_only_under_between() {
+    async fn silence_closes_a_connection_within_the_preface_and_after_it_only_under_between() {
         let limit = Duration::from_millis(50);
-        for (silence, lives) in [(Silence::BeforeFirst(limit), true), (Silence::Between(limit), false)] {
+        let before = Silence::BeforePreface(limit);
+        for (silence, sent, lives) in
+            [(before, 24, true), (before, 23, false), (Silence::Between(limit), 24, false)]
+        {
             let (mut guests, address) = guests(1, 1, silence).await;
             let mut stream = TcpStream::connect(address).await.unwrap();
-            stream.write_all(b"x").await.unwrap();
-            let (mut guest, _) = guests.next().await;
-            assert_eq!(guest.read_u8().await.unwrap(), b'x');
+            stream.write_all(&vec![0; sent]).await.unwrap();
+            let mut guest = guests.next().await;
+            guest.read_exact(&mut vec![0; sent]).await.unwrap();
             let again = tokio::time::timeout(limit * 4, guest.read_u8()).await;
             assert_eq!(again.is_err(), lives, "{silence:?}: {again:?}");
         }

@@ -3,18 +3,24 @@
 
 use super::Shared;
 use super::answer;
-use super::guests::{Guests, Limits, Silence};
+use super::caller::{Caller, bearer};
+use super::guests::{Guests, Origin, Silence};
 use super::refusals;
 use crate::telemetry;
-use axum::extract::{Path, Query, State};
+use axum::extract::connect_info::{ConnectInfo, Connected};
+use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use metrics::gauge;
 use primacy_core::detect::{self, Health};
-use primacy_core::{BlockReason, Blocked, Group, GroupName, GroupState, Hindrance};
+use primacy_core::{AccessRole, BlockReason, Blocked, Group, GroupName, GroupState, Hindrance, Scope};
 use primacy_runtime::now;
+use primacy_tls::Protocol;
+use primacy_wire::Refusal;
 use primacy_wire::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -43,9 +49,60 @@ pub(crate) async fn serve(
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
-        .with_state(shared);
-    let guests = Guests::new(listener, Limits::new(Silence::Between(SILENCE_MAX)), "http");
-    axum::serve(guests, router).with_graceful_shutdown(stop).await
+        .layer(from_fn_with_state(shared.clone(), admit))
+        .with_state(shared.clone());
+    let guests = Guests::new(listener, &shared, "http", Protocol::Other, Silence::Between(SILENCE_MAX));
+    axum::serve(guests, router.into_make_service_with_connect_info::<Connection>())
+        .with_graceful_shutdown(stop)
+        .await
+}
+
+/// The connection of a request.
+#[derive(Clone)]
+struct Connection(Arc<Origin>);
+
+impl Connected<IncomingStream<'_, Guests>> for Connection {
+    fn connect_info(stream: IncomingStream<'_, Guests>) -> Connection {
+        Connection(stream.io().origin.clone())
+    }
+}
+
+/// A viewer gets everything. Other callers get only the status code of the paths for load balancers.
+async fn admit(
+    State(shared): Node,
+    ConnectInfo(Connection(origin)): ConnectInfo<Connection>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let identity = shared.identify(&origin, bearer(request.headers()));
+    let mut parts = request.uri().path().split('/').skip(1);
+    if matches!(parts.next(), Some("primary" | "standby" | "healthz" | "readyz")) {
+        let sees = |identity: Option<_>| {
+            let (is_served, caller) =
+                (identity.is_some() || !shared.config.is_closed(), Caller { identity, ..Caller::default() });
+            is_served
+                && parts.next().is_none_or(|group| shared.consensus.read(|state| caller.sees(state, group)))
+        };
+        let sees = identity.is_ok_and(sees);
+        let answer = next.run(request).await;
+        return if sees { answer } else { answer.status().into_response() };
+    }
+    let permitted = identity.and_then(|identity| match identity {
+        None => shared.check_open(&origin),
+        identity => shared.permit(
+            &Caller { identity, ..Caller::default() },
+            AccessRole::Viewer,
+            Scope::Cluster,
+            "http",
+        ),
+    });
+    match permitted.map_err(|refusal: Refusal| (refusal.code(), refusal.to_string())) {
+        Ok(()) => next.run(request).await,
+        Err((tonic::Code::Unauthenticated, why)) => {
+            ([(header::WWW_AUTHENTICATE, "Bearer")], refuse(StatusCode::UNAUTHORIZED, why)).into_response()
+        }
+        Err((_, why)) => refuse(StatusCode::FORBIDDEN, why),
+    }
 }
 
 /// `?member=` asks about one member, as a load balancer does for each of its servers.
@@ -230,6 +287,7 @@ fn status_json(status: v1::StatusResponse) -> Value {
         "cluster": cluster.cluster,
         "revision": cluster.revision,
         "leader": leader,
+        "warnings": cluster.warnings,
         "nodes": cluster.nodes.into_iter().map(node).collect::<Vec<_>>(),
         "groups": status.groups.into_iter().map(group_json).collect::<Vec<_>>(),
     })

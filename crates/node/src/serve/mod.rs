@@ -6,25 +6,31 @@
 
 mod access;
 mod admin;
+mod admission;
 mod answer;
+mod caller;
 mod directory;
 mod forward;
 mod grpc;
 mod guests;
 mod health;
 mod http;
+mod limits;
 mod refusals;
 mod refuse;
 mod site;
+mod trail;
 mod watch;
 
 pub(crate) use access::{access_for, cluster_access, tail_access};
 pub(crate) use grpc::{For, routes, serve as serve_grpc};
 pub(crate) use health::run as follow_health;
 pub(crate) use http::serve as serve_http;
+pub(crate) use trail::{Refused, keep as keep_trail};
 
 use crate::config::NodeConfig;
 use crate::lead::{ClusterView, voters};
+use crate::neighbours::Neighbours;
 use crate::peers::Peers;
 use crate::services::SiteServices;
 use primacy_consensus::Consensus;
@@ -48,6 +54,8 @@ pub(crate) struct Shared {
     pub(crate) watchers: Arc<Semaphore>,
     /// Becomes true when the node stops, which ends the streams.
     pub(crate) stopping: Receiver<bool>,
+    pub(crate) neighbours: Arc<Neighbours>,
+    pub(crate) refused: Refused,
 }
 
 impl Shared {

@@ -1,13 +1,18 @@
 //! `primacy.v1.Site`: the reports and requests of nodes to the leader, and the leader's requests to nodes at
 //! their sites.
 
+use super::caller::Caller;
 use super::forward::Route;
 use super::{Shared, refuse};
 use crate::lead::LeaseAsk;
 use crate::services::{self, Asked, TailError};
 use futures::{StreamExt, stream};
+use primacy_consensus::ProvenNode;
 use primacy_core::lease;
-use primacy_core::{Action, ActionKind, Epoch, GroupName, Loss, MemberName, Moment, NodeId, Position};
+use primacy_core::{
+    Act, ActOutcome, Action, ActionKind, Epoch, GroupName, Identity, Loss, MemberName, Moment, NodeId,
+    Position,
+};
 use primacy_redis::Tail;
 use primacy_runtime::{now, spawn, timeout};
 use primacy_wire::v1::seal_tail_response::Part;
@@ -134,6 +139,7 @@ impl Site for SiteService {
         &self,
         request: Request<Streaming<v1::SightingBatch>>,
     ) -> Result<Response<Self::ReportStream>, Status> {
+        let proven = request.extensions().get().copied();
         let mut batches = request.into_inner();
         let (times, outgoing) = mpsc::channel(TIMES_MAX);
         let (mut stopping, service) = (self.0.stopping.clone(), SiteService(Arc::clone(&self.0)));
@@ -148,7 +154,9 @@ impl Site for SiteService {
                     batch = batches.message() => batch,
                 };
                 let taken = match next {
-                    Ok(Some(batch)) => service.take_in(batch, now()),
+                    Ok(Some(batch)) => {
+                        ProvenNode::check(proven, batch.node_id).and_then(|()| service.take_in(batch, now()))
+                    }
                     Ok(None) | Err(_) => return,
                 };
                 if let Err(status) = taken {
@@ -163,6 +171,14 @@ impl Site for SiteService {
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewResponse>, Status> {
+        // A node may relay the request of another one, and names that as the caller then.
+        let asking = match Caller::of(request.metadata()).identity {
+            Some(Identity::Node(node)) => Some(ProvenNode(node)),
+            Some(Identity::Client(_) | Identity::Token(_)) | None => None,
+        };
+        let is_relayed = Caller::of(request.metadata()).via.is_some() && !self.0.config.is_closed();
+        let proven = asking.or_else(|| request.extensions().get().copied().filter(|_| !is_relayed));
+        ProvenNode::check(proven, request.get_ref().node_id)?;
         if let Route::Leader(channel) = self.0.route(request.metadata())? {
             let (metadata, _, message) = request.into_parts();
             return self.0.renew_at_leader(channel, &metadata, message).await;
@@ -225,6 +241,16 @@ impl Site for SiteService {
                 then: then.clone(),
             },
         };
+        // This node logs in at that address.
+        let is_member = self.0.consensus.read(|state| {
+            let member = state.groups.get(&action.group).and_then(|group| group.spec.member(&action.member));
+            member.is_some_and(|member| member.address == action.address)
+        });
+        if !is_member {
+            return Err(
+                WireError::new("address", format!("{} is not that of the member", action.address)).into()
+            );
+        }
         let tail_node = Some(request.holder_address).filter(|_| NodeId(request.holder_node) != self.0.me);
         let asked = Asked { of, then: then.as_ref(), leads: false };
         let rescued =
@@ -308,6 +334,22 @@ impl Site for SiteService {
         // Ends with its receiver, the remote copy or this node.
         spawn(sending).detach();
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
+    }
+
+    async fn ping(&self, _: Request<v1::Nothing>) -> Result<Response<v1::NodeFacts>, Status> {
+        Ok(Response::new(self.0.own_facts()))
+    }
+
+    async fn record_refusal(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {
+        let via = Caller::of(request.metadata()).identity.map(|node| node.to_string());
+        let act = Act::try_from(request.into_inner())?;
+        self.0.queue_refusal(Act {
+            proven: act.proven && via.is_some(),
+            via,
+            outcome: ActOutcome::Refused,
+            ..act
+        });
+        Ok(Response::new(v1::Nothing {}))
     }
 
     async fn kill(&self, request: Request<v1::KillRequest>) -> Result<Response<v1::KillResponse>, Status> {

@@ -6,10 +6,11 @@
 //! revision. A node without contact to the leader sends no sign of life, so that its readers notice and
 //! change to another node.
 
+use super::caller::Caller;
 use super::{Shared, refuse};
 use metrics::gauge;
 use primacy_core::apply::Compacted;
-use primacy_core::{EventBatch, GroupName, Revision};
+use primacy_core::{AccessRole, EventBatch, GroupName, Revision, Scope, State};
 use primacy_runtime::{Task, interval, spawn, timeout};
 use primacy_wire::{Refusal, v1};
 use std::collections::BTreeSet;
@@ -47,9 +48,17 @@ impl tokio_stream::Stream for Stream {
 }
 
 /// Opens a stream, or refuses at once with a reason.
-pub(crate) fn open(shared: &Arc<Shared>, request: &v1::WatchRequest) -> Result<Stream, Status> {
+pub(crate) fn open(
+    shared: &Arc<Shared>,
+    caller: Caller,
+    request: &v1::WatchRequest,
+) -> Result<Stream, Status> {
     let groups: Result<BTreeSet<GroupName>, Status> =
         request.groups.iter().map(|g| refuse::name(g, "groups")).collect();
+    let groups = groups?;
+    groups
+        .iter()
+        .try_for_each(|group| shared.permit(&caller, AccessRole::Viewer, Scope::Group(group), "watch"))?;
     let Ok(permit) = shared.watchers.clone().try_acquire_owned() else {
         let message = "this node has reached its limit of watchers; ask another node".to_owned();
         return Err(Refusal::Unavailable { message }.into());
@@ -61,7 +70,7 @@ pub(crate) fn open(shared: &Arc<Shared>, request: &v1::WatchRequest) -> Result<S
     let last = last.map_err(Refusal::from)?;
     let (sink, answers) = mpsc::channel(WAITING_MAX);
     let watcher =
-        Watcher { shared: shared.clone(), groups: groups?, last, sink, _permit: Permit::new(permit) };
+        Watcher { shared: shared.clone(), caller, groups, last, sink, _permit: Permit::new(permit) };
     Ok(Stream { answers, _task: spawn(watcher.run()) })
 }
 
@@ -82,6 +91,7 @@ impl Drop for Permit {
 
 struct Watcher {
     shared: Arc<Shared>,
+    caller: Caller,
     groups: BTreeSet<GroupName>,
     last: Revision,
     sink: mpsc::Sender<Answer>,
@@ -135,7 +145,7 @@ impl Watcher {
             let more = batches.len() == BATCHES_MAX;
             for batch in batches {
                 self.last = batch.revision;
-                if let Some(response) = self.response(&batch) {
+                if let Some(response) = self.shared.consensus.read(|state| self.response(state, &batch)) {
                     self.send(Ok(response)).await?;
                 }
             }
@@ -146,9 +156,12 @@ impl Watcher {
     }
 
     /// The batch without the events of other groups; `None` if it has no other events.
-    fn response(&self, batch: &EventBatch) -> Option<v1::WatchResponse> {
+    fn response(&self, state: &State, batch: &EventBatch) -> Option<v1::WatchResponse> {
         let wanted = |event: &&primacy_core::Event| {
-            self.groups.is_empty() || event.group().is_none_or(|group| self.groups.contains(group))
+            event.group().is_none_or(|group| {
+                (self.groups.is_empty() || self.groups.contains(group))
+                    && self.caller.sees(state, group.as_str())
+            })
         };
         let events: Vec<v1::Event> = batch.events.iter().filter(wanted).map(Into::into).collect();
         let response =
@@ -157,6 +170,9 @@ impl Watcher {
     }
 
     async fn send_progress(&mut self) -> Result<(), Over> {
+        if let Err(refusal) = self.shared.permit(&self.caller, AccessRole::Viewer, Scope::Some, "watch") {
+            return self.refuse(refusal).await;
+        }
         let age = self.shared.consensus.staleness();
         if let Err(refusal @ Refusal::Stale { .. }) = self.shared.local() {
             return self.refuse(refusal).await;

@@ -138,6 +138,20 @@ fn describe() {
     describe_counter!("primacy_gate_barriers_total", "How often a primary was asked for its offset.");
     describe_counter!("primacy_gate_barriers_failed_total", "How often it did not say.");
     describe_mirrors();
+    describe_security();
+}
+
+fn describe_security() {
+    describe_gauge!("primacy_cluster_open", "1 while this node serves callers without an identity.");
+    describe_gauge!("primacy_certificate_left_seconds", Unit::Seconds, "Until this node's certificate ends.");
+    describe_counter!("primacy_handshakes_failed_total", "TLS handshakes that failed.");
+    describe_counter!("primacy_plain_requests_total", "Requests without an identity that were served.");
+    describe_counter!(
+        "primacy_requests_refused_total",
+        "Requests refused for their identity, role or number."
+    );
+    describe_counter!("primacy_emergencies_total", "Requests that went without an approval.");
+    metrics::counter!("primacy_emergencies_total").absolute(0);
 }
 
 fn describe_mirrors() {

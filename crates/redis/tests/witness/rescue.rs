@@ -150,6 +150,7 @@ fn spec() -> GroupSpec {
         on_no_site: OnNoSite::Refuse,
         mirror: None,
         members: vec![member("primary", 1), member("standby", 2)],
+        policy: primacy_core::Policy::default(),
     }
 }
 

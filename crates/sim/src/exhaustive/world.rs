@@ -553,5 +553,6 @@ fn spec(members: usize) -> GroupSpec {
         on_no_site: OnNoSite::Refuse,
         mirror: None,
         members: (0..members).map(one).collect(),
+        policy: primacy_core::Policy::default(),
     }
 }

@@ -1,5 +1,6 @@
 //! A cluster of coordinator nodes: real `primacy serve` processes, one at each site.
 
+mod certificates;
 mod node;
 mod node_toml;
 
@@ -14,16 +15,19 @@ use serde::Deserialize;
 
 use node::Ports;
 
+pub use certificates::Certificates;
 pub use node::Node;
 
 use crate::cli::Cli;
 use crate::redis_address::Credentials;
+use crate::wait::wait_for;
 use crate::wan::{Host, Wan};
 use crate::{ports, workdir::Workdir};
 use node_toml::{NodeText, Peer};
 
 /// The founding nodes must elect a leader before they are ready.
 const START_DEADLINE: Duration = Duration::from_secs(30);
+const ADMIN_FILES: &str = "client-admin";
 
 /// How a cluster is set up.
 #[derive(Clone, Debug)]
@@ -41,6 +45,8 @@ pub struct ClusterOptions {
     /// Whether the leader moves away from the site of a primary by itself. Tests that ask for the leader want
     /// it to stay.
     pub leader_moves: bool,
+    /// Whether the nodes require TLS, with certificates of their own authority.
+    pub tls: bool,
     /// The user as which the nodes connect to Redis.
     pub redis: Option<Credentials>,
     /// Lines at the end of each node's configuration file. They must begin with a table.
@@ -71,6 +77,7 @@ impl ClusterOptions {
             profile: "lan".to_owned(),
             timings: Vec::new(),
             leader_moves: false,
+            tls: false,
             redis: None,
             node_toml: String::new(),
             gates: Vec::new(),
@@ -99,6 +106,7 @@ pub struct Cluster {
     options: ClusterOptions,
     founding: Vec<Peer>,
     nodes: Vec<Node>,
+    certificates: Option<Certificates>,
     // Last, so that the processes end before their data is removed.
     workdir: Workdir,
 }
@@ -124,11 +132,21 @@ impl Cluster {
         for (id, site) in (1..).zip(&options.sites) {
             founding.push(Peer { id, site: site.clone(), address: options.free_address(site)? });
         }
-        let mut cluster = Self { options, founding, nodes: Vec::new(), workdir };
+        let certificates = options
+            .tls
+            .then(|| Certificates::create(&options.binary, workdir.path().join("certs")))
+            .transpose()?;
+        let mut cluster = Self { options, founding, nodes: Vec::new(), certificates, workdir };
         for peer in cluster.founding.clone() {
             cluster.spawn(peer)?;
         }
         try_join_all(cluster.nodes.iter().map(|node| node.wait_ready(START_DEADLINE))).await?;
+        if let Some(node) = cluster.nodes.first().filter(|_| cluster.options.tls) {
+            let cli =
+                Cli { login: vec!["--as-node".into(), node.dir().join("node.toml").into()], ..cluster.cli() };
+            let grant = async || cli.run(["access", "grant", Certificates::ADMIN, "admin"]).await?.success();
+            wait_for("the first admin", START_DEADLINE, grant).await?;
+        }
         Ok(cluster)
     }
 
@@ -169,9 +187,20 @@ impl Cluster {
         self.nodes.iter().map(|node| node.address().to_owned()).collect()
     }
 
-    /// The command line, connected to all nodes.
+    /// The certificates, if the nodes require TLS.
+    pub fn certificates(&self) -> Option<&Certificates> {
+        self.certificates.as_ref()
+    }
+
+    /// The authority, the certificate and the key of the admin, if the nodes require TLS.
+    pub fn admin_pems(&self) -> Result<Option<[String; 3]>> {
+        self.certificates().map(|certificates| certificates.pems(ADMIN_FILES)).transpose()
+    }
+
+    /// The command line of the admin, connected to all nodes.
     pub fn cli(&self) -> Cli {
-        Cli { binary: self.options.binary.clone(), endpoints: self.endpoints() }
+        let login = self.certificates().map_or_else(Vec::new, |certificates| certificates.login(ADMIN_FILES));
+        Cli { binary: self.options.binary.clone(), endpoints: self.endpoints(), login }
     }
 
     /// The id of the node that leads now.
@@ -212,7 +241,9 @@ impl Cluster {
         let gates: Vec<(String, String)> = groups.map(gate).collect::<Result<_>>()?;
         let (founding, options) = (&self.founding, &self.options);
         let text = NodeText { peer: &peer, http: &http, tails: &tails, gates: &gates, founding, options };
-        node_toml::write(&dir, &text)?;
+        let tls = self.certificates().map(|certificates| certificates.section(peer.id, "require"));
+        node_toml::write(&dir, &text, &tls.unwrap_or_default())?;
+        self.certificates().map(|certificates| certificates.create_node(&dir)).transpose()?;
         let spec = Node::spec(&options.binary, peer.id, dir, env);
         self.nodes.push(Node::spawn(peer, Ports { http, tails, gates }, spec, host)?);
         Ok(())

@@ -34,10 +34,11 @@ pub(super) struct NodeText<'a> {
     pub(super) options: &'a ClusterOptions,
 }
 
-/// Writes node.toml, and the password that it names, into `dir`.
-pub(super) fn write(dir: &Path, text: &NodeText<'_>) -> Result<()> {
+/// Writes node.toml with the section `tls` at its end, and the password that it names, into `dir`.
+pub(super) fn write(dir: &Path, text: &NodeText<'_>, tls: &str) -> Result<()> {
     let path = dir.join("node.toml");
-    std::fs::write(&path, text.render()?).with_context(|| format!("cannot write {}", path.display()))?;
+    std::fs::write(&path, text.render()? + tls)
+        .with_context(|| format!("cannot write {}", path.display()))?;
     if let Some(credentials) = &text.options.redis {
         let path = dir.join(PASSWORD_FILE);
         OpenOptions::new()

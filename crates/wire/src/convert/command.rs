@@ -1,7 +1,7 @@
 //! Converts commands, the content of log entries.
 
 use super::transition::{cause_of_wire, cause_to_wire};
-use super::{FORMAT, check_format, each, optional, parsed, required};
+use super::{FORMAT, FORMAT_COMMON, check_format, each, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{Command, Epoch, NodeId, StartTransition, Term, WallTime};
 use prost::Message;
@@ -83,7 +83,8 @@ impl TryFrom<command::StartTransition> for StartTransition {
 
 impl From<&Command> for v1::Command {
     fn from(command: &Command) -> Self {
-        Self { format: FORMAT, kind: Some(kind_of(command)) }
+        let format = if matches!(command, Command::Oversee(_)) { FORMAT } else { FORMAT_COMMON };
+        Self { format, kind: Some(kind_of(command)) }
     }
 }
 
@@ -210,6 +211,7 @@ fn kind_of(command: &Command) -> Kind {
             reason: Some(reason.into()),
             at_us: at.0,
         }),
+        Command::Oversee(oversight) => Kind::Oversee(Box::new(oversight.as_ref().into())),
         Command::Unblock { group, at } => {
             Kind::Unblock(command::Unblock { group: group.as_str().to_owned(), at_us: at.0 })
         }
@@ -247,6 +249,7 @@ fn name_of(kind: &Kind) -> &'static str {
         Kind::Resume(_) => "resume",
         Kind::Block(_) => "block",
         Kind::Unblock(_) => "unblock",
+        Kind::Oversee(_) => "oversee",
     }
 }
 
@@ -357,6 +360,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             reason: required(c.reason, "reason")?,
             at: WallTime(c.at_us),
         },
+        Kind::Oversee(oversight) => Command::Oversee(Box::new((*oversight).try_into()?)),
         Kind::Unblock(c) => Command::Unblock { group: parsed(&c.group, "group")?, at: WallTime(c.at_us) },
     })
 }

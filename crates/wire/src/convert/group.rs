@@ -6,7 +6,7 @@ use crate::{WireError, v1};
 use primacy_core::{
     BlockReason, Blocked, Durability, Entrance, Epoch, FailoverMode, FencePolicy, FenceQuorum, GapPolicy,
     Group, GroupKind, GroupSpec, GroupState, LagBudget, MemberSpec, MirrorEngine, MirrorSpec, NodeId,
-    OnNoSite, Pause, Primary, Probe, Rejoin, Revision, StandbyLag, WallTime,
+    OnNoSite, Pause, Policy, Primary, Probe, Rejoin, Revision, StandbyLag, WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -97,6 +97,7 @@ impl From<&GroupSpec> for v1::GroupSpec {
             on_no_site: Some(v1::OnNoSite::from(spec.on_no_site).into()),
             members: spec.members.iter().map(Into::into).collect(),
             mirror: spec.mirror.as_ref().map(Into::into),
+            policy: (spec.policy != Policy::default()).then(|| (&spec.policy).into()),
         }
     }
 }
@@ -126,6 +127,7 @@ impl TryFrom<v1::GroupSpec> for GroupSpec {
             on_no_site: on_no_site.transpose()?.unwrap_or(OnNoSite::Refuse),
             members: each(spec.members, "members")?,
             mirror: optional(spec.mirror, "mirror")?,
+            policy: optional(spec.policy, "policy")?.unwrap_or_default(),
         })
     }
 }

@@ -7,6 +7,7 @@ mod command;
 mod event;
 mod group;
 pub(crate) mod hindrance;
+mod oversight;
 mod proof;
 mod state;
 mod transition;
@@ -20,7 +21,10 @@ use std::str::FromStr;
 
 /// The format of `Command` and `State` that this program writes. Raise it when an older node would misread a
 /// change.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
+
+/// The format of what versions before 0.3.0 understand too. They must read it during an upgrade.
+const FORMAT_COMMON: u32 = 2;
 
 /// The oldest format that this program reads. Fields that a later format added are unset in it; their
 /// `.proto` comments say what that means.
@@ -71,6 +75,20 @@ where
     T::Err: Display,
 {
     value.parse().map_err(|e: T::Err| WireError::new(field, e.to_string()))
+}
+
+/// Parses a repeated name.
+pub(crate) fn each_parsed<T>(values: &[String], field: &str) -> Result<Vec<T>, WireError>
+where
+    T: FromStr,
+    T::Err: Display,
+{
+    values.iter().map(|value| parsed(value, field)).collect()
+}
+
+/// The texts of names.
+pub(crate) fn texts<T: Display>(values: &[T]) -> Vec<String> {
+    values.iter().map(ToString::to_string).collect()
 }
 
 /// Parses a name that may be unset. An empty name is an error.

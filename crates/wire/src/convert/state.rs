@@ -1,6 +1,6 @@
 //! Converts the replicated state, the content of snapshots.
 
-use super::{FORMAT, check_format, each};
+use super::{FORMAT, FORMAT_COMMON, check_format, each, optional};
 use crate::{WireError, v1};
 use primacy_core::apply::Leadership;
 use primacy_core::{EventBatch, Group, NodeId, Revision, State, Term};
@@ -24,7 +24,8 @@ pub fn decode_state(bytes: &[u8]) -> Result<State, WireError> {
 impl From<&State> for v1::State {
     fn from(state: &State) -> Self {
         Self {
-            format: FORMAT,
+            format: if state.overseen.since.is_some() { FORMAT } else { FORMAT_COMMON },
+            overseen: state.overseen.since.map(|_| (&state.overseen).into()),
             groups: state.groups.values().map(Into::into).collect(),
             leadership: state.leadership.as_ref().map(|l| v1::Leadership {
                 node_id: l.node.0,
@@ -57,6 +58,7 @@ impl TryFrom<v1::State> for State {
             revision: Revision(state.revision),
             events,
             compacted: Revision(state.compacted),
+            overseen: optional(state.overseen, "overseen")?.unwrap_or_default(),
         })
     }
 }

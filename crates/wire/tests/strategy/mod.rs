@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, dead_code, reason = "test code, shared by several test programs")]
 
+mod overseen;
 mod seen;
 
 pub(crate) use seen::{gate_report, observation, witness_report};
@@ -265,8 +266,7 @@ prop_compose! {
             durability,
             on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
             members,
-            mirror,
-        }
+            mirror, policy: primacy_core::Policy::default(),}
     }
 }
 
@@ -500,6 +500,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         ),
         start_transition().prop_map(|start| Command::StartTransition(Box::new(start))),
         confirm_fence(),
+        overseen::oversight().prop_map(Command::from),
         safety_command(),
         (group_name(), epoch(), lineage(), fence_quorum(), node(), wall()).prop_map(
             |(group, epoch, lineage, fence, witness, at)| Command::ConfirmPromotion {
@@ -546,8 +547,8 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
 pub(crate) fn state() -> impl Strategy<Value = State> {
     let leadership = option::of((number(), number(), number(), number()));
     let batches = btree_map(1..u64::MAX, (wall(), vec(event(), 1..3)), 0..4);
-    let parts = (vec(group(), 0..3), leadership, batches);
-    parts.prop_map(|(groups, leadership, batches)| State {
+    let parts = (vec(group(), 0..3), leadership, batches, overseen::overseen());
+    parts.prop_map(|(groups, leadership, batches, overseen)| State {
         groups: groups.into_iter().map(|g| (g.spec.name.clone(), g)).collect(),
         leadership: leadership.map(|(node, term, revision, lease_ttl_us)| Leadership {
             node: NodeId(node),
@@ -561,5 +562,6 @@ pub(crate) fn state() -> impl Strategy<Value = State> {
             .into_iter()
             .map(|(revision, (at, events))| EventBatch { revision: Revision(revision), at, events })
             .collect(),
+        overseen,
     })
 }

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use primacy_client::Client;
 use primacy_testbed::{Deployment, DeploymentOptions, RedisGroup, Wan, wait_for};
 use primacy_wire::v1::HistoryRequest;
 use primacy_wire::v1::loss::Amount;
@@ -152,7 +151,7 @@ impl Side for Ours {
     async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload> {
         let Deployment { cluster, group, .. } = &self.deployment;
         let primary = self.deployment.primary().await?.site.context("the group has no primary")?;
-        let locate = SdkLocate::new(cluster.endpoints(), group.name()).await?;
+        let locate = SdkLocate::new(cluster, group.name()).await?;
         // The nearest gate comes first, as for a client at the primary's site.
         let mut nodes: Vec<_> = cluster.nodes().iter().collect();
         nodes.sort_by_key(|node| node.site() != primary);
@@ -167,7 +166,7 @@ impl Side for Ours {
     }
 
     async fn reported_bytes(&mut self) -> Result<Option<u64>> {
-        let client = Client::connect(self.deployment.cluster.endpoints()).await?;
+        let client = crate::locate::client(&self.deployment.cluster)?;
         let request = HistoryRequest { group: self.deployment.group.name().to_owned(), last: HISTORY };
         let all = client.admin().history(request).await?.transitions;
         let since = all.iter().filter(|transition| transition.epoch > self.counted);

@@ -51,7 +51,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         switch_ours(&ours, trying, format!("circle-{round}"), &mut circle).await?;
         let (wait, lost) = raw.switch_under_load(format!("raw-{round}")).await?;
         peer.add(wait, lost);
-        let asking = SdkLocate::new(ours.cluster.endpoints(), ours.group.name()).await?;
+        let asking = SdkLocate::new(&ours.cluster, ours.group.name()).await?;
         switch_ours(&ours, asking, format!("sdk-{round}"), &mut sdk).await?;
         let last = |tally: &Tally| tally.waits_ms.last().copied().unwrap_or_default();
         progress!(

@@ -1,6 +1,6 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
 
-use super::{Shape, read_common, read_members};
+use super::{Shape, read_common, read_members, texts};
 use crate::config::section::{Section, Wrong, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget,
@@ -39,6 +39,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
         durability,
         on_no_site: OnNoSite::Refuse,
         mirror: Some(mirror?),
+        policy: common.policy,
         members: members?,
     })
 }
@@ -77,19 +78,6 @@ fn broker(text: &str) -> Result<Address, Wrong> {
     }
     let read = parsed::<Address>(&Value::from(text), "an address", "\"10.0.0.1:9092\"");
     read.map_err(|wrong| Wrong::new(wrong.reason, REMEDY))
-}
-
-/// Reads a list of at least one string.
-fn texts<'v>(value: &'v Value, what: &str, example: &str) -> Result<Vec<&'v str>, Wrong> {
-    let remedy = || format!("write a list of {what}, such as {example}");
-    let items = value.as_array().ok_or_else(|| Wrong::new("it is not a list", remedy()))?;
-    if items.is_empty() {
-        return Err(Wrong::new("it is an empty list", remedy()));
-    }
-    let text = |item: &'v Value| {
-        item.as_str().ok_or_else(|| Wrong::new(format!("{item} is not a string"), remedy()))
-    };
-    items.iter().map(text).collect()
 }
 
 /// Reads regular expressions. Each must match a whole name.

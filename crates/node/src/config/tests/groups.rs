@@ -110,7 +110,7 @@ fn every_bad_key_of_an_endpoint_group_is_named() {
             (
                 "down_after",
                 "max_loss",
-                "endpoint.model.max_loss: there is no such key; remove it; known here: down_after, failover, member, name",
+                "endpoint.model.max_loss: there is no such key; remove it; known here: approvals, down_after, failover, member, name",
             ),
             (
                 "10.0.0.2:8000",

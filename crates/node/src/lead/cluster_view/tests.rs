@@ -38,6 +38,7 @@ fn state(members: &[&str]) -> State {
         on_no_site: OnNoSite::Refuse,
         mirror: None,
         members: members.collect(),
+        policy: primacy_core::Policy::default(),
     };
     let mut state = State::default();
     let command =

@@ -1,16 +1,17 @@
 //! Applies groups.toml. First the rules are checked, then the servers are inspected, and only then a command
 //! goes into the log. Nothing changes while a problem is left.
 
+use super::super::trail::{Deed, Order};
 use super::super::{Shared, refuse};
 use super::{diff, members};
 use crate::config::{Problem, problem_of};
 use primacy_core::apply::check_groups;
-use primacy_core::{Command, GroupSpec, SiteName};
+use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State};
 use primacy_runtime::wall;
+use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{WireError, v1};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 use tonic::Status;
 
 /// More groups than one node can watch.
@@ -19,19 +20,24 @@ const GROUPS_MAX: usize = 1_000;
 impl Shared {
     pub(super) async fn apply_groups(
         self: &Arc<Self>,
+        order: &Order,
         request: v1::ApplyGroupsRequest,
-        within: Duration,
     ) -> Result<v1::ApplyGroupsResponse, Status> {
-        let (prune, dry_run, by) = (request.prune, request.dry_run, request.requested_by);
+        let (prune, dry_run) = (request.prune, request.dry_run);
         if request.groups.len() > GROUPS_MAX {
             return Err(WireError::new("groups", format!("more than {GROUPS_MAX} groups")).into());
         }
-        let groups = specs(request.groups)?;
-        self.consensus.linearizable(within).await.map_err(refuse::read)?;
+        let groups = specs(request.groups.clone())?;
+        self.consensus.linearizable(order.within).await.map_err(refuse::read)?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);
             (Vec::from_iter(refused), diff::changes(state, &groups, prune), state.revision)
         });
+        let deed = deed(&changes);
+        let named: Vec<GroupName> = changes.iter().filter_map(|change| change.group.parse().ok()).collect();
+        // Before the inspection, which sends the passwords of this node to the addresses in the request.
+        self.permit_all(&order.caller, AccessRole::Admin, &named, deed.action)?;
+        problems.extend(self.check_versions_for_keys(&groups, order.within).await);
         problems.extend(self.unknown_sites(&groups));
         problems.extend(self.check_versions_for_groups(&groups));
         if problems.is_empty() {
@@ -44,12 +50,29 @@ impl Shared {
                 }
             }
         }
+        let weakened = self.consensus.read(|state| weakened(state, &groups, prune));
         if !problems.is_empty() || dry_run {
+            if let Some(problem) = problems.first().filter(|_| !dry_run) {
+                self.note_refusal(&order.caller, deed.action, deed.groups, &problem.to_string());
+            }
+            for (group, why) in weakened {
+                let of_group = changes.iter_mut().filter(|change| change.group == group.as_str());
+                of_group
+                    .for_each(|change| change.lines.push(format!("note: a second admin must approve {why}")));
+            }
             let problems = problems.into_iter().map(to_wire).collect();
             return Ok(v1::ApplyGroupsResponse { changes, problems, revision: revision.0 });
         }
-        let command = Command::ConfigureGroups { groups, prune, by, at: wall() };
-        let committed = self.consensus.propose(command, within).await.map_err(refuse::propose)?;
+        let deed = if weakened.is_empty() {
+            deed
+        } else {
+            self.approved(order, deed, AccessRole::Admin, Request::Apply(request), 0).await?
+        };
+        let command = Command::ConfigureGroups { groups, prune, by: order.by.clone(), at: wall() };
+        let committed = self
+            .commit(order, &deed, command)
+            .await
+            .map_err(|refusal| self.refused(order, &deed, refusal))?;
         Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision: committed.revision.0 })
     }
 
@@ -70,6 +93,28 @@ impl Shared {
         }
         problems
     }
+}
+
+fn deed(changes: &[v1::Change]) -> Deed {
+    let changed = || changes.iter().filter(|change| change.kind() != v1::ChangeKind::Unchanged);
+    let words = |change: &v1::Change| {
+        let kind = change.kind().as_str_name().trim_start_matches("CHANGE_KIND_").to_lowercase();
+        format!("{} {kind}: {}", change.group, change.lines.join(", "))
+    };
+    let groups = changed().filter_map(|change| change.group.parse().ok()).collect();
+    Deed::new("apply", groups, changed().map(words).collect::<Vec<_>>().join("; "))
+}
+
+/// The groups with `approvals = 2` that a request removes or makes less safe, and how.
+fn weakened(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupName, String)> {
+    let protected = state.groups.values().map(|group| &group.spec).filter(|spec| spec.policy.needs_approval);
+    let why = |spec: &GroupSpec| match groups.iter().find(|next| next.name == spec.name) {
+        None => prune.then(|| "the removal".to_owned()),
+        Some(next) => Some(spec.weakened_by(next))
+            .filter(|keys| !keys.is_empty())
+            .map(|keys| format!("the change of {}", keys.join(", "))),
+    };
+    protected.filter_map(|spec| Some((spec.name.clone(), why(spec)?))).collect()
 }
 
 fn specs(groups: Vec<v1::GroupSpec>) -> Result<Vec<GroupSpec>, WireError> {

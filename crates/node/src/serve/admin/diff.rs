@@ -45,6 +45,7 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
         ("busy_max", time(known.spec.busy_max_ms), time(wanted.busy_max_ms)),
         ("durability", known.spec.durability.word().to_owned(), wanted.durability.word().to_owned()),
         ("on_no_site", answer(known.spec.on_no_site).to_owned(), answer(wanted.on_no_site).to_owned()),
+        ("approvals", approvals(&known.spec), approvals(wanted)),
     ];
     lines.extend(changed(pairs));
     lines.extend(mirror_lines(known.spec.mirror.as_ref(), wanted.mirror.as_ref()));
@@ -133,6 +134,10 @@ fn answer(on_no_site: OnNoSite) -> &'static str {
         OnNoSite::Refuse => "refuse",
         OnNoSite::Degrade => "degrade",
     }
+}
+
+fn approvals(spec: &GroupSpec) -> String {
+    (1 + u8::from(spec.policy.needs_approval)).to_string()
 }
 
 fn size(bytes: u64) -> String {

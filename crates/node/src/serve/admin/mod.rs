@@ -1,26 +1,37 @@
 //! `primacy.v1.Admin`: the service for operators. The leader makes all changes. Any node takes a request and
 //! forwards it to the leader, once.
 
+mod access;
 mod apply;
+mod approvals;
 mod diff;
 mod members;
 mod nodes;
 mod periods;
+mod settings;
 mod status;
 mod transition;
 mod versions;
+mod warnings;
 
-use super::forward::{Route, UNARY_WITHIN};
+pub(super) use access::AccessService;
+
+use super::caller::Caller;
+use super::forward::{Route, UNARY_WITHIN, at_leader};
+use super::trail::{Deed, Order};
 use super::{Shared, answer, refuse};
 use crate::peers::Channel;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use primacy_core::{Command, GroupName, NodeId, SiteName, State};
+use primacy_consensus::Committed;
+use primacy_core::{AccessRole, ActOutcome, Command, GroupName, NodeId, Scope, SiteName, State};
 use primacy_runtime::wall;
 use primacy_wire::v1::admin_client::AdminClient;
 use primacy_wire::v1::admin_server::Admin;
 use primacy_wire::{Refusal, v1};
 use std::sync::Arc;
+use std::time::Duration;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 /// The service.
@@ -28,39 +39,20 @@ pub(crate) struct AdminService(pub(crate) Arc<Shared>);
 
 type Progress = BoxStream<'static, Result<v1::TransitionProgress, Status>>;
 
-/// Answers here if this node leads. Otherwise asks the leader for the same method.
-macro_rules! at_leader {
-    ($self:ident, $request:ident, $method:ident, $here:expr) => {{
-        let (metadata, _, message) = $request.into_parts();
-        match $self.0.route(&metadata)? {
-            Route::Leader(channel) => {
-                let call =
-                    |mut client: AdminClient<Channel>, request| async move { client.$method(request).await };
-                $self.0.ask_leader(channel, &metadata, message, call).await
-            }
-            Route::Here => {
-                let within = refuse::deadline(&metadata, UNARY_WITHIN);
-                let answer = $here(message, within).await;
-                answer.map(Response::new)
-            }
-        }
-    }};
-}
-
 /// `at_leader` for streams of progress.
 macro_rules! streamed_at_leader {
     ($self:ident, $request:ident, $method:ident, $here:expr) => {{
         let (metadata, _, message) = $request.into_parts();
         match $self.0.route(&metadata)? {
             Route::Leader(channel) => {
-                let call =
-                    |mut client: AdminClient<Channel>, request| async move { client.$method(request).await };
+                let call = |channel, request| async move { AdminClient::new(channel).$method(request).await };
                 let answer = $self.0.ask_leader(channel, &metadata, message, call).await?;
                 let passed_on = answer.into_inner().map(|item| item.map_err(super::forward::named));
                 Ok(Response::new(passed_on.boxed()))
             }
             Route::Here => {
-                let stream: Progress = $here(message)?;
+                let order = Order::of(&metadata, &message.requested_by);
+                let stream: Progress = $here(&$self.0, order, message)?;
                 Ok(Response::new(stream))
             }
         }
@@ -76,33 +68,44 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::ApplyGroupsRequest>,
     ) -> Result<Response<v1::ApplyGroupsResponse>, Status> {
-        at_leader!(self, request, apply_groups, |message, within| self.0.apply_groups(message, within))
+        at_leader!(
+            self,
+            request,
+            AdminClient::apply_groups,
+            async |message: v1::ApplyGroupsRequest, metadata| {
+                self.0.apply_groups(&Order::of(metadata, &message.requested_by), message).await
+            }
+        )
     }
 
     async fn switchover(
         &self,
         request: Request<v1::SwitchoverRequest>,
     ) -> Result<Response<Self::SwitchoverStream>, Status> {
-        streamed_at_leader!(self, request, switchover, |message| transition::switchover(&self.0, message))
+        streamed_at_leader!(self, request, switchover, transition::switchover)
     }
 
     async fn failover(
         &self,
         request: Request<v1::FailoverRequest>,
     ) -> Result<Response<Self::FailoverStream>, Status> {
-        streamed_at_leader!(self, request, failover, |message| transition::failover(&self.0, message))
+        streamed_at_leader!(self, request, failover, transition::failover)
     }
 
     async fn pause(
         &self,
         request: Request<v1::PauseRequest>,
     ) -> Result<Response<v1::RevisionResponse>, Status> {
-        at_leader!(self, request, pause, async |message: v1::PauseRequest, within| {
+        at_leader!(self, request, AdminClient::pause, async |message: v1::PauseRequest, metadata| {
             let group: GroupName = refuse::name(&message.group, "group")?;
-            let (by, reason) = (message.requested_by, message.reason);
+            let (order, reason) = (Order::of(metadata, &message.requested_by), message.reason);
+            let (by, deed) = (
+                order.by.clone(),
+                Deed::new("pause", vec![group.clone()], reason.clone().unwrap_or_default()),
+            );
             let command =
                 Command::Pause { group: group.clone(), by: by.clone(), reason: reason.clone(), at: wall() };
-            let committed = self.0.consensus.propose(command, within).await.map_err(refuse::propose)?;
+            let committed = self.0.operate(&order, &deed, command).await?;
             let already = self.0.consensus.read(|state| {
                 let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
                 // The client may have sent the same request before and lost the answer.
@@ -117,10 +120,14 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::ResumeRequest>,
     ) -> Result<Response<v1::RevisionResponse>, Status> {
-        at_leader!(self, request, resume, async |message: v1::ResumeRequest, within| {
+        at_leader!(self, request, AdminClient::resume, async |message: v1::ResumeRequest, metadata| {
             let group: GroupName = refuse::name(&message.group, "group")?;
-            let command = Command::Resume { group, by: message.requested_by, at: wall() };
-            let committed = self.0.consensus.propose(command, within).await.map_err(refuse::propose)?;
+            let (order, deed) =
+                (Order::of(metadata, &message.requested_by), Deed::new("resume", vec![group.clone()], ""));
+            let committed = self
+                .0
+                .operate(&order, &deed, Command::Resume { group, by: order.by.clone(), at: wall() })
+                .await?;
             Ok(v1::RevisionResponse { revision: committed.revision.0, already: None })
         })
     }
@@ -129,9 +136,19 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::HistoryRequest>,
     ) -> Result<Response<v1::HistoryResponse>, Status> {
-        at_leader!(self, request, history, async |message: v1::HistoryRequest, within| {
-            let group: GroupName = refuse::name(&message.group, "group")?;
-            self.0.consensus.linearizable(within).await.map_err(refuse::read)?;
+        let group: GroupName = refuse::name(&request.get_ref().group, "group")?;
+        self.0.permit(
+            &Caller::of(request.metadata()),
+            AccessRole::Viewer,
+            Scope::Group(&group),
+            "history",
+        )?;
+        at_leader!(self, request, AdminClient::history, async |message: v1::HistoryRequest, metadata| {
+            self.0
+                .consensus
+                .linearizable(refuse::deadline(metadata, UNARY_WITHIN))
+                .await
+                .map_err(refuse::read)?;
             let found = self.0.consensus.read(|state| history(state, &group, message.last as usize));
             let mut found = found.ok_or_else(|| Status::from(refuse::unknown_group(&group)))?;
             found.mirrors = self.0.mirror_histories(&group);
@@ -144,15 +161,26 @@ impl Admin for AdminService {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let (metadata, _, message) = request.into_parts();
+        let group = message.group.as_ref().map(|g| refuse::name::<GroupName>(g, "group")).transpose()?;
+        let caller = Caller::of(&metadata);
+        group.iter().try_for_each(|group| {
+            self.0.permit(&caller, AccessRole::Viewer, Scope::Group(group), "status")
+        })?;
         let call = |mut client: AdminClient<Channel>, request| async move { client.status(request).await };
-        if let Some(answer) = self.0.ask_leader_first(&metadata, message.clone(), call).await {
-            return answer;
-        }
-        // Without a leader, this node answers with what it knows and sees itself, and says that there is no
-        // leader.
-        self.0.belongs()?;
-        let group = message.group.map(|g| refuse::name::<GroupName>(&g, "group")).transpose()?;
-        Ok(Response::new(self.0.status(group.as_ref())?))
+        let mut status = if let Some(answer) = self.0.ask_leader_first(&metadata, message, call).await {
+            answer?.into_inner()
+        } else {
+            // Without a leader, this node answers with what it knows and sees itself, and says that there is no
+            // leader.
+            self.0.belongs()?;
+            self.0.status(group.as_ref())?
+        };
+        self.0.consensus.read(|state| {
+            status.groups.retain(|group| {
+                group.summary.as_ref().is_some_and(|summary| caller.sees(state, &summary.group))
+            });
+        });
+        Ok(Response::new(status))
     }
 
     async fn cluster_status(
@@ -173,9 +201,11 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::AddNodeRequest>,
     ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
-        at_leader!(self, request, add_node, async |message: v1::AddNodeRequest, within| {
+        at_leader!(self, request, AdminClient::add_node, async |message: v1::AddNodeRequest, metadata| {
             let site: SiteName = refuse::name(&message.site, "site")?;
-            self.0.add_node(NodeId(message.id), site, message.address, within).await
+            let detail = format!("n{} at {} ({site})", message.id, message.address);
+            let change = |within| self.0.add_node(NodeId(message.id), site, message.address, within);
+            self.0.change_nodes(metadata, Deed::new("cluster add", vec![], detail), change).await
         })
     }
 
@@ -183,18 +213,34 @@ impl Admin for AdminService {
         &self,
         request: Request<v1::PromoteNodeRequest>,
     ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
-        at_leader!(self, request, promote_node, async |message: v1::PromoteNodeRequest, within| {
-            self.0.promote_node(NodeId(message.id), within).await
-        })
+        at_leader!(
+            self,
+            request,
+            AdminClient::promote_node,
+            async |message: v1::PromoteNodeRequest, metadata| {
+                let deed = Deed::new("cluster promote", vec![], format!("n{}", message.id));
+                self.0
+                    .change_nodes(metadata, deed, |within| self.0.promote_node(NodeId(message.id), within))
+                    .await
+            }
+        )
     }
 
     async fn remove_node(
         &self,
         request: Request<v1::RemoveNodeRequest>,
     ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
-        at_leader!(self, request, remove_node, async |message: v1::RemoveNodeRequest, within| {
-            self.0.remove_node(NodeId(message.id), within).await
-        })
+        at_leader!(
+            self,
+            request,
+            AdminClient::remove_node,
+            async |message: v1::RemoveNodeRequest, metadata| {
+                let deed = Deed::new("cluster remove", vec![], format!("n{}", message.id));
+                self.0
+                    .change_nodes(metadata, deed, |within| self.0.remove_node(NodeId(message.id), within))
+                    .await
+            }
+        )
     }
 
     async fn transfer_leadership(
@@ -204,9 +250,16 @@ impl Admin for AdminService {
         at_leader!(
             self,
             request,
-            transfer_leadership,
-            async |message: v1::TransferLeadershipRequest, within| {
-                self.0.transfer(message.to.map(NodeId), within).await
+            AdminClient::transfer_leadership,
+            async |message: v1::TransferLeadershipRequest, metadata| {
+                let deed = Deed::new(
+                    "cluster transfer",
+                    vec![],
+                    message.to.map(|to| format!("to n{to}")).unwrap_or_default(),
+                );
+                self.0
+                    .change_nodes(metadata, deed, |within| self.0.transfer(message.to.map(NodeId), within))
+                    .await
             }
         )
     }
@@ -221,6 +274,49 @@ impl Admin for AdminService {
 }
 
 impl Shared {
+    /// Refuses a caller that lacks the role for one of the groups, or for the cluster if there are none.
+    fn permit_all(
+        &self,
+        caller: &Caller,
+        role: AccessRole,
+        groups: &[GroupName],
+        action: &str,
+    ) -> Result<(), Refusal> {
+        let of_cluster = groups.is_empty().then_some(Scope::Cluster);
+        groups
+            .iter()
+            .map(Scope::Group)
+            .chain(of_cluster)
+            .try_for_each(|scope| self.permit(caller, role, scope, action))
+    }
+
+    /// Commits the command of an operator.
+    async fn operate(&self, order: &Order, deed: &Deed, command: Command) -> Result<Committed, Refusal> {
+        self.permit_all(&order.caller, AccessRole::Operator, &deed.groups, deed.action)?;
+        self.commit(order, deed, command).await.map_err(|refusal| self.refused(order, deed, refusal))
+    }
+
+    /// The entry in the audit trail comes first, because this node may no longer lead after the change.
+    async fn change_nodes<F>(
+        &self,
+        metadata: &MetadataMap,
+        deed: Deed,
+        change: impl FnOnce(Duration) -> F,
+    ) -> Result<v1::ClusterStatusResponse, Status>
+    where
+        F: Future<Output = Result<v1::ClusterStatusResponse, Status>>,
+    {
+        let order = Order::of(metadata, "unknown");
+        if self.oversees(order.within).await.is_ok() {
+            self.audit(&order, &deed, ActOutcome::Begun, None).await?;
+        }
+        let changed = change(order.within).await;
+        changed.map_err(|status| {
+            Refusal::from_status(&status)
+                .map_or(status, |refusal| self.refused(&order, &deed, refusal).into())
+        })
+    }
+
     /// Refuses if this node was removed, or not added yet: its copy of the state is outdated.
     fn belongs(&self) -> Result<(), Refusal> {
         if self.consensus.membership().nodes.contains_key(&self.me) {

@@ -1,7 +1,6 @@
 //! The coordinator nodes: their status, and changes of the membership.
 
 use super::super::{Shared, refuse};
-use crate::peers::Channel;
 use primacy_consensus::Peer;
 use primacy_core::detect::CURRENT_WITHIN;
 use primacy_core::{NodeId, SiteName};
@@ -23,6 +22,7 @@ impl Shared {
         let heard = self.cluster_view.read(|view| view.heard.clone()).unwrap_or_default();
         let mut versions = self.cluster_view.versions();
         versions.insert(self.me, env!("CARGO_PKG_VERSION").to_owned());
+        let mut facts = self.facts();
         let nodes = self.consensus.membership().nodes.into_iter().map(|(id, node)| {
             let me = id == self.me;
             // A report and an acknowledgement of the log both show that the node is alive.
@@ -38,13 +38,16 @@ impl Shared {
                 last_heard_ms: age.map(|age| age.as_millis() as u64),
                 matched_index: node.matched_index,
                 version: versions.remove(&id).filter(|version| !version.is_empty()),
+                facts: facts.remove(&id),
             }
         });
+        let nodes: Vec<v1::NodeStatus> = nodes.collect();
         v1::ClusterStatusResponse {
             cluster: self.config.cluster.name.clone(),
             revision: self.consensus.read(|state| state.revision.0),
             leader,
-            nodes: nodes.collect(),
+            warnings: self.warnings(&nodes),
+            nodes,
         }
     }
 
@@ -124,8 +127,7 @@ impl Shared {
     /// The nodes as the node at `address` knows them, or as this node does if that one does not answer.
     async fn status_at(&self, address: &str) -> v1::ClusterStatusResponse {
         let Some(channel) = self.peers.channel(address) else { return self.cluster_status() };
-        let call =
-            |mut client: AdminClient<Channel>, request| async move { client.cluster_status(request).await };
+        let call = |channel, request| async move { AdminClient::new(channel).cluster_status(request).await };
         let status = self.ask_leader(channel, &MetadataMap::new(), v1::ClusterStatusRequest {}, call).await;
         status.map_or_else(|_| self.cluster_status(), Response::into_inner)
     }

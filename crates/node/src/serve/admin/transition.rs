@@ -5,14 +5,16 @@
 //! ends early if this node loses its connection to the leader, or if the transition takes too long. The last
 //! message then says how to find out the result.
 
+use super::super::trail::{Deed, Order};
 use super::super::{Shared, refuse};
 use super::Progress;
 use crate::lead::fault::{self, Place, command_word};
 use futures::StreamExt;
 use primacy_core::check::{self, Checked, Request};
-use primacy_core::{Cause, Command, Epoch, GroupName, MemberName, Transition};
+use primacy_core::{AccessRole, Cause, Command, Epoch, GroupName, MemberName, Transition};
 use primacy_runtime::{Task, now, sleep, spawn, wall};
 use primacy_wire::v1::transition_progress::News;
+use primacy_wire::v1::waiting_request::Request as Waiting;
 use primacy_wire::{Refusal, WireError, v1};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,10 +31,15 @@ const WAITING_MAX: usize = 32;
 
 enum Kind {
     Switchover,
-    Failover,
+    /// With the request as it came, which may have to wait for an approval.
+    Failover(v1::FailoverRequest),
 }
 
-pub(super) fn switchover(shared: &Arc<Shared>, message: v1::SwitchoverRequest) -> Result<Progress, Status> {
+pub(super) fn switchover(
+    shared: &Arc<Shared>,
+    order: Order,
+    message: v1::SwitchoverRequest,
+) -> Result<Progress, Status> {
     if message.failback && message.to.is_some() {
         return Err(WireError::new(
             "to",
@@ -43,24 +50,29 @@ pub(super) fn switchover(shared: &Arc<Shared>, message: v1::SwitchoverRequest) -
     let request = Request {
         group: refuse::name(&message.group, "group")?,
         to: member(message.to.as_deref())?,
-        requested_by: message.requested_by,
+        requested_by: order.by.clone(),
         reason: message.reason,
         allow_data_loss: false,
         cause: if message.failback { Cause::Failback } else { Cause::Operator },
     };
-    Ok(run(shared, Kind::Switchover, request, message.dry_run))
+    Ok(run(shared, order, Kind::Switchover, request, message.dry_run))
 }
 
-pub(super) fn failover(shared: &Arc<Shared>, message: v1::FailoverRequest) -> Result<Progress, Status> {
+pub(super) fn failover(
+    shared: &Arc<Shared>,
+    order: Order,
+    message: v1::FailoverRequest,
+) -> Result<Progress, Status> {
     let request = Request {
         group: refuse::name(&message.group, "group")?,
         to: member(message.to.as_deref())?,
-        requested_by: message.requested_by,
-        reason: message.reason,
+        requested_by: order.by.clone(),
+        reason: message.reason.clone(),
         allow_data_loss: message.allow_data_loss,
         cause: Cause::Operator,
     };
-    Ok(run(shared, Kind::Failover, request, message.dry_run))
+    let dry_run = message.dry_run;
+    Ok(run(shared, order, Kind::Failover(message), request, dry_run))
 }
 
 fn member(name: Option<&str>) -> Result<Option<MemberName>, Status> {
@@ -69,9 +81,9 @@ fn member(name: Option<&str>) -> Result<Option<MemberName>, Status> {
 
 type Answer = Result<v1::TransitionProgress, Status>;
 
-fn run(shared: &Arc<Shared>, kind: Kind, request: Request, dry_run: bool) -> Progress {
+fn run(shared: &Arc<Shared>, order: Order, kind: Kind, request: Request, dry_run: bool) -> Progress {
     let (sink, answers) = mpsc::channel::<Answer>(WAITING_MAX);
-    let story = Story { shared: shared.clone(), sink };
+    let story = Story { shared: shared.clone(), order, sink };
     let task: Task<()> = spawn(async move {
         if let Err(refusal) = story.tell(kind, request, dry_run).await {
             // Fails only if the client is gone.
@@ -90,28 +102,58 @@ fn run(shared: &Arc<Shared>, kind: Kind, request: Request, dry_run: bool) -> Pro
 
 struct Story {
     shared: Arc<Shared>,
+    order: Order,
     sink: mpsc::Sender<Answer>,
 }
 
 impl Story {
     async fn tell(&self, kind: Kind, request: Request, dry_run: bool) -> Result<(), Refusal> {
-        let consensus = &self.shared.consensus;
-        consensus.linearizable(PROPOSE_WITHIN).await.map_err(refuse::read)?;
-        self.shared.check_versions_for_transition(&request.group)?;
+        let (shared, order, groups) = (&self.shared, &self.order, vec![request.group.clone()]);
+        let action = match (&kind, request.cause) {
+            (Kind::Failover(_), _) => "failover",
+            (Kind::Switchover, cause) => {
+                if cause == Cause::Failback {
+                    "failback"
+                } else {
+                    "switchover"
+                }
+            }
+        };
+        shared.permit_all(&order.caller, AccessRole::Operator, &groups, action)?;
+        shared.consensus.linearizable(PROPOSE_WITHIN).await.map_err(refuse::read)?;
+        shared.check_versions_for_transition(&request.group)?;
         let checked = self.check(&kind, &request)?;
-        let checks = checked.checks.iter().map(|c| v1::Check {
-            name: c.name.to_owned(),
-            passed: c.passed,
-            detail: c.detail.clone(),
-        });
+        let is_protected = |state: &primacy_core::State| {
+            state.groups.get(&request.group).is_some_and(|g| g.spec.policy.needs_approval)
+        };
+        let needs_approval = request.allow_data_loss && shared.consensus.read(is_protected);
+        let approval =
+            needs_approval.then(|| ("approval", true, "a second operator must approve it".to_owned()));
+        let checks = checked.checks.iter().map(|c| (c.name, c.passed, c.detail.clone())).chain(approval);
+        let checks = checks.map(|(name, passed, detail)| v1::Check { name: name.to_owned(), passed, detail });
+        let mut deed = Deed::new(action, groups, request.reason.clone().unwrap_or_default());
+        // Before the checks are sent: the client leaves when one has failed.
+        let start = checked.start.map_err(Refusal::from);
+        let start =
+            start.map_err(|refusal| if dry_run { refusal } else { shared.refused(order, &deed, refusal) });
         self.say(News::Checks(v1::Checks { checks: checks.collect() })).await;
-        let start = checked.start?;
+        let start = start?;
         if dry_run {
             return Ok(());
         }
+        let accepted =
+            if request.allow_data_loss { format!(", with {} accepted", start.lost) } else { String::new() };
+        let reason = request.reason.iter().map(|reason| format!(": {reason}")).next().unwrap_or_default();
+        deed.detail = format!("to {}{accepted}{reason}", start.to);
+        if let (Kind::Failover(message), true) = (kind, needs_approval) {
+            let epoch = start.from.as_ref().map_or(0, |(_, epoch)| epoch.0);
+            let waiting =
+                Waiting::Failover(v1::FailoverRequest { to: Some(start.to.to_string()), ..message });
+            deed = shared.approved(order, deed, AccessRole::Operator, waiting, epoch).await?;
+        }
         let command = Command::StartTransition(Box::new(start));
-        let word = command_word(&command);
-        let committed = consensus.propose(command, PROPOSE_WITHIN).await.map_err(refuse::propose)?;
+        let (word, order) = (command_word(&command), Order { within: PROPOSE_WITHIN, ..order.clone() });
+        let committed = shared.operate(&order, &deed, command).await?;
         fault::reach(Place::Committed(word));
         self.follow(&request.group, Epoch(committed.revision.0)).await
     }
@@ -121,7 +163,7 @@ impl Story {
         let checked = self.shared.cluster_view.read(|view| {
             self.shared.consensus.read(|state| match kind {
                 Kind::Switchover => check::switchover(state, view, request, at, stamp),
-                Kind::Failover => check::failover(state, view, request, at, stamp),
+                Kind::Failover(_) => check::failover(state, view, request, at, stamp),
             })
         });
         match checked {

@@ -1,20 +1,75 @@
 //! Refuses what nodes of an earlier version would misunderstand.
 //!
 //! Version 0.1.0 makes no other Kafka cluster active. As the leader it would promote one without draining the
-//! mirror. As a follower it would reject a group with `failover = "automatic"` that the others accept.
+//! mirror. As a follower it would reject a group with `failover = "automatic"` that the others accept. Versions before
+//! 0.3.0 cannot read a log with the audit trail, and would drop the newer keys of a group.
 
 use super::super::Shared;
+use super::super::refuse;
 use crate::config::Problem;
-use primacy_core::{FailoverMode, GroupKind, GroupName, GroupSpec, NodeId, check};
+use primacy_core::{FailoverMode, GroupKind, GroupName, GroupSpec, NodeId, Oversight, Policy, Rejoin, check};
+use primacy_runtime::{now, sleep, wall};
+use primacy_wire::Refusal;
+use std::time::Duration;
 
 /// What such a node reports as its version.
 const WITHOUT_KAFKA_TRANSITIONS: [&str; 2] = ["", "0.1.0"];
+pub(super) const WITHOUT_OVERSIGHT: [&str; 3] = ["", "0.1.0", "0.2.0"];
+
+/// Each node that runs reports to a new leader within this time.
+const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 
 impl Shared {
+    /// Begins the audit trail if it has not begun. Refuses unless every node has reported a version that knows it.
+    pub(crate) async fn oversees(&self, within: Duration) -> Result<(), Refusal> {
+        if self.consensus.read(|state| state.overseen.since.is_some()) {
+            return Ok(());
+        }
+        if let Some(node) = self.old_node(&WITHOUT_OVERSIGHT, true) {
+            let message = format!(
+                "n{node} has not reported version 0.3.0 or later; start it, upgrade it or remove it first"
+            );
+            return Err(Refusal::rule("old_node", message));
+        }
+        self.consensus
+            .propose(Oversight::Begin { at: wall() }.into(), within)
+            .await
+            .map(drop)
+            .map_err(refuse::propose)
+    }
+
+    /// The same for a request that cannot go without the trail. It waits for the first reports of a new cluster.
+    pub(crate) async fn must_oversee(&self, within: Duration) -> Result<(), Refusal> {
+        let until = now().after(REPORTED_WITHIN);
+        while self.oversees(within).await.is_err() && now() < until {
+            sleep(REPORTED_WITHIN / 50).await;
+        }
+        self.oversees(within).await
+    }
+
+    /// Refuses the keys of groups that came with version 0.3.0, while a node may be older.
+    pub(super) async fn check_versions_for_keys(
+        &self,
+        groups: &[GroupSpec],
+        within: Duration,
+    ) -> Option<Problem> {
+        let is_recent =
+            |group: &GroupSpec| group.mirror.as_ref().is_some_and(|mirror| mirror.rejoin == Rejoin::Recent);
+        let group = groups.iter().find(|group| group.policy != Policy::default() || is_recent(group))?;
+        let remedy = self.must_oversee(within).await.err()?.to_string();
+        Some(Problem {
+            key: format!("{}.{}", group.kind, group.name),
+            reason: "it has a key of version 0.3.0".to_owned(),
+            remedy,
+        })
+    }
+
     /// Refuses a transition of a Kafka group while a node is known to be too old for it.
     pub(super) fn check_versions_for_transition(&self, group: &GroupName) -> Result<(), check::Refusal> {
         let is_kafka = self.kept(group, |spec| spec.kind == GroupKind::Kafka);
-        let Some(node) = self.old_node(false).filter(|_| is_kafka) else { return Ok(()) };
+        let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, false).filter(|_| is_kafka) else {
+            return Ok(());
+        };
         let message =
             format!("n{node} runs a version that makes no other Kafka cluster active; upgrade it first");
         Err(check::Refusal { code: "kafka_stays", message })
@@ -22,7 +77,7 @@ impl Shared {
 
     /// Refuses to make the failover of a Kafka group automatic until every node is known to accept that.
     pub(super) fn check_versions_for_groups(&self, groups: &[GroupSpec]) -> Vec<Problem> {
-        let Some(node) = self.old_node(true) else { return Vec::new() };
+        let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, true) else { return Vec::new() };
         let is_automatic =
             |g: &GroupSpec| g.kind == GroupKind::Kafka && g.failover == FailoverMode::Automatic;
         let new = groups.iter().filter(|group| is_automatic(group) && !self.kept(&group.name, is_automatic));
@@ -41,9 +96,9 @@ impl Shared {
     }
 
     /// Another node that is too old. `if_unknown` says whether one counts that has not reported.
-    fn old_node(&self, if_unknown: bool) -> Option<NodeId> {
+    fn old_node(&self, old: &[&str], if_unknown: bool) -> Option<NodeId> {
         let versions = self.cluster_view.versions();
-        let is_old = |version: &String| WITHOUT_KAFKA_TRANSITIONS.contains(&version.as_str());
+        let is_old = |version: &String| old.contains(&version.as_str());
         let nodes = self.consensus.membership().nodes;
         nodes.keys().copied().find(|id| *id != self.me && versions.get(id).map_or(if_unknown, is_old))
     }

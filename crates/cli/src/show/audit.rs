@@ -1,0 +1,204 @@
+//! The audit trail, and the comparison of its copies.
+
+use super::{Stamp, printable};
+use crate::screen::Screen;
+use crate::screen::table::{Table, Tone, left, right, wrapped};
+use primacy_core::AuditEntry;
+use serde::Serialize;
+
+/// `audit -o json`, one object an entry.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct AuditEntryReport {
+    pub(crate) previous: String,
+    pub(crate) number: u64,
+    pub(crate) at: Stamp,
+    pub(crate) by: String,
+    pub(crate) proven: bool,
+    pub(crate) via: Option<String>,
+    pub(crate) action: String,
+    pub(crate) groups: Vec<String>,
+    pub(crate) detail: String,
+    pub(crate) outcome: &'static str,
+    pub(crate) approved_by: Option<String>,
+    pub(crate) emergency: Option<String>,
+    pub(crate) hash: String,
+}
+
+impl From<&AuditEntry> for AuditEntryReport {
+    fn from(entry: &AuditEntry) -> Self {
+        let AuditEntry { number, act, previous, hash } = entry.clone();
+        AuditEntryReport {
+            previous,
+            number,
+            at: Stamp(act.at.0),
+            by: act.by,
+            proven: act.proven,
+            via: act.via,
+            action: act.action,
+            groups: act.groups.iter().map(ToString::to_string).collect(),
+            detail: act.detail,
+            outcome: act.outcome.word(),
+            approved_by: act.approved_by,
+            emergency: act.emergency,
+            hash,
+        }
+    }
+}
+
+pub(crate) fn entries_text(entries: &[AuditEntryReport], screen: Screen) -> String {
+    let mut table = Table::new(
+        [right("NUMBER")]
+            .into_iter()
+            .chain(["TIME", "BY", "ACTION", "GROUPS", "OUTCOME", "DETAIL"].map(left)),
+    );
+    for e in entries {
+        let approved = e.approved_by.iter().map(|by| format!("approved by {by}"));
+        let emergency = e.emergency.iter().map(|reason| format!("EMERGENCY: {reason}"));
+        let detail = Some(e.detail.clone())
+            .filter(|detail| !detail.is_empty())
+            .into_iter()
+            .chain(approved)
+            .chain(emergency);
+        let tone = if e.outcome == "refused" || e.emergency.is_some() { Tone::Bad } else { Tone::Plain };
+        table.row([
+            (e.number.to_string(), Tone::Plain),
+            (e.at.to_string(), Tone::Plain),
+            (printable(&e.by) + if e.proven { "" } else { " (unproven)" }, Tone::Plain),
+            (printable(&e.action), Tone::Plain),
+            (wrapped(&e.groups.join(" "), 30), Tone::Plain),
+            (e.outcome.to_owned(), tone),
+            (detail.map(|line| wrapped(&printable(&line), 60)).collect::<Vec<_>>().join("\n"), Tone::Plain),
+        ]);
+    }
+    if entries.is_empty() { "no entries\n".to_owned() } else { screen.text(&table) }
+}
+
+/// `audit --verify -o json`, one object a node.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct ChainReport {
+    pub(crate) node: u64,
+    pub(crate) first: Option<u64>,
+    pub(crate) last: Option<u64>,
+    pub(crate) hash: Option<String>,
+    pub(crate) problem: Option<String>,
+}
+
+/// The chain of a node, or why it did not give that.
+pub(crate) type Chain = (u64, Result<Vec<AuditEntry>, String>);
+
+/// Checks each chain by itself, and against the others. A chain differs if most of the others disagree with it.
+pub(crate) fn verdicts(chains: &[Chain]) -> Vec<ChainReport> {
+    let sound: Vec<&[AuditEntry]> = chains
+        .iter()
+        .filter_map(|(_, chain)| chain.as_deref().ok().filter(|chain| broken(chain).is_none()))
+        .collect();
+    let verdict = |(node, chain): &Chain| {
+        let entries = chain.as_deref().unwrap_or_default();
+        let differs = || {
+            let differences: Vec<String> =
+                sound.iter().filter_map(|other| difference(entries, other)).collect();
+            differences.first().filter(|_| 2 * differences.len() >= sound.len()).cloned()
+        };
+        ChainReport {
+            node: *node,
+            first: entries.first().map(|entry| entry.number),
+            last: entries.last().map(|entry| entry.number),
+            hash: entries.last().map(|entry| entry.hash.clone()),
+            problem: chain.as_ref().err().cloned().or_else(|| broken(entries)).or_else(differs),
+        }
+    };
+    chains.iter().map(verdict).collect()
+}
+
+fn broken(chain: &[AuditEntry]) -> Option<String> {
+    let changed = chain.iter().find(|entry| entry.hash != entry.computed_hash());
+    let follows =
+        |pair: &&[AuditEntry]| pair[1].previous == pair[0].hash && pair[1].number == pair[0].number + 1;
+    let changed = changed.map(|entry| format!("entry {} does not have its hash", entry.number));
+    changed.or_else(|| {
+        chain
+            .windows(2)
+            .find(|pair| !follows(pair))
+            .map(|pair| format!("the chain breaks after entry {}", pair[0].number))
+    })
+}
+
+/// Where two sound chains differ. One may be a little behind the other, but nodes with the same end have the same start.
+fn difference(own: &[AuditEntry], other: &[AuditEntry]) -> Option<String> {
+    let ends = |chain: &[AuditEntry]| Some((chain.first()?.number, chain.last()?.number));
+    let (Some(own_ends), Some(other_ends)) = (ends(own), ends(other)) else {
+        return (own.len() != other.len()).then(|| "one node has no entry at all".to_owned());
+    };
+    let from = own_ends.0.max(other_ends.0);
+    let common = |chain: &[AuditEntry]| chain.partition_point(|entry| entry.number < from);
+    let mut pairs = own[common(own)..].iter().zip(&other[common(other)..]).peekable();
+    if pairs.peek().is_none() || (own_ends.1 == other_ends.1 && own_ends.0 != other_ends.0) {
+        return Some(format!("it begins at entry {}, and another node at {}", own_ends.0, other_ends.0));
+    }
+    pairs
+        .find(|(a, b)| a.hash != b.hash)
+        .map(|(entry, _)| format!("it differs from other nodes from entry {} on", entry.number))
+}
+
+pub(crate) fn verdicts_text(verdicts: &[ChainReport], screen: Screen) -> String {
+    let mut table = Table::new(["NODE", "ENTRIES", "LAST HASH", "VERDICT"].map(left));
+    for v in verdicts {
+        let entries = v
+            .first
+            .zip(v.last)
+            .map_or_else(|| "none".to_owned(), |(first, last)| format!("{first} to {last}"));
+        let cells = [format!("n{}", v.node), entries, printable(v.hash.as_deref().unwrap_or_default())];
+        let verdict = v.problem.clone().map_or_else(
+            || ("verified".to_owned(), Tone::Good),
+            |problem| (wrapped(&problem, 60), Tone::Bad),
+        );
+        table.row(cells.map(|cell| (cell, Tone::Plain)).into_iter().chain([verdict]));
+    }
+    screen.text(&table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use primacy_core::{Act, ActOutcome, AuditTrail, Retention, WallTime};
+
+    fn chain(names: &[&str]) -> Vec<AuditEntry> {
+        let mut trail = AuditTrail::default();
+        for name in names {
+            let (by, action, outcome) = ((*name).to_owned(), "pause".to_owned(), ActOutcome::Done);
+            let (groups, detail) = (vec![], String::new());
+            let act = Act {
+                at: WallTime(1),
+                by,
+                proven: true,
+                via: None,
+                action,
+                groups,
+                detail,
+                outcome,
+                approved_by: None,
+                emergency: None,
+            };
+            trail.append(act, Retention::default());
+        }
+        trail.entries().iter().map(|entry| AuditEntry::clone(entry)).collect()
+    }
+
+    #[test]
+    fn a_chain_that_was_changed_cut_or_computed_anew_is_found_on_its_node_alone() {
+        let good = chain(&["a", "b", "c"]);
+        let mut changed = good.clone();
+        changed[1].act.by = "x".to_owned();
+        for (third, problem) in [
+            (chain(&["a", "b"]), None),
+            (changed, Some("entry 2 does not have its hash")),
+            (vec![good[0].clone(), good[2].clone()], Some("the chain breaks after entry 1")),
+            (chain(&["a", "x", "c"]), Some("it differs from other nodes from entry 2 on")),
+            (good[1..].to_vec(), Some("it begins at entry 2, and another node at 1")),
+            (vec![], Some("one node has no entry at all")),
+        ] {
+            let found = verdicts(&[(1, Ok(good.clone())), (2, Ok(good.clone())), (3, Ok(third))]);
+            assert_eq!(found.iter().map(|v| v.problem.as_deref()).collect::<Vec<_>>(), [None, None, problem]);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The connection to one node, with TLS and the headers of each request.
+
+use crate::builder::Settings;
+use crate::error::Failed;
+use hyper_util::rt::TokioIo;
+use primacy_core::Address;
+use primacy_tls::Protocol;
+use primacy_wire::refusal::EMERGENCY;
+use std::time::Duration;
+use std::{fmt, io};
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tonic::metadata::{AsciiMetadataValue, BinaryMetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Endpoint;
+use tonic::{Request, Status};
+
+/// After this time without data the client sends a ping. After the same time without an answer it closes the
+/// connection.
+const KEEPALIVE: Duration = Duration::from_secs(2);
+/// A node speaks first. A proxy before it may wait for the client.
+const FIRST_BYTES_WITHIN: Duration = Duration::from_millis(300);
+
+pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Headers>;
+
+/// What each request carries.
+#[derive(Clone, Default)]
+pub(crate) struct Headers {
+    pub(crate) token: Option<String>,
+    pub(crate) emergency: Option<String>,
+}
+
+impl fmt::Debug for Headers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Headers").finish_non_exhaustive()
+    }
+}
+
+impl Interceptor for Headers {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = &self.token {
+            let value = AsciiMetadataValue::try_from(format!("Bearer {token}"));
+            let mut value =
+                value.map_err(|_| Status::invalid_argument("the token has a character that no token has"))?;
+            value.set_sensitive(true);
+            request.metadata_mut().insert("authorization", value);
+        }
+        if let Some(reason) = &self.emergency {
+            request.metadata_mut().insert_bin(EMERGENCY, BinaryMetadataValue::from_bytes(reason.as_bytes()));
+        }
+        Ok(request)
+    }
+}
+
+/// A channel that opens with its first request, and again after it broke.
+pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, Failed> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| Failed::Unreached(error.to_string()))?
+        .connect_timeout(settings.connect_max)
+        .tcp_nodelay(true)
+        .tcp_keepalive(Some(KEEPALIVE))
+        .http2_keep_alive_interval(KEEPALIVE)
+        .keep_alive_timeout(KEEPALIVE)
+        .keep_alive_while_idle(true);
+    let Some(tls) = settings.tls.clone() else {
+        return Ok(InterceptedService::new(endpoint.connect_lazy(), settings.headers.clone()));
+    };
+    let address = address.parse::<Address>().map_err(|error| Failed::Unreached(error.to_string()))?;
+    let connector = tower::service_fn(move |_| {
+        let (tls, address) = (tls.clone(), address.clone());
+        async move {
+            let stream = TcpStream::connect(address.authority()).await?;
+            stream.set_nodelay(true)?;
+            let mut stream = BufReader::new(tls.connect(stream, &address.host, Protocol::Grpc).await?);
+            // In TLS 1.3 the refusal of a certificate comes after the handshake, and HTTP/2 would hide its reason.
+            match timeout(FIRST_BYTES_WITHIN, stream.fill_buf()).await {
+                Ok(Err(error)) => {
+                    Err(io::Error::other(format!("the node refuses your certificate: {error}")))
+                }
+                Ok(Ok(_)) | Err(_) => Ok(TokioIo::new(stream)),
+            }
+        }
+    });
+    Ok(InterceptedService::new(endpoint.connect_with_connector_lazy(connector), settings.headers.clone()))
+}

@@ -1,0 +1,86 @@
+//! The audit trail, the settings and the approvals. They have no events: watchers need not know them.
+
+use super::{Rejected, State};
+use crate::{Approval, AuditTrail, Event, Oversight, Settings, WallTime};
+use std::collections::BTreeMap;
+
+/// The part of the state that versions before 0.3.0 do not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Overseen {
+    /// When every node knew this part. It is empty before.
+    pub since: Option<WallTime>,
+    /// The settings.
+    pub settings: Settings,
+    /// The audit trail.
+    pub audit: AuditTrail,
+    /// The requests that wait for a second person, by id. Some may have ended.
+    pub approvals: BTreeMap<String, Approval>,
+}
+
+impl Overseen {
+    /// So many requests of one identity may wait at once.
+    pub const APPROVALS_MAX: usize = 10;
+
+    /// Refuses settings that are out of date, or that leave the cluster without an admin.
+    ///
+    /// # Errors
+    /// [`Rejected::Oversight`].
+    pub fn check_settings(&self, next: &Settings) -> Result<(), Rejected> {
+        if next.version != self.settings.version + 1 {
+            return Err(refused(
+                "settings_changed",
+                "another request has changed the settings meanwhile; try again",
+            ));
+        }
+        if self.settings.has_admin() && !next.has_admin() {
+            return Err(refused(
+                "last_admin",
+                "no certificate would be admin of all groups any more; grant that role to another one first",
+            ));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn apply(state: &mut State, index: u64, oversight: &Oversight) -> Result<Vec<Event>, Rejected> {
+    let overseen = &mut state.overseen;
+    match oversight {
+        Oversight::Begin { at } => drop(overseen.since.get_or_insert(*at)),
+        Oversight::Audit { act, ends, effect } => {
+            if ends.as_ref().is_some_and(|id| !overseen.approvals.contains_key(id)) {
+                return Err(refused(
+                    "approval_ended",
+                    "the request waits no longer; `primacy approve` lists those that do",
+                ));
+            }
+            let events = effect.as_ref().map_or(Ok(vec![]), |effect| state.apply(index, effect))?;
+            let Overseen { audit, settings, approvals, .. } = &mut state.overseen;
+            approvals.retain(|id, _| Some(id) != ends.as_ref());
+            audit.append(act.clone(), settings.retention);
+            return Ok(events);
+        }
+        Oversight::ChangeSettings(next) => {
+            overseen.check_settings(next)?;
+            overseen.settings = next.clone();
+        }
+        Oversight::AwaitApproval { approval, at } => {
+            let own = overseen
+                .approvals
+                .values()
+                .filter(|a| a.requested_by == approval.requested_by && a.ends_at > *at);
+            if own.count() >= Overseen::APPROVALS_MAX {
+                return Err(refused(
+                    "too_many_requests",
+                    "ten requests of yours wait; end one: primacy approve ID --reject",
+                ));
+            }
+            overseen.approvals.retain(|_, waiting| waiting.ends_at > *at);
+            overseen.approvals.insert(approval.id.clone(), approval.clone());
+        }
+    }
+    Ok(vec![])
+}
+
+fn refused(code: &'static str, message: &str) -> Rejected {
+    Rejected::Oversight { code, message: message.to_owned() }
+}

@@ -1,0 +1,66 @@
+//! What the operators demand of a group, beyond the rules of a transition.
+
+use super::{
+    Durability, Entrance, FailoverMode, FencePolicy, GroupSpec, LagBudget, LossBudget, MirrorEngine,
+};
+use super::{MirrorSpec, OnNoSite, Rejoin};
+
+/// The demands on a group. No plan reads them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Policy {
+    /// Whether a second person must approve what can lose data: `approvals = 2`.
+    pub needs_approval: bool,
+}
+
+impl GroupSpec {
+    /// The keys by which `next` protects the data less than this configuration.
+    pub fn weakened_by(&self, next: &GroupSpec) -> Vec<&'static str> {
+        let loss = |budget| if let LossBudget::Bytes(bytes) = budget { bytes } else { u64::MAX };
+        let reach = |durability| match durability {
+            Durability::Async => 0,
+            Durability::Local => 1,
+            Durability::Site => 2,
+        };
+        let stays = |m: &super::MemberSpec| {
+            next.member(&m.name).is_some_and(|n| {
+                (n.addresses(), &n.site) == (m.addresses(), &m.site) && (n.priority > 0 || m.priority == 0)
+            })
+        };
+        let keys = [
+            ("approvals", self.policy.needs_approval && !next.policy.needs_approval),
+            ("failover", (self.failover, next.failover) == (FailoverMode::Manual, FailoverMode::Automatic)),
+            ("down_after", next.down_after_ms < self.down_after_ms),
+            ("max_loss", loss(next.max_loss) > loss(self.max_loss)),
+            ("fence", (self.fence, next.fence) == (FencePolicy::Witness, FencePolicy::None)),
+            ("tail_max", next.tail_max_bytes < self.tail_max_bytes),
+            ("may_kill", next.may_kill && !self.may_kill),
+            ("busy_max", next.busy_max_ms < self.busy_max_ms),
+            ("durability", reach(next.durability) < reach(self.durability)),
+            ("on_no_site", (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade)),
+            ("member", !self.members.iter().all(stays)),
+        ];
+        let of_mirror =
+            self.mirror.iter().zip(&next.mirror).flat_map(|(mirror, next)| mirror.weakened_by(next));
+        keys.into_iter().chain(of_mirror).filter_map(|(key, is_weaker)| is_weaker.then_some(key)).collect()
+    }
+}
+
+impl MirrorSpec {
+    fn weakened_by(&self, next: &MirrorSpec) -> [(&'static str, bool); 7] {
+        let is_within = match (self.max_lag, next.max_lag) {
+            (LagBudget::Any, _) | (_, LagBudget::Records(0)) => true,
+            (LagBudget::Records(a), LagBudget::Records(b)) | (LagBudget::Ms(a), LagBudget::Ms(b)) => b <= a,
+            (LagBudget::Records(_) | LagBudget::Ms(_), _) => false,
+        };
+        let rate = |mirror: &MirrorSpec| mirror.rate_max_bytes.unwrap_or(u64::MAX);
+        [
+            ("max_lag", !is_within),
+            ("mirror", (self.engine, next.engine) == (MirrorEngine::Builtin, MirrorEngine::External)),
+            ("mirror_rate", rate(next) < rate(self)),
+            ("topics", !self.topics.iter().all(|pattern| next.topics.contains(pattern))),
+            ("groups", !self.groups.iter().all(|pattern| next.groups.contains(pattern))),
+            ("entrance", (self.entrance, next.entrance) == (Entrance::Gate, Entrance::Direct)),
+            ("rejoin", (self.rejoin, next.rejoin) == (Rejoin::Whole, Rejoin::Recent)),
+        ]
+    }
+}

@@ -1,0 +1,53 @@
+//! The replicated settings that belong to no group.
+
+use super::{AccessRole, Grant, GroupPattern, Identity, Retention, Scope, Token, WallTime};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Grants, tokens and the retention of the audit trail.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// Rises by one with each change, so that no change overwrites another one.
+    pub version: u64,
+    /// The roles.
+    pub grants: BTreeSet<Grant>,
+    /// The tokens by name.
+    pub tokens: BTreeMap<String, Token>,
+    /// How much of the audit trail is kept.
+    pub retention: Retention,
+}
+
+impl Settings {
+    /// Whether the identity has this role, or a higher one.
+    pub fn permits(&self, identity: &Identity, role: AccessRole, scope: Scope<'_>) -> bool {
+        let covers = |groups: &GroupPattern| match scope {
+            Scope::Some => true,
+            Scope::Group(group) => groups.matches(group),
+            Scope::Cluster => groups.as_str() == "*",
+        };
+        let mut own = self.grants.iter().filter(|grant| grant.identity == *identity);
+        matches!(identity, Identity::Node(_)) || own.any(|grant| grant.role >= role && covers(&grant.groups))
+    }
+
+    /// The identity of the token with this secret, unless it has ended.
+    pub fn token_of(&self, secret: &str, at: WallTime) -> Option<Identity> {
+        let hash = Token::hash_of(secret);
+        let found = self.tokens.iter().find(|(_, token)| token.hash == hash && at < token.ends_at);
+        found.map(|(name, _)| Identity::Token(name.clone()))
+    }
+
+    /// Who stands behind an identity. For a token that is its creator.
+    pub fn person(&self, identity: &Identity) -> String {
+        match identity {
+            Identity::Token(name) => {
+                self.tokens.get(name).map(|token| token.created_by.clone()).unwrap_or_default()
+            }
+            Identity::Client(_) | Identity::Node(_) => identity.to_string(),
+        }
+    }
+
+    /// Whether a certificate is admin of the cluster. A token does not count, because it ends.
+    pub fn has_admin(&self) -> bool {
+        let certificates = self.grants.iter().filter(|grant| matches!(grant.identity, Identity::Client(_)));
+        certificates.into_iter().any(|grant| grant.role == AccessRole::Admin && grant.groups.as_str() == "*")
+    }
+}

@@ -1,0 +1,200 @@
+//! Writes requests and their outcomes into the audit trail.
+//!
+//! A change and its entry are one entry of the log, so neither exists without the other. A refusal waits in a short
+//! queue, so that no caller can fill the log with them.
+
+use super::caller::Caller;
+use super::forward::{Route, UNARY_WITHIN};
+use super::{Shared, refuse};
+use metrics::counter;
+use parking_lot::Mutex;
+use primacy_consensus::Committed;
+use primacy_core::{AccessRole, Act, ActOutcome, Command, GroupName, Identity, Oversight, Scope};
+use primacy_runtime::{sleep, timeout, wall};
+use primacy_wire::v1::site_client::SiteClient;
+use primacy_wire::{Refusal, v1};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::metadata::MetadataMap;
+
+const REFUSAL_EVERY: Duration = Duration::from_millis(100);
+/// So many refusals of one identity wait at most, and ten times as many in all. Further ones are only counted.
+const WAITING_MAX: usize = 20;
+/// The longest text of an entry.
+const TEXT_BYTES_MAX: usize = 2_000;
+
+/// The refusals that wait for the audit trail.
+#[derive(Default)]
+pub(crate) struct Refused(Mutex<VecDeque<Act>>);
+
+/// An admitted request for a change.
+#[derive(Clone, Debug)]
+pub(crate) struct Order {
+    pub(crate) caller: Caller,
+    /// The name for the history.
+    pub(crate) by: String,
+    /// The id of its approval, and who gave that.
+    pub(crate) approved: Option<(String, Identity)>,
+    pub(crate) within: Duration,
+}
+
+/// What a request would do.
+#[derive(Clone, Debug)]
+pub(crate) struct Deed {
+    pub(crate) action: &'static str,
+    pub(crate) groups: Vec<GroupName>,
+    pub(crate) detail: String,
+    /// Set if it needs an approval, and goes without one.
+    pub(crate) emergency: Option<String>,
+}
+
+impl Order {
+    pub(crate) fn of(metadata: &MetadataMap, claimed: &str) -> Order {
+        let caller = Caller::of(metadata);
+        Order {
+            by: caller.name(claimed),
+            caller,
+            approved: None,
+            within: refuse::deadline(metadata, UNARY_WITHIN),
+        }
+    }
+
+    fn act(&self, deed: &Deed, outcome: ActOutcome) -> Act {
+        let clip = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+        Act {
+            at: wall(),
+            by: clip(&self.by),
+            proven: self.caller.identity.is_some(),
+            via: self.caller.via.clone(),
+            action: deed.action.to_owned(),
+            groups: deed.groups.clone(),
+            detail: clip(&deed.detail),
+            outcome,
+            approved_by: self.approved.as_ref().map(|(_, by)| by.to_string()),
+            emergency: deed.emergency.as_deref().map(clip),
+        }
+    }
+}
+
+impl Deed {
+    pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Deed {
+        Deed { action, groups, detail: detail.into(), emergency: None }
+    }
+}
+
+impl Shared {
+    /// Commits a command together with its entry. While a node is too old for the trail, commits the command alone.
+    pub(crate) async fn commit(
+        &self,
+        order: &Order,
+        deed: &Deed,
+        command: Command,
+    ) -> Result<Committed, Refusal> {
+        if self.oversees(order.within).await.is_ok() {
+            return self.audit(order, deed, ActOutcome::Done, Some(command)).await;
+        }
+        self.consensus.propose(command, order.within).await.map_err(refuse::propose)
+    }
+
+    /// Commits an entry and its effect. Every node must know the trail.
+    pub(crate) async fn audit(
+        &self,
+        order: &Order,
+        deed: &Deed,
+        outcome: ActOutcome,
+        effect: Option<Command>,
+    ) -> Result<Committed, Refusal> {
+        let (act, ends) = (order.act(deed, outcome), order.approved.as_ref().map(|(id, _)| id.clone()));
+        let command = Oversight::Audit { act, ends, effect }.into();
+        let committed = self.consensus.propose(command, order.within).await.map_err(refuse::propose)?;
+        if let Some(reason) = &deed.emergency {
+            counter!("primacy_emergencies_total").increment(1);
+            tracing::error!(
+                by = order.by,
+                action = deed.action,
+                detail = deed.detail,
+                reason,
+                "emergency: a request went without its approval"
+            );
+        }
+        Ok(committed)
+    }
+
+    /// The entry that rejects a request which waits.
+    pub(crate) fn act_that_ends(order: &Order, deed: &Deed, id: &str) -> Command {
+        Oversight::Audit { act: order.act(deed, ActOutcome::Done), ends: Some(id.to_owned()), effect: None }
+            .into()
+    }
+
+    /// Records a refusal by a rule, and passes it on.
+    pub(crate) fn refused(&self, order: &Order, deed: &Deed, refusal: Refusal) -> Refusal {
+        if matches!(refusal, Refusal::Rule { .. } | Refusal::Invalid { .. }) {
+            self.note_refusal(
+                &order.caller,
+                deed.action,
+                deed.groups.clone(),
+                &format!("{refusal} ({})", deed.detail),
+            );
+        }
+        refusal
+    }
+
+    /// Queues the refusal of a caller that has any role.
+    pub(crate) fn note_refusal(&self, caller: &Caller, action: &str, groups: Vec<GroupName>, detail: &str) {
+        if caller.identity.is_none()
+            || !self.consensus.read(|state| caller.may(state, AccessRole::Viewer, Scope::Some))
+        {
+            return;
+        }
+        let order =
+            Order { caller: caller.clone(), by: caller.name(""), approved: None, within: UNARY_WITHIN };
+        let act = order.act(&Deed::new("", groups, detail), ActOutcome::Refused);
+        self.queue_refusal(Act { action: action.to_owned(), ..act });
+    }
+
+    pub(super) fn queue_refusal(&self, act: Act) {
+        let mut waiting = self.refused.0.lock();
+        if waiting.len() < 10 * WAITING_MAX
+            && waiting.iter().filter(|other| other.by == act.by).count() < WAITING_MAX
+        {
+            waiting.push_back(act);
+        }
+    }
+
+    /// Commits a refusal, or passes it to the leader. Returns false if it should be tried again.
+    async fn record_refusal(&self, act: &Act) -> bool {
+        match self.route(&MetadataMap::new()) {
+            Ok(Route::Here) if self.oversees(UNARY_WITHIN).await.is_err() => true,
+            Ok(Route::Here) => {
+                let command = Oversight::Audit { act: act.clone(), ends: None, effect: None }.into();
+                self.consensus.propose(command, UNARY_WITHIN).await.is_ok()
+            }
+            Ok(Route::Leader(channel)) => {
+                let answer =
+                    timeout(UNARY_WITHIN, SiteClient::new(channel).record_refusal(v1::Act::from(act))).await;
+                answer.is_ok_and(|answer| {
+                    answer.err().is_none_or(|status| status.code() == tonic::Code::Unimplemented)
+                })
+            }
+            Err(_) => false,
+        }
+    }
+}
+
+/// Begins the trail when every node knows it, and empties the queue of refusals.
+pub(crate) async fn keep(shared: Arc<Shared>) {
+    loop {
+        sleep(REFUSAL_EVERY).await;
+        if shared.consensus.has_authority() {
+            // `status` names a node that is too old.
+            let _ = shared.oversees(UNARY_WITHIN).await;
+        }
+        let next = shared.refused.0.lock().front().cloned();
+        if let Some(act) = next
+            && shared.record_refusal(&act).await
+        {
+            shared.refused.0.lock().pop_front();
+        }
+    }
+}

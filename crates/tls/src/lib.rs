@@ -1,0 +1,16 @@
+//! TLS between nodes, and towards their clients.
+//!
+//! The problem: certificates end, and are renewed and revoked, while connections last for months. The idea: [`Tls`]
+//! holds the present files and can be given new ones. A new connection uses them at once. An open connection checks
+//! its peer against them again, and ends only if that peer is no longer trusted.
+//!
+//! This crate must not know files, ports or roles.
+
+mod certificate;
+pub mod issue;
+mod material;
+mod stream;
+
+pub use certificate::{Certificate, NodeNames};
+pub use material::{Pems, Unusable};
+pub use stream::{Protocol, Secured, Tls};

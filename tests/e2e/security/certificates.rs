@@ -1,0 +1,151 @@
+//! Certificates that are wrong, renewed or revoked, and the way from plain connections to TLS.
+
+use super::{certificates, channel, closed, now, objects, ok, person, refused, run, term, tls};
+use crate::harness::{self, BINARY, PATIENCE};
+use anyhow::ensure;
+use primacy_client::v1;
+use primacy_testbed::{Certificates, Cli, Deployment, Load, LoadOptions, load::StaticLocate, wait_for};
+use primacy_tls::issue::Authority;
+use std::time::Duration;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_foreign_expired_misnamed_or_revoked_certificate_gets_nothing() {
+    let d = closed(|_| {}).await;
+    let (ours, admin) = (certificates(&d), d.cluster.cli());
+    let with = |login| Cli { login, ..d.cluster.cli() };
+    let ask = "groups --timeout 1s";
+    refused(&with(vec![]), ask, "--ca-file").await;
+
+    let foreign = Certificates::create(BINARY.as_ref(), d.cluster.dir().join("foreign")).unwrap();
+    refused(&with(foreign.login("client-admin")), ask, "certificate").await;
+    std::fs::copy(ours.path("ca.crt"), foreign.path("ca.crt")).unwrap();
+    refused(&with(foreign.login("client-admin")), ask, "certificate").await;
+
+    let read = |name| std::fs::read_to_string(ours.path(name)).unwrap();
+    let authority = Authority::open(&read("ca.crt"), &read("ca.key")).unwrap();
+    let old =
+        authority.issue("admin", &[], now().before(Duration::from_mins(10)), Duration::from_mins(5)).unwrap();
+    std::fs::write(ours.path("old.crt"), &old.certificate).unwrap();
+    std::fs::write(ours.path("old.key"), &old.key).unwrap();
+    refused(&with(ours.login("old")), ask, "expired").await;
+    // A client that does not check its own certificate.
+    let pems = primacy_tls::Pems {
+        ca: read("ca.crt").into(),
+        own: Some((old.certificate.into(), old.key.into())),
+        crl: None,
+    };
+    let expired = primacy_tls::Tls::new(&pems, old.ends_at.before(Duration::from_mins(1))).unwrap();
+    let directory =
+        |tls| v1::directory_client::DirectoryClient::new(channel(&d.cluster.endpoints()[0], Some(tls)));
+    directory(expired).list_groups(v1::ListGroupsRequest::default()).await.unwrap_err();
+
+    let config = d.cluster.node(1).unwrap().dir().join("node.toml");
+    let misnamed = config.with_file_name("misnamed.toml");
+    std::fs::write(
+        &misnamed,
+        std::fs::read_to_string(&config).unwrap().replace("certs/node-1", "certs/node-2"),
+    )
+    .unwrap();
+    let checked = run(&admin, &format!("check -c {}", misnamed.display())).await;
+    assert!(
+        (checked.stdout.clone() + &checked.stderr)
+            .contains("it is the certificate of node:2, and this is node 1"),
+        "{checked:?}"
+    );
+
+    let bob = person(&d, "bob", "viewer").await;
+    let open = directory(tls(ours, Some("client-bob")));
+    wait_for("the grant", PATIENCE, async || {
+        Ok(open.clone().list_groups(v1::ListGroupsRequest::default()).await?)
+    })
+    .await
+    .unwrap();
+    ours.run(["revoke".into(), ours.path("client-bob.crt")]).unwrap();
+    wait_for("every node to refuse the revoked certificate", PATIENCE, async || {
+        ensure!(
+            open.clone().list_groups(v1::ListGroupsRequest::default()).await.is_err(),
+            "its connection is served"
+        );
+        ensure!(run(&bob, ask).await.status != Some(0), "it gets a new connection");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    ok(&admin, ask).await;
+}
+
+/// Gives each node a new section `[tls]`. The leader hands over before its restart, as the manual says.
+async fn roll(d: &mut Deployment, cli: &Cli, section: impl Fn(u64) -> String) {
+    for id in 1..=3 {
+        let file = d.cluster.node(id).unwrap().dir().join("node.toml");
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(&file, text.split("\n[tls]").next().unwrap().to_owned() + &section(id)).unwrap();
+        let before = term(cli).await;
+        let leads = objects(cli, "cluster status").await[0]["leader"]["id"] == id;
+        if leads {
+            ok(cli, "cluster transfer").await;
+        }
+        d.cluster.node(id).unwrap().process().terminate(PATIENCE).await.unwrap();
+        d.cluster.node_mut(id).unwrap().restart(PATIENCE).await.unwrap();
+        wait_for("the fence to be whole", PATIENCE, async || {
+            cli.run(["switchover", "features", "--dry-run"]).await?.success()?;
+            let status = objects(cli, "status").await.remove(0);
+            ensure!(status["groups"][0]["fence"]["attached"].as_u64() >= Some(2), "{status}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        assert_eq!(term(cli).await, before + u64::from(leads), "an election besides the handover");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_changes_to_tls_and_renews_its_certificates_without_a_refused_write_or_an_election() {
+    let mut d = harness::deployment().await;
+    let plain = d.cluster.cli();
+    assert!(ok(&plain, "status").await.contains("the cluster is open"));
+    let ours = Certificates::create(BINARY.as_ref(), d.cluster.dir().join("certs")).unwrap();
+    let admin = Cli { login: ours.login("client-admin"), ..d.cluster.cli() };
+    refused(&admin, "groups --timeout 1s", "TLS").await;
+    let options = LoadOptions {
+        writers: 2,
+        pace: Some(Duration::from_millis(1)),
+        duration_max: 5 * PATIENCE,
+        ..LoadOptions::default()
+    };
+    let load = Load::start(options, StaticLocate::new(d.targets())).unwrap();
+
+    for node in d.cluster.nodes() {
+        let config = node.dir().join("node.toml");
+        ours.run(["create-node", "--valid", "9d", "-c", config.to_str().unwrap()]).unwrap();
+    }
+    roll(&mut d, &plain, |id| ours.section(id, "allow")).await;
+    roll(&mut d, &plain, |id| ours.section(id, "prefer")).await;
+    ok(&plain, "access grant admin admin").await;
+    roll(&mut d, &admin, |id| ours.section(id, "require")).await;
+    refused(&plain, "groups", "--ca-file").await;
+
+    let ending = async |count| {
+        wait_for("the warnings of `status`", PATIENCE, async || {
+            let status = ok(&admin, "status").await;
+            ensure!(
+                status.matches("the certificate of n").count() == count && !status.contains("is open"),
+                "{status}"
+            );
+            Ok(())
+        })
+        .await
+    };
+    ending(3).await.unwrap();
+    let (before, client) = (term(&admin).await, Some(tls(&ours, Some("client-admin"))));
+    let mut directory =
+        v1::directory_client::DirectoryClient::new(channel(&d.cluster.endpoints()[0], client));
+    let mut events = directory.watch(v1::WatchRequest::default()).await.unwrap().into_inner();
+    d.cluster.nodes().iter().try_for_each(|node| ours.create_node(node.dir())).unwrap();
+    ending(0).await.unwrap();
+    ok(&admin, "pause features").await;
+    while !format!("{:?}", events.message().await.unwrap().unwrap()).contains("Paused") {}
+    assert_eq!(term(&admin).await, before);
+    harness::writes_go_on(&load, 100).await;
+    assert_eq!(load.progress().last_failure, None);
+}
