@@ -26,6 +26,7 @@ mod names;
 mod nodes;
 mod power_cut;
 mod security;
+mod sentinel;
 mod site_durability;
 mod switchover;
 mod tls;

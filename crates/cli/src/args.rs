@@ -2,7 +2,7 @@
 
 use crate::command::{
     access, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover, groups,
-    history, kafka, pause, primary, redis_conf, resume, serve, status, switchover, watch,
+    history, import_sentinel, kafka, pause, primary, redis_conf, resume, serve, status, switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -114,6 +114,7 @@ pub(crate) enum Command {
     Cert(cert::CertCommand),
     Check(check::CheckArgs),
     RedisConf(redis_conf::RedisConfArgs),
+    ImportSentinel(import_sentinel::ImportSentinelArgs),
     Serve(serve::ServeArgs),
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),

@@ -42,6 +42,7 @@ fn every_documented_command_exists() {
         "cert",
         "cluster",
         "redis-conf",
+        "import-sentinel",
         "kafka",
         "demo",
         "completions",

@@ -29,12 +29,16 @@ mod endpoint;
 mod error;
 mod follow;
 mod pool;
+#[cfg(feature = "redis")]
+mod redis_group;
 
 pub use admin::Admin;
 pub use builder::Builder;
 pub use error::ClientError;
 pub use follow::WatchItem;
 pub use primacy_wire::v1;
+#[cfg(feature = "redis")]
+pub use redis_group::{RedisGroup, RedisOptions};
 
 use cache::Cache;
 use pool::Pool;

@@ -7,8 +7,8 @@ use crate::serve::Shared;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use primacy_consensus::Peer;
-use primacy_core::NodeId;
-use primacy_runtime::{addresses_of, blocking, interval, timeout};
+use primacy_core::{Moment, NodeId};
+use primacy_runtime::{addresses_of, blocking, interval, now, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,8 +26,8 @@ pub(crate) struct Neighbours(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
-    /// The last answer of each other node.
-    facts: BTreeMap<NodeId, v1::NodeFacts>,
+    /// The last answer of each other node, and its time.
+    facts: BTreeMap<NodeId, (v1::NodeFacts, Moment)>,
     hosts: BTreeSet<IpAddr>,
     tls_problem: Option<String>,
 }
@@ -36,6 +36,18 @@ impl Neighbours {
     /// Whether a node runs at this address.
     pub(crate) fn is_host(&self, address: IpAddr) -> bool {
         self.0.lock().hosts.contains(&address)
+    }
+
+    /// The other nodes that listen for clients of Sentinel.
+    pub(crate) fn sentinels(&self) -> Vec<primacy_sentinel::Node> {
+        let one = |(id, (facts, at)): (&NodeId, &(v1::NodeFacts, Moment))| {
+            Some(primacy_sentinel::Node {
+                id: *id,
+                address: facts.sentinel.as_ref()?.parse().ok()?,
+                silence: now().since(*at),
+            })
+        };
+        self.0.lock().facts.iter().filter_map(one).collect()
     }
 
     /// Notes why this node does not use its files. Returns whether that is news.
@@ -54,12 +66,14 @@ impl Shared {
             tls: tls.map_or("off", |tls| tls.mode.word()).to_owned(),
             certificate_ends_us: tls.map(|tls| tls.present.ends_at().0),
             tls_problem: self.neighbours.0.lock().tls_problem.clone(),
+            sentinel: self.config.sentinel.as_ref().map(|sentinel| sentinel.announce.to_string()),
         }
     }
 
     /// What each node has last said about itself, this one included.
     pub(crate) fn facts(&self) -> BTreeMap<NodeId, v1::NodeFacts> {
-        let mut facts = self.neighbours.0.lock().facts.clone();
+        let mut facts: BTreeMap<_, _> =
+            self.neighbours.0.lock().facts.iter().map(|(id, (facts, _))| (*id, facts.clone())).collect();
         facts.insert(self.me, self.own_facts());
         facts
     }
@@ -89,7 +103,7 @@ async fn ask(shared: &Shared, peer: &Peer) {
     let mut client = SiteClient::new(channel);
     let both = async { tokio::join!(client.ping(v1::Nothing {}), shared.consensus.open_link(peer)).0 };
     if let Ok(Ok(facts)) = timeout(EVERY, both).await {
-        shared.neighbours.0.lock().facts.insert(peer.id, facts.into_inner());
+        shared.neighbours.0.lock().facts.insert(peer.id, (facts.into_inner(), now()));
     }
 }
 

@@ -82,6 +82,7 @@ impl Node {
         let grpc = listen("node.listen", config.node.listen).await?;
         let http = listen_if("node.http", config.node.http).await?;
         let directory = listen_if("node.directory", config.node.directory).await?;
+        let sentinel = listen_if("node.sentinel", config.node.sentinel).await?;
         let tails = listen("node.witness", witness_address(&config)).await?;
         let announce = announce(&config, &tails);
         let gates = Gates::open(&config).await.map_err(|(address, error)| StartError::Listen {
@@ -104,6 +105,9 @@ impl Node {
         engine.tasks.add("certificates", spawn(certificates::follow(shared.clone())));
         engine.tasks.add("neighbours", spawn(neighbours::run(shared.clone())));
         engine.tasks.add("audit", spawn(serve::keep_trail(shared.clone())));
+        if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
+            engine.tasks.add("sentinel", spawn(serve::serve_sentinel(shared.clone(), section, listener)));
+        }
         let mut services = Vec::new();
         if let Some(http) = http {
             let serving = serve::serve_http(shared.clone(), http, stopped(stopping.clone()));

@@ -28,15 +28,19 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("gate", &["core", "runtime"]),
     ("kafka", &["core", "runtime"]),
     ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
-    ("node", &["core", "runtime", "wire", "tls", "consensus", "redis", "gate", "kafka", "kafka-gate"]),
+    ("sentinel", &["core", "runtime"]),
+    (
+        "node",
+        &["core", "runtime", "wire", "tls", "consensus", "redis", "gate", "kafka", "kafka-gate", "sentinel"],
+    ),
     ("client", &["core", "wire", "tls"]),
     ("testbed", &["core", "client"]),
     ("sim", &["core"]),
     ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "node", "sim"]),
-    ("cli", &["core", "client", "node", "wire", "tls", "redis", "testbed"]),
+    ("cli", &["core", "client", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
     ("bench", &["testbed", "client", "core", "wire", "kafka"]),
     ("chaos", &["testbed", "client", "core", "wire"]),
-    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "node"]),
+    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "node"]),
     ("xtask", &[]),
 ];
 
@@ -48,9 +52,7 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
         _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2"),
         "sled" => package == "storage",
-        "redis" => {
-            matches!(package, "redis" | "testbed" | "bench") || dev && matches!(package, "client" | "cli")
-        }
+        "redis" => matches!(package, "redis" | "client" | "testbed" | "bench") || dev && package == "cli",
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),
         _ if library.starts_with("tonic") => !matches!(package, "core" | "runtime" | "storage" | "redis"),
         _ => true,

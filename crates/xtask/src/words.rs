@@ -24,8 +24,9 @@ pub(crate) const CHECK: Check = Check {
 const ROLES: [&str; 2] = [concat!("mas", "ter"), concat!("sla", "ve")];
 
 /// Where the words of the Redis protocol are allowed.
-const REDIS_SPOKEN: [&str; 8] = [
+const REDIS_SPOKEN: [&str; 9] = [
     "crates/redis",
+    "crates/sentinel",
     "crates/sim/src/conformance",
     "crates/cluster-sim/src/whole/redis",
     "crates/cluster-sim/tests/redis_model.rs",

@@ -11,10 +11,10 @@ use anyhow::{Context, Result};
 
 use crate::fault::{Ours, Side, options, site_of};
 use crate::figure::{Figure, Goal, Peer, Samples};
-use crate::haproxy::Haproxy;
 use crate::plan::{BenchmarkPlan, Plan};
 use crate::progress;
 use crate::redis_benchmark::{Sets, set};
+use primacy_testbed::Haproxy;
 
 /// The goals for one kind of replies.
 struct Promise {

@@ -12,7 +12,6 @@ mod figure;
 mod fleet;
 mod freeze;
 mod gate;
-mod haproxy;
 mod kafka;
 mod locate;
 mod machine;
@@ -22,6 +21,7 @@ mod plan;
 mod progress;
 mod raft;
 mod redis_benchmark;
+mod sentinel;
 mod show;
 mod site;
 mod switchover;
@@ -84,6 +84,8 @@ enum Subject {
     Cut,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
+    /// Each client library of Sentinel, lookups and subscribers, compared with Redis Sentinel.
+    Sentinel,
     /// A gate, compared with a direct connection.
     Gate,
     /// A witness, compared with a group without a witness.
@@ -160,6 +162,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
         Subject::Switchover => switchover::figures(binary, plan).await,
+        Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,
         Subject::Gate => gate::figures(binary, plan).await,
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
         Subject::Site => site::figures(binary, plan),

@@ -8,8 +8,10 @@ mod configuration;
 mod messages;
 mod records;
 mod redis;
+mod sentinel;
 
 pub use configuration::configuration;
 pub use messages::messages;
 pub use records::records;
 pub use redis::redis;
+pub use sentinel::sentinel;

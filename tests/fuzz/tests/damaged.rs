@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 use primacy_core::{Command, State, WallTime};
-use primacy_fuzz::{configuration, messages, records, redis};
+use primacy_fuzz::{configuration, messages, records, redis, sentinel};
 use primacy_node::config::GroupsFile;
 use primacy_wire::{encode_command, encode_state};
 use proptest::prelude::*;
@@ -76,6 +76,14 @@ proptest! {
             GROUPS,
         ];
         configuration(&String::from_utf8_lossy(&damaged(valid[which].as_bytes(), damage)));
+    }
+
+    #[test]
+    fn damaged_requests_of_sentinel_clients_cause_no_panic(damage in damage()) {
+        let valid = b"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\nAUTH a bcde\r\n*2\r\n$8\r\nSENTINEL\r\n$7\r\nMASTERS\r\nINFO all\r\n\
+                      PSUBSCRIBE [-+]s*\r\nSENTINEL CONFIG GET *\r\nCOMMAND INFO a\r\nPUNSUBSCRIBE\r\n";
+        let answers = sentinel(&[b"PING\r\n", &*damaged(valid, damage)].concat());
+        prop_assert!(answers.starts_with(b"+PONG\r\n") && answers.ends_with(b"\r\n"));
     }
 
     #[test]

@@ -59,7 +59,7 @@ impl Login {
     }
 }
 
-fn files(global: &Global) -> Result<Option<TlsFiles>, Failure> {
+pub(super) fn files(global: &Global) -> Result<Option<TlsFiles>, Failure> {
     let own = global.cert_file.clone().zip(global.key_file.clone());
     if own.is_none() && (global.cert_file.is_some() || global.key_file.is_some()) {
         return Err(Failure::usage("a certificate and its key belong together")

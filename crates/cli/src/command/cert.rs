@@ -130,7 +130,8 @@ fn create_node(args: CreateNodeArgs, now: WallTime) -> Made {
     let (node, names) =
         NodeConfig::load_names(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
     let advertised = node.advertise.parse::<Address>().map(|address| address.host).into_iter();
-    let listening = [Some(node.listen), node.http, node.directory].into_iter().flatten().map(|at| at.ip());
+    let listening =
+        [Some(node.listen), node.http, node.directory, node.sentinel].into_iter().flatten().map(|at| at.ip());
     let listening = listening.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
     let (name, mut hosts) = (names.of(node.id), Vec::new());
     let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);

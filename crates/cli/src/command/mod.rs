@@ -14,6 +14,7 @@ pub(crate) mod failback;
 pub(crate) mod failover;
 pub(crate) mod groups;
 pub(crate) mod history;
+pub(crate) mod import_sentinel;
 pub(crate) mod kafka;
 pub(crate) mod pause;
 pub(crate) mod primary;
@@ -88,6 +89,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Access(command) => access::run(command, &ask()?).await,
         Command::Cert(command) => cert::run(command, screen),
         Command::RedisConf(args) => redis_conf::run(args, &ask()?).await,
+        Command::ImportSentinel(args) => import_sentinel::run(args, global, screen).await,
         Command::Cluster(command) => cluster::run(command, &ask()?).await,
         Command::Kafka(command) => kafka::run(command, screen).await,
         Command::Demo(args) => demo::run(args, screen).await,

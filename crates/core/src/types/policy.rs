@@ -1,15 +1,18 @@
 //! What the operators demand of a group, beyond the rules of a transition.
 
+use super::{Address, MemberName, MirrorSpec, OnNoSite, Rejoin};
 use super::{
     Durability, Entrance, FailoverMode, FencePolicy, GroupSpec, LagBudget, LossBudget, MirrorEngine,
 };
-use super::{MirrorSpec, OnNoSite, Rejoin};
+use std::collections::BTreeMap;
 
 /// The demands on a group. No plan reads them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// Whether a second person must approve what can lose data: `approvals = 2`.
     pub needs_approval: bool,
+    /// The addresses that clients of Sentinel are told, where those differ from the members' own.
+    pub announced: BTreeMap<MemberName, Address>,
 }
 
 impl GroupSpec {
@@ -37,6 +40,7 @@ impl GroupSpec {
             ("busy_max", next.busy_max_ms < self.busy_max_ms),
             ("durability", reach(next.durability) < reach(self.durability)),
             ("on_no_site", (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade)),
+            ("announce", self.policy.announced != next.policy.announced),
             ("member", !self.members.iter().all(stays)),
         ];
         let of_mirror =

@@ -96,12 +96,15 @@ fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMod
     let modes = [("automatic", FailoverMode::Automatic), ("manual", FailoverMode::Manual)];
     let failover = section.optional("failover", |v| word(v, &modes)).unwrap_or(failover);
     let down_after = section.optional("down_after", |v| duration(v, "\"1s\"")).unwrap_or(DOWN_AFTER);
-    let policy = Policy { needs_approval: section.optional("approvals", |v| integer(v, 1, 2)) == Some(2) };
+    let policy = Policy {
+        needs_approval: section.optional("approvals", |v| integer(v, 1, 2)) == Some(2),
+        announced: Announced::new(),
+    };
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
 }
 
 fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
-    let common = read_common(&mut section, GroupKind::Redis, FailoverMode::Automatic);
+    let mut common = read_common(&mut section, GroupKind::Redis, FailoverMode::Automatic);
     let max_loss =
         section.optional("max_loss", |v| parsed::<LossBudget>(v, "a size", "\"1 MiB\"")).unwrap_or(MAX_LOSS);
     let fences = [("witness", FencePolicy::Witness), ("none", FencePolicy::None)];
@@ -120,7 +123,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     let answers = [("refuse", OnNoSite::Refuse), ("degrade", OnNoSite::Degrade)];
     let on_no_site = section.optional("on_no_site", |v| word(v, &answers)).unwrap_or(OnNoSite::Refuse);
     let shape = Shape { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
-    let members = read_members(&section, &shape);
+    let members = read_members(&section, &shape, Some(&mut common.policy.announced));
     section.finish();
     Some(GroupSpec {
         name: common.name?,
@@ -144,7 +147,8 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
 fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
     let common = read_common(&mut section, GroupKind::Endpoint, FailoverMode::Automatic);
     let probe = |member: &Section<'_>, _: &[Address]| member.optional("probe", probe).unwrap_or(Probe::Tcp);
-    let members = read_members(&section, &Shape { example: "east-a", addresses: endpoint_address, probe });
+    let members =
+        read_members(&section, &Shape { example: "east-a", addresses: endpoint_address, probe }, None);
     section.finish();
     Some(GroupSpec {
         name: common.name?,
@@ -173,16 +177,27 @@ struct Shape {
     probe: fn(&Section<'_>, &[Address]) -> Probe,
 }
 
-/// All members, or `None` if one cannot be read.
-fn read_members(section: &Section<'_>, shape: &Shape) -> Option<Vec<MemberSpec>> {
+type Announced = std::collections::BTreeMap<MemberName, Address>;
+
+/// All members, or `None` if one cannot be read. With `announced`, members may have the key `announce`.
+fn read_members(
+    section: &Section<'_>,
+    shape: &Shape,
+    mut announced: Option<&mut Announced>,
+) -> Option<Vec<MemberSpec>> {
     let listed = section.sections("member");
     let expected = listed.len();
-    let read = |member| read_member(member, section.path(), shape);
+    let read = |member| read_member(member, section.path(), shape, announced.as_deref_mut());
     let members: Vec<MemberSpec> = listed.into_iter().filter_map(read).collect();
     (members.len() == expected).then_some(members)
 }
 
-fn read_member(mut section: Section<'_>, group: &str, shape: &Shape) -> Option<MemberSpec> {
+fn read_member(
+    mut section: Section<'_>,
+    group: &str,
+    shape: &Shape,
+    announced: Option<&mut Announced>,
+) -> Option<MemberSpec> {
     let example = format!("{:?}", shape.example);
     let name = section.required("name", &format!("name = {example}"), |v| {
         parsed::<MemberName>(v, "a member's name", &example)
@@ -195,6 +210,9 @@ fn read_member(mut section: Section<'_>, group: &str, shape: &Shape) -> Option<M
     let addresses = (shape.addresses)(&section);
     let priority = section.optional("priority", |v| integer(v, 0, u64::from(u32::MAX))).unwrap_or(PRIORITY);
     let probe = (shape.probe)(&section, addresses.as_deref().unwrap_or_default());
+    if let Some(announced) = announced {
+        announced.extend(name.clone().zip(section.optional("announce", super::sentinel::announced)));
+    }
     section.finish();
     let address = addresses?.into_iter().next()?;
     Some(MemberSpec { name: name?, site: site?, address, priority: priority as u32, probe })

@@ -6,6 +6,7 @@ use super::kafka::{self, KafkaAccess};
 use super::section::{
     self, Findings, Section, Wrong, duration, integer, parsed, plain_address, string, word,
 };
+use super::sentinel::{self, SentinelSection};
 use super::timings::{self, Profile, Timings};
 use super::tls::{self, TlsMode, TlsSection};
 use super::{Problem, Problems};
@@ -29,6 +30,8 @@ pub struct NodeConfig {
     pub cluster: ClusterSection,
     /// `[tls]`.
     pub tls: Option<TlsSection>,
+    /// `[sentinel]`, if the node has that listener.
+    pub sentinel: Option<SentinelSection>,
     /// `[redis.*]`.
     pub redis: RedisAccess,
     /// `[kafka.*]`.
@@ -58,6 +61,8 @@ pub struct NodeSection {
     pub http: Option<SocketAddr>,
     /// The read-only gRPC port for clients, if any.
     pub directory: Option<SocketAddr>,
+    /// The port for clients of Redis Sentinel, if any.
+    pub sentinel: Option<SocketAddr>,
 }
 
 /// The cluster that this node belongs to.
@@ -124,6 +129,9 @@ impl NodeConfig {
         let cluster = table_of(&root, "cluster").and_then(read_cluster);
         let own = node.as_ref().zip(cluster.as_ref()).map(|(node, cluster)| (node.id, cluster.name.as_str()));
         let tls = root.section("tls").and_then(|section| tls::read(section, base, own, &warned));
+        let none = Table::new();
+        let sentinel = root.section("sentinel").unwrap_or_else(|| Section::new("sentinel", &none, &findings));
+        let sentinel = sentinel::read(sentinel, node.as_ref(), tls.as_ref(), base, &warned);
         let redis = root.section("redis").map(|section| credentials::read(&section, base, &warned));
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
         let gates: Vec<Option<GateConfig>> =
@@ -137,7 +145,7 @@ impl NodeConfig {
         let (node, cluster) = findings.conclude(node.zip(cluster))?;
         let gates = gates.into_iter().flatten().collect();
         let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
-        Ok(NodeConfig { node, cluster, tls, redis, kafka, gates, warnings: warned.into_vec() })
+        Ok(NodeConfig { node, cluster, tls, sentinel, redis, kafka, gates, warnings: warned.into_vec() })
     }
 
     /// Reads only what a certificate for the node needs. The files that `node.toml` names may not exist yet.
@@ -196,7 +204,7 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
     let http = section.optional("http", socket);
     let directory = section.optional("directory", socket);
     let witness = section.optional("witness", socket);
-    section.absent("sentinel", "Sentinel listener");
+    let sentinel = section.optional("sentinel", socket);
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
         let reason = format!("it is missing, and others cannot connect to {listen}");
         section.wrong("advertise", Wrong::new(reason, "add the address that others reach this node by"));
@@ -214,15 +222,22 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         witness,
         http,
         directory,
+        sentinel,
     })
 }
 
 /// Two listeners cannot share a port, even if one of them listens on all addresses.
 fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Option<GateConfig>]) {
     let of_node = node.into_iter().flat_map(|n| {
-        [("listen", Some(n.listen)), ("witness", n.witness), ("http", n.http), ("directory", n.directory)]
-            .into_iter()
-            .filter_map(|(key, at)| Some((format!("node.{key}"), at?)))
+        [
+            ("listen", Some(n.listen)),
+            ("witness", n.witness),
+            ("http", n.http),
+            ("directory", n.directory),
+            ("sentinel", n.sentinel),
+        ]
+        .into_iter()
+        .filter_map(|(key, at)| Some((format!("node.{key}"), at?)))
     });
     let of_gates =
         gates.iter().enumerate().filter_map(|(n, gate)| Some((n, gate.as_ref()?))).flat_map(|(n, gate)| {

@@ -147,14 +147,6 @@ impl<'a> Section<'a> {
         None
     }
 
-    /// Refuses a key of a feature that this version does not have. No other remedy suggests that key.
-    pub(super) fn absent(&self, key: &'static str, part: &str) {
-        if self.table.contains_key(key) {
-            self.asked.borrow_mut().insert(key);
-            self.wrong(key, Wrong::new(format!("this version has no {part}"), "remove the key"));
-        }
-    }
-
     /// Reads a sub-table.
     pub(super) fn section(&self, key: &'static str) -> Option<Section<'a>> {
         self.asked.borrow_mut().insert(key);

@@ -225,7 +225,11 @@ fn every_bad_key_of_a_node_file_is_named() {
                 "witness = \"10.0.0.1\"\nhttp =",
                 "node.witness: \"10.0.0.1\" is not an IP address with a port; write IP:PORT, such as \"0.0.0.0:7101\"",
             ),
-            ("http =", "sentinel =", "node.sentinel: this version has no Sentinel listener; remove the key"),
+            (
+                "[node]",
+                "[sentinel]\nstale_max = \"1s\"\n[node]",
+                "node.sentinel: it is missing, and [sentinel] is given; add sentinel = \"0.0.0.0:26379\"",
+            ),
             (
                 "[node]",
                 "[nodes]",

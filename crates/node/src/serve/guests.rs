@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use primacy_core::{Identity, WallTime};
 use primacy_runtime::{Sleep, Stream, Task, now, sleep, spawn, timeout};
 use primacy_tls::Protocol;
+use rustix::net::sockopt;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -31,6 +32,7 @@ use tokio::net::{TcpListener, TcpStream};
 /// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+const KEEPALIVE_AFTER: Duration = Duration::from_mins(1);
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
 /// The length of the preface of HTTP/2. Its keep-alive messages begin only after that.
@@ -43,6 +45,8 @@ const REFUSALS_MAX: u32 = 100;
 pub(crate) enum Silence {
     /// Only before the preface is complete: the protocol has keep-alive messages of its own.
     BeforePreface(Duration),
+    /// Only before the first byte: the protocol has limits of its own.
+    AtFirst(Duration),
     /// At any time.
     Between(Duration),
 }
@@ -137,7 +141,10 @@ impl Rules {
 async fn greet(rules: Arc<Rules>, stream: TcpStream, address: SocketAddr, slot: Slot) -> Option<Guest> {
     // Small messages must not wait. If the option cannot be set, they only take longer.
     let _ = stream.set_nodelay(true);
-    let (Silence::BeforePreface(limit) | Silence::Between(limit)) = rules.silence;
+    // Without these, a silent peer that is gone keeps its slot until the next write.
+    let _ =
+        sockopt::set_socket_keepalive(&stream, true).and(sockopt::set_tcp_keepidle(&stream, KEEPALIVE_AFTER));
+    let (Silence::BeforePreface(limit) | Silence::AtFirst(limit) | Silence::Between(limit)) = rules.silence;
     let guest = |stream: Box<dyn Stream>, is_tls, certified| {
         let origin = Arc::new(Origin { address, is_tls, certified, refusals: AtomicU32::new(0) });
         let patience = Some(Box::pin(sleep(limit)));
@@ -191,7 +198,7 @@ impl Guest {
         self.read_bytes = self.read_bytes.saturating_add(bytes);
         match self.silence {
             Silence::BeforePreface(_) if self.read_bytes < PREFACE_BYTES => {}
-            Silence::BeforePreface(_) => self.patience = None,
+            Silence::BeforePreface(_) | Silence::AtFirst(_) => self.patience = None,
             Silence::Between(limit) => self.patience = Some(Box::pin(sleep(limit))),
         }
     }

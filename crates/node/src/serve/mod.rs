@@ -1,4 +1,4 @@
-//! The services of a node: gRPC on `listen`, HTTP on `http`.
+//! The services of a node: gRPC on `listen`, HTTP on `http`, and the protocol of Sentinel on `sentinel`.
 //!
 //! Each service only translates between the API and the committed state, the view or a proposal. None of them
 //! decides anything. Every request is limited in size and in time, and the number of concurrent requests is
@@ -18,6 +18,7 @@ mod http;
 mod limits;
 mod refusals;
 mod refuse;
+mod sentinel;
 mod site;
 mod trail;
 mod watch;
@@ -26,6 +27,7 @@ pub(crate) use access::{access_for, cluster_access, tail_access};
 pub(crate) use grpc::{For, routes, serve as serve_grpc};
 pub(crate) use health::run as follow_health;
 pub(crate) use http::serve as serve_http;
+pub(crate) use sentinel::serve as serve_sentinel;
 pub(crate) use trail::{Refused, keep as keep_trail};
 
 use crate::config::NodeConfig;

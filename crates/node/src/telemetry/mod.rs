@@ -93,6 +93,7 @@ fn describe() {
     );
     describe_gauge!("primacy_member_refuses_nodes", "How many nodes a member refuses although it runs.");
     describe_gauge!("primacy_watchers", "Open Watch streams.");
+    describe_gauge!("primacy_sentinel_clients", "Connections of clients of Redis Sentinel.");
     describe_counter!(
         "primacy_connections_refused_total",
         "Connections refused by a port that has too many."

@@ -51,6 +51,8 @@ pub struct ClusterOptions {
     pub redis: Option<Credentials>,
     /// Lines at the end of each node's configuration file. They must begin with a table.
     pub node_toml: String,
+    /// Whether each node listens for clients of Sentinel.
+    pub sentinel: bool,
     /// The groups that have a gate at each node.
     pub gates: Vec<String>,
     /// The Kafka groups that have a gate at each node, each with further lines for its `[[gate]]`.
@@ -80,6 +82,7 @@ impl ClusterOptions {
             tls: false,
             redis: None,
             node_toml: String::new(),
+            sentinel: false,
             gates: Vec::new(),
             kafka_gates: Vec::new(),
             env: Vec::new(),
@@ -187,6 +190,11 @@ impl Cluster {
         self.nodes.iter().map(|node| node.address().to_owned()).collect()
     }
 
+    /// `host:port` of all listeners for clients of Sentinel.
+    pub fn sentinels(&self) -> Vec<String> {
+        self.nodes.iter().filter_map(Node::sentinel).map(str::to_owned).collect()
+    }
+
     /// The certificates, if the nodes require TLS.
     pub fn certificates(&self) -> Option<&Certificates> {
         self.certificates.as_ref()
@@ -233,6 +241,7 @@ impl Cluster {
         let dir = self.workdir.subdir(&format!("node-{}", peer.id))?;
         let http = self.options.free_address(&peer.site)?;
         let tails = self.options.free_address(&peer.site)?;
+        let sentinel = self.options.sentinel.then(|| self.options.free_address(&peer.site)).transpose()?;
         let host = self.options.host(&peer.site)?;
         let of_node = self.options.node_env.iter().filter(|(id, _)| *id == peer.id).flat_map(|(_, env)| env);
         let env = self.options.env.iter().chain(of_node).cloned().collect();
@@ -240,12 +249,20 @@ impl Cluster {
         let groups = self.options.gates.iter().chain(self.options.kafka_gates.iter().map(|(group, _)| group));
         let gates: Vec<(String, String)> = groups.map(gate).collect::<Result<_>>()?;
         let (founding, options) = (&self.founding, &self.options);
-        let text = NodeText { peer: &peer, http: &http, tails: &tails, gates: &gates, founding, options };
+        let text = NodeText {
+            peer: &peer,
+            http: &http,
+            tails: &tails,
+            sentinel: sentinel.as_deref(),
+            gates: &gates,
+            founding,
+            options,
+        };
         let tls = self.certificates().map(|certificates| certificates.section(peer.id, "require"));
         node_toml::write(&dir, &text, &tls.unwrap_or_default())?;
         self.certificates().map(|certificates| certificates.create_node(&dir)).transpose()?;
         let spec = Node::spec(&options.binary, peer.id, dir, env);
-        self.nodes.push(Node::spawn(peer, Ports { http, tails, gates }, spec, host)?);
+        self.nodes.push(Node::spawn(peer, Ports { http, tails, sentinel, gates }, spec, host)?);
         Ok(())
     }
 

@@ -28,6 +28,7 @@ pub struct Node {
 pub(super) struct Ports {
     pub(super) http: String,
     pub(super) tails: String,
+    pub(super) sentinel: Option<String>,
     /// (group, `host:port`) of each gate.
     pub(super) gates: Vec<(String, String)>,
 }
@@ -72,6 +73,11 @@ impl Node {
     /// `host:port` from which candidates read the tail of a lost primary.
     pub fn tails(&self) -> &str {
         &self.ports.tails
+    }
+
+    /// `host:port` of its listener for clients of Sentinel.
+    pub fn sentinel(&self) -> Option<&str> {
+        self.ports.sentinel.as_deref()
     }
 
     /// `host:port` of its gate of a group.

@@ -28,6 +28,7 @@ pub(super) struct NodeText<'a> {
     pub(super) peer: &'a Peer,
     pub(super) http: &'a str,
     pub(super) tails: &'a str,
+    pub(super) sentinel: Option<&'a str>,
     /// (group, `host:port`) of each gate.
     pub(super) gates: &'a [(String, String)],
     pub(super) founding: &'a [Peer],
@@ -61,9 +62,10 @@ impl NodeText<'_> {
         let data_dir = elsewhere.map_or_else(|| "data".into(), |(_, dir)| dir.to_string_lossy());
         let mut text = format!(
             "[node]\nid = {id}\nsite = {site:?}\ndata_dir = {data_dir:?}\nlisten = {address:?}\nadvertise = {address:?}\n\
-             http = {http:?}\nwitness = {tails:?}\n\n[cluster]\nname = {name:?}\nprofile = {profile:?}\n",
+             http = {http:?}\nwitness = {tails:?}\n{sentinel}\n[cluster]\nname = {name:?}\nprofile = {profile:?}\n",
             http = self.http,
             tails = self.tails,
+            sentinel = self.sentinel.map(|at| format!("sentinel = {at:?}\n")).unwrap_or_default(),
         );
         if !leader_moves {
             text.push_str("leader_placement = \"manual\"\n");
@@ -115,6 +117,7 @@ mod tests {
             peer: &founding[1],
             http: "127.0.0.1:3",
             tails: "127.0.0.1:5",
+            sentinel: None,
             gates: &gates,
             founding: &founding,
             options: &options,

@@ -14,7 +14,10 @@ mirror!(ActOutcome { Done, Begun, Waiting, Refused });
 
 impl From<&Policy> for v1::Policy {
     fn from(policy: &Policy) -> Self {
-        Self { needs_approval: policy.needs_approval }
+        let announced = policy.announced.iter();
+        let announced = announced
+            .map(|(member, at)| v1::Announced { member: member.to_string(), address: at.to_string() });
+        Self { needs_approval: policy.needs_approval, announced: announced.collect() }
     }
 }
 
@@ -22,7 +25,10 @@ impl TryFrom<v1::Policy> for Policy {
     type Error = WireError;
 
     fn try_from(policy: v1::Policy) -> Result<Self, WireError> {
-        Ok(Self { needs_approval: policy.needs_approval })
+        let one =
+            |one: &v1::Announced| Ok((parsed(&one.member, "member")?, parsed(&one.address, "address")?));
+        let announced = policy.announced.iter().map(one).collect::<Result<_, WireError>>()?;
+        Ok(Self { needs_approval: policy.needs_approval, announced })
     }
 }
 

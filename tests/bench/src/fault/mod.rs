@@ -89,6 +89,9 @@ pub(crate) trait Side {
     /// The servers of the group, to repair one.
     fn group_mut(&mut self) -> &mut RedisGroup;
 
+    /// The addresses that clients of Sentinel ask.
+    fn sentinels(&self) -> Vec<String>;
+
     /// The name by which writers know a member.
     fn called(&self, member: &str) -> Result<String>;
 

@@ -144,6 +144,10 @@ impl Side for Ours {
         &mut self.deployment.group
     }
 
+    fn sentinels(&self) -> Vec<String> {
+        self.deployment.cluster.sentinels()
+    }
+
     fn called(&self, member: &str) -> Result<String> {
         Ok(member.to_owned())
     }

@@ -80,14 +80,17 @@ impl Side for SentinelDeployment {
         &mut self.group
     }
 
+    fn sentinels(&self) -> Vec<String> {
+        self.sentinels.iter().map(|sentinel| sentinel.address().to_owned()).collect()
+    }
+
     /// Clients of Sentinel know only addresses.
     fn called(&self, member: &str) -> Result<String> {
         Ok(self.group.member(member)?.address().to_owned())
     }
 
     async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload> {
-        let sentinels = self.sentinels.iter().map(|sentinel| sentinel.address().to_owned());
-        let locate = SentinelLocate::new(GROUP, sentinels);
+        let locate = SentinelLocate::new(GROUP, self.sentinels());
         let members = self.group.servers().map(|server| Target::new(server.address(), server.address()));
         // Sentinel has no gates, and its direct writers already measure the way of all clients.
         let writers = Writers { gated: 0, ..writers };

@@ -24,7 +24,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
     let mirror = read_mirror(&section);
     let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
-    let members = read_members(&section, &Shape { example: "east", addresses: bootstrap, probe });
+    let members = read_members(&section, &Shape { example: "east", addresses: bootstrap, probe }, None);
     section.finish();
     Some(GroupSpec {
         name: common.name?,

@@ -46,6 +46,7 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
         ("durability", known.spec.durability.word().to_owned(), wanted.durability.word().to_owned()),
         ("on_no_site", answer(known.spec.on_no_site).to_owned(), answer(wanted.on_no_site).to_owned()),
         ("approvals", approvals(&known.spec), approvals(wanted)),
+        ("announce", announced(&known.spec), announced(wanted)),
     ];
     lines.extend(changed(pairs));
     lines.extend(mirror_lines(known.spec.mirror.as_ref(), wanted.mirror.as_ref()));
@@ -138,6 +139,12 @@ fn answer(on_no_site: OnNoSite) -> &'static str {
 
 fn approvals(spec: &GroupSpec) -> String {
     (1 + u8::from(spec.policy.needs_approval)).to_string()
+}
+
+fn announced(spec: &GroupSpec) -> String {
+    let all: Vec<String> =
+        spec.policy.announced.iter().map(|(member, at)| format!("{member} as {at}")).collect();
+    if all.is_empty() { "none".to_owned() } else { all.join(", ") }
 }
 
 fn size(bytes: u64) -> String {

@@ -1,19 +1,20 @@
-//! HAProxy from Debian as a TCP relay to one server, a common setup for Redis.
+//! HAProxy from Debian.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use primacy_testbed::process::ProcessSpec;
-use primacy_testbed::{Process, Workdir, ports, wait_for};
 use tokio::net::TcpStream;
+
+use crate::{Process, ProcessSpec, Workdir, ports, wait_for};
 
 const START_DEADLINE: Duration = Duration::from_secs(10);
 /// Debian installs it in a directory that is not on the path of ordinary users.
 const PROGRAM: &str = "/usr/sbin/haproxy";
 
 /// A running relay. Dropping it kills it.
-pub(crate) struct Haproxy {
+#[derive(Debug)]
+pub struct Haproxy {
     address: String,
     _process: Process,
     _workdir: Workdir,
@@ -21,15 +22,20 @@ pub(crate) struct Haproxy {
 
 impl Haproxy {
     /// Starts HAProxy in front of `server` and waits until it listens.
-    pub(crate) async fn start(server: &str) -> Result<Self> {
+    pub async fn start(server: &str) -> Result<Self> {
+        Self::start_with(|listen| configuration(listen, server)).await
+    }
+
+    /// Starts it with the configuration that `configuration` makes for the address of its clients.
+    pub async fn start_with(configuration: impl FnOnce(&str) -> String) -> Result<Self> {
         let program = PathBuf::from(PROGRAM);
         if !program.exists() {
-            bail!("{PROGRAM} is missing; `scripts/setup --for bench` installs it");
+            bail!("{PROGRAM} is missing; `scripts/setup` installs it");
         }
         let workdir = Workdir::create()?;
         let address = format!("127.0.0.1:{}", ports::free()?);
         let file = workdir.path().join("haproxy.cfg");
-        std::fs::write(&file, configuration(&address, server)).context("cannot write haproxy.cfg")?;
+        std::fs::write(&file, configuration(&address)).context("cannot write haproxy.cfg")?;
         let spec = ProcessSpec {
             name: "haproxy".to_owned(),
             program,
@@ -48,7 +54,7 @@ impl Haproxy {
     }
 
     /// The address for clients.
-    pub(crate) fn address(&self) -> &str {
+    pub fn address(&self) -> &str {
         &self.address
     }
 }

@@ -1,0 +1,74 @@
+//! `[sentinel]`: who may ask the listener for clients of Sentinel.
+
+use super::credentials::{Secret, read_password, read_username};
+use super::node::NodeSection;
+use super::section::{Findings, Section, Wrong, boolean, duration, plain_address, string};
+use super::tls::{TlsMode, TlsSection};
+use primacy_core::Address;
+use std::path::Path;
+use std::time::Duration;
+use toml::Value;
+
+/// Longer than an election with the timings of every profile.
+const STALE_MAX: Duration = Duration::from_secs(3);
+
+/// The checked section, with the defaults of a node that has only `node.sentinel`.
+#[derive(Clone, Debug)]
+pub struct SentinelSection {
+    /// Where clients reach this listener.
+    pub announce: Address,
+    /// The user of `password`.
+    pub username: String,
+    /// What clients send by `AUTH`.
+    pub password: Option<Secret>,
+    /// Whether plain connections are refused.
+    pub needs_tls: bool,
+    /// How long the node answers without contact to the leader.
+    pub stale_max: Duration,
+}
+
+/// None if the node has no such listener.
+pub(super) fn read(
+    section: Section<'_>,
+    node: Option<&NodeSection>,
+    tls: Option<&TlsSection>,
+    base: &Path,
+    warned: &Findings,
+) -> Option<SentinelSection> {
+    let is_given = section.names().next().is_some();
+    let announce = section.optional("announce", announced);
+    let (username, password) = (read_username(&section), read_password(&section, base, warned));
+    let needs_tls =
+        section.optional("tls", boolean).unwrap_or(tls.is_some_and(|tls| tls.mode == TlsMode::Require));
+    let stale_max = section.optional("stale_max", |v| duration(v, "\"3s\"")).unwrap_or(STALE_MAX);
+    if username.is_some() && !section.names().any(|key| key == "password_file") {
+        section.wrong("username", Wrong::new("a user needs a password", "add password_file"));
+    }
+    if needs_tls && tls.is_none() {
+        section
+            .wrong("tls", Wrong::new("this node has no certificate", "add the section [tls], or correct it"));
+    }
+    if is_given && node.is_some_and(|node| node.sentinel.is_none()) {
+        section.findings().add(
+            "node.sentinel",
+            "it is missing, and [sentinel] is given",
+            "add sentinel = \"0.0.0.0:26379\"",
+        );
+    }
+    section.finish();
+    let (listen, advertise) = (node?.sentinel?, node?.advertise.parse::<Address>().ok()?);
+    let host = if listen.ip().is_unspecified() { advertise.host } else { listen.ip().to_string() };
+    let announce = announce.unwrap_or(Address { host, port: listen.port(), tls: false });
+    Some(SentinelSection {
+        announce,
+        username: username.unwrap_or_else(|| "default".to_owned()),
+        password,
+        needs_tls,
+        stale_max,
+    })
+}
+
+/// Reads an address that clients are told.
+pub(super) fn announced(value: &Value) -> Result<Address, Wrong> {
+    plain_address(string(value, "an address", "\"redis.east.example:6379\"")?, "write HOST:PORT")
+}

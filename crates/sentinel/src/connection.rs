@@ -1,0 +1,279 @@
+//! One client: its login, its protocol, its subscriptions, and its limits.
+
+use crate::events::{Events, News};
+use crate::queries::{Queries, VERSION};
+use crate::resp::{self, Reply};
+use crate::subscriptions::Subscriptions;
+use crate::{Cluster, Login};
+use primacy_runtime::{now, timeout, timeout_at};
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::broadcast::Receiver;
+
+const LOGIN_WITHIN: Duration = Duration::from_secs(10);
+const WRONG_LOGINS_MAX: u32 = 10;
+/// A subscriber may be silent for ever.
+const SILENCE_MAX: Duration = Duration::from_hours(1);
+/// A client that takes no replies for so long is cut off.
+const WRITE_WITHIN: Duration = Duration::from_secs(5);
+/// Replies are sent when there are so many, also in the middle of a pipeline.
+const UNSENT_BYTES_MAX: usize = 64 << 10;
+
+/// With the number of their words; a negative one is the least number.
+const COMMANDS: [(&str, i64); 14] = [
+    ("auth", -2),
+    ("client", -2),
+    ("command", -1),
+    ("config", -2),
+    ("hello", -1),
+    ("info", -1),
+    ("ping", -1),
+    ("psubscribe", -2),
+    ("punsubscribe", -1),
+    ("quit", -1),
+    ("role", 1),
+    ("sentinel", -2),
+    ("subscribe", -2),
+    ("unsubscribe", -1),
+];
+
+/// Serves a connection until it ends. `id` is its number among the connections of this node.
+///
+/// # Errors
+/// The connection fails, or passes a limit.
+pub async fn serve(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+    id: i64,
+    cluster: &impl Cluster,
+    login: impl Login,
+    events: &Events,
+) -> io::Result<()> {
+    let mut client = Client {
+        cluster,
+        login,
+        events,
+        id,
+        name: None,
+        is_resp3: false,
+        wrong_logins: 0,
+        subscriptions: Subscriptions::default(),
+        news: None,
+        out: Vec::new(),
+        is_over: false,
+    };
+    let (mut input, opened) = (Vec::new(), now());
+    while !client.is_over {
+        let deadline =
+            if client.login.is_logged_in() { now().after(SILENCE_MAX) } else { opened.after(LOGIN_WITHIN) };
+        let news = async {
+            match &mut client.news {
+                Some(news) => news.recv().await.ok(),
+                None => std::future::pending().await,
+            }
+        };
+        input.reserve(512);
+        tokio::select! {
+            news = news => client.hear(news),
+            read = timeout_at(deadline, stream.read_buf(&mut input)) => match read {
+                Ok(read) => client.is_over = read? == 0,
+                Err(_) => client.is_over = client.news.is_none() || !client.login.is_logged_in(),
+            },
+        }
+        let mut used = 0;
+        while !client.is_over {
+            match resp::request(&input[used..]) {
+                Ok(None) => break,
+                Ok(Some((words, length))) => {
+                    used += length;
+                    client.answer(&words.iter().map(String::as_str).collect::<Vec<_>>()).await;
+                }
+                Err(why) => client.end(Reply::error(&format!("ERR Protocol error: {why}"))),
+            }
+            if client.out.len() > UNSENT_BYTES_MAX {
+                send(&mut stream, &mut client.out).await?;
+            }
+        }
+        input.drain(..used);
+        send(&mut stream, &mut client.out).await?;
+    }
+    timeout(WRITE_WITHIN, stream.shutdown()).await.unwrap_or(Ok(()))
+}
+
+async fn send(stream: &mut (impl AsyncWrite + Unpin), out: &mut Vec<u8>) -> io::Result<()> {
+    let sent = async {
+        stream.write_all(&std::mem::take(out)).await?;
+        stream.flush().await
+    };
+    timeout(WRITE_WITHIN, sent).await.map_err(|_| io::ErrorKind::TimedOut)?
+}
+
+struct Client<'a, C, L> {
+    cluster: &'a C,
+    login: L,
+    events: &'a Events,
+    id: i64,
+    name: Option<String>,
+    is_resp3: bool,
+    wrong_logins: u32,
+    subscriptions: Subscriptions,
+    /// Set while it has a subscription.
+    news: Option<Receiver<News>>,
+    out: Vec<u8>,
+    is_over: bool,
+}
+
+impl<C: Cluster, L: Login> Client<'_, C, L> {
+    fn say(&mut self, reply: Reply) {
+        reply.write(self.is_resp3, &mut self.out);
+    }
+
+    fn end(&mut self, reply: Reply) {
+        self.say(reply);
+        self.is_over = true;
+    }
+
+    /// A subscriber that has missed news is cut off, so that it asks anew.
+    fn hear(&mut self, news: Option<News>) {
+        let Some(News::Changes(changes)) = news else { return self.is_over = true };
+        for (group, messages) in changes.iter() {
+            if self.cluster.state(|state| self.login.sees(state, group)) {
+                let replies = messages.iter().flat_map(|message| self.subscriptions.deliver(message));
+                replies.for_each(|reply| reply.write(self.is_resp3, &mut self.out));
+            }
+        }
+    }
+
+    async fn answer(&mut self, words: &[&str]) {
+        let Some((first, words)) = words.split_first() else { return };
+        let (command, count) = (first.to_lowercase(), i64::try_from(words.len() + 1).unwrap_or(i64::MAX));
+        let is_pattern = command.starts_with('p');
+        let only_listens = !self.is_resp3 && self.news.is_some();
+        let arity = COMMANDS.iter().find(|(name, _)| *name == command).map(|(_, arity)| *arity);
+        let queries = Queries { cluster: self.cluster, login: &self.login };
+        let reply = match (command.as_str(), words) {
+            // A web page can make a browser send this.
+            ("post" | "host:", _) => return self.is_over = true,
+            _ if arity.is_none() => {
+                let words =
+                    words.iter().take(3).map(|word| format!("'{word:.40}' ")).collect::<Vec<_>>().concat();
+                Reply::error(&format!("ERR unknown command '{first:.40}', with args beginning with: {words}"))
+            }
+            _ if arity.is_some_and(|arity| count != arity && !(arity < 0 && count >= -arity)) => {
+                Reply::error(&format!("ERR wrong number of arguments for '{command}' command"))
+            }
+            ("quit", _) => return self.end(Reply::OK),
+            ("auth", [password]) => self.log_in("default", password).err().unwrap_or(Reply::OK),
+            ("auth", [user, password]) => self.log_in(user, password).err().unwrap_or(Reply::OK),
+            ("hello", _) => self.hello(words).unwrap_or_else(|error| error),
+            _ if !self.login.is_logged_in() => Reply::error("NOAUTH Authentication required."),
+            ("subscribe" | "psubscribe", names) => return self.subscribe(is_pattern, names),
+            ("unsubscribe" | "punsubscribe", names) => {
+                self.subscriptions.remove(is_pattern, names).into_iter().for_each(|reply| self.say(reply));
+                return drop(self.news.take_if(|_| self.subscriptions.is_empty()));
+            }
+            ("ping", _) if only_listens => Reply::texts(["pong", words.first().copied().unwrap_or_default()]),
+            _ if only_listens => Reply::error(&format!(
+                "ERR Can't execute '{command}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed in this context"
+            )),
+            ("ping", _) => words.first().map_or(Reply::Status("PONG"), |word| Reply::text(*word)),
+            ("role", _) => queries.role(),
+            ("info", sections) => queries.info(sections),
+            ("sentinel", [subcommand, words @ ..]) => {
+                queries.sentinel(&subcommand.to_lowercase(), words).await
+            }
+            ("command", []) => Reply::List(COMMANDS.map(described).to_vec()),
+            (_, [subcommand, words @ ..]) => self.minor(&command, &subcommand.to_lowercase(), words),
+            (_, []) => syntax_error(),
+        };
+        self.say(reply);
+    }
+
+    fn minor(&mut self, command: &str, subcommand: &str, words: &[&str]) -> Reply {
+        match (command, subcommand, words) {
+            ("client", "id", []) => Reply::Number(self.id),
+            ("client", "setname", [name]) => {
+                self.name = Some((*name).to_owned());
+                Reply::OK
+            }
+            ("client", "getname", []) => self.name.clone().map_or(Reply::Nil, Reply::Text),
+            ("client", "setinfo", [_, _]) => Reply::OK,
+            ("command", "count", []) => Reply::count(COMMANDS.len()),
+            ("command", "list", []) => Reply::texts(COMMANDS.map(|(name, _)| name)),
+            ("command", "info", names) => {
+                let one =
+                    |name: &&str| COMMANDS.into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known));
+                Reply::List(names.iter().map(|name| one(name).map_or(Reply::Nil, described)).collect())
+            }
+            ("command", "docs", _) | ("config", "get", [_, ..]) => Reply::Map(vec![]),
+            ("auth", ..) => syntax_error(),
+            _ => Reply::error(&format!("ERR unknown subcommand '{subcommand:.40}'")),
+        }
+    }
+
+    fn log_in(&mut self, user: &str, password: &str) -> Result<(), Reply> {
+        if self.login.log_in(user, password) {
+            return Ok(());
+        }
+        self.wrong_logins += 1;
+        self.is_over = self.wrong_logins >= WRONG_LOGINS_MAX;
+        Err(Reply::error("WRONGPASS invalid username-password pair or user is disabled."))
+    }
+
+    fn hello(&mut self, words: &[&str]) -> Result<Reply, Reply> {
+        let (is_resp3, mut options) = match words {
+            [] => (self.is_resp3, words),
+            [version @ ("2" | "3"), options @ ..] => (*version == "3", options),
+            _ => return Err(Reply::error("NOPROTO unsupported protocol version")),
+        };
+        while !options.is_empty() {
+            options = match options {
+                [option, user, password, rest @ ..] if option.eq_ignore_ascii_case("auth") => {
+                    self.log_in(user, password).map(|()| rest)?
+                }
+                [option, name, rest @ ..] if option.eq_ignore_ascii_case("setname") => {
+                    self.name = Some((*name).to_owned());
+                    rest
+                }
+                _ => return Err(syntax_error()),
+            };
+        }
+        if !self.login.is_logged_in() {
+            return Err(Reply::error(
+                "NOAUTH HELLO must be called with the client already authenticated, or with the option AUTH",
+            ));
+        }
+        self.is_resp3 = is_resp3;
+        Ok(Reply::Map(vec![
+            ("server", Reply::text("redis")),
+            ("version", Reply::text(VERSION)),
+            ("proto", Reply::Number(2 + i64::from(is_resp3))),
+            ("id", Reply::Number(self.id)),
+            ("mode", Reply::text("sentinel")),
+            ("modules", Reply::List(vec![])),
+        ]))
+    }
+
+    fn subscribe(&mut self, is_pattern: bool, names: &[&str]) {
+        if let Some(doubt) = self.cluster.doubt() {
+            return self.end(Reply::error(&format!("ERR {doubt}")));
+        }
+        for name in names {
+            let reply = self.subscriptions.add(is_pattern, name);
+            self.say(reply);
+        }
+        if self.news.is_none() && !self.subscriptions.is_empty() {
+            self.news = Some(self.events.0.subscribe());
+        }
+    }
+}
+
+/// A command without flags and keys.
+fn described((name, arity): (&str, i64)) -> Reply {
+    let (none, zero) = (Reply::List(vec![]), Reply::Number(0));
+    Reply::List(vec![Reply::text(name), Reply::Number(arity), none, zero.clone(), zero.clone(), zero])
+}
+
+fn syntax_error() -> Reply {
+    Reply::error("ERR syntax error")
+}

@@ -1,0 +1,177 @@
+//! Primaries, replicas and nodes as Sentinel describes them.
+
+use crate::resp::Reply;
+use crate::{Node, Nodes, reversed};
+use primacy_core::view::{MemberRole, Observation, View};
+use primacy_core::{Address, BlockReason, Group, GroupKind, MemberSpec, Moment, NodeId, WallTime};
+use std::time::Duration;
+
+/// Nodes ask each other once a second, and servers more often.
+const DOWN_AFTER: Duration = Duration::from_secs(3);
+
+/// A Redis group that has a primary.
+#[derive(Clone, Copy)]
+pub(crate) struct Served<'a> {
+    pub(crate) group: &'a Group,
+    pub(crate) primary: &'a MemberSpec,
+    pub(crate) epoch: u64,
+    since: WallTime,
+}
+
+type Fields = Vec<(&'static str, String)>;
+
+impl<'a> Served<'a> {
+    pub(crate) fn of(group: &'a Group) -> Option<Served<'a>> {
+        let primary = group.primary.as_ref().filter(|_| group.spec.kind == GroupKind::Redis)?;
+        Some(Served {
+            group,
+            primary: group.spec.member(&primary.member)?,
+            epoch: primary.epoch.0,
+            since: primary.since,
+        })
+    }
+
+    pub(crate) fn name(self) -> &'a str {
+        self.group.spec.name.as_str()
+    }
+
+    /// Where clients reach a member.
+    pub(crate) fn address(self, member: &'a MemberSpec) -> &'a Address {
+        self.group.spec.policy.announced.get(&member.name).unwrap_or(&member.address)
+    }
+
+    /// Whether no member accepts writes because of a transition.
+    pub(crate) fn is_switching(self) -> bool {
+        self.group.transition.as_ref().is_some_and(|transition| transition.phase.refuses_writes())
+    }
+
+    /// Whether the primary is lost, and waits for an operator.
+    pub(crate) fn is_down(self) -> bool {
+        self.group
+            .blocked
+            .as_ref()
+            .is_some_and(|blocked| !matches!(blocked.reason, BlockReason::PrimaryHindered { .. }))
+    }
+
+    pub(crate) fn standbys(self) -> impl Iterator<Item = &'a MemberSpec> {
+        self.group.spec.members.iter().filter(move |member| member.name != self.primary.name)
+    }
+
+    /// The standbys that answer, and have their link to the present primary.
+    pub(crate) fn usable(self, view: &View, at: Moment) -> Vec<&'a MemberSpec> {
+        let is_usable = |member: &&MemberSpec| {
+            let newest = view
+                .of(&self.group.spec.name, &member.name)
+                .map(|(_, _, seen)| seen)
+                .max_by_key(|seen| seen.at);
+            newest.filter(|seen| at.since(seen.at) <= DOWN_AFTER).and_then(Observation::status).is_some_and(
+                |status| {
+                    !status.loading
+                        && status.role.follows(&self.primary.address)
+                        && matches!(status.role, MemberRole::Replica { link_up: true, .. })
+                },
+            )
+        };
+        self.standbys().filter(is_usable).collect()
+    }
+
+    pub(crate) fn primary_entry(self, view: &View, at: Moment, nodes: &Nodes) -> Reply {
+        let flags = [
+            (self.is_down(), "s_down,o_down,"),
+            (true, "master"),
+            (self.is_switching(), ",failover_in_progress"),
+        ];
+        let flags: String = flags.into_iter().filter_map(|(is, flag)| is.then_some(flag)).collect();
+        let mut fields = self.server(self.primary, self.name(), (&flags, "master"), view, at);
+        fields.extend([
+            ("config-epoch", self.epoch.to_string()),
+            ("num-slaves", self.usable(view, at).len().to_string()),
+            ("num-other-sentinels", nodes.others.len().to_string()),
+            ("quorum", nodes.quorum.to_string()),
+            // A transition is never given up for its age, and all standbys follow at once.
+            ("failover-timeout", "0".to_owned()),
+            ("parallel-syncs", self.standbys().count().to_string()),
+        ]);
+        entry(fields)
+    }
+
+    pub(crate) fn replica_entry(self, member: &'a MemberSpec, view: &View, at: Moment) -> Reply {
+        let offset =
+            view.freshest(&self.group.spec.name, &member.name).map_or(0, |(_, status)| status.offset_bytes);
+        let mut fields = self.server(member, &self.address(member).authority(), ("slave", "slave"), view, at);
+        fields.extend([
+            ("master-link-down-time", "0".to_owned()),
+            ("master-link-status", "ok".to_owned()),
+            ("master-host", self.address(self.primary).host.clone()),
+            ("master-port", self.address(self.primary).port.to_string()),
+            ("slave-priority", reversed(member.priority).to_string()),
+            ("slave-repl-offset", offset.to_string()),
+            ("replica-announced", "1".to_owned()),
+        ]);
+        entry(fields)
+    }
+
+    pub(crate) fn node_entry(self, node: &Node) -> Reply {
+        let (id, flags) =
+            (run_id(node.id), if node.is_down() { "s_down,sentinel,disconnected" } else { "sentinel" });
+        let mut fields = self.common(&id, &node.address, &id, flags, node.silence);
+        fields.extend([
+            ("last-hello-message", node.silence.as_millis().to_string()),
+            ("voted-leader", "?".to_owned()),
+            ("voted-leader-epoch", "0".to_owned()),
+        ]);
+        entry(fields)
+    }
+
+    fn server(
+        self,
+        member: &'a MemberSpec,
+        name: &str,
+        (flags, role): (&str, &str),
+        view: &View,
+        at: Moment,
+    ) -> Fields {
+        let seen = view.freshest(&self.group.spec.name, &member.name);
+        let in_role = primacy_runtime::wall().since(self.since);
+        let (silence, run_id) =
+            seen.map_or((in_role, ""), |(seen_at, status)| (at.since(seen_at), &status.run_id));
+        let mut fields = self.common(name, self.address(member), run_id, flags, silence);
+        fields.extend([
+            ("info-refresh", silence.as_millis().to_string()),
+            ("role-reported", role.to_owned()),
+            ("role-reported-time", in_role.as_millis().to_string()),
+        ]);
+        fields
+    }
+
+    fn common(self, name: &str, address: &Address, run_id: &str, flags: &str, silence: Duration) -> Fields {
+        vec![
+            ("name", name.to_owned()),
+            ("ip", address.host.clone()),
+            ("port", address.port.to_string()),
+            ("runid", run_id.to_owned()),
+            ("flags", flags.to_owned()),
+            ("link-pending-commands", "0".to_owned()),
+            ("link-refcount", "1".to_owned()),
+            ("last-ping-sent", "0".to_owned()),
+            ("last-ok-ping-reply", silence.as_millis().to_string()),
+            ("last-ping-reply", silence.as_millis().to_string()),
+            ("down-after-milliseconds", self.group.spec.down_after_ms.to_string()),
+        ]
+    }
+}
+
+impl Node {
+    pub(crate) fn is_down(&self) -> bool {
+        self.silence > DOWN_AFTER
+    }
+}
+
+/// The id of a node in the form of Sentinel's.
+pub(crate) fn run_id(node: NodeId) -> String {
+    format!("{:040x}", node.0)
+}
+
+fn entry(fields: Fields) -> Reply {
+    Reply::Map(fields.into_iter().map(|(key, value)| (key, Reply::Text(value))).collect())
+}

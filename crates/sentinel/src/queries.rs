@@ -1,0 +1,221 @@
+//! `SENTINEL`, `ROLE` and `INFO`.
+
+use crate::entries::{Served, run_id};
+use crate::resp::Reply;
+use crate::{Cluster, Login, Refused};
+use primacy_core::{GroupName, State};
+use primacy_runtime::{now, timeout};
+use std::fmt::Write;
+use std::time::Duration;
+
+/// How long a question waits for the end of a transition. Many clients give up after 100 ms.
+const HOLD_MAX: Duration = Duration::from_millis(80);
+/// The version of Redis whose Sentinel gives these answers.
+pub(crate) const VERSION: &str = "7.0.0";
+
+const HELP: [&str; 6] = [
+    "This is Primacy. SENTINEL <subcommand> reads its Redis groups:",
+    "MASTERS, MYID, PENDING-SCRIPTS, CONFIG GET <pattern>, INFO-CACHE [<group> ...]",
+    "MASTER, REPLICAS, SENTINELS, CKQUORUM, GET-MASTER-ADDR-BY-NAME <group>",
+    "IS-MASTER-DOWN-BY-ADDR <ip> <port> <epoch> <runid>",
+    "FAILOVER <group> starts a switchover that loses nothing.",
+    "`primacy apply` changes groups.",
+];
+
+/// The questions of one connection.
+pub(crate) struct Queries<'a, C, L> {
+    pub(crate) cluster: &'a C,
+    pub(crate) login: &'a L,
+}
+
+impl<C: Cluster, L: Login> Queries<'_, C, L> {
+    pub(crate) async fn sentinel(&self, subcommand: &str, words: &[&str]) -> Reply {
+        match (subcommand, words) {
+            ("help", []) => Reply::texts(HELP),
+            ("myid", []) => Reply::Text(run_id(self.cluster.nodes().me)),
+            ("pending-scripts", []) => Reply::List(vec![]),
+            ("config", [get, pattern]) if get.eq_ignore_ascii_case("get") => self.config(pattern),
+            ("config", _) => instead("edit [sentinel] in node.toml, and restart the node"),
+            ("monitor" | "set", _) => instead("edit groups.toml, and run: primacy apply -f groups.toml"),
+            ("remove", _) => {
+                instead("take the group out of groups.toml, and run: primacy apply -f groups.toml --prune")
+            }
+            ("reset" | "flushconfig", _) => {
+                instead("nothing needs it, because Raft stores every change; see: primacy status")
+            }
+            ("failover", [name]) => self.switch_over(name).await,
+            _ => {
+                self.hold(words.first().copied()).await;
+                self.if_sure(|| self.read(subcommand, words))
+            }
+        }
+    }
+
+    /// An old answer could send a client back to an old primary. An error sends it to the next node.
+    fn if_sure(&self, answer: impl FnOnce() -> Reply) -> Reply {
+        self.cluster.doubt().map_or_else(answer, |doubt| Reply::error(&format!("ERR {doubt}")))
+    }
+
+    /// Waits a moment while the group, or any group, is between two primaries.
+    async fn hold(&self, name: Option<&str>) {
+        let is_switching = |state: &State| {
+            let switches = |served: Served<'_>| served.is_switching() && !served.is_down();
+            name.map_or_else(
+                || self.all(state).any(switches),
+                |name| self.one(state, name).is_some_and(switches),
+            )
+        };
+        if self.cluster.state(is_switching) {
+            let mut revisions = self.cluster.revisions();
+            let ended =
+                async { while self.cluster.state(is_switching) && revisions.changed().await.is_ok() {} };
+            // After that time the flags say that it is switching.
+            let _ = timeout(HOLD_MAX, ended).await;
+        }
+    }
+
+    fn one<'s>(&self, state: &'s State, name: &str) -> Option<Served<'s>> {
+        Served::of(state.groups.get(&GroupName::new(name).ok().filter(|name| self.login.sees(state, name))?)?)
+    }
+
+    fn all<'s>(&self, state: &'s State) -> impl Iterator<Item = Served<'s>> {
+        state.groups.values().filter(|group| self.login.sees(state, &group.spec.name)).filter_map(Served::of)
+    }
+
+    fn read(&self, subcommand: &str, words: &[&str]) -> Reply {
+        let (cluster, at) = (self.cluster, now());
+        match (subcommand, words) {
+            ("get-master-addr-by-name", [name]) => cluster.state(|state| {
+                let address = self.one(state, name).map(|served| served.address(served.primary));
+                address.map_or(Reply::Nil, |address| Reply::texts([address.host.clone(), address.port.to_string()]))
+            }),
+            ("masters", []) => {
+                let nodes = cluster.nodes();
+                cluster.view(at, |state, view| Reply::List(self.all(state).map(|s| s.primary_entry(view, at, &nodes)).collect()))
+            }
+            ("master", [name]) => {
+                let nodes = cluster.nodes();
+                cluster.view(at, |state, view| self.about(state, name, |served| served.primary_entry(view, at, &nodes)))
+            }
+            ("replicas" | "slaves", [name]) => cluster.view(at, |state, view| {
+                self.about(state, name, |s| Reply::List(s.usable(view, at).into_iter().map(|m| s.replica_entry(m, view, at)).collect()))
+            }),
+            ("sentinels", [name]) => {
+                let others = cluster.nodes().others;
+                cluster.state(|state| self.about(state, name, |s| Reply::List(others.iter().map(|node| s.node_entry(node)).collect())))
+            }
+            ("ckquorum", [name]) => cluster.state(|state| {
+                self.about(state, name, |_| Reply::Status("OK a leader is in office, so a failover can be authorized"))
+            }),
+            ("is-master-down-by-addr", [host, port, _, _]) => cluster.state(|state| {
+                let is_meant = |s: &Served<'_>| s.address(s.primary).host == *host && s.address(s.primary).port.to_string() == *port;
+                // A node never votes for a Sentinel.
+                Reply::List(vec![Reply::Number(self.all(state).filter(is_meant).any(Served::is_down).into()), Reply::text("*"), Reply::Number(0)])
+            }),
+            ("info-cache", names) => cluster.view(at, |state, view| {
+                let of_group = |served: Served<'_>| {
+                    let members = [served.primary].into_iter().chain(served.standbys());
+                    let infos = members.filter_map(|m| view.freshest(&served.group.spec.name, &m.name)).map(|(seen_at, s)| {
+                        let role = if matches!(s.role, primacy_core::view::MemberRole::Primary { .. }) { "master" } else { "slave" };
+                        let info = format!(
+                            "redis_version:{}\r\nrun_id:{}\r\nrole:{role}\r\nmaster_replid:{}\r\nmaster_repl_offset:{}\r\n",
+                            s.version, s.run_id, s.replid, s.offset_bytes
+                        );
+                        Reply::List(vec![Reply::Number(at.since(seen_at).as_millis() as i64), Reply::Text(info)])
+                    });
+                    [Reply::text(served.name()), Reply::List(infos.collect())]
+                };
+                Reply::List(self.all(state).filter(|s| names.is_empty() || names.contains(&s.name())).flat_map(of_group).collect())
+            }),
+            _ => Reply::error(&format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try SENTINEL HELP.")),
+        }
+    }
+
+    fn about<'s>(&self, state: &'s State, name: &str, answer: impl FnOnce(Served<'s>) -> Reply) -> Reply {
+        self.one(state, name).map_or_else(unknown_group, answer)
+    }
+
+    async fn switch_over(&self, name: &str) -> Reply {
+        let Some(group) = self.cluster.state(|state| Some(self.one(state, name)?.group.spec.name.clone()))
+        else {
+            return unknown_group();
+        };
+        let Err(Refused { rule, message }) = self.login.switch_over(&group).await else { return Reply::OK };
+        let kind = match rule.as_str() {
+            "transition_in_progress" => "INPROG",
+            "candidate" => "NOGOODSLAVE",
+            "missing_role" | "no_identity" => "NOPERM",
+            _ => "ERR",
+        };
+        Reply::error(&format!("{kind} {message}"))
+    }
+
+    fn config(&self, pattern: &str) -> Reply {
+        let (address, pattern) =
+            (self.cluster.nodes().address, glob::Pattern::escape(pattern).replace("[*]", "*"));
+        let all = [
+            ("resolve-hostnames", "yes".to_owned()),
+            ("announce-hostnames", "yes".to_owned()),
+            ("announce-ip", address.host),
+            ("announce-port", address.port.to_string()),
+        ];
+        let pattern = glob::Pattern::new(&pattern).ok().filter(|_| pattern.len() < 32).unwrap_or_default();
+        Reply::Map(
+            all.into_iter()
+                .filter(|(key, _)| pattern.matches(key))
+                .map(|(key, value)| (key, Reply::Text(value)))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn role(&self) -> Reply {
+        Reply::List(vec![
+            Reply::text("sentinel"),
+            self.cluster.state(|state| Reply::texts(self.all(state).map(Served::name))),
+        ])
+    }
+
+    /// The section `Sentinel` is missing while this node is in doubt.
+    pub(crate) fn info(&self, sections: &[&str]) -> Reply {
+        let is_wanted = |section: &str| {
+            sections.is_empty()
+                || sections
+                    .iter()
+                    .any(|word| [section, "all", "default", "everything"].contains(&&*word.to_lowercase()))
+        };
+        let (nodes, at, mut parts) = (self.cluster.nodes(), now(), Vec::new());
+        if is_wanted("server") {
+            parts.push(format!(
+                "# Server\r\nredis_version:{VERSION}\r\nprimacy_version:{}\r\nredis_mode:sentinel\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n",
+                env!("CARGO_PKG_VERSION"),
+                std::process::id(),
+                run_id(nodes.me),
+                nodes.address.port
+            ));
+        }
+        if is_wanted("sentinel") && self.cluster.doubt().is_none() {
+            parts.push(self.cluster.view(at, |state, view| {
+                let mut text = format!(
+                    "# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\nsentinel_running_scripts:0\r\nsentinel_scripts_queue_length:0\r\n",
+                    self.all(state).count()
+                );
+                for (n, s) in self.all(state).enumerate() {
+                    let (name, status) = (s.name(), if s.is_down() { "odown" } else { "ok" });
+                    let (address, replicas) = (s.address(s.primary).authority(), s.usable(view, at).len());
+                    // Writing to a string cannot fail.
+                    let _ = write!(text, "master{n}:name={name},status={status},address={address},slaves={replicas},sentinels={}\r\n", nodes.others.len() + 1);
+                }
+                text
+            }));
+        }
+        Reply::Text(parts.join("\r\n"))
+    }
+}
+
+fn unknown_group() -> Reply {
+    Reply::error("ERR No such master with that name")
+}
+
+fn instead(remedy: &str) -> Reply {
+    Reply::error(&format!("ERR Primacy is not configured through this port; {remedy}"))
+}
