@@ -1,8 +1,8 @@
 //! The cost of the Kafka gate: Kafka's own benchmarks through a gate and directly, in turns. Nothing is mirrored.
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{MetadataRequest, ProduceRequest};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_testbed::kafka::{Jvm, KafkaDeployment, KafkaDeploymentOptions, java};
@@ -103,11 +103,16 @@ async fn tool(dir: &Path, class: &str, words: &str, topic: &str) -> Result<Strin
 
 /// The sorted times to the acknowledgement of one record, for each side.
 async fn latencies_ms(sides: &[String; 2]) -> Result<[Vec<f64>; 2]> {
-    let (request, mut connections, mut times) = (one_record()?, Vec::new(), [vec![], vec![]]);
+    let (mut request, mut connections, mut times) = (one_record()?, Vec::new(), [vec![], vec![]]);
     for bootstrap in sides {
         let access = ClusterAccess { bootstrap: vec![bootstrap.clone()], ..ClusterAccess::default() };
         connections.push(Cluster::new(access)?.any().await?);
     }
+    // Newer versions of the request name the topic by its id.
+    let all = connections[1].call(&MetadataRequest::default().with_topics(None), WITHIN).await?.topics;
+    let topic =
+        all.iter().find(|topic| topic.name == Some(name("single"))).context("the topic is missing")?;
+    request.topic_data[0].topic_id = topic.topic_id;
     for _ in 0..REQUESTS {
         for (connection, times) in connections.iter().zip(&mut times) {
             let started = Instant::now();
