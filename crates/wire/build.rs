@@ -4,7 +4,9 @@
 use prost::Message;
 use std::{env, error::Error, fs, path::PathBuf};
 
-const PROTOS: [&str; 11] = [
+const PROTOS: [&str; 13] = [
+    "primacy/v1/outlook.proto",
+    "primacy/v1/recovery.proto",
     "primacy/v1/access.proto",
     "primacy/v1/oversight.proto",
     "primacy/v1/admin.proto",

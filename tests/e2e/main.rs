@@ -25,6 +25,7 @@ mod leader_faults;
 mod names;
 mod nodes;
 mod power_cut;
+mod recovery;
 mod security;
 mod sentinel;
 mod site_durability;

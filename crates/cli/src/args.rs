@@ -2,7 +2,8 @@
 
 use crate::command::{
     access, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover, groups,
-    history, import_sentinel, kafka, pause, primary, redis_conf, resume, serve, status, switchover, watch,
+    history, import_sentinel, init, kafka, pause, primary, redis_conf, report, resume, runs, serve, status,
+    switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -106,6 +107,11 @@ pub(crate) enum Command {
     Pause(pause::PauseArgs),
     Resume(resume::ResumeArgs),
     Apply(apply::ApplyArgs),
+    Report(report::ReportArgs),
+    Drill(runs::DrillArgs),
+    Evacuate(runs::EvacuateArgs),
+    Return(runs::ReturnArgs),
+    Init(init::InitArgs),
     Approve(approve::ApproveArgs),
     Audit(audit::AuditArgs),
     #[command(subcommand)]

@@ -29,6 +29,7 @@ mod endpoint;
 mod error;
 mod follow;
 mod pool;
+mod recovery;
 #[cfg(feature = "redis")]
 mod redis_group;
 

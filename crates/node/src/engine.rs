@@ -97,6 +97,7 @@ impl Engine {
             stopping,
             neighbours: Arc::default(),
             refused: serve::Refused::default(),
+            recovery: crate::serve::Recovery::default(),
         });
         let executor = ActionExecutor::new(links.clone());
         let probe_requests = Arc::new(ProbeRequests::default());

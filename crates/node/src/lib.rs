@@ -16,6 +16,8 @@ pub mod config;
 mod dial;
 mod engine;
 pub mod exports;
+pub mod forecast;
+mod http_request;
 mod lead;
 mod neighbours;
 mod node;
@@ -25,6 +27,7 @@ mod peers;
 mod serve;
 mod services;
 pub mod telemetry;
+mod trend;
 
 pub use engine::{Engine, consensus_config};
 pub use node::{Node, RunError, StartError};

@@ -4,10 +4,11 @@
 //! handshake.
 
 use crate::serve::Shared;
+use crate::trend::Trend;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use primacy_consensus::Peer;
-use primacy_core::{Moment, NodeId};
+use primacy_core::{Moment, NodeId, SiteName};
 use primacy_runtime::{addresses_of, blocking, interval, now, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -28,6 +29,7 @@ pub(crate) struct Neighbours(Mutex<Known>);
 struct Known {
     /// The last answer of each other node, and its time.
     facts: BTreeMap<NodeId, (v1::NodeFacts, Moment)>,
+    round_trips: BTreeMap<SiteName, Trend>,
     hosts: BTreeSet<IpAddr>,
     tls_problem: Option<String>,
 }
@@ -62,7 +64,15 @@ impl Shared {
     /// What this node says about itself.
     pub(crate) fn own_facts(&self) -> v1::NodeFacts {
         let tls = self.config.tls.as_ref();
+        let delay = |(to, trend): (&SiteName, &Trend)| v1::SiteDelay {
+            from: self.config.node.site.to_string(),
+            to: to.to_string(),
+            round_trip_us: trend.us(),
+            trend: trend.word().to_owned(),
+        };
+        let delays = self.neighbours.0.lock().round_trips.iter().map(delay).collect();
         v1::NodeFacts {
+            delays,
             tls: tls.map_or("off", |tls| tls.mode.word()).to_owned(),
             certificate_ends_us: tls.map(|tls| tls.present.ends_at().0),
             tls_problem: self.neighbours.0.lock().tls_problem.clone(),
@@ -86,6 +96,12 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         ticks.tick().await;
         let nodes = shared.consensus.membership().nodes;
         shared.neighbours.0.lock().facts.retain(|id, _| nodes.contains_key(id));
+        shared
+            .neighbours
+            .0
+            .lock()
+            .round_trips
+            .retain(|site, _| nodes.values().any(|node| node.site == *site));
         let others = nodes.into_iter().filter(|(id, _)| *id != shared.me);
         let others: Vec<Peer> =
             others.map(|(id, node)| Peer { id, site: node.site, address: node.address }).collect();
@@ -101,9 +117,22 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 async fn ask(shared: &Shared, peer: &Peer) {
     let Some(channel) = shared.peers.channel(&peer.address) else { return };
     let mut client = SiteClient::new(channel);
-    let both = async { tokio::join!(client.ping(v1::Nothing {}), shared.consensus.open_link(peer)).0 };
-    if let Ok(Ok(facts)) = timeout(EVERY, both).await {
-        shared.neighbours.0.lock().facts.insert(peer.id, (facts.into_inner(), now()));
+    let asked = now();
+    let ping = async { (client.ping(v1::Nothing {}).await, now()) };
+    let both = async { tokio::join!(ping, shared.consensus.open_link(peer)).0 };
+    if let Ok((Ok(facts), at)) = timeout(EVERY, both).await {
+        let mut known = shared.neighbours.0.lock();
+        // An answer after a silence has also paid for a connection.
+        if known
+            .facts
+            .insert(peer.id, (facts.into_inner(), at))
+            .is_some_and(|(_, before)| at.since(before) < 2 * EVERY)
+        {
+            let trend = known.round_trips.entry(peer.site.clone()).or_default();
+            trend.add(at.since(asked).as_micros() as u64);
+            metrics::gauge!("primacy_site_delay_seconds", "site" => peer.site.to_string())
+                .set(trend.us() as f64 / 1e6);
+        }
     }
 }
 

@@ -108,6 +108,7 @@ impl Node {
         if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
             engine.tasks.add("sentinel", spawn(serve::serve_sentinel(shared.clone(), section, listener)));
         }
+        engine.tasks.add("journal", spawn(serve::keep_journal(shared.clone())));
         let mut services = Vec::new();
         if let Some(http) = http {
             let serving = serve::serve_http(shared.clone(), http, stopped(stopping.clone()));

@@ -25,6 +25,7 @@ mod offset;
 mod probe;
 mod reply;
 mod stale_replicas;
+mod trial;
 mod witness;
 
 pub use access::{Access, Passwords};

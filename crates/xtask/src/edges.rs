@@ -146,7 +146,7 @@ mod tests {
             "core: dev sled",
             "node: openraft-rt-tokio",
             "node: dev sled",
-            "client: redis",
+            "node: redis",
             "storage: tonic-types",
             "runtime: dev tonic",
         ];

@@ -7,7 +7,7 @@ use futures::future::try_join;
 use primacy_client::{Client, v1};
 
 use crate::closed_loop::{self, Call};
-use crate::fault::{Fault, Ours, Side, Writers, cost, options};
+use crate::fault::{Fault, Ours, SETTLE_DEADLINE, Side, Writers, cost, options};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::locate::{SdkLocate, client};
 use crate::plan::Plan;
@@ -80,7 +80,12 @@ async fn measure(side: &mut Ours, work: Work, key: String, plan: &Plan) -> Resul
             let callers = (0..CLIENTS).map(caller).collect::<Result<_>>()?;
             return Ok(closed_loop::run(callers, plan.rate_bounds).await?.per_second);
         }
-        Work::Failover => cost(side, Fault::Kill, Writers::at_full_speed(), &key).await?.outage,
+        Work::Failover => {
+            // A failover waits for an operator until the nodes can estimate its loss.
+            let is_known = async || side.deployment.cli(["failover", &group, "--dry-run"]).await?.success();
+            primacy_testbed::wait_for("the loss to be known", SETTLE_DEADLINE, is_known).await?;
+            cost(side, Fault::Kill, Writers::at_full_speed(), &key).await?.outage
+        }
         Work::Switchover => {
             let (locate, admin) = (SdkLocate::new(cluster, &group).await?, client(cluster)?.admin());
             // Opens the connection before the measurement.

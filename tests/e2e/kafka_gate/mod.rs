@@ -42,7 +42,7 @@ fn client(bootstrap: &str) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", bootstrap).clone()
 }
 
-async fn create(bootstrap: &str, topic: &str) {
+pub async fn create(bootstrap: &str, topic: &str) {
     let admin: AdminClient<DefaultClientContext> = client(bootstrap).create().unwrap();
     let topic = NewTopic::new(topic, PARTITIONS, TopicReplication::Fixed(-1));
     // A gate closes while its node has no lease, and an admin client does not try again.

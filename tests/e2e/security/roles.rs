@@ -28,9 +28,12 @@ const ROUTES: [(Who, &str); 5] = [
     (
         Who::Viewer,
         "/metrics /v1/status Directory/GetPrimary Directory/ListGroups Directory/Watch Admin/History Admin/Status \
-         Admin/ClusterStatus Access/GetSettings Access/Audit",
+         Admin/ClusterStatus Access/GetSettings Access/Audit Recovery/Records Recovery/GetRun",
     ),
-    (Who::Operator, "Admin/Switchover Admin/Failover Admin/Pause Admin/Resume Access/Approve"),
+    (
+        Who::Operator,
+        "Admin/Switchover Admin/Failover Admin/Pause Admin/Resume Access/Approve Recovery/StartRun",
+    ),
     (
         Who::Admin,
         "Admin/ApplyGroups Admin/AddNode Admin/PromoteNode Admin/RemoveNode Admin/TransferLeadership Admin/Snapshot \

@@ -13,7 +13,8 @@ use tokio::time::timeout;
 /// All that a port answers to these lines.
 async fn dialogue(address: &str, lines: &str) -> String {
     let (mut stream, mut answer) = (TcpStream::connect(address).await.unwrap(), Vec::new());
-    stream.write_all(format!("{}\r\nQUIT\r\n", lines.replace("; ", "\r\n")).as_bytes()).await.unwrap();
+    stream.write_all(format!("{}\r\n", lines.replace("; ", "\r\n")).as_bytes()).await.unwrap();
+    stream.shutdown().await.unwrap();
     // A port that refuses the connection may reset it.
     timeout(PATIENCE, stream.read_to_end(&mut answer)).await.unwrap().ok();
     String::from_utf8(answer).unwrap()
@@ -142,7 +143,7 @@ async fn a_password_reads_and_only_an_operator_switches_over() {
     );
     let d = Deployment::start_serving(options).await.unwrap();
     let node = &d.cluster.sentinels()[d.cluster.leader().await.unwrap() as usize - 1];
-    let answers = dialogue(node, "PING; HELLO 3; SUBSCRIBE a; AUTH sesame; AUTH app wrong; AUTH app sesame; PING; SENTINEL FAILOVER features").await;
+    let answers = dialogue(node, "PING; HELLO 3; SUBSCRIBE a; AUTH sesame; AUTH app wrong; AUTH app sesame; PING; SENTINEL FAILOVER features; QUIT").await;
     let kinds: Vec<&str> = answers.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(
         kinds,

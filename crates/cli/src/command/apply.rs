@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// This command checks the file first. Then the leader checks it against the cluster and the servers: each
 /// server must answer, be new enough, and belong to no other member. If anything is wrong, the command lists
 /// every problem and changes nothing. Groups that the file does not mention stay, unless --prune is given.
-/// The same holds for grants, if the file has any.
+/// The same holds for grants, if the file has any. Its drills replace the present ones.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy apply -f groups.toml --dry-run    what would change
@@ -82,10 +82,15 @@ fn settings_request(
     prune: bool,
     dry_run: bool,
 ) -> Option<v1::ChangeSettingsRequest> {
-    let grant = settings.grants.as_ref()?.iter().map(Into::into).collect();
+    let FileSettings { grants, drills } = settings;
+    if grants.is_none() && drills.is_none() {
+        return None;
+    }
     Some(v1::ChangeSettingsRequest {
-        grant,
-        prune,
+        grant: grants.iter().flatten().map(Into::into).collect(),
+        prune: prune && grants.is_some(),
+        drills: drills.iter().flatten().map(Into::into).collect(),
+        prune_drills: drills.is_some(),
         dry_run,
         requested_by: requested_by(),
         ..Default::default()

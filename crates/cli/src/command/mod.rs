@@ -15,11 +15,14 @@ pub(crate) mod failover;
 pub(crate) mod groups;
 pub(crate) mod history;
 pub(crate) mod import_sentinel;
+pub(crate) mod init;
 pub(crate) mod kafka;
 pub(crate) mod pause;
 pub(crate) mod primary;
 pub(crate) mod redis_conf;
+pub(crate) mod report;
 pub(crate) mod resume;
+pub(crate) mod runs;
 pub(crate) mod serve;
 pub(crate) mod status;
 pub(crate) mod switchover;
@@ -58,6 +61,9 @@ pub(crate) struct Emergency {
 /// Runs the command.
 pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
     let screen = Screen::stdout(cli.global.output);
+    if screen.format == crate::screen::Format::Html && !matches!(cli.command, Command::Report(_)) {
+        return Err(Failure::usage("only `primacy report` writes HTML").remedy("choose -o table or -o json"));
+    }
     match cli.command {
         Command::Check(args) => check::run(&args, screen),
         Command::Completions(args) => completions::run(&args, screen),
@@ -84,6 +90,11 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Pause(args) => pause::run(args, &ask()?).await,
         Command::Resume(args) => resume::run(args, &ask()?).await,
         Command::Apply(args) => apply::run(args, &ask()?).await,
+        Command::Report(args) => report::run(args, &ask()?).await,
+        Command::Drill(args) => runs::drill(args, &ask()?).await,
+        Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,
+        Command::Return(args) => runs::bring_home(args, &ask()?).await,
+        Command::Init(args) => init::run(&args, screen),
         Command::Approve(args) => approve::run(args, &ask()?).await,
         Command::Audit(args) => audit::run(args, &ask()?).await,
         Command::Access(command) => access::run(command, &ask()?).await,

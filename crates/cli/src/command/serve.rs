@@ -30,7 +30,7 @@ pub(crate) struct ServeArgs {
 pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure> {
     let config = NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
     let format = match global.output {
-        Format::Table => LogFormat::Text,
+        Format::Table | Format::Html => LogFormat::Text,
         Format::Json => LogFormat::Json,
     };
     let filter = (global.verbose > 0).then_some(if global.verbose == 1 { "debug,h2=info" } else { "trace" });

@@ -16,6 +16,8 @@ pub(crate) enum Format {
     Table,
     /// For programs: one object a line.
     Json,
+    /// For `report` alone: one file to print.
+    Html,
 }
 
 /// Standard output, and what is known about its reader.

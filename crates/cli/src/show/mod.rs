@@ -15,8 +15,11 @@ pub(crate) mod fence;
 pub(crate) mod group;
 pub(crate) mod member;
 pub(crate) mod mirror;
+pub(crate) mod outlook;
 pub(crate) mod period;
 pub(crate) mod primary;
+pub(crate) mod recovery;
+pub(crate) mod run;
 pub(crate) mod status;
 pub(crate) mod transition;
 

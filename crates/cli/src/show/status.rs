@@ -6,6 +6,7 @@ use super::fence::FenceReport;
 use super::group::{GroupReport, REASON_WIDTH};
 use super::member::MemberReport;
 use super::mirror::MirrorLinkReport;
+use super::outlook::OutlookReport;
 use super::transition::TransitionReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
@@ -56,6 +57,8 @@ pub(crate) struct GroupStatusReport {
     pub(crate) wait: Option<WaitReport>,
     /// What else is worth knowing, such as weaker settings and missing sites.
     pub(crate) notes: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) outlook: Option<OutlookReport>,
 }
 
 /// `status -o json`.
@@ -107,6 +110,7 @@ impl StatusReport {
                     mirror.rest();
                 }
             }
+            status.outlook.iter_mut().for_each(OutlookReport::rest);
             if let Some(wait) = &mut status.wait {
                 (wait.for_ms, wait.left_ms) = (0, None);
             }
@@ -164,7 +168,13 @@ impl GroupStatusReport {
                 member.member, member.health
             )
         });
-        [words].into_iter().chain(lost).chain(self.mirror_words()).collect::<Vec<_>>().join("\n")
+        [words]
+            .into_iter()
+            .chain(lost)
+            .chain(self.mirror_words())
+            .chain(self.outlook.iter().flat_map(OutlookReport::notices))
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     /// How the primary is, for the answer to `pause`.
@@ -281,6 +291,7 @@ impl GroupStatusReport {
             .chain(waits)
             .chain(blocked)
             .chain(paused)
+            .chain(self.outlook.iter().flat_map(OutlookReport::lines))
             .chain(notes)
             .collect();
         if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
@@ -315,6 +326,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
                 left_ms: wait.left_ms,
             }),
             notes: status.notes,
+            outlook: status.outlook.map(Into::into),
         })
     }
 }
@@ -414,6 +426,7 @@ mod tests {
             paused: None,
             blocked: None,
             notes: Vec::new(),
+            outlook: None,
         };
         let members = vec![member("east-a", "east"), member("north-a", "north"), dead()];
         StatusReport {

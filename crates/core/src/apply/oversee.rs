@@ -1,7 +1,7 @@
 //! The audit trail, the settings and the approvals. They have no events: watchers need not know them.
 
 use super::{Rejected, State};
-use crate::{Approval, AuditTrail, Event, Oversight, Settings, WallTime};
+use crate::{Approval, AuditTrail, Event, Journal, Oversight, Settings, WallTime};
 use std::collections::BTreeMap;
 
 /// The part of the state that versions before 0.3.0 do not have.
@@ -15,6 +15,8 @@ pub struct Overseen {
     pub audit: AuditTrail,
     /// The requests that wait for a second person, by id. Some may have ended.
     pub approvals: BTreeMap<String, Approval>,
+    /// The record of recoveries.
+    pub journal: Journal,
 }
 
 impl Overseen {
@@ -62,6 +64,11 @@ pub(super) fn apply(state: &mut State, index: u64, oversight: &Oversight) -> Res
         Oversight::ChangeSettings(next) => {
             overseen.check_settings(next)?;
             overseen.settings = next.clone();
+        }
+        Oversight::Write(change) => {
+            if !overseen.journal.apply(change) {
+                return Err(refused("journal_changed", "another leader has written meanwhile; try again"));
+            }
         }
         Oversight::AwaitApproval { approval, at } => {
             let own = overseen

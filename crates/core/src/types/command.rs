@@ -311,6 +311,8 @@ pub enum Oversight {
     },
     /// Replaces the settings, unless their version shows that they were changed meanwhile.
     ChangeSettings(Settings),
+    /// Changes the journal, unless it was changed meanwhile.
+    Write(super::JournalChange),
     /// A request begins to wait for a second person.
     AwaitApproval {
         /// The request.

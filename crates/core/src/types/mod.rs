@@ -9,12 +9,14 @@ mod event;
 mod fence;
 mod group;
 mod hindrance;
+mod journal;
 mod lineage;
 mod loss;
 mod mirror;
 mod name;
 mod policy;
 mod proof;
+mod rpo;
 mod settings;
 mod time;
 mod transition;
@@ -31,6 +33,7 @@ pub use group::{
     MemberSpec, OnNoSite, Pause, Primary, Probe, RepliesOn, StandbyLag,
 };
 pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
+pub use journal::{Journal, JournalChange, JournalRecord};
 pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
 pub use mirror::{
@@ -39,6 +42,7 @@ pub use mirror::{
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
 pub use policy::Policy;
 pub use proof::{Evidence, Finding, Proof};
-pub use settings::Settings;
+pub use rpo::{Rpo, RpoError};
+pub use settings::{DrillPlan, Settings};
 pub use time::{Moment, WallTime};
 pub use transition::{Cause, Phase, PhaseRecord, Transition, TransitionOutcome};

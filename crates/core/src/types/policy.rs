@@ -1,6 +1,6 @@
 //! What the operators demand of a group, beyond the rules of a transition.
 
-use super::{Address, MemberName, MirrorSpec, OnNoSite, Rejoin};
+use super::{Address, GroupName, MemberName, MirrorSpec, OnNoSite, Rejoin, Rpo};
 use super::{
     Durability, Entrance, FailoverMode, FencePolicy, GroupSpec, LagBudget, LossBudget, MirrorEngine,
 };
@@ -13,6 +13,14 @@ pub struct Policy {
     pub needs_approval: bool,
     /// The addresses that clients of Sentinel are told, where those differ from the members' own.
     pub announced: BTreeMap<MemberName, Address>,
+    /// The recovery time objective.
+    pub rto_ms: Option<u64>,
+    /// The recovery point objective.
+    pub rpo: Option<Rpo>,
+    /// An evacuation moves these groups first.
+    pub after: Vec<GroupName>,
+    /// An evacuation begins with the highest.
+    pub priority: u32,
 }
 
 impl GroupSpec {

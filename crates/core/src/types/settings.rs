@@ -3,7 +3,7 @@
 use super::{AccessRole, Grant, GroupPattern, Identity, Retention, Scope, Token, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Grants, tokens and the retention of the audit trail.
+/// Grants, tokens, drills and the retention of the audit trail.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// Rises by one with each change, so that no change overwrites another one.
@@ -14,6 +14,21 @@ pub struct Settings {
     pub tokens: BTreeMap<String, Token>,
     /// How much of the audit trail is kept.
     pub retention: Retention,
+    /// The drills that start by themselves. The first that matches a group holds for it.
+    pub drills: Vec<DrillPlan>,
+}
+
+/// `[[drill]]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DrillPlan {
+    /// The groups.
+    pub groups: Vec<GroupPattern>,
+    /// The time from a passed drill to the next one.
+    pub every_ms: u64,
+    /// How long a drill is announced.
+    pub notice_ms: u64,
+    /// When it may start, such as `Sun 03:00-05:00 Europe/Berlin`. None: at any time.
+    pub window: Option<String>,
 }
 
 impl Settings {

@@ -71,7 +71,7 @@ impl GroupsFile {
             }
         }
         let mut problems = findings.into_vec();
-        problems.extend(check(&groups));
+        problems.extend(check(&groups).into_iter().chain(circles(&groups)));
         if whole && problems.is_empty() { Ok((groups, settings)) } else { Err(Problems(problems)) }
     }
 }
@@ -99,8 +99,44 @@ fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMod
     let policy = Policy {
         needs_approval: section.optional("approvals", |v| integer(v, 1, 2)) == Some(2),
         announced: Announced::new(),
+        rto_ms: section.optional("rto", |v| duration(v, "\"5s\"")).map(|rto| rto.as_millis() as u64),
+        rpo: section.optional("rpo", |v| rpo(v, kind)),
+        after: section.optional("after", names).unwrap_or_default(),
+        priority: section.optional("priority", |v| integer(v, 0, u64::from(u32::MAX))).unwrap_or(0) as u32,
     };
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
+}
+
+fn rpo(value: &Value, kind: GroupKind) -> Result<primacy_core::Rpo, Wrong> {
+    match parsed(value, "a size, a duration or records", "\"0 bytes\"")? {
+        primacy_core::Rpo::Records(1..) if kind != GroupKind::Kafka => {
+            Err(Wrong::new("only Kafka counts records", "write a size or a duration, such as \"1s\""))
+        }
+        rpo => Ok(rpo),
+    }
+}
+
+fn names(value: &Value) -> Result<Vec<GroupName>, Wrong> {
+    let texts = texts(value, "groups", "[\"features\"]")?;
+    texts.into_iter().map(|text| parsed(&Value::from(text), "a group's name", "\"features\"")).collect()
+}
+
+/// The groups that wait for themselves by `after`, or for such a group.
+fn circles(groups: &[GroupSpec]) -> Option<Problem> {
+    let mut waiting: Vec<&GroupSpec> = groups.iter().collect();
+    loop {
+        let names: BTreeSet<&GroupName> = waiting.iter().map(|group| &group.name).collect();
+        let before = waiting.len();
+        waiting.retain(|group| group.policy.after.iter().any(|other| names.contains(other)));
+        if waiting.len() == before {
+            let reason = format!(
+                "these groups wait for each other: {}",
+                names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")
+            );
+            let key = waiting.first().map(|group| format!("{}.{}.after", group.kind, group.name))?;
+            return Some(Problem { key, reason, remedy: "remove one of them from `after`".to_owned() });
+        }
+    }
 }
 
 fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {

@@ -17,6 +17,8 @@ mod settings;
 mod text;
 mod timings;
 mod tls;
+mod webhook;
+mod window;
 
 pub(crate) use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
@@ -31,6 +33,8 @@ pub use settings::FileSettings;
 pub use timings::{Profile, Timings};
 pub(crate) use tls::{RENEW_BEFORE, of_node as tls_of_node};
 pub use tls::{TlsFiles, TlsMode, TlsSection};
+pub use webhook::Webhook;
+pub(crate) use window::Window;
 
 #[cfg(test)]
 mod tests;

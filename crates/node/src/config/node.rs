@@ -38,6 +38,8 @@ pub struct NodeConfig {
     pub kafka: KafkaAccess,
     /// `[[gate]]`.
     pub gates: Vec<GateConfig>,
+    /// `[[webhook]]`.
+    pub webhooks: Vec<super::Webhook>,
     /// Problems that do not stop the node but should be corrected.
     pub warnings: Vec<Problem>,
 }
@@ -136,6 +138,7 @@ impl NodeConfig {
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
         let gates: Vec<Option<GateConfig>> =
             root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
+        let webhooks = super::webhook::read_all(&root, base, &warned);
         root.finish();
         if let (Some(node), Some(cluster)) = (&node, &cluster) {
             check_self(&findings, node, cluster);
@@ -145,7 +148,17 @@ impl NodeConfig {
         let (node, cluster) = findings.conclude(node.zip(cluster))?;
         let gates = gates.into_iter().flatten().collect();
         let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
-        Ok(NodeConfig { node, cluster, tls, sentinel, redis, kafka, gates, warnings: warned.into_vec() })
+        Ok(NodeConfig {
+            node,
+            cluster,
+            tls,
+            sentinel,
+            redis,
+            kafka,
+            gates,
+            webhooks,
+            warnings: warned.into_vec(),
+        })
     }
 
     /// Reads only what a certificate for the node needs. The files that `node.toml` names may not exist yet.

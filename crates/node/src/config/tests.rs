@@ -213,7 +213,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "qqq =",
-                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, http, id, listen, site, witness",
+                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, http, id, listen, sentinel, site, witness",
             ),
             (
                 "http =",

@@ -9,7 +9,6 @@ use primacy_core::{Address, GroupName, MemberName, Probe};
 use primacy_redis::Sighting;
 use primacy_runtime::{Stream, Unsent, now, sleep, spawn};
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
@@ -89,35 +88,9 @@ async fn connect(authority: &str) -> Result<Box<dyn Stream>, Failure> {
 /// Sends a GET. A status from 200 to 399 is a success.
 async fn get(stream: Box<dyn Stream>, authority: &str, path: &str) -> Result<(), Failure> {
     let failed = |detail| Failure { ended: None, connect: Some(ConnectFailure::Protocol), detail };
-    let answer = status_of(stream, authority, path);
+    let answer = crate::http_request::status_of(stream, authority, hyper::Request::get(path), String::new());
     let status = answer.await.map_err(|error| failed(format!("GET {path}: {error}")))?;
     if (200..=399).contains(&status) { Ok(()) } else { Err(failed(format!("GET {path}: status {status}"))) }
-}
-
-async fn status_of(
-    stream: Box<dyn Stream>,
-    authority: &str,
-    path: &str,
-) -> Result<u16, Box<dyn std::error::Error + Send + Sync>> {
-    let io = hyper_util::rt::TokioIo::new(stream);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake::<_, String>(io).await?;
-    let request = hyper::Request::get(path)
-        .header("host", authority)
-        .header("user-agent", "primacy")
-        .header("connection", "close")
-        .body(String::new())?;
-    let mut answer = pin!(sender.send_request(request));
-    let mut connection = pin!(connection);
-    let response = tokio::select! {
-        biased;
-        response = &mut answer => response?,
-        // The connection has ended, with the answer or without one.
-        ended = &mut connection => {
-            ended?;
-            answer.await?
-        }
-    };
-    Ok(response.status().as_u16())
 }
 
 #[cfg(test)]

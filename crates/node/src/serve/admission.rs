@@ -47,6 +47,8 @@ fn needs(path: &str) -> Needs {
         "Admin/Status" | "Admin/ClusterStatus" => (Viewer, Scope::Some, "status"),
         "Admin/History" => (Viewer, Scope::Some, "history"),
         "Access/GetSettings" => (Viewer, Scope::Some, "access list"),
+        "Recovery/Records" | "Recovery/GetRun" => (Viewer, Scope::Some, "report"),
+        "Recovery/StartRun" => (Operator, Scope::Some, "drill or evacuation"),
         "Access/Audit" => (Viewer, Scope::Cluster, "audit"),
         "Admin/Switchover" => (Operator, Scope::Some, "switchover"),
         "Admin/Failover" => (Operator, Scope::Some, "failover"),

@@ -52,6 +52,9 @@ pub(crate) fn routes(shared: &Arc<Shared>) -> Routes {
         .add_service(
             AccessServer::new(AccessService(shared.clone())).max_decoding_message_size(REQUEST_BYTES_MAX),
         )
+        .add_service(primacy_wire::v1::recovery_server::RecoveryServer::new(super::admin::RecoveryService(
+            shared.clone(),
+        )))
         .add_service(SiteServer::new(SiteService(shared.clone())).max_decoding_message_size(REPORT_BYTES_MAX))
 }
 

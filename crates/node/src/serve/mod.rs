@@ -24,6 +24,7 @@ mod trail;
 mod watch;
 
 pub(crate) use access::{access_for, cluster_access, tail_access};
+pub(crate) use admin::{Recovery, keep_journal};
 pub(crate) use grpc::{For, routes, serve as serve_grpc};
 pub(crate) use health::run as follow_health;
 pub(crate) use http::serve as serve_http;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     pub(crate) stopping: Receiver<bool>,
     pub(crate) neighbours: Arc<Neighbours>,
     pub(crate) refused: Refused,
+    pub(crate) recovery: Recovery,
 }
 
 impl Shared {

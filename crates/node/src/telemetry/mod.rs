@@ -140,6 +140,18 @@ fn describe() {
     describe_counter!("primacy_gate_barriers_failed_total", "How often it did not say.");
     describe_mirrors();
     describe_security();
+    describe_recovery();
+}
+
+fn describe_recovery() {
+    describe_gauge!("primacy_objective_at_risk", "1 while a group would miss an objective.");
+    describe_gauge!("primacy_drill_overdue", "1 while a drill of a group is overdue.");
+    describe_gauge!("primacy_site_delay_seconds", Unit::Seconds, "The round trip to the node of a site.");
+    describe_gauge!("primacy_link_delay_seconds", Unit::Seconds, "The delay from the primary to a standby.");
+    describe_gauge!("primacy_link_at_risk_bytes", Unit::Bytes, "What a standby lacks.");
+    describe_gauge!("primacy_link_at_risk_records", "What a Kafka standby lacks.");
+    describe_gauge!("primacy_webhook_pending", "Alerts that a webhook has yet to take.");
+    describe_counter!("primacy_webhook_failures_total", "Requests to a webhook that failed.");
 }
 
 fn describe_security() {

@@ -5,8 +5,8 @@ use crate::v1::oversight::{Audit, AwaitApproval, Kind};
 use crate::{WireError, v1};
 use primacy_core::apply::Overseen;
 use primacy_core::{
-    AccessRole, Act, ActOutcome, Approval, AuditEntry, Grant, Oversight, Policy, Retention, Settings, Token,
-    WallTime,
+    AccessRole, Act, ActOutcome, Approval, AuditEntry, DrillPlan, Grant, Journal, JournalChange,
+    JournalRecord, Oversight, Policy, Retention, Settings, Token, WallTime,
 };
 
 mirror!(AccessRole { Viewer, Operator, Admin });
@@ -17,7 +17,14 @@ impl From<&Policy> for v1::Policy {
         let announced = policy.announced.iter();
         let announced = announced
             .map(|(member, at)| v1::Announced { member: member.to_string(), address: at.to_string() });
-        Self { needs_approval: policy.needs_approval, announced: announced.collect() }
+        Self {
+            needs_approval: policy.needs_approval,
+            announced: announced.collect(),
+            rto_ms: policy.rto_ms,
+            rpo: policy.rpo.map(|rpo| rpo.to_string()),
+            after: texts(&policy.after),
+            priority: policy.priority,
+        }
     }
 }
 
@@ -28,7 +35,14 @@ impl TryFrom<v1::Policy> for Policy {
         let one =
             |one: &v1::Announced| Ok((parsed(&one.member, "member")?, parsed(&one.address, "address")?));
         let announced = policy.announced.iter().map(one).collect::<Result<_, WireError>>()?;
-        Ok(Self { needs_approval: policy.needs_approval, announced })
+        Ok(Self {
+            needs_approval: policy.needs_approval,
+            announced,
+            rto_ms: policy.rto_ms,
+            rpo: policy.rpo.map(|rpo| parsed(&rpo, "rpo")).transpose()?,
+            after: each_parsed(&policy.after, "after")?,
+            priority: policy.priority,
+        })
     }
 }
 
@@ -65,6 +79,7 @@ impl From<&Settings> for v1::Settings {
             grants: settings.grants.iter().map(Into::into).collect(),
             tokens: settings.tokens.iter().map(token).collect(),
             retention: Some(v1::Retention { days, bytes }),
+            drills: settings.drills.iter().map(Into::into).collect(),
         }
     }
 }
@@ -83,8 +98,33 @@ impl TryFrom<v1::Settings> for Settings {
             grants: each(settings.grants, "grants")?,
             tokens: settings.tokens.into_iter().map(token).collect(),
             retention: Retention { days, bytes },
+            drills: each(settings.drills, "drills")?,
         })
     }
+}
+
+impl From<&DrillPlan> for v1::DrillPlan {
+    fn from(plan: &DrillPlan) -> Self {
+        let groups = plan.groups.iter().map(|pattern| pattern.as_str().to_owned()).collect();
+        Self { groups, every_ms: plan.every_ms, notice_ms: plan.notice_ms, window: plan.window.clone() }
+    }
+}
+
+impl TryFrom<v1::DrillPlan> for DrillPlan {
+    type Error = WireError;
+
+    fn try_from(plan: v1::DrillPlan) -> Result<Self, WireError> {
+        let v1::DrillPlan { groups, every_ms, notice_ms, window } = plan;
+        Ok(Self { groups: each_parsed(&groups, "groups")?, every_ms, notice_ms, window })
+    }
+}
+
+fn written(key: u64, record: &JournalRecord) -> v1::JournalRecord {
+    v1::JournalRecord { key, at_us: record.at.0, record: record.bytes.clone() }
+}
+
+fn read(record: v1::JournalRecord) -> (u64, JournalRecord) {
+    (record.key, JournalRecord { at: WallTime(record.at_us), bytes: record.record })
 }
 
 impl From<&Act> for v1::Act {
@@ -179,6 +219,15 @@ impl From<&Oversight> for v1::Oversight {
                 let effect = effect.as_ref().map(|effect| Box::new(effect.into()));
                 Kind::Audit(Box::new(Audit { act: Some(act.into()), ends: ends.clone(), effect }))
             }
+            Oversight::Write(JournalChange { version, records, state }) => {
+                let records = records.iter().map(|(key, record)| written(*key, record)).collect();
+                Kind::Write(v1::Journal {
+                    version: *version,
+                    records,
+                    state: state.clone(),
+                    dropped_until_us: 0,
+                })
+            }
             Oversight::ChangeSettings(settings) => Kind::ChangeSettings(settings.into()),
             Oversight::AwaitApproval { approval, at } => {
                 Kind::AwaitApproval(AwaitApproval { approval: Some(approval.into()), at_us: at.0 })
@@ -202,6 +251,11 @@ impl TryFrom<v1::Oversight> for Oversight {
             Kind::ChangeSettings(settings) => {
                 Oversight::ChangeSettings(required(Some(settings), "change_settings")?)
             }
+            Kind::Write(v1::Journal { version, records, state, .. }) => Oversight::Write(JournalChange {
+                version,
+                records: records.into_iter().map(read).collect(),
+                state,
+            }),
             Kind::AwaitApproval(c) => Oversight::AwaitApproval {
                 approval: required(c.approval, "await_approval.approval")?,
                 at: WallTime(c.at_us),
@@ -217,6 +271,12 @@ impl From<&Overseen> for v1::Overseen {
             settings: Some((&overseen.settings).into()),
             audit: overseen.audit.entries().iter().map(|entry| entry.as_ref().into()).collect(),
             approvals: overseen.approvals.values().map(Into::into).collect(),
+            journal: Some(v1::Journal {
+                version: overseen.journal.version,
+                records: overseen.journal.records.iter().map(|(key, record)| written(*key, record)).collect(),
+                state: overseen.journal.state.clone(),
+                dropped_until_us: overseen.journal.dropped_until.0,
+            }),
         }
     }
 }
@@ -226,7 +286,10 @@ impl TryFrom<v1::Overseen> for Overseen {
 
     fn try_from(overseen: v1::Overseen) -> Result<Self, WireError> {
         let approvals: Vec<Approval> = each(overseen.approvals, "approvals")?;
+        let v1::Journal { version, records, state, dropped_until_us } = overseen.journal.unwrap_or_default();
+        let records = records.into_iter().map(read).map(|(key, record)| (key, record.into())).collect();
         Ok(Self {
+            journal: Journal { version, records, dropped_until: WallTime(dropped_until_us), state },
             since: Some(WallTime(overseen.since_us)),
             settings: required(overseen.settings, "settings")?,
             audit: each::<_, AuditEntry, _>(overseen.audit, "audit")?,

@@ -3,8 +3,8 @@
 use super::{group_name, number, text, wall};
 use primacy_core::apply::Overseen;
 use primacy_core::{
-    AccessRole, Act, ActOutcome, Approval, Command, Grant, Identity, NodeId, Oversight, Retention, Settings,
-    Token,
+    AccessRole, Act, ActOutcome, Approval, Command, DrillPlan, Grant, GroupPattern, Identity, JournalChange,
+    JournalRecord, NodeId, Oversight, Retention, Settings, Token,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
@@ -24,8 +24,20 @@ fn settings() -> impl Strategy<Value = Settings> {
     let token =
         (text(), wall(), text()).prop_map(|(hash, ends_at, created_by)| Token { hash, ends_at, created_by });
     let retention = (number(), number()).prop_map(|(days, bytes)| Retention { days, bytes });
-    (number(), btree_set(grant, 0..3), btree_map("[a-z]{1,8}", token, 0..3), retention)
-        .prop_map(|(version, grants, tokens, retention)| Settings { version, grants, tokens, retention })
+    (number(), btree_set(grant, 0..3), btree_map("[a-z]{1,8}", token, 0..3), retention).prop_map(
+        |(version, grants, tokens, retention)| Settings {
+            version,
+            grants,
+            tokens,
+            retention,
+            drills: vec![DrillPlan {
+                groups: vec![GroupPattern::all()],
+                every_ms: version,
+                notice_ms: 1,
+                window: Some("w".into()),
+            }],
+        },
+    )
 }
 
 prop_compose! {
@@ -49,6 +61,15 @@ prop_compose! {
     }
 }
 
+fn change() -> impl Strategy<Value = JournalChange> {
+    let record = (wall(), vec(any::<u8>(), 0..9)).prop_map(|(at, bytes)| JournalRecord { at, bytes });
+    (vec((number(), record), 0..3), vec(any::<u8>(), 0..9)).prop_map(|(records, state)| JournalChange {
+        version: 0,
+        records,
+        state,
+    })
+}
+
 pub(super) fn oversight() -> impl Strategy<Value = Oversight> {
     let effect = option::of((group_name(), wall()).prop_map(|(group, at)| Command::Unblock { group, at }));
     prop_oneof![
@@ -58,21 +79,24 @@ pub(super) fn oversight() -> impl Strategy<Value = Oversight> {
             ends,
             effect
         }),
+        change().prop_map(Oversight::Write),
         settings().prop_map(Oversight::ChangeSettings),
         (approval(), wall()).prop_map(|(approval, at)| Oversight::AwaitApproval { approval, at }),
     ]
 }
 
 pub(super) fn overseen() -> impl Strategy<Value = Overseen> {
-    let begun =
-        (settings(), vec(act(), 1..4), vec(approval(), 0..3)).prop_map(|(settings, acts, approvals)| {
+    let begun = (settings(), vec(act(), 1..4), vec(approval(), 0..3), change()).prop_map(
+        |(settings, acts, approvals, change)| {
             let approvals = approvals.into_iter().map(|approval| (approval.id.clone(), approval)).collect();
             let mut overseen =
                 Overseen { since: Some(acts[0].at), settings, approvals, ..Overseen::default() };
+            overseen.journal.apply(&change);
             for act in acts {
                 overseen.audit.append(act, Retention::default());
             }
             overseen
-        });
+        },
+    );
     option::of(begun).prop_map(Option::unwrap_or_default)
 }

@@ -110,7 +110,7 @@ fn every_bad_key_of_an_endpoint_group_is_named() {
             (
                 "down_after",
                 "max_loss",
-                "endpoint.model.max_loss: there is no such key; remove it; known here: approvals, down_after, failover, member, name",
+                "endpoint.model.max_loss: there is no such key; remove it; known here: after, approvals, down_after, failover, member, name, priority, rpo, rto",
             ),
             (
                 "10.0.0.2:8000",
@@ -200,7 +200,7 @@ fn every_bad_key_of_a_groups_file_is_named() {
             (
                 "priority = 50",
                 "probe = \"tcp\"",
-                "redis.features.member.west-a.probe: there is no such key; remove it; known here: address, name, priority, site",
+                "redis.features.member.west-a.probe: there is no such key; remove it; known here: address, announce, name, priority, site",
             ),
             (
                 "name = \"features\"",

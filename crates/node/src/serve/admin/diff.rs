@@ -49,6 +49,21 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
         ("announce", announced(&known.spec), announced(wanted)),
     ];
     lines.extend(changed(pairs));
+    let objectives = |spec: &GroupSpec| {
+        let (policy, none) = (&spec.policy, || "none".to_owned());
+        let after = policy.after.iter().map(ToString::to_string).reduce(|a, b| format!("{a} {b}"));
+        [
+            policy.rto_ms.map(time),
+            policy.rpo.map(|rpo| rpo.to_string()),
+            after,
+            Some(policy.priority.to_string()),
+        ]
+        .map(|value| value.unwrap_or_else(none))
+    };
+    let values = objectives(&known.spec).into_iter().zip(objectives(wanted));
+    lines.extend(changed(
+        ["rto", "rpo", "after", "priority"].into_iter().zip(values).map(|(key, (a, b))| (key, a, b)),
+    ));
     lines.extend(mirror_lines(known.spec.mirror.as_ref(), wanted.mirror.as_ref()));
     lines.extend(member_lines(&known.spec, wanted));
     if lines.is_empty() {

@@ -8,6 +8,7 @@ mod diff;
 mod members;
 mod nodes;
 mod periods;
+mod recovery;
 mod settings;
 mod status;
 mod transition;
@@ -15,6 +16,7 @@ mod versions;
 mod warnings;
 
 pub(super) use access::AccessService;
+pub(crate) use recovery::{Recovery, RecoveryService, keep as keep_journal};
 
 use super::caller::Caller;
 use super::forward::{Route, UNARY_WITHIN, at_leader};

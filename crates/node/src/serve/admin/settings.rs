@@ -108,6 +108,14 @@ fn changed(
             "use patterns for groups",
         ));
     }
+    if request.prune_drills || !request.drills.is_empty() {
+        next.drills = request.drills.iter().cloned().map(TryInto::try_into).collect::<Result<_, _>>()?;
+    }
+    if let Some(reason) =
+        next.drills.iter().find_map(|plan| plan.window.as_ref()?.parse::<crate::config::Window>().err())
+    {
+        return Err(invalid("drill.window", reason, "correct it"));
+    }
     let given = request.retention.unwrap_or_default();
     let or = |given: u64, before: u64| if given == 0 { before } else { given };
     next.retention = Retention {
@@ -153,5 +161,18 @@ fn differences(before: &Settings, next: &Settings) -> Vec<String> {
     let Retention { days, bytes } = next.retention;
     let kept = (next.retention != before.retention)
         .then(|| format!("the audit trail keeps {days} days, and at most {}", LossBudget::Bytes(bytes)));
-    created.chain(granted).chain(revoked).chain(kept).collect()
+    let drills = |of: &Settings, other: &Settings, verb| {
+        let line = |plan: &primacy_core::DrillPlan| {
+            let groups: Vec<&str> = plan.groups.iter().map(primacy_core::GroupPattern::as_str).collect();
+            let every = humantime::format_duration(std::time::Duration::from_millis(plan.every_ms));
+            format!(
+                "{verb}: drills of {} every {every}, {}",
+                groups.join(" "),
+                plan.window.as_deref().unwrap_or("at any time")
+            )
+        };
+        of.drills.iter().filter(|_| of.drills != other.drills).map(line).collect::<Vec<_>>()
+    };
+    let drills = [drills(before, next, "removed"), drills(next, before, "scheduled")].concat();
+    created.chain(granted).chain(revoked).chain(kept).chain(drills).collect()
 }

@@ -28,13 +28,15 @@ impl Shared {
         let age_ms = self.consensus.staleness().map_or(0, |age| age.as_millis() as u64);
         let fresh = Fresh { consistency: v1::Consistency::Local, age_ms };
         let (leads, wall) = (self.cluster_view.read(|_| ()).is_some(), wall());
+        let surroundings = self.surroundings();
         let groups = self.with_view(at, |view| {
             self.consensus.read(|state| {
                 let wanted = state.groups.values().filter(|g| group.is_none_or(|name| g.spec.name == *name));
                 let status = |group| {
                     let wait = plan::wait(group, view, at, wall).filter(|_| leads);
                     let status = Seen { group, view, at }.status(state.revision, fresh);
-                    v1::GroupStatus { wait: wait.map(|wait| wait_status(wait, at)), ..status }
+                    let outlook = surroundings.outlook(state, group, view, at).filter(|_| leads);
+                    v1::GroupStatus { wait: wait.map(|wait| wait_status(wait, at)), outlook, ..status }
                 };
                 wanted.map(status).collect::<Vec<_>>()
             })
@@ -90,6 +92,7 @@ impl Seen<'_> {
             notes: self.notes(&verdicts),
             fence: group.primary.as_ref().map(|primary| self.fence(primary)),
             wait: None,
+            outlook: None,
         }
     }
 

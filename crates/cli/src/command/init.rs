@@ -1,0 +1,230 @@
+use crate::args::duration;
+use crate::exit::Failure;
+use crate::screen::Screen;
+use crate::screen::units::millis;
+use crate::show::access::ChangedReport;
+use clap::{Args, ValueEnum};
+use primacy_core::{Address, Rpo, SiteName};
+use primacy_node::config::{GroupsFile, Profile, Timings};
+use primacy_node::forecast;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Writes groups.toml, and a node.toml for each site, with the reason for each choice
+///
+/// Choose a scenario, or give your objectives. The command says what they cost, and refuses those that no setting meets.
+#[derive(Debug, Args)]
+#[command(after_long_help = "Examples:
+  primacy init --scenario trading --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1
+  primacy init --rto 10s --rpo 1s --rtt 40ms --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1")]
+pub(crate) struct InitArgs {
+    /// A typical use
+    #[arg(long, value_name = "NAME", required_unless_present = "rto", conflicts_with_all = ["rto", "rpo"])]
+    scenario: Option<Scenario>,
+
+    /// Three sites or more, the main one first, each with the host of its node and servers
+    #[arg(long, value_name = "SITE=HOST,...", value_delimiter = ',', value_parser = site, required = true)]
+    sites: Vec<(SiteName, Address)>,
+
+    /// The longest time without writes
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "rpo")]
+    rto: Option<Duration>,
+
+    /// The most that may be lost: a size or a duration
+    #[arg(long, value_name = "AMOUNT", requires = "rto")]
+    rpo: Option<Rpo>,
+
+    /// The longest round trip between the sites
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30ms")]
+    rtt: Duration,
+
+    /// Where the files go
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Scenario {
+    /// Orders in Redis, of which none may be lost.
+    Trading,
+    /// A feature store that must answer fast, and may lose its last second.
+    Recommendation,
+    /// The state of devices in Redis, and their events in Kafka.
+    SmartCity,
+    /// Features in Redis, and a model endpoint that follows them.
+    ModelServing,
+}
+
+fn site(text: &str) -> Result<(SiteName, Address), String> {
+    let (site, host) = text.split_once('=').ok_or("write SITE=HOST, such as east=10.0.0.1")?;
+    let address = Address { host: host.trim_matches(['[', ']']).to_owned(), port: 7101, tls: false }
+        .authority()
+        .parse::<Address>();
+    Ok((site.parse::<SiteName>().map_err(|e| e.to_string())?, address.map_err(|e| e.to_string())?))
+}
+
+pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
+    let (names, hosts): (BTreeSet<_>, BTreeSet<_>) = args.sites.iter().cloned().unzip();
+    if names.len().min(hosts.len()) < args.sites.len().max(3) {
+        return Err(Failure::usage("a majority must survive the loss of a site")
+            .remedy("name three different sites or more, each with its own host"));
+    }
+    let (word, profile) = match args.rtt.as_millis() {
+        0..=5 => ("lan", Profile::Lan),
+        6..=50 => ("continent", Profile::Continent),
+        51..=100 => ("wan", Profile::Wan),
+        _ => {
+            return Err(
+                Failure::usage("no profile has round trips above 100 ms").remedy("choose closer sites")
+            );
+        }
+    };
+    let groups = args.groups();
+    let mut lines = args.costs(&groups, &Timings::of(profile))?;
+    let nodes = args.sites.iter().zip(1..).map(|((site, at), id)| {
+        (args.dir.join(site.as_str()).join("node.toml"), args.node(id, site, at, word))
+    });
+    let files: Vec<(PathBuf, String)> =
+        [(args.dir.join("groups.toml"), groups)].into_iter().chain(nodes).collect();
+    if let Some((file, _)) = files.iter().find(|(file, _)| file.exists()) {
+        return Err(
+            Failure::usage(format!("{} exists", file.display())).remedy("name another directory: --dir")
+        );
+    }
+    for (file, text) in &files {
+        let written =
+            file.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(file, text));
+        written.map_err(|error| {
+            Failure::failed(format!("{} cannot be written: {error}", file.display()))
+                .remedy("name another directory: --dir")
+        })?;
+        lines.push(format!("wrote {}", file.display()));
+    }
+    lines.push(
+        "Next: put redis.password beside each node.toml, and go on with deploy/manual/install.md".to_owned(),
+    );
+    ChangedReport { changes: lines, token: None }.show(screen)
+}
+
+impl InitArgs {
+    fn groups(&self) -> String {
+        let (name, seconds, rpo) = match self.scenario {
+            Some(Scenario::Trading) => ("orders", 10, Rpo::Bytes(0)),
+            Some(Scenario::Recommendation | Scenario::ModelServing) | None => {
+                ("features", 10, Rpo::Ms(1_000))
+            }
+            Some(Scenario::SmartCity) => ("devices", 30, Rpo::Ms(5_000)),
+        };
+        let (rto, rpo) = (
+            humantime::format_duration(self.rto.unwrap_or(Duration::from_secs(seconds))),
+            self.rpo.unwrap_or(rpo),
+        );
+        let durability = if rpo.is_zero()
+            || matches!(rpo, Rpo::Ms(ms) if Duration::from_millis(ms) <= self.rtt)
+        {
+            "\"site\"   # a gate holds each reply until another site has the write: one round trip more"
+        } else {
+            "\"local\"  # replies wait for no other site; the loss of a site loses the writes on their way"
+        };
+        let approvals = if self.scenario == Some(Scenario::Trading) {
+            "approvals  = 2        # nobody alone accepts a loss or lowers these settings; needs [tls]\n"
+        } else {
+            ""
+        };
+        let redis = format!(
+            "# Clients write through the gate at their site, port 6400. A member at each site keeps a standby when one is lost.\n\
+             [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
+             max_loss   = \"any\"    # the loss at a silent site is unknown beforehand; a budget would wait for an operator\n{approvals}{}",
+            self.members("redis", self.sites.len(), |at| format!("address  = \"{}\"", at(6379)))
+        );
+        let more = match self.scenario {
+            Some(Scenario::SmartCity) => format!(
+                "\n# Clients bootstrap at the gates, port 9100.\n[[kafka]]\nname     = \"events\"\ntopics   = [\".*\"]\nrto      = \"30s\"\nrpo      = \"5s\"\n\
+                 failover = \"automatic\"\nmax_lag  = \"any\"  # sensors go on sending; what the mirror lacks is exported later\n{}",
+                self.members("kafka", 2, |at| format!("bootstrap = [\"{}\"]", at(9092)))
+            ),
+            Some(Scenario::ModelServing) => format!(
+                "\n# Clients call the gates, port 8400.\n[[endpoint]]\nname  = \"model\"\nrto   = \"10s\"\nafter = [\"features\"]  # an evacuation moves its data first\n{}",
+                self.members("endpoint", self.sites.len(), |at| format!(
+                    "address  = \"{}\"\nprobe    = \"http:/healthz\"",
+                    at(8000)
+                ))
+            ),
+            Some(Scenario::Trading | Scenario::Recommendation) | None => String::new(),
+        };
+        format!(
+            "{redis}{more}\n# Practise once a month, in a quiet hour.\n[[drill]]\ngroups = [\"*\"]\nevery  = \"30d\"\nwindow = \"Sun 03:00-05:00 UTC\"\n"
+        )
+    }
+
+    fn members(&self, kind: &str, count: usize, lines: impl Fn(&dyn Fn(u16) -> String) -> String) -> String {
+        let member = |(n, (site, at)): (usize, &(SiteName, Address))| {
+            let (lines, priority) =
+                (lines(&|port| Address { port, ..at.clone() }.authority()), if n == 0 { 100 } else { 50 });
+            format!(
+                "\n[[{kind}.member]]\nname     = \"{site}-a\"\nsite     = \"{site}\"\n{lines}\npriority = {priority}\n"
+            )
+        };
+        self.sites.iter().take(count).enumerate().map(member).collect::<Vec<_>>().concat()
+    }
+
+    /// Refuses an objective that these groups would miss.
+    fn costs(&self, groups: &str, timings: &Timings) -> Result<Vec<String>, Failure> {
+        let groups = GroupsFile::parse(groups)
+            .map_err(|problems| super::invalid_file("groups.toml".as_ref(), &problems))?;
+        let mut lines = Vec::new();
+        for group in groups {
+            let faults = forecast::faults(&group, timings, self.rtt, true);
+            let words: Vec<String> =
+                faults.iter().map(|f| format!("{} {}", f.fault, millis(f.ms.unwrap_or(0) as f64))).collect();
+            if let Some(longest) =
+                faults.iter().filter_map(|fault| fault.ms).max().filter(|ms| Some(*ms) > group.policy.rto_ms)
+            {
+                let message = format!("no safe setting meets that rto: {}", words.join(", "));
+                return Err(Failure::usage(message)
+                    .remedy(format!("choose --rto {}s, or closer sites", longest.div_ceil(1_000))));
+            }
+            let is_held = group.durability == primacy_core::Durability::Site;
+            let latency = if is_held {
+                format!("; each write takes {} more", millis(self.rtt.as_secs_f64() * 1e3))
+            } else {
+                String::new()
+            };
+            lines.push(format!(
+                "{}: {} members{latency}; recovery takes about: {}",
+                group.name,
+                group.members.len(),
+                words.join(", ")
+            ));
+        }
+        Ok(lines)
+    }
+
+    fn node(&self, id: u32, site: &SiteName, at: &Address, profile: &str) -> String {
+        let any = if at.host.contains(':') { "[::]" } else { "0.0.0.0" };
+        let peers = self.sites.iter().zip(1..).map(|((site, at), id)| {
+            format!("\n[[cluster.peer]]\nid      = {id}\nsite    = \"{site}\"\naddress = \"{at}\"\n")
+        });
+        let gate =
+            |group: &str, port| format!("\n[[gate]]\ngroup  = \"{group}\"\nlisten = \"{any}:{port}\"\n");
+        let gates = match self.scenario {
+            Some(Scenario::Trading) => gate("orders", 6400),
+            Some(Scenario::SmartCity) => format!(
+                "{}{}ports  = \"9200-9215\"\nannounce = \"{}\"\n",
+                gate("devices", 6400),
+                gate("events", 9100),
+                at.host
+            ),
+            Some(Scenario::ModelServing) => gate("features", 6400) + &gate("model", 8400),
+            Some(Scenario::Recommendation) | None => gate("features", 6400),
+        };
+        format!(
+            "[node]\nid        = {id}\nsite      = \"{site}\"\ndata_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
+             witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\n\n[cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
+             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{gates}",
+            self.rtt.as_millis(),
+            peers.collect::<Vec<_>>().concat()
+        )
+    }
+}

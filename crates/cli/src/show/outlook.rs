@@ -1,0 +1,143 @@
+//! What a fault would cost a group now.
+
+use super::{Stamp, ms};
+use crate::screen::table::wrapped;
+use crate::screen::units::{bytes, millis, plural};
+use primacy_wire::v1;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct OutlookReport {
+    /// One for each kind of fault.
+    pub(crate) forecasts: Vec<ForecastReport>,
+    /// What the loss of the primary's site would lose now. `null`: unknown.
+    pub(crate) at_risk: Option<AtRiskReport>,
+    /// One for each standby.
+    pub(crate) links: Vec<LinkReport>,
+    /// Why an objective would be missed, each with the setting that meets it.
+    pub(crate) problems: Vec<String>,
+    /// When the last drill passed.
+    pub(crate) drill_passed_at: Option<Stamp>,
+    /// When the announced drill may start.
+    pub(crate) drill_planned_at: Option<Stamp>,
+    /// Whether that drill has missed its window.
+    pub(crate) drill_overdue: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct ForecastReport {
+    /// `process killed`, `process frozen` or `site lost`.
+    pub(crate) fault: String,
+    /// The estimated time without writes. `null`: the group waits for an operator.
+    pub(crate) ms: Option<u64>,
+    /// What shortens it most.
+    pub(crate) remedy: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct AtRiskReport {
+    /// The size of the acknowledged writes that a standby lacks.
+    pub(crate) bytes: u64,
+    /// Their number, for Kafka.
+    pub(crate) records: Option<u64>,
+    /// The time in which they were written.
+    pub(crate) ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct LinkReport {
+    /// The standby.
+    pub(crate) member: String,
+    /// Its site.
+    pub(crate) site: String,
+    /// The round trip between both sites.
+    pub(crate) round_trip_ms: f64,
+    /// The rest of the delay. `null`: the link is down.
+    pub(crate) processing_ms: Option<f64>,
+    /// `rising`, `steady` or `falling`.
+    pub(crate) trend: String,
+    /// What the standby lacks. `null`: the link is down.
+    pub(crate) at_risk: Option<AtRiskReport>,
+    /// The rate of the link. For Redis it is the highest of the last ten seconds.
+    pub(crate) bytes_per_second: u64,
+}
+
+impl AtRiskReport {
+    pub(crate) fn words(risk: Option<AtRiskReport>) -> String {
+        risk.map_or("an unknown amount".to_owned(), |risk| {
+            risk.records.map_or_else(|| bytes(risk.bytes), |n| plural(n, "record"))
+        })
+    }
+}
+
+impl ForecastReport {
+    pub(crate) fn words(&self) -> String {
+        self.ms.map_or_else(|| "an operator".to_owned(), |ms| millis(ms as f64))
+    }
+}
+
+impl LinkReport {
+    pub(crate) fn words(&self) -> String {
+        let Some(processing) = self.processing_ms else { return "down".to_owned() };
+        let [sum, round_trip, processing] =
+            [self.round_trip_ms + processing, self.round_trip_ms, processing].map(millis);
+        format!("{sum} = {round_trip} round trip + {processing} processing, {}", self.trend)
+    }
+}
+
+impl OutlookReport {
+    /// What the list of groups shows.
+    pub(crate) fn notices(&self) -> Vec<String> {
+        let late = if self.drill_overdue { "a drill is overdue; the next" } else { "a drill" };
+        let drill = self.drill_planned_at.map(|at| format!("{late} may start from {at}"));
+        self.problems.iter().map(|problem| wrapped(problem, 60)).chain(drill).collect()
+    }
+
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let faults: Vec<String> =
+            self.forecasts.iter().map(|f| format!("{} {}", f.fault, f.words())).collect();
+        let recovery = format!(
+            "recovery would take: {}; {} at risk",
+            faults.join(", "),
+            AtRiskReport::words(self.at_risk)
+        );
+        [recovery]
+            .into_iter()
+            .chain(self.links.iter().map(|link| format!("delay to {}: {}", link.member, link.words())))
+            .collect()
+    }
+
+    /// Removes the numbers that change all the time.
+    pub(crate) fn rest(&mut self) {
+        let problems = vec![String::new(); self.problems.len()];
+        *self = OutlookReport { problems, drill_overdue: self.drill_overdue, ..OutlookReport::default() };
+    }
+}
+
+impl From<v1::Outlook> for OutlookReport {
+    fn from(outlook: v1::Outlook) -> Self {
+        let risk = |v1::AtRisk { bytes, records, ms }| AtRiskReport { bytes, records, ms };
+        let link = |link: v1::LinkDelay| LinkReport {
+            member: link.member,
+            site: link.site,
+            round_trip_ms: ms(link.round_trip_us),
+            processing_ms: link.processing_us.map(ms),
+            trend: link.trend,
+            at_risk: link.at_risk.map(risk),
+            bytes_per_second: link.bytes_per_second,
+        };
+        OutlookReport {
+            forecasts: outlook
+                .forecasts
+                .into_iter()
+                .map(|v1::Forecast { fault, ms, remedy }| ForecastReport { fault, ms, remedy })
+                .collect(),
+            at_risk: outlook.at_risk.map(risk),
+            links: outlook.links.into_iter().map(link).collect(),
+            problems: outlook.problems,
+            drill_passed_at: outlook.drill_passed_us.map(Stamp),
+            drill_planned_at: outlook.drill_planned_us.map(Stamp),
+            drill_overdue: outlook.drill_overdue,
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! `primacy report`: what the record proves.
+
+mod availability;
+mod html;
+mod sections;
+mod tiers;
+
+pub(crate) use html::html;
+pub(crate) use sections::text;
+
+use super::outlook::OutlookReport;
+use super::run::RunReport;
+use super::transition::TransitionReport;
+use super::{Stamp, ms, word};
+use availability::{AvailabilityReport, Spans};
+use primacy_core::{Cause, GroupName, GroupSpec, Policy, Transition, WallTime};
+use primacy_wire::WireError;
+use primacy_wire::v1::{self, PeriodKind};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use tiers::TierReport;
+
+const GIB: f64 = (1_u64 << 30) as f64;
+const MONTH_SECONDS: u64 = 30 * 86_400;
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct RecoveryReport {
+    /// The name of the cluster.
+    pub(crate) cluster: String,
+    /// The begin of the period. It is later than was asked for if older records were dropped.
+    pub(crate) since: Stamp,
+    /// Its end.
+    pub(crate) until: Stamp,
+    /// Removed groups too.
+    pub(crate) groups: Vec<GroupRecoveryReport>,
+    /// Drills, evacuations and returns.
+    pub(crate) runs: Vec<RunReport>,
+    /// The times in which no leader is known to have watched.
+    pub(crate) unwatched: Vec<SpanReport>,
+    /// The present round trips between the sites.
+    pub(crate) delays: Vec<DelayReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct GroupRecoveryReport {
+    /// The group.
+    pub(crate) group: String,
+    /// Its present recovery time objective.
+    pub(crate) rto_ms: Option<u64>,
+    /// Its present recovery point objective.
+    pub(crate) rpo: Option<String>,
+    /// How much of the time it served.
+    pub(crate) availability: AvailabilityReport,
+    /// Its changes of primary, the oldest first.
+    pub(crate) incidents: Vec<IncidentReport>,
+    /// Its outages, and the times above `rpo` or with an overdue drill.
+    pub(crate) spans: Vec<SpanReport>,
+    /// What a fault would cost now. `null` for a removed group.
+    pub(crate) outlook: Option<OutlookReport>,
+    /// What it is technically capable of, by each standard.
+    pub(crate) tiers: Vec<TierReport>,
+    /// The traffic between sites in 30 days, at the present rate.
+    pub(crate) traffic_bytes: u64,
+    /// The memory of its Redis standbys.
+    pub(crate) standby_memory_bytes: Option<u64>,
+    /// What both cost in 30 days, as far as prices were given.
+    pub(crate) cost: Option<f64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct IncidentReport {
+    /// With its evidence.
+    pub(crate) transition: TransitionReport,
+    /// From the fault, or from the begin of a planned outage, until writes were accepted.
+    pub(crate) recovery_ms: f64,
+    /// The objective of that time.
+    pub(crate) rto_ms: Option<u64>,
+    /// `null` without an objective.
+    pub(crate) rto_met: Option<bool>,
+    /// The objective of that time.
+    pub(crate) rpo: Option<String>,
+    /// `null` without an objective, or if only a bound above it is known.
+    pub(crate) rpo_met: Option<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct SpanReport {
+    /// `outage`, `above_rpo`, `drill_overdue` or `unwatched`.
+    pub(crate) kind: String,
+    /// Its begin.
+    pub(crate) from: Stamp,
+    /// `null` while it lasts.
+    pub(crate) to: Option<Stamp>,
+    /// What was found at its begin.
+    pub(crate) detail: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct DelayReport {
+    /// The site that measures.
+    pub(crate) from: String,
+    /// The other site.
+    pub(crate) to: String,
+    /// The mean of the last seconds.
+    pub(crate) round_trip_ms: f64,
+    /// `rising`, `steady` or `falling`.
+    pub(crate) trend: String,
+}
+
+/// For one GiB.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Prices {
+    pub(crate) traffic: Option<f64>,
+    pub(crate) memory: Option<f64>,
+}
+
+/// What is known of one group.
+#[derive(Default)]
+struct Recorded {
+    transitions: Vec<(Transition, Policy, Option<u64>)>,
+    periods: Vec<v1::RecordedPeriod>,
+    present: Option<(GroupSpec, Option<v1::Outlook>, String)>,
+    memory: Option<u64>,
+}
+
+impl RecoveryReport {
+    pub(crate) fn new(
+        all: v1::RecordsResponse,
+        status: v1::StatusResponse,
+        since: WallTime,
+        only: &[GroupName],
+        prices: Prices,
+    ) -> Result<Self, WireError> {
+        let (mut groups, mut runs) = (BTreeMap::<String, Recorded>::new(), Vec::new());
+        let is_wanted = |group: &str| only.is_empty() || only.iter().any(|name| name.as_str() == group);
+        for v1::RecoveryRecord { transition, period, run, objectives, at_risk_ms } in all.records {
+            if let Some(transition) = transition {
+                let recorded = &mut groups.entry(transition.group.clone()).or_default().transitions;
+                recorded.push((
+                    transition.try_into()?,
+                    objectives.unwrap_or_default().try_into()?,
+                    at_risk_ms,
+                ));
+            }
+            if let Some(period) = period {
+                groups.entry(period.group.clone()).or_default().periods.push(period);
+            }
+            runs.extend(
+                run.filter(|run| only.is_empty() || run.steps.iter().any(|step| is_wanted(&step.group)))
+                    .map(RunReport::from),
+            );
+        }
+        for group in status.groups {
+            let spec = GroupSpec::try_from(group.spec.ok_or_else(|| WireError::missing("spec"))?)?;
+            let site = group.summary.and_then(|summary| summary.primary?.site).unwrap_or_default();
+            let recorded = groups.entry(spec.name.to_string()).or_default();
+            recorded.present = Some((spec, group.outlook, site));
+        }
+        for memory in all.memory {
+            groups.entry(memory.group).or_default().memory = Some(memory.bytes);
+        }
+        let (unwatched, cluster) =
+            (groups.remove("").unwrap_or_default().periods, status.cluster.unwrap_or_default());
+        let window = since.0.max(all.dropped_until_us).min(all.now_us)..all.now_us;
+        let groups = groups.into_iter().filter(|(name, _)| is_wanted(name));
+        let delays = cluster.nodes.into_iter().filter_map(|node| node.facts).flat_map(|facts| facts.delays);
+        Ok(RecoveryReport {
+            cluster: cluster.cluster,
+            since: Stamp(window.start),
+            until: Stamp(window.end),
+            groups: groups
+                .map(|(name, recorded)| recorded.report(name, &window, &unwatched, prices))
+                .collect(),
+            runs,
+            unwatched: unwatched.iter().map(span).collect(),
+            delays: delays
+                .map(|d| DelayReport {
+                    from: d.from,
+                    to: d.to,
+                    round_trip_ms: ms(d.round_trip_us),
+                    trend: d.trend,
+                })
+                .collect(),
+        })
+    }
+}
+
+fn span(period: &v1::RecordedPeriod) -> SpanReport {
+    let kind = word(Some(period.kind().as_str_name()), "PERIOD_KIND_");
+    SpanReport {
+        kind,
+        from: Stamp(period.from_us),
+        to: period.to_us.map(Stamp),
+        detail: period.detail.clone(),
+    }
+}
+
+/// From the fault, or from the fence of a planned change, until a member accepted writes.
+fn without_writes(t: &Transition) -> std::ops::Range<u64> {
+    let closed = t.closed_at.unwrap_or(t.started_at);
+    (if t.planned && t.cause != Cause::Refusal { closed } else { closed.min(t.detected_at) }).0
+        ..t.opened_at.unwrap_or(t.phase_since).0
+}
+
+impl Recorded {
+    fn report(
+        mut self,
+        group: String,
+        window: &std::ops::Range<u64>,
+        unwatched: &[v1::RecordedPeriod],
+        prices: Prices,
+    ) -> GroupRecoveryReport {
+        self.transitions.retain(|(t, ..)| t.cause != Cause::Initial && without_writes(t).end >= window.start);
+        let of_kind = |periods: &[v1::RecordedPeriod], kind| {
+            periods
+                .iter()
+                .filter(|period| period.kind() == kind)
+                .map(|period| period.from_us..period.to_us.unwrap_or(window.end))
+                .collect::<Vec<_>>()
+        };
+        let is_planned = |t: &Transition| t.planned && t.cause != Cause::Refusal;
+        let changes = |planned| {
+            self.transitions
+                .iter()
+                .filter(move |(t, ..)| is_planned(t) == planned)
+                .map(|(t, ..)| without_writes(t))
+        };
+        let availability = AvailabilityReport::of(
+            &Spans::of(of_kind(&self.periods, PeriodKind::Managed)).within(&Spans::of([window.clone()])),
+            &Spans::of(changes(false).chain(of_kind(&self.periods, PeriodKind::Outage))),
+            &Spans::of(changes(true)),
+            &Spans::of(of_kind(unwatched, PeriodKind::Unwatched)),
+        );
+        let (spec, outlook, site) = self
+            .present
+            .map(|(spec, outlook, site)| (Some(spec), outlook.map(OutlookReport::from), site))
+            .unwrap_or_default();
+        let remote = outlook.iter().flat_map(|outlook| &outlook.links).filter(|link| link.site != site);
+        let traffic_bytes = remote
+            .map(|link| link.bytes_per_second.saturating_mul(MONTH_SECONDS))
+            .fold(0, u64::saturating_add);
+        let costs =
+            [prices.traffic.zip(Some(traffic_bytes)), prices.memory.zip(self.memory)].into_iter().flatten();
+        GroupRecoveryReport {
+            group,
+            rto_ms: spec.as_ref().and_then(|spec| spec.policy.rto_ms),
+            rpo: spec.as_ref().and_then(|spec| spec.policy.rpo).map(|rpo| rpo.to_string()),
+            availability,
+            incidents: self
+                .transitions
+                .iter()
+                .map(|(t, objectives, at_risk_ms)| incident(t, objectives, *at_risk_ms))
+                .collect(),
+            spans: self
+                .periods
+                .iter()
+                .filter(|period| period.kind() != PeriodKind::Managed)
+                .map(span)
+                .collect(),
+            tiers: spec.iter().zip(&outlook).flat_map(|(spec, outlook)| tiers::of(spec, outlook)).collect(),
+            outlook,
+            traffic_bytes,
+            standby_memory_bytes: self.memory,
+            cost: costs.map(|(price, bytes)| price * bytes as f64 / GIB).reduce(|a, b| a + b),
+        }
+    }
+}
+
+fn incident(t: &Transition, objectives: &Policy, at_risk_ms: Option<u64>) -> IncidentReport {
+    let span = without_writes(t);
+    let recovery_ms = ms(span.end.saturating_sub(span.start));
+    // An idle link says nothing about the age of writes that were lost all the same.
+    let rpo_met = objectives
+        .rpo
+        .and_then(|rpo| rpo.allows(t.lost.bytes(), t.lost.records(), at_risk_ms.filter(|ms| *ms > 0)));
+    IncidentReport {
+        transition: t.into(),
+        recovery_ms,
+        rto_ms: objectives.rto_ms,
+        rto_met: objectives.rto_ms.map(|rto_ms| recovery_ms <= rto_ms as f64),
+        rpo: objectives.rpo.map(|rpo| rpo.to_string()),
+        rpo_met: rpo_met.filter(|met| *met || t.lost.exact()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

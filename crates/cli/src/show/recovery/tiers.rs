@@ -1,0 +1,40 @@
+//! What a group is technically capable of. The standards also ask for people and premises, which no program sees.
+
+use crate::show::outlook::OutlookReport;
+use primacy_core::{Durability, FailoverMode, GroupKind, GroupSpec, OnNoSite};
+use serde::Serialize;
+
+const HALF_AN_HOUR_MS: u64 = 30 * 60_000;
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct TierReport {
+    /// `SHARE 78` or `GB/T 20988-2007`.
+    pub(crate) standard: &'static str,
+    /// The tier or level. 0: none.
+    pub(crate) tier: u32,
+    /// Why not the next higher one. `null` for the highest.
+    pub(crate) why_not_higher: Option<&'static str>,
+}
+
+pub(super) fn of(spec: &GroupSpec, outlook: &OutlookReport) -> [TierReport; 2] {
+    let behind_ms = outlook.at_risk.map(|risk| risk.ms);
+    let is_lossless = spec.kind == GroupKind::Endpoint
+        || (spec.durability == Durability::Site && spec.on_no_site == OnNoSite::Refuse);
+    let manual = (spec.failover == FailoverMode::Manual).then_some("a failover waits for an operator");
+    let (share, national) = match behind_ms {
+        None => [(0, Some("no standby at another site follows; backups are not seen")); 2].into(),
+        Some(HALF_AN_HOUR_MS..) => [(4, Some("the standby is more than 30 minutes behind")); 2].into(),
+        Some(ms) => {
+            let share = if ms > 5_000 {
+                (5, Some("the standby is more than 5 seconds behind"))
+            } else {
+                (7 - u32::from(manual.is_some()), manual)
+            };
+            let lossy =
+                (!is_lossless).then_some("a write can be acknowledged before another site has it").or(manual);
+            (share, (6 - u32::from(lossy.is_some()), lossy))
+        }
+    };
+    [("SHARE 78", share), ("GB/T 20988-2007", national)]
+        .map(|(standard, (tier, why_not_higher))| TierReport { standard, tier, why_not_higher })
+}

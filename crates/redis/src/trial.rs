@@ -1,0 +1,43 @@
+//! Questions to a server for drills and reports.
+
+use crate::{Links, reply};
+use primacy_core::{GroupName, MemberSpec};
+use primacy_runtime::now;
+use redis::Value;
+use std::time::Duration;
+
+const WITHIN: Duration = Duration::from_secs(1);
+
+impl Links {
+    /// Checks that a server answers a read, and runs a write. The write deletes a key that never exists.
+    ///
+    /// # Errors
+    /// Its refusal, or why it does not answer.
+    pub async fn try_read_and_write(&self, group: &GroupName, member: &MemberSpec) -> Result<(), String> {
+        self.ask(group, member, &["INFO", "keyspace"]).await?;
+        self.ask(group, member, &["DEL", "primacy:fence-probe"]).await.map(drop)
+    }
+
+    /// `used_memory` of a server, if it answers.
+    pub async fn used_memory(&self, group: &GroupName, member: &MemberSpec) -> Option<u64> {
+        let answer = self.ask(group, member, &["INFO", "memory"]).await.ok()?;
+        reply::text(&answer)?.lines().find_map(|line| line.strip_prefix("used_memory:")?.trim().parse().ok())
+    }
+
+    async fn ask(&self, group: &GroupName, member: &MemberSpec, words: &[&str; 2]) -> Result<Value, String> {
+        let session = self
+            .link(group, &member.name, &member.address)
+            .session(WITHIN)
+            .await
+            .map_err(|e| e.to_string())?;
+        let mut command = redis::pipe();
+        command.cmd(words[0]).arg(words[1]);
+        let answer = session
+            .ask_until(&command, now().after(WITHIN))
+            .await
+            .map_err(|e| e.to_string())?
+            .pop()
+            .ok_or("no answer")?;
+        reply::refusal(&answer).map_or(Ok(()), |refused| Err(refused.line)).map(|()| answer)
+    }
+}

@@ -1,0 +1,107 @@
+//! The Redis group of each scenario of `primacy init` loses its main site, and is held to its own objectives.
+
+use super::{json, report_when};
+use crate::harness::{self, BINARY, PATIENCE};
+use primacy_core::Rpo;
+use primacy_node::config::{GroupsFile, NodeConfig};
+use primacy_testbed::load::StaticLocate;
+use primacy_testbed::{Cli, Deployment, Load, LoadOptions, RedisAddress, Target, Wan, WanOptions, Workdir};
+use std::time::{Duration, Instant};
+
+const SITES: &str = "--sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1";
+
+/// `pace` is the pause of each writer.
+fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
+    let mut network = WanOptions::with_rtt(Duration::from_millis(30));
+    network.hosts = vec!["north/clients".to_owned()];
+    Wan::run(&network, async |wan| {
+        let (dir, cli) = (
+            Workdir::create().unwrap(),
+            Cli { binary: BINARY.into(), endpoints: vec!["127.0.0.1:1".into()], login: vec![] },
+        );
+        json(&cli, &format!("init --scenario {scenario} {SITES} --dir {}", dir.path().display()))
+            .await
+            .unwrap();
+        std::fs::write(dir.path().join("west/redis.password"), "secret").unwrap();
+        let (file, node) =
+            (dir.path().join("groups.toml"), NodeConfig::load(&dir.path().join("west/node.toml")).unwrap());
+        let groups = GroupsFile::load(&file).unwrap();
+        assert_eq!((node.unusable_gates(&groups), node.gates.len()), (vec![], groups.len()));
+        let (name, policy, text) =
+            (groups[0].name.to_string(), &groups[0].policy, std::fs::read_to_string(file).unwrap());
+
+        let mut options = harness::options();
+        options.group_settings =
+            text.lines().skip(3).take_while(|line| !line.is_empty()).map(str::to_owned).collect();
+        (options.group, options.cluster.gates) = (name.clone(), vec![name.clone()]);
+        (options.cluster.profile, options.cluster.wan) = ("continent".to_owned(), Some(wan.clone()));
+        let d = Deployment::start_serving(options).await.unwrap();
+        let gate = Target::new("gate", d.cluster.node(2).unwrap().gate(&name).unwrap());
+        let options = LoadOptions {
+            writers,
+            pace: Some(pace),
+            retry_pause: Duration::from_millis(20),
+            ..LoadOptions::default()
+        };
+        let load = Load::start_at(wan.host("north/clients").unwrap(), options, move || {
+            Ok(StaticLocate::new([gate]))
+        })
+        .unwrap();
+        harness::writes_go_on(&load, 1_000).await;
+        primacy_testbed::wait_for("the fence", PATIENCE, || d.fence_is_whole(2)).await.unwrap();
+        let is_ready =
+            |report: &serde_json::Value| report["groups"][0]["outlook"]["problems"] == serde_json::json!([]);
+        let before = report_when(&d.cluster.cli(), "the objectives to be met", is_ready).await;
+        assert!((30.0..200.0).contains(&before["delays"][0]["round_trip_ms"].as_f64().unwrap()), "{before}");
+
+        wan.isolate("east").unwrap();
+        let fault = Instant::now();
+        d.group.member("east-a").unwrap().kill().and_then(|()| d.cluster.node(1)?.kill()).unwrap();
+        let new = harness::wait_other(&d, "east-a").await;
+        harness::writes_go_on(&load, 100).await;
+        let ledger = load.stop().await;
+        let took = ledger.first_ack_after(fault + Duration::from_secs(1)).unwrap().at - fault;
+        let lost = ledger.lost(&RedisAddress::new(d.group.member(&new).unwrap().address())).await.unwrap();
+        let oldest = lost
+            .records
+            .iter()
+            .map(|record| fault.saturating_duration_since(record.at))
+            .max()
+            .unwrap_or_default();
+        eprintln!(
+            "FIGURE {scenario}: writes after {took:?}; {} of {} lost, the oldest {oldest:?} old",
+            lost.count(),
+            ledger.acked()
+        );
+        assert!(took <= Duration::from_millis(policy.rto_ms.unwrap()), "{took:?}");
+        match policy.rpo.unwrap() {
+            Rpo::Ms(ms) => assert!(oldest <= Duration::from_millis(ms), "{oldest:?}"),
+            Rpo::Bytes(max) | Rpo::Records(max) => assert!(lost.bytes() <= max, "{:?}", lost.records),
+        }
+    })
+    .unwrap();
+}
+
+#[test]
+fn each_scenario_keeps_its_objectives_when_its_main_site_is_lost() {
+    for (scenario, writers, pace_ms) in
+        [("trading", 16, 1), ("recommendation", 16, 1), ("smart-city", 64, 100), ("model-serving", 8, 1)]
+    {
+        lose_the_main_site(scenario, writers, Duration::from_millis(pace_ms));
+    }
+}
+
+#[tokio::test]
+async fn objectives_choose_the_settings_or_are_refused() {
+    let (dir, cli) = (
+        Workdir::create().unwrap(),
+        Cli { binary: BINARY.into(), endpoints: vec!["127.0.0.1:1".into()], login: vec![] },
+    );
+    let init = async |rto| {
+        json(&cli, &format!("init --rto {rto} --rpo 0B --rtt 40ms {SITES} --dir {}", dir.path().display()))
+            .await
+    };
+    assert!(init("2s").await.unwrap_err().to_string().contains("choose --rto 7s"));
+    assert!(init("7s").await.unwrap().to_string().contains("each write takes 40 ms more"));
+    assert!(init("7s").await.unwrap_err().to_string().contains("exists"));
+}
