@@ -78,8 +78,9 @@ fn body(cluster: &str, webhook: &Webhook, alerts: &[v1::Alert]) -> String {
             ("firing", _) => at.after(PERIOD_SHOWN),
             _ => wall().after(EVENT_SHOWN),
         };
+        let alertname = ["primacy", name].join("_");
         json!({
-            "labels": { "alertname": ["primacy", name].join("_"), "cluster": cluster, "group": group, "severity": severity },
+            "labels": { "alertname": alertname, "cluster": cluster, "group": group, "severity": severity },
             "annotations": { "summary": summary },
             "startsAt": at.to_string(),
             "endsAt": ends_at.to_string(),
