@@ -1,6 +1,6 @@
 //! Certificates that are wrong, renewed or revoked, and the way from plain connections to TLS.
 
-use super::{certificates, channel, closed, now, objects, ok, person, refused, run, term, tls};
+use super::{certificates, channel, closed, distant, now, objects, ok, person, refused, run, term, tls};
 use crate::harness::{self, BINARY, PATIENCE};
 use anyhow::ensure;
 use primacy_client::v1;
@@ -101,7 +101,9 @@ async fn roll(d: &mut Deployment, cli: &Cli, section: impl Fn(u64) -> String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_changes_to_tls_and_renews_its_certificates_without_a_refused_write_or_an_election() {
-    let mut d = harness::deployment().await;
+    let mut options = harness::options();
+    distant(&mut options);
+    let mut d = Deployment::start_serving(options).await.unwrap();
     let plain = d.cluster.cli();
     assert!(ok(&plain, "status").await.contains("the cluster is open"));
     let ours = Certificates::create(BINARY.as_ref(), d.cluster.dir().join("certs")).unwrap();

@@ -23,6 +23,11 @@ async fn closed(change: impl FnOnce(&mut DeploymentOptions)) -> Deployment {
     Deployment::start_serving(options).await.unwrap()
 }
 
+/// For tests that allow no election. With the timings of a LAN, the load of other tests can cause one.
+fn distant(options: &mut DeploymentOptions) {
+    "wan".clone_into(&mut options.cluster.profile);
+}
+
 fn certificates(d: &Deployment) -> &Certificates {
     d.cluster.certificates().unwrap()
 }

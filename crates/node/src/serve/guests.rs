@@ -1,7 +1,8 @@
 //! The connections of a port: their limits, their handshakes, and how long they may be silent.
 //!
 //! A port takes TLS and plain connections, and tells them apart by the first byte. Each handshake has a task of its own,
-//! so a slow one delays no other. Connections beyond a limit are closed at once.
+//! so a slow one delays no other. Clients' handshakes compute one at a time, so a burst of them does not delay Raft.
+//! Connections beyond a limit are closed at once.
 //!
 //! This module must not know the protocol above TLS, or what a caller may do.
 
@@ -71,6 +72,8 @@ struct Rules {
     neighbours: Arc<Neighbours>,
     slots: Arc<Slots>,
     handshakes: Mutex<Rate>,
+    /// Held while a client's handshake computes.
+    computing: tokio::sync::Mutex<()>,
 }
 
 /// A listener that accepts only as many connections as its limits permit.
@@ -92,7 +95,9 @@ impl Guests {
         let (tls, neighbours) = (shared.config.tls.clone(), shared.neighbours.clone());
         let (slots, handshakes) =
             (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
-        let rules = Arc::new(Rules { port, silence, protocol, tls, neighbours, slots, handshakes });
+        let computing = tokio::sync::Mutex::default();
+        let rules =
+            Arc::new(Rules { port, silence, protocol, tls, neighbours, slots, handshakes, computing });
         Self { listener, rules, greeting: FuturesUnordered::new() }
     }
 
@@ -156,11 +161,15 @@ async fn greet(rules: Arc<Rules>, stream: TcpStream, address: SocketAddr, slot: 
     if first != [HANDSHAKE] {
         return guest(Box::new(stream), false, None);
     }
-    if !rules.neighbours.is_host(address.ip()) && !rules.handshakes.lock().admits(address.ip(), now()) {
+    let is_node = rules.neighbours.is_host(address.ip());
+    if !is_node && !rules.handshakes.lock().admits(address.ip(), now()) {
         rules.count_refusal();
         return None;
     }
-    let secured = timeout(HANDSHAKE_WITHIN, tls.present.accept(stream, rules.protocol)).await;
+    let handshake = tls.present.accept(stream, rules.protocol);
+    let handshake =
+        async { if is_node { handshake.await } else { limits::in_turn(&rules.computing, handshake).await } };
+    let secured = timeout(HANDSHAKE_WITHIN, handshake).await;
     let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
     let certified = secured.peer().and_then(|peer| Some((peer.identity(&tls.names)?, peer.ends_at)));
@@ -281,6 +290,7 @@ mod tests {
             neighbours: Arc::default(),
             slots: Slots::new(limits::Bounds { all, one }),
             handshakes: Mutex::new(Rate::new(limits::HANDSHAKES)),
+            computing: tokio::sync::Mutex::default(),
         };
         (Guests { listener, rules: Arc::new(rules), greeting: FuturesUnordered::new() }, address)
     }

@@ -8,7 +8,9 @@ use parking_lot::Mutex;
 use primacy_core::Moment;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// A limit for all addresses together, and one for each. All clients of a site may share an address.
@@ -95,6 +97,21 @@ impl Rate {
     }
 }
 
+/// Polls `work` only while it holds `turn`. So at most one such task waits for the CPU, before any other task of the node.
+pub(super) async fn in_turn<T>(turn: &tokio::sync::Mutex<()>, work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    loop {
+        let held = turn.lock().await;
+        tokio::task::yield_now().await;
+        if let Poll::Ready(done) = futures::poll!(&mut work) {
+            return done;
+        }
+        drop(held);
+        // `work` wakes this task.
+        futures::pending!();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -115,6 +132,22 @@ mod tests {
         assert!(slots.take(address(3), false).is_none() && slots.take(address(3), true).is_some());
         drop(other);
         assert!(slots.take(address(3), false).is_some());
+    }
+
+    #[tokio::test]
+    async fn another_task_runs_between_the_turns_and_work_that_waits_holds_none() {
+        let (turn, order) = (Arc::new(tokio::sync::Mutex::new(())), Arc::new(Mutex::new(vec![])));
+        let mut tasks = tokio::task::JoinSet::new();
+        let waiting = turn.clone();
+        tokio::spawn(async move { in_turn(&waiting, std::future::pending::<()>()).await });
+        for _ in 0..100 {
+            let (turn, order) = (turn.clone(), order.clone());
+            tasks.spawn(async move { in_turn(&turn, async { order.lock().push("handshake") }).await });
+        }
+        let shared = order.clone();
+        tasks.spawn(async move { shared.lock().push("heartbeat") });
+        tasks.join_all().await;
+        assert!(order.lock()[..5].contains(&"heartbeat"), "{order:?}");
     }
 
     #[test]
