@@ -1,7 +1,7 @@
 //! Carries out a run, step by step.
 //!
 //! A step is committed as begun before its transition starts, and the transition names the step in its reason. So the next
-//! leader finds that transition, and never starts a second one.
+//! leader finds that transition, and starts another only if that one was rolled back.
 
 use super::super::super::Shared;
 use super::super::super::forward::UNARY_WITHIN;
@@ -173,7 +173,7 @@ async fn pursue<'a>(
     reason: String,
     at: WallTime,
 ) -> Option<&'a v1::RunStep> {
-    let (within, why) = match shared.with_facts(|facts| look(facts, request, step, reason)).ok()? {
+    let (within, why) = match shared.with_facts(|facts| look(facts, request, step, reason, at)).ok()? {
         Next::Wait(within, why) => (within, why),
         Next::Start(start) => {
             let started = shared.consensus.propose(Command::StartTransition(start), UNARY_WITHIN).await;
@@ -207,21 +207,33 @@ async fn pursue<'a>(
     step.outage_us.is_some().then_some(step)
 }
 
-fn look(facts: &Facts<'_>, request: &v1::StartRunRequest, step: &mut v1::RunStep, reason: String) -> Next {
+fn look(
+    facts: &Facts<'_>,
+    request: &v1::StartRunRequest,
+    step: &mut v1::RunStep,
+    reason: String,
+    at: WallTime,
+) -> Next {
     let fail = |why: &str| Next::Wait(Duration::ZERO, why.to_owned());
     let Some((group, present)) = facts.group(&step.group).and_then(|group| Some((group, primary(group)?)))
     else {
         return fail("the group was removed");
     };
     let leaves = (request.kind() == RunKind::Evacuation && !step.undoes).then_some(request.subject.as_str());
-    let newest_first = || group.transition.iter().chain(group.history.iter().rev());
-    let own = newest_first().find(|t| t.reason.as_ref() == Some(&reason));
+    let newest_first = group.transition.iter().chain(group.history.iter().rev());
+    let attempts: Vec<_> = newest_first.filter(|t| t.reason.as_ref() == Some(&reason)).collect();
+    let mut own = attempts.first().copied();
+    if let Some(t) = own.filter(|t| t.outcome == Some(TransitionOutcome::RolledBack)) {
+        let why = t.failure.as_deref().unwrap_or("it was rolled back");
+        match pause_after(attempts.len(), request.kind()) {
+            None => return fail(why),
+            Some(pause) if at.since(t.phase_since) < pause => return Next::Wait(ENDS_WITHIN, why.to_owned()),
+            Some(_) => own = None,
+        }
+    }
     // A failover may have done the work of the step.
     let has_arrived = leaves.map_or(present.name.as_str() == step.to, |site| present.site.as_str() != site);
     match own.or_else(|| group.promotion().filter(|_| has_arrived)) {
-        Some(t) if t.outcome == Some(TransitionOutcome::RolledBack) => {
-            fail(t.failure.as_deref().unwrap_or("it was rolled back"))
-        }
         Some(t) if t.opened_at.is_none() => {
             Next::Wait(ENDS_WITHIN, format!("transition {} is still in phase {}", t.epoch, t.phase))
         }
@@ -253,5 +265,24 @@ fn look(facts: &Facts<'_>, request: &v1::StartRunRequest, step: &mut v1::RunStep
                 Err(why) => Next::Wait(STARTS_WITHIN, why),
             }
         }
+    }
+}
+
+/// How long a step waits after so many switchovers that were rolled back; none if it gives up. A busy server may miss a
+/// time limit once, but each attempt interrupts the writes. A drill must report the first failure.
+fn pause_after(attempts: usize, kind: RunKind) -> Option<Duration> {
+    let pauses = [2, 5, 10].map(Duration::from_secs);
+    pauses.get(attempts.checked_sub(1)?).copied().filter(|_| kind != RunKind::Drill)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switchover_is_repeated_three_times_in_an_evacuation_and_never_in_a_drill() {
+        let pauses = |kind| (1..).map_while(|attempts| pause_after(attempts, kind)).collect::<Vec<_>>();
+        assert_eq!((pauses(RunKind::Evacuation).len(), pauses(RunKind::Drill).len()), (3, 0));
+        assert!(pauses(RunKind::Return).iter().sum::<Duration>() < STARTS_WITHIN / 2);
     }
 }
