@@ -114,7 +114,8 @@ async fn fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and_retu
     assert_eq!(at_east(&cli).await, 50);
     plan(&cli, "return east", 0).await;
     let moves = |report: &Value| {
-        items(&report["groups"]).iter().map(|group| items(&group["incidents"]).len()).sum::<usize>()
+        let incidents = items(&report["groups"]).iter().flat_map(|group| items(&group["incidents"]));
+        incidents.filter(|incident| incident["transition"]["outcome"] != "rolled_back").count()
     };
     report_when(&cli, "two transitions of each group", |report| moves(report) == 100).await;
     harness::reckon(&d, load, 0).await;
@@ -125,7 +126,12 @@ async fn an_evacuation_that_fails_rolls_back_and_an_ungraceful_one_leaves_a_dead
     let (mut options, mut endpoints) = (harness::options(), Endpoints::default());
     options.group_settings = vec!["failover = \"manual\"".to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
-    apply(&d, &endpoints.group("model", "after = [\"features\"]", &["east", "north", "west"]).await).await;
+    let model = endpoints.group("model", "after = [\"features\"]", &["east", "north", "west"]).await;
+    let misspelt = d.cluster.dir().join("misspelt.toml");
+    std::fs::write(&misspelt, model.replace("features", "feature")).unwrap();
+    let said = harness::refused(&d, &format!("apply -f {}", misspelt.display()), 2).await;
+    assert!(said.contains("there is no group feature"), "{said}");
+    apply(&d, &model).await;
     let cli = d.cluster.cli();
     plan(&cli, "evacuate east", 2).await;
     endpoints.1["model.north"].abort();

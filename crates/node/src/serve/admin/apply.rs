@@ -39,6 +39,7 @@ impl Shared {
         self.permit_all(&order.caller, AccessRole::Admin, &named, deed.action)?;
         problems.extend(self.check_versions_for_keys(&groups, order.within).await);
         problems.extend(self.unknown_sites(&groups));
+        problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.check_versions_for_groups(&groups));
         if problems.is_empty() {
             let known = self.consensus.read(members::known);
@@ -93,6 +94,21 @@ impl Shared {
         }
         problems
     }
+}
+
+/// Names in `after` that no group has. An evacuation would not wait for them.
+fn unknown_predecessors(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<Problem> {
+    let kept = state.groups.keys().filter(|_| !prune);
+    let known: BTreeSet<&GroupName> = groups.iter().map(|group| &group.name).chain(kept).collect();
+    let of = |group: &GroupSpec| {
+        let unknown = group.policy.after.iter().find(|name| !known.contains(name))?;
+        Some(Problem {
+            key: format!("{}.{}.after", group.kind, group.name),
+            reason: format!("there is no group {unknown}"),
+            remedy: "correct the name, or apply that group first".to_owned(),
+        })
+    };
+    groups.iter().filter_map(of).collect()
 }
 
 fn deed(changes: &[v1::Change]) -> Deed {
