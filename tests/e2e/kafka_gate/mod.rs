@@ -5,6 +5,7 @@ mod faults;
 mod libraries;
 mod security;
 mod switchover;
+mod three_clusters;
 
 use crate::harness::{BINARY, PATIENCE};
 use anyhow::ensure;
@@ -153,7 +154,11 @@ fn read(consumer: &BaseConsumer, records: &mut Records) -> Option<i32> {
 
 /// The committed records of a topic, read from the brokers directly.
 async fn records(cluster: &KafkaCluster, topic: &str) -> Records {
-    let consumer = assigned(&cluster.internal_bootstrap().join(","), topic);
+    read_all(&cluster.internal_bootstrap().join(","), topic).await
+}
+
+async fn read_all(bootstrap: &str, topic: &str) -> Records {
+    let consumer = assigned(bootstrap, topic);
     let read_all = move || {
         let (started, mut records, mut ended) = (Instant::now(), Records::new(), BTreeSet::new());
         while ended.len() < PARTITIONS as usize {

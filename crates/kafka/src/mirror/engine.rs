@@ -561,7 +561,7 @@ impl Engine {
                 self.parts[part].restart(now);
             }
         }
-        if !watched.source.is_empty() {
+        if watched.is_heard {
             self.looked = Some(now);
         }
         for (part, end) in watched.source {

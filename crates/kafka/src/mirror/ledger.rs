@@ -8,7 +8,7 @@ use super::part::Part;
 use super::prepare::Asked;
 use super::retention::Repeats;
 use crate::calls::{At, Committed, Place, commit, committed, ends};
-use crate::link::{Cluster, LinkError};
+use crate::link::{Cluster, LinkError, Wanted};
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use std::collections::BTreeMap;
@@ -43,6 +43,8 @@ pub(super) struct Watched {
     pub(super) target: Vec<(usize, u64, i64, i64)>,
     /// At the source: the part and the end.
     pub(super) source: Vec<(usize, i64)>,
+    /// Whether the source has answered.
+    pub(super) is_heard: bool,
 }
 
 /// The saved progress, and when to save it again.
@@ -189,9 +191,17 @@ async fn look(
         ends(&context.source, &surveyed.source, &at_source, At::End)
     );
     let (target, source) = (target.unwrap_or_default(), source.unwrap_or_default());
+    // A source without a mirrored topic has no end to tell.
+    let is_heard = !source.is_empty() || has_no_topic(&context).await;
     let target = idle
         .into_iter()
         .filter_map(|(i, generation, acked, place)| Some((i, generation, acked, *target.get(&place)?)));
     let source = all.into_iter().filter_map(|(i, place)| Some((i, *source.get(&place)?)));
-    Aside::Watched(Watched { target: target.collect(), source: source.collect() })
+    Aside::Watched(Watched { target: target.collect(), source: source.collect(), is_heard })
+}
+
+async fn has_no_topic(context: &Context) -> bool {
+    context.source.topology(Wanted::All).await.is_ok_and(|source| {
+        source.silent.is_empty() && source.places(|name, _| context.plan.topics.match_topic(name)).is_empty()
+    })
 }

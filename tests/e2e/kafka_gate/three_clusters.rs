@@ -1,0 +1,69 @@
+//! A group with two standbys, one of them of an older version.
+
+use super::*;
+use primacy_testbed::kafka::{GROUP, Jvm};
+use primacy_testbed::{KafkaOptions, KafkaVersion};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_follow_through_three_clusters_and_both_standbys_get_every_record() {
+    // Just below what brokers and clients take by default.
+    const LARGE_BYTES: usize = 95 << 20;
+    let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
+    options.west.config.push(format!("message.max.bytes={0}\nlog.segment.bytes={0}", 2 * LARGE_BYTES));
+    options.west.jvm =
+        Jvm { options: vec!["-Xmx768m".to_owned(), "-XX:+UseSerialGC".to_owned()], archive: true };
+    let mut north = KafkaOptions::new("north", options.dir.path().join("north"));
+    if KafkaVersion::V3_9.is_installed() {
+        north.version = KafkaVersion::V3_9;
+    }
+    let north = KafkaCluster::start(north).await.unwrap();
+    options.group = format!(
+        "topics = [\"orders\"]\n[[kafka.member]]\nname = \"north\"\nsite = \"north\"\nbootstrap = {:?}",
+        north.bootstrap()
+    );
+    let mut d = KafkaDeployment::start(options).await.unwrap();
+    // No topic is mirrored yet.
+    d.switch_to("west").await.unwrap();
+
+    let gates = d.gates(&[1, 3]).unwrap();
+    tokio::join!(create(&gates, TOPIC), create(&gates, "large"));
+    let producer: FutureProducer =
+        client(&gates).set("message.max.bytes", (2 * LARGE_BYTES).to_string()).create().unwrap();
+    let large = "x".repeat(LARGE_BYTES);
+    let sent = producer.send(FutureRecord::<(), _>::to("large").payload(&large), PATIENCE).await;
+    sent.map_err(|(error, _)| error).unwrap();
+    assert!(read_all(&gates, "large").await.into_values().eq([large]));
+    drop(producer);
+
+    let writer = Writer::start(&gates);
+    for to in ["north", "east"] {
+        writer.goes_on().await;
+        d.switch_to(to).await.unwrap();
+    }
+    writer.goes_on().await;
+    let mut acknowledged = writer.stop().await;
+    let all_have = async |d: &KafkaDeployment, acknowledged: &[Seen]| {
+        wait_for("the three clusters to be equal", PATIENCE, async || {
+            let both = records_of_both(d, TOPIC).await;
+            ensure!(records(&north, TOPIC).await == both, "north differs");
+            assert_eq!(missing(acknowledged, &both), Vec::<&Seen>::new());
+            Ok(())
+        })
+        .await
+    };
+    all_have(&d, &acknowledged).await.unwrap();
+
+    d.east.kill().unwrap();
+    let cli = d.nodes.cli();
+    wait_for("a failover", PATIENCE, async || {
+        cli.run(["failover", GROUP, "--to", "north", "--allow-data-loss"]).await?;
+        ensure!(d.status().await?["primary"]["member"] == "north", "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    let producer: FutureProducer = client(&gates).set("enable.idempotence", "true").create().unwrap();
+    acknowledged.extend(send_all(&producer, TOPIC, "since", 30).await);
+    d.east.restart().await.unwrap();
+    all_have(&d, &acknowledged).await.unwrap();
+}
