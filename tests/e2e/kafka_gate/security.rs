@@ -6,6 +6,9 @@ use primacy_testbed::kafka::{GROUP, Jvm, java};
 use primacy_testbed::{KafkaVersion, Process};
 use std::path::Path;
 
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const OAUTHBEARER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+
 fn write(dir: &Path, name: &str, text: &str) -> String {
     std::fs::write(dir.join(name), text).unwrap();
     dir.join(name).display().to_string()
@@ -42,6 +45,11 @@ async fn clients_log_in_through_a_gate_with_mutual_tls_and_never_get_the_nodes_c
     let identity = format!("ssl.keystore.type=PEM\nssl.keystore.location={store}\n");
     for cluster in [&mut options.east, &mut options.west] {
         cluster.authorize(&[("primacy", "secret"), ("app", "secret")], &["primacy", "app"]);
+        cluster.config.push(format!(
+            "sasl.enabled.mechanisms=SCRAM-SHA-512,PLAIN,OAUTHBEARER\n\
+             listener.name.client.plain.sasl.jaas.config={PLAIN} user_app=\"secret\";\n\
+             listener.name.client.oauthbearer.sasl.jaas.config={OAUTHBEARER} unsecuredLoginStringClaim_sub=\"broker\";"
+        ));
         "SASL_SSL".clone_into(&mut cluster.protocol);
         let demands = "listener.name.client.ssl.client.auth=required\nconnections.max.reauth.ms=3000";
         cluster.config.push(format!("{trust}{identity}{demands}"));
@@ -74,6 +82,13 @@ async fn clients_log_in_through_a_gate_with_mutual_tls_and_never_get_the_nodes_c
     goes_on(&producer).await;
 
     wait_logged(tool(&d, "right", &right).log(), "Topic: orders").await;
+    for (mechanism, module) in [
+        ("PLAIN", format!("{PLAIN} username=\"app\" password=\"secret\"")),
+        ("OAUTHBEARER", format!("{OAUTHBEARER} unsecuredLoginStringClaim_sub=\"app\"")),
+    ] {
+        let settings = format!("{right}sasl.mechanism={mechanism}\nsasl.jaas.config={module};\n");
+        wait_logged(tool(&d, mechanism, &settings).log(), "Topic: orders").await;
+    }
     wait_logged(tool(&d, "wrong", &(login("wrong") + &identity)).log(), "invalid credentials").await;
     let anonymous = tool(&d, "anonymous", &login("secret"));
     wait_logged(d.nodes.node(2).unwrap().process().log(), "peer sent no certificates").await;
