@@ -109,6 +109,10 @@ defects! {
     TwoMirrors,
     /// Brokers accept writes from an older owner of a mirror.
     OlderOwnerWrites,
+    /// A mirror reports that it has drained the active cluster, and has not.
+    DrainSkipped,
+    /// A mirror drains the active cluster before the gates are closed.
+    DrainBeforeFence,
     /// A primary keeps the connections of silent replicas.
     SilentKept,
 }

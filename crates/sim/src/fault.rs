@@ -230,6 +230,16 @@ pub(crate) fn freeze_owner(dice: &mut Dice) -> Fault {
     Fault::new(FIRST_AT_US + dice.below(10_000_000), 13_000_000, Act::FreezeOwner)
 }
 
+/// A switchover shortly before another fault, so that this fault strikes one of its phases.
+pub(crate) fn switchover_before(fault: &Fault, dice: &mut Dice) -> Fault {
+    let longest_us = dice.pick(&[20_000, 200_000, 2_000_000]);
+    Fault::new(
+        fault.at.saturating_sub(dice.below(longest_us)),
+        1,
+        Act::Operator(OperatorRequest::Switchover(None)),
+    )
+}
+
 /// A fault while the group gets its first primary.
 pub(crate) fn early(setup: &Setup, dice: &mut Dice) -> Option<Fault> {
     let kind = dice.index(STRIKES);

@@ -3,7 +3,7 @@
 //!
 //! The model covers what the mirror rests on. The cluster counts the claims of owners and refuses an older
 //! owner: with an authorizer at once, without one from the newer owner's first batch on (ADR 0027). An
-//! acknowledged record survives every failure of brokers. This module must not know groups, epochs or leases.
+//! acknowledged record survives every failure of brokers. This module must not know epochs or leases.
 
 use crate::coverage::Mark;
 use crate::defect::Defect;
@@ -39,20 +39,29 @@ impl Cluster {
 impl World {
     pub(crate) fn cluster_status(&self, m: usize) -> MemberStatus {
         let end_records = self.clusters[m].records.len() as u64;
-        let status =
-            ClusterStatus { brokers: 3, topics: 1, partitions: 1, end_records, ..ClusterStatus::default() };
+        let status = ClusterStatus {
+            brokers: 3,
+            controller: Some(1),
+            topics: 1,
+            partitions: 1,
+            end_records,
+            ..ClusterStatus::default()
+        };
         MemberStatus::cluster(format!("cluster-{m}"), String::new(), status, 100)
     }
 
     /// A client has produced a record. Sometimes the consumer group commits an offset up to it.
     pub(crate) fn produce_arrives(&mut self, m: usize, conn: ConnId, id: u32) {
         self.clusters[m].records.push(id);
-        if self.dice.chance(30) {
-            let end = self.clusters[m].records.len();
-            self.clusters[m].committed = end;
-            self.truth.consumed.push((self.now, end));
+        // A request that was on its way may reach a cluster that is no longer active.
+        if self.truth.primary() == Some(m) {
+            if self.dice.chance(30) {
+                let end = self.clusters[m].records.len();
+                self.clusters[m].committed = end;
+                self.truth.consumed.push((self.now, end));
+            }
+            self.truth.produced.push(self.now);
         }
-        self.truth.produced.push(self.now);
         self.send(conn, End::Server(m), Payload::Reply { id, ok: true });
     }
 

@@ -5,8 +5,9 @@
 use crate::dice::Dice;
 use crate::fault::{self, Fault};
 use primacy_core::{
-    Address, Durability, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupName, GroupSpec, LagBudget,
-    LossBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe, SiteName,
+    Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupName, GroupSpec,
+    LagBudget, LossBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe,
+    SiteName,
 };
 
 /// The timings of a cluster in microseconds, those of the two profiles that ship.
@@ -143,8 +144,10 @@ impl Setup {
         let spec = spec(dice, &members, endpoint);
         let others = &mut Dice::new(seed, 7);
         let kafka = others.chance(6) && !endpoint;
-        let spec = if kafka { as_kafka(spec) } else { spec };
-        let gates = nodes.iter().map(|_| dice.chance(if endpoint { 90 } else { 50 }) && !kafka).collect();
+        let spec = if kafka { as_kafka(spec, &mut Dice::new(seed, 8)) } else { spec };
+        let has_gate =
+            |drawn: bool| spec.mirror.as_ref().map_or(drawn, |mirror| mirror.entrance == Entrance::Gate);
+        let gates = nodes.iter().map(|_| has_gate(dice.chance(if endpoint { 90 } else { 50 }))).collect();
         let mut setup = Setup {
             seed,
             timings,
@@ -181,6 +184,12 @@ impl Setup {
         setup.faults = faults;
         setup.draw_beginning(&mut Dice::new(seed, 5));
         setup.draw_running(&mut Dice::new(seed, 6));
+        if kafka && setup.gates.contains(&true) {
+            let switchovers: Vec<_> =
+                setup.faults.iter().map(|f| fault::switchover_before(f, others)).collect();
+            setup.faults.extend(switchovers);
+            setup.faults.sort_by_key(|f| f.at);
+        }
         if kafka && others.chance(50) {
             setup.faults.push(fault::freeze_owner(others));
             setup.faults.sort_by_key(|f| f.at);
@@ -229,7 +238,8 @@ impl Setup {
     }
 
     fn draw_clients(&mut self, dice: &mut Dice) {
-        if self.spec.kind != GroupKind::Endpoint {
+        let is_direct = |mirror: &MirrorSpec| mirror.entrance == Entrance::Direct;
+        if self.spec.kind == GroupKind::Redis || self.spec.mirror.as_ref().is_some_and(is_direct) {
             for _ in 0..dice.range(1, 2) {
                 let every = dice.range(40_000, 200_000);
                 self.clients.push(ClientSetup { site: dice.index(SITES), gate: None, every });
@@ -285,13 +295,13 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
     }
 }
 
-/// The same group with Kafka clusters.
-fn as_kafka(spec: GroupSpec) -> GroupSpec {
+/// The same group with Kafka clusters. Only one with gates changes its active cluster.
+fn as_kafka(spec: GroupSpec, dice: &mut Dice) -> GroupSpec {
     let bootstrapped =
         |m: MemberSpec| MemberSpec { probe: Probe::Cluster { bootstrap: vec![m.address.clone()] }, ..m };
     GroupSpec {
         kind: GroupKind::Kafka,
-        failover: FailoverMode::Manual,
+        failover: dice.pick(&[FailoverMode::Manual, FailoverMode::Automatic]),
         durability: Durability::Local,
         may_kill: false,
         busy_max_ms: GroupSpec::BUSY_MAX_MS,
@@ -302,7 +312,7 @@ fn as_kafka(spec: GroupSpec) -> GroupSpec {
             rate_max_bytes: None,
             gaps: GapPolicy::Translate,
             max_lag: LagBudget::Any,
-            entrance: primacy_core::Entrance::Direct,
+            entrance: if dice.chance(75) { Entrance::Gate } else { Entrance::Direct },
             rejoin: primacy_core::Rejoin::Whole,
         }),
         members: spec.members.into_iter().map(bootstrapped).collect(),

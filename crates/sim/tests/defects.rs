@@ -42,6 +42,8 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::NotRefusedWhenDropped, 2),
     (Defect::TwoMirrors, 10),
     (Defect::OlderOwnerWrites, 10),
+    (Defect::DrainSkipped, 11),
+    (Defect::DrainBeforeFence, 28),
 ];
 
 #[test]

@@ -1,9 +1,12 @@
 //! `one_mirror` and `mirror_in_order`: at most one node may write into a standby cluster, and the records
-//! there are a prefix of the active cluster's records.
+//! there are a prefix of the active cluster's records. `drained`: a change of the active cluster that reports no loss keeps
+//! every acknowledged record at its offset.
 
-use crate::setup::{group, member};
+use crate::coverage::Mark;
+use crate::setup::{group, member, member_number};
 use crate::world::World;
 use primacy_core::view::MirrorReport;
+use primacy_core::{Loss, Transition};
 use std::time::Duration;
 
 /// The lag that a standby may have when there were no faults for a long time.
@@ -29,7 +32,7 @@ pub(crate) fn leased(world: &mut World, n: usize, m: usize) {
 /// A mirror has written into a cluster. Without an authorizer an older owner may still write; a mirror
 /// detects that, and an operator repairs it.
 pub(crate) fn appended(world: &mut World, m: usize) {
-    if world.setup.authorizer
+    if must_be_aligned(world)
         && let Some(why) = differs(world, m)
     {
         world.violate("mirror_in_order", why);
@@ -38,9 +41,34 @@ pub(crate) fn appended(world: &mut World, m: usize) {
 
 /// A mirror finds that the records of a standby are not a prefix of the active cluster's records.
 pub(crate) fn unaligned(world: &mut World, m: usize) {
-    if world.setup.authorizer {
+    if must_be_aligned(world) {
         world.violate("mirror_in_order", format!("m{m} is not aligned though brokers refuse older owners"));
     }
+}
+
+/// Another cluster has become the active one.
+pub(crate) fn promoted(world: &mut World, t: &Transition) {
+    let Some(from) = t.from.as_ref().map(member_number) else { return };
+    let (old, new) = (&world.clusters[from].records, &world.clusters[member_number(&t.to)].records);
+    let is_acknowledged = |id: u32| world.truth.writes[id as usize].acked_at.is_some();
+    // A late write of a mirror repeats a record, so only its first offset counts.
+    let is_first = |offset: usize| !old[..offset].contains(&old[offset]);
+    let is_lost = |offset: &usize| new.get(*offset) != Some(&old[*offset]) && is_acknowledged(old[*offset]);
+    let lost = (0..old.len()).filter(is_lost).find(|offset| is_first(*offset));
+    world.truth.produced = vec![world.now; new.len()];
+    world.truth.consumed.clear();
+    world.mark(if lost.is_some() { Mark::ClusterReplaced } else { Mark::ClusterSwitched });
+    if let Some(offset) = lost.filter(|_| t.planned || t.lost == Loss::Records(0)) {
+        world.violate(
+            "drained",
+            format!("{} lacks the acknowledged record at offset {offset} of m{from}", t.to),
+        );
+    }
+}
+
+/// After a change of the active cluster, each standby may have records that the new one lacks.
+fn must_be_aligned(world: &World) -> bool {
+    world.setup.authorizer && world.truth.promotions.len() <= 1
 }
 
 fn differs(world: &World, m: usize) -> Option<String> {

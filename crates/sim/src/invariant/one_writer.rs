@@ -50,7 +50,7 @@ pub(crate) fn alone(world: &mut World) {
     }
 }
 
-/// A gate has passed traffic to an endpoint.
+/// A gate has passed traffic to an endpoint or a Kafka cluster.
 pub(crate) fn passed(world: &mut World, m: usize, epoch: u64) {
     rises(world, m, epoch);
 }

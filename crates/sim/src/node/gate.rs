@@ -95,10 +95,10 @@ impl World {
         let early = self.has(Defect::GateOpensEarly);
         let group = self.nodes[n].group()?;
         let primary = group.primary.as_ref()?;
-        let (epoch, on, endpoint) =
-            (primary.epoch, group.replies_on(), group.spec.kind == GroupKind::Endpoint);
+        let (epoch, on, kind) = (primary.epoch, group.replies_on(), group.spec.kind);
         let m = member_number(&primary.member);
-        let opening = group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
+        let opening =
+            kind != GroupKind::Kafka && group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
         let to = group.transition.as_ref().filter(|t| early && t.phase <= Phase::Promote);
         if let Some(t) = to {
             return Some((Upstream { epoch: t.epoch, m: member_number(&t.to), held: false }, None));
@@ -107,8 +107,8 @@ impl World {
         if (opening || intent(group) != Intent::None) && !ignores {
             return None;
         }
-        let held = group.spec.kind == GroupKind::Redis && group.spec.durability != Durability::Async;
-        if !held && !endpoint {
+        let held = kind == GroupKind::Redis && group.spec.durability != Durability::Async;
+        if !held && kind == GroupKind::Redis {
             return Some((Upstream { epoch, m, held }, None));
         }
         let until = self.nodes[n].leases.until(epoch, at);
@@ -229,7 +229,7 @@ impl World {
 
     fn gate_passes(&mut self, n: usize, upstream: Upstream) {
         crate::invariant::intent::passes(self, n, upstream.epoch);
-        if self.is_endpoint() {
+        if !self.is_redis() {
             crate::invariant::one_writer::passed(self, upstream.m, upstream.epoch.0);
         }
     }

@@ -1,15 +1,17 @@
 //! The mirrors that a node runs into standby clusters, each under its lease. A mirror claims the cluster,
-//! compares the records and copies in order.
+//! compares the records and copies in order. In a transition it drains the old cluster, and stops.
 //!
 //! It sends the same requests in the same order as the mirror that ships, for one topic and one consumer
 //! group.
 
+use super::witness::{Intent, intent};
 use crate::coverage::Mark;
+use crate::defect::Defect;
 use crate::message::{Answer, Control};
 use crate::setup::{group, member, member_number, node_id};
 use crate::world::World;
-use primacy_core::view::MirrorReport;
-use primacy_core::{Epoch, Moment};
+use primacy_core::view::{MirrorEnding, MirrorMode, MirrorReport};
+use primacy_core::{Epoch, Moment, Phase, Transition};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a mirror waits before it compares an unaligned topic again.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
+/// How long a mirror may drain. It does not drain a cluster that has been silent for so long.
+const DRAIN_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -49,6 +53,9 @@ pub(crate) struct Mirror {
     committed: usize,
     source_end: usize,
     sampled_at: Option<Moment>,
+    /// The transition for which it drains, and since when.
+    drain: Option<(Epoch, Moment)>,
+    ending: Option<MirrorEnding>,
 }
 
 impl Mirror {
@@ -64,6 +71,8 @@ impl Mirror {
             committed: 0,
             source_end: 0,
             sampled_at: None,
+            drain: None,
+            ending: None,
         }
     }
 
@@ -72,7 +81,11 @@ impl Mirror {
     }
 
     fn report(&self, at: Moment) -> MirrorReport {
-        let mut report = MirrorReport { running: true, ..MirrorReport::nothing(at, self.epoch) };
+        let (running, ending) = (self.ending.is_none(), self.ending.clone());
+        let mut report = MirrorReport { running, ending, ..MirrorReport::nothing(at, self.epoch) };
+        if matches!(self.stage, Stage::Fetching(None) | Stage::Appending(..)) {
+            report.mode = MirrorMode::Live;
+        }
         report.lag.records = self.source_end.saturating_sub(self.end) as u64;
         report.sampled_at = self.sampled_at;
         report
@@ -96,7 +109,7 @@ impl World {
     /// The epoch, the number of the active cluster and the standby clusters to mirror to.
     pub(crate) fn mirrored(&self, n: usize) -> Option<(Epoch, usize, Vec<usize>)> {
         let group = self.nodes[n].group().filter(|_| self.is_kafka())?;
-        let primary = group.primary.as_ref().filter(|_| group.transition.is_none())?;
+        let primary = group.primary.as_ref()?;
         let source = member_number(&primary.member);
         let members = group.spec.members.iter().map(|m| member_number(&m.name));
         Some((primary.epoch, source, members.filter(|m| *m != source).collect()))
@@ -117,11 +130,18 @@ impl World {
             self.nodes[n].mirrors = Mirrors::default();
             return;
         };
+        let switching = self.nodes[n].group().filter(|group| intent(group) != Intent::None);
+        let transition = switching.and_then(|group| group.transition.clone());
         for m in 0..self.servers.len() {
             let leased = standbys.contains(&m) && self.nodes[n].leases.mirror(m, epoch, at).is_some();
-            let running = self.nodes[n].mirrors.running.get(&m).map(|mirror| mirror.epoch);
-            if !leased || running.is_some_and(|of| of != epoch) {
+            let running = self.nodes[n].mirrors.running.get(&m);
+            let is_rolled_back = |(of, _): (Epoch, _)| transition.as_ref().is_none_or(|t| t.epoch != of);
+            let is_outdated =
+                |mirror: &Mirror| mirror.epoch != epoch || mirror.drain.is_some_and(is_rolled_back);
+            if !leased || running.is_some_and(is_outdated) {
                 self.end_mirror(n, m, at);
+            } else if let Some(t) = &transition {
+                self.drain_mirror(n, m, t, at);
             } else if running.is_none() {
                 self.nodes[n].mirrors.running.insert(m, Mirror::new(epoch, at));
                 self.mark(Mark::MirrorBegun);
@@ -130,6 +150,37 @@ impl World {
             }
             self.drive_mirror(n, source, m, at);
         }
+    }
+
+    /// Begins to drain the mirror into the candidate when that is due, and gives up when it is late.
+    fn drain_mirror(&mut self, n: usize, m: usize, t: &Transition, at: Moment) {
+        let (is_early, is_skipped) = (self.has(Defect::DrainBeforeFence), self.has(Defect::DrainSkipped));
+        let mirror = self.nodes[n].mirrors.running.get_mut(&m);
+        let Some(mirror) = mirror.filter(|mirror| mirror.ending.is_none() && t.to == member(m)) else {
+            return;
+        };
+        let is_lost = !t.planned && mirror.sampled_at.is_none_or(|sampled| at.since(sampled) > DRAIN_WITHIN);
+        if t.phase != Phase::Rescue && !(t.phase == Phase::Fence && (is_lost || is_early)) {
+            return;
+        }
+        let (_, since) = *mirror.drain.get_or_insert((t.epoch, at));
+        if is_lost || at.since(since) > DRAIN_WITHIN {
+            self.stop_mirror(n, m, Some("the old cluster does not answer".to_owned()));
+        } else if is_skipped {
+            self.stop_mirror(n, m, None);
+        }
+    }
+
+    /// Ends a drain. The mirror writes nothing more, and reports the result.
+    fn stop_mirror(&mut self, n: usize, m: usize, failure: Option<String>) {
+        let at = self.clock(n);
+        self.mark(if failure.is_none() { Mark::MirrorDrained } else { Mark::MirrorNotDrained });
+        let Some(mirror) = self.nodes[n].mirrors.running.get_mut(&m) else { return };
+        (mirror.asked, mirror.ending) =
+            (None, mirror.drain.map(|(epoch, _)| MirrorEnding { epoch, failure }));
+        let report = mirror.report(at);
+        self.nodes[n].mirrors.reports.insert(m, report);
+        self.has_news(n);
     }
 
     fn end_mirror(&mut self, n: usize, m: usize, at: Moment) {
@@ -145,7 +196,8 @@ impl World {
     fn drive_mirror(&mut self, n: usize, source: usize, m: usize, at: Moment) {
         let reports = &self.nodes[n].mirrors.reports;
         let told = reports.get(&m).is_some_and(|report| report.running && at < report.at.after(REPORT_EVERY));
-        let Some(mirror) = self.nodes[n].mirrors.running.get_mut(&m) else { return };
+        let mirror = self.nodes[n].mirrors.running.get_mut(&m);
+        let Some(mirror) = mirror.filter(|mirror| mirror.ending.is_none()) else { return };
         if mirror.asked.is_some_and(|(_, since)| at >= since.after(PATIENCE)) {
             mirror.again(at);
         }
@@ -185,7 +237,8 @@ impl World {
         let mirrors = &mut self.nodes[n].mirrors.running;
         let waits = |mirror: &Mirror| mirror.asked.is_some_and(|(asked, _)| asked == id);
         let Some((&m, mirror)) = mirrors.iter_mut().find(|(_, mirror)| waits(mirror)) else { return false };
-        mirror.asked = None;
+        let is_last =
+            mirror.asked.take().zip(mirror.drain).is_some_and(|((_, asked), (_, since))| asked >= since);
         match (mirror.stage, answer) {
             (Stage::Claiming, Answer::Claimed { claim, end, sum }) => {
                 (mirror.claim, mirror.end, mirror.next_at) = (*claim, *end, at);
@@ -197,6 +250,8 @@ impl World {
                 mirror.stage = Stage::Fetching(None);
                 if !records.is_empty() || *committed != mirror.committed {
                     self.copy_on(n, m, records.clone(), *committed);
+                } else if is_last {
+                    self.stop_mirror(n, m, None);
                 }
             }
             (Stage::Appending(end, committed), Answer::Appended { end: now }) if end == *now => {

@@ -79,7 +79,7 @@ impl World {
     pub(crate) fn delete_unaligned(&mut self) {
         for m in 0..self.clusters.len() {
             let told = |node: &Node| node.alive && !node.frozen && node.mirrors.is_unaligned(m);
-            if self.nodes.iter().any(told) {
+            if self.nodes.iter().any(told) && self.truth.primary() != Some(m) {
                 (self.clusters[m].records, self.clusters[m].committed) = (vec![], 0);
                 self.mark(Mark::MirrorAnew);
                 self.say(None, || format!("an operator deletes the topic of m{m}"));

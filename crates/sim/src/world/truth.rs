@@ -10,7 +10,8 @@ use crate::net::{ConnId, End};
 use crate::redis::Replica;
 use crate::setup::member_number;
 use primacy_core::{
-    Action, Cause, Command, Epoch, Event, EventBatch, Group, GroupKind, Phase, Proof, State, Transition,
+    Action, Cause, Command, Epoch, Event, EventBatch, Group, GroupKind, LossBudget, Phase, Proof, State,
+    Transition,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -222,9 +223,14 @@ impl World {
         let (m, epoch) = (member_number(&primary.member), primary.epoch.0);
         let last = before.and_then(|g| g.primary.as_ref()).map(|p| p.epoch).unwrap_or_default();
         let by = group.transition.as_ref().filter(|t| t.epoch == primary.epoch);
-        let broken = broken_by_promotion((last, primary.epoch), by, group.spec.max_loss);
+        // The budget of a Kafka group is `max_lag`, which allows any loss here.
+        let budget = if self.is_kafka() { LossBudget::Any } else { group.spec.max_loss };
+        let broken = broken_by_promotion((last, primary.epoch), by, budget);
         if let Some((invariant, text)) = broken {
             self.violate(invariant, text);
+        }
+        if let Some(t) = by.filter(|_| self.is_kafka()) {
+            invariant::mirrored::promoted(self, t);
         }
         self.truth.primaries.insert(epoch, m);
         if self.servers[m].promoted < epoch {
