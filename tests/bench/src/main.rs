@@ -102,6 +102,8 @@ enum Subject {
     KafkaRedirect,
     /// The Kafka gate, compared with a direct connection.
     KafkaGate,
+    /// The silence of a Kafka cluster that loses one broker, compared with `down_after`.
+    KafkaSilence,
     /// Commits, reads, failovers and switchovers with TLS, compared with plain connections.
     Tls,
     /// Memory and CPU time of nodes that watch 100 groups.
@@ -169,6 +171,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),
         Subject::KafkaReaders => kafka::readers_figures(plan).await,
+        Subject::KafkaSilence => kafka::silence_figures(binary).await,
         Subject::KafkaRedirect => kafka::redirect_figures(binary, plan).await,
         Subject::KafkaGate => kafka::gate_figures(binary, plan).await,
         Subject::Tls => Box::pin(tls::figures(binary, plan)).await,

@@ -11,12 +11,14 @@ mod gate;
 mod mirrors;
 mod readers;
 mod redirect;
+mod silence;
 
 pub(crate) use child::run as run_child;
 pub(crate) use far::figures as far_figures;
 pub(crate) use gate::figures as gate_figures;
 pub(crate) use readers::figures as readers_figures;
 pub(crate) use redirect::figures as redirect_figures;
+pub(crate) use silence::figures as silence_figures;
 
 use anyhow::{Context, Result};
 use ends::Watched;
