@@ -88,21 +88,21 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
 async fn a_frozen_cluster_is_replaced_without_an_operator_and_taken_back() {
     let automatic = "topics = [\".*\"]\nfailover = \"automatic\"\nmax_lag = \"30s\"";
     let d = deployment(|options| automatic.clone_into(&mut options.group)).await;
-    let writer = Writer::start(&d.gates(&[1, 3]).unwrap());
-    writer.goes_on().await;
+    let writers = Writers::start(&d, &d.gates(&[1, 3]).unwrap());
+    writers.go_on().await;
     d.wait_checks("west").await.unwrap();
 
     d.east.freeze().unwrap();
     d.wait_active("west").await.unwrap();
-    writer.goes_on().await;
+    writers.go_on().await;
     d.east.thaw().unwrap();
     d.wait_checks("east").await.unwrap();
     let failover = d.history().await.unwrap().pop().unwrap();
     assert_eq!((&failover["cause"], &failover["lost"]["exact"]), (&"silence".into(), &true.into()));
 
     d.switch_to("east").await.unwrap();
-    writer.goes_on().await;
-    let acknowledged = writer.stop().await;
+    writers.go_on().await;
+    let acknowledged = writers.stop().await;
     let lost = missing(&acknowledged, &records_of_both(&d, TOPIC).await).len() as u64;
     assert!(Some(lost) <= failover["lost"]["records"].as_u64(), "{lost} are lost: {failover}");
 }

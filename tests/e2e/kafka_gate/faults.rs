@@ -31,10 +31,10 @@ async fn clients_go_on_without_one_broker_and_without_one_gate() {
     .await
     .unwrap();
 
-    let writer = Writer::start(&gates);
-    writer.goes_on().await;
+    let writers = Writers::start(&d, &gates);
+    writers.go_on().await;
     d.east.broker(1).unwrap().kill().unwrap();
-    writer.goes_on().await;
+    writers.go_on().await;
     let broker = d.east.broker_mut(1).unwrap();
     broker.spawn().unwrap();
     broker.wait_ready().await.unwrap();
@@ -44,14 +44,14 @@ async fn clients_go_on_without_one_broker_and_without_one_gate() {
     // The ports of two brokers have no broker of their own in west.
     for to in ["west", "east"] {
         d.switch_to(to).await.unwrap();
-        writer.goes_on().await;
+        writers.go_on().await;
     }
     for node in [1, 2] {
         d.nodes.node(node).unwrap().kill().unwrap();
-        writer.goes_on().await;
+        writers.go_on().await;
         d.nodes.node_mut(node).unwrap().restart(PATIENCE).await.unwrap();
     }
-    let acknowledged = writer.stop().await;
+    let acknowledged = writers.stop().await;
     assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
 }
 

@@ -2,7 +2,6 @@
 
 use super::*;
 use futures::future::try_join_all;
-use primacy_testbed::kafka::{Application, LIBRARIES};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_library_follows_a_switchover_and_a_failover() {

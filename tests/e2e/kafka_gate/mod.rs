@@ -10,7 +10,7 @@ mod three_clusters;
 use crate::harness::{BINARY, PATIENCE};
 use anyhow::ensure;
 use parking_lot::Mutex;
-use primacy_testbed::kafka::{Client, KafkaDeployment, KafkaDeploymentOptions, Seen};
+use primacy_testbed::kafka::{Application, Client, KafkaDeployment, KafkaDeploymentOptions, LIBRARIES, Seen};
 use primacy_testbed::programs::now_ms;
 use primacy_testbed::{KafkaCluster, wait_for};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -108,6 +108,35 @@ impl Writer {
         self.stop.store(true, Ordering::SeqCst);
         self.running.await.unwrap();
         std::mem::take(&mut self.acknowledged.lock())
+    }
+}
+
+/// librdkafka. `PRIMACY_TEST_LIBRARIES=java-4.1,franz-go` adds these, which needs a machine without other tests.
+struct Writers(Writer, Vec<Application>);
+
+impl Writers {
+    fn start(d: &KafkaDeployment, gates: &str) -> Writers {
+        // By default a Java consumer may wait five minutes for a gate that is gone.
+        const MOVES_SOON: &str = "metadata.recovery.rebootstrap.trigger.ms=5000";
+        let named = std::env::var("PRIMACY_TEST_LIBRARIES").unwrap_or_default();
+        let wanted = LIBRARIES.into_iter().filter(|library| named.split(',').any(|name| name == *library));
+        let start =
+            |library| Application::start_with(library, d.dir.path(), (gates, TOPIC), 20, MOVES_SOON).unwrap();
+        Writers(Writer::start(gates), wanted.map(start).collect())
+    }
+
+    async fn go_on(&self) {
+        let applications = futures::future::try_join_all(self.1.iter().map(|one| one.goes_on(PATIENCE)));
+        tokio::join!(self.0.goes_on(), applications).1.unwrap();
+    }
+
+    async fn stop(self) -> Vec<Seen> {
+        let mut acknowledged = self.0.stop().await;
+        for application in self.1 {
+            application.stop().unwrap();
+            acknowledged.extend(application.written().unwrap());
+        }
+        acknowledged
     }
 }
 

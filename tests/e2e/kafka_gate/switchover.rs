@@ -114,7 +114,7 @@ async fn committed_transactions_survive_switchovers_and_open_ones_are_aborted() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_switchover_ends_without_loss_whenever_its_leader_dies() {
     let mut d = deployment(|_| {}).await;
-    let writer = Writer::start(&d.gates(&[1, 3]).unwrap());
+    let writers = Writers::start(&d, &d.gates(&[1, 3]).unwrap());
     for point in ["start_transition", "confirm_fence", "confirm_rescue", "confirm_promotion", "confirm_open"]
     {
         let node = d.nodes.node_mut(2).unwrap();
@@ -136,8 +136,8 @@ async fn a_switchover_ends_without_loss_whenever_its_leader_dies() {
         })
         .await
         .unwrap();
-        writer.goes_on().await;
+        writers.go_on().await;
     }
-    let acknowledged = writer.stop().await;
+    let acknowledged = writers.stop().await;
     assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
 }

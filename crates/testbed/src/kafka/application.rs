@@ -38,17 +38,26 @@ impl Application {
     }
 
     /// Starts writing and reading a topic that exists.
-    pub fn start(
+    pub fn start(library: &'static str, dir: &Path, at: (&str, &str), per_second: u32) -> Result<Self> {
+        Self::start_with(library, dir, at, per_second, "")
+    }
+
+    /// The same, with these properties for a Java consumer.
+    pub fn start_with(
         library: &'static str,
         dir: &Path,
         (bootstrap, topic): (&str, &str),
         per_second: u32,
+        properties: &str,
     ) -> Result<Self> {
         let dir = dir.join(library);
         std::fs::create_dir_all(&dir)?;
         let specs = if let Some(version) = java(library) {
             let protocol = if library.ends_with("848") { "consumer" } else { "classic" };
-            let more = format!("--group-protocol {protocol} --enable-autocommit");
+            std::fs::write(dir.join("consumer.properties"), properties)?;
+            let more = format!(
+                "--group-protocol {protocol} --enable-autocommit --consumer.config consumer.properties"
+            );
             vec![
                 Client::producer(version, &dir, (bootstrap, topic), 1, per_second)?,
                 Client::consumer(version, &dir, (bootstrap, topic), library, &more)?,
