@@ -11,7 +11,7 @@ unary! {
     get_settings(GetSettingsRequest) -> GetSettingsResponse, Read, "access list";
     /// Changes grants, tokens or the retention of the audit trail.
     change_settings(ChangeSettingsRequest) -> ChangeResponse, Repeatable, "access";
-    /// Approves a request of somebody else and carries it out, or rejects it.
+    /// Approves a request of another user and carries it out, or rejects it.
     approve(ApproveRequest) -> ChangeResponse, Once, "approve";
     /// A page of the audit trail.
     audit(AuditRequest) -> AuditResponse, Read, "audit";

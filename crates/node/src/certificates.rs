@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
-/// Anybody can cause a failed handshake, and must not be able to fill the log.
+/// Any caller can cause a failed handshake, and must not be able to fill the log.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 
 /// Reads the files of `[tls]` regularly. Files that cannot be used leave the ones before in use.

@@ -87,7 +87,7 @@ impl Events {
                 None if changes.is_empty() => continue,
                 None => News::Changes(changes.into()),
             };
-            // It fails if nobody subscribes.
+            // It fails without a subscriber.
             let _ = self.0.send(news);
         }
     }

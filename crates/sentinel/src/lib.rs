@@ -1,6 +1,6 @@
 //! Answers the clients of Redis Sentinel, and reads the groups of a running Sentinel.
 //!
-//! The problem: most applications ask Sentinel for their primary, and nobody rewrites them. The idea: every node gives
+//! The problem: most applications ask Sentinel for their primary, and must work unchanged. The idea: every node gives
 //! Sentinel's answers from its committed state, and publishes Sentinel's events when that state changes.
 //!
 //! This crate decides nothing, and must not know how nodes talk to each other.

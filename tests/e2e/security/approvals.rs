@@ -27,7 +27,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
 
     harness::at_rest(&d).await;
     let failover = waits(&bob, "failover features --to west-a --allow-data-loss").await;
-    refused(&bob, &failover, "somebody other than bob").await;
+    refused(&bob, &failover, "a user other than bob").await;
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"));
     ok(&alice, &failover).await;
     harness::wait_other(&d, "east-a").await;

@@ -1,4 +1,4 @@
-//! Clusters that trust nobody: certificates, roles, approvals, the audit trail, and limits.
+//! Clusters on an open network: certificates, roles, approvals, the audit trail, and limits.
 
 mod approvals;
 mod certificates;

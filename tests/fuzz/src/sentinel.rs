@@ -5,7 +5,7 @@ use primacy_core::{Address, GroupName, Moment, NodeId, Revision, State};
 use primacy_runtime::watch;
 use primacy_sentinel::{Cluster, Events, Login, Nodes, Refused};
 
-/// A node without groups that serves anybody.
+/// A node without groups that serves every caller.
 struct Empty;
 
 impl Cluster for Empty {

@@ -4,7 +4,7 @@ use crate::show::access::{ApprovalReport, ChangedReport, approvals_text};
 use clap::Args;
 use primacy_wire::v1;
 
-/// Approves the request of somebody else, and carries it out; without an id, lists the requests that wait
+/// Approves the request of another user, and carries it out; without an id, lists the requests that wait
 ///
 /// In a group with approvals = 2, a failover with --allow-data-loss, the group's removal and a lowered safety setting wait
 /// 15 minutes for a second person with the same role. So does a change of the grants.

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Creates and revokes the certificates of nodes and clients
 ///
-/// These commands work on files alone. Keep ca.key away from the nodes: whoever has it can become anybody. To renew a
+/// These commands work on files alone. Keep ca.key away from the nodes: it can create any identity. To renew a
 /// certificate, create it again. A node takes up its new files within a second.
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "Examples:

@@ -128,7 +128,7 @@ impl InitArgs {
             "\"local\"  # replies wait for no other site; the loss of a site loses the writes on their way"
         };
         let approvals = if self.scenario == Some(Scenario::Trading) {
-            "approvals  = 2        # nobody alone accepts a loss or lowers these settings; needs [tls]\n"
+            "approvals  = 2        # a loss or a lower setting needs two users; needs [tls]\n"
         } else {
             ""
         };

@@ -181,7 +181,7 @@ impl NodeConfig {
         self.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require)
     }
 
-    /// Says that this node serves anybody, and how to end that.
+    /// Says that this node serves every caller, and how to end that.
     pub fn openness(&self) -> Option<Problem> {
         tls::openness(self.tls.as_ref())
     }

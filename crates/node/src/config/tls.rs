@@ -127,7 +127,7 @@ pub(super) fn read(
     checked
 }
 
-/// Says that a node with this section serves anybody, and how to end that.
+/// Says that a node with this section serves every caller, and how to end that.
 pub(super) fn openness(section: Option<&TlsSection>) -> Option<Problem> {
     let (key, remedy) = match section.map(|tls| tls.mode) {
         Some(TlsMode::Require) => return None,

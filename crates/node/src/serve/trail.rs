@@ -28,9 +28,9 @@ const TEXT_BYTES_MAX: usize = 2_000;
 #[derive(Default)]
 pub(crate) struct Refused(Mutex<VecDeque<Act>>);
 
-/// An admitted request for a change.
+/// The admitted caller of a change, and how long it waits.
 #[derive(Clone, Debug)]
-pub(crate) struct Order {
+pub(crate) struct Requester {
     pub(crate) caller: Caller,
     /// The name for the history.
     pub(crate) by: String,
@@ -41,7 +41,7 @@ pub(crate) struct Order {
 
 /// What a request would do.
 #[derive(Clone, Debug)]
-pub(crate) struct Deed {
+pub(crate) struct Operation {
     pub(crate) action: &'static str,
     pub(crate) groups: Vec<GroupName>,
     pub(crate) detail: String,
@@ -49,10 +49,10 @@ pub(crate) struct Deed {
     pub(crate) emergency: Option<String>,
 }
 
-impl Order {
-    pub(crate) fn of(metadata: &MetadataMap, claimed: &str) -> Order {
+impl Requester {
+    pub(crate) fn of(metadata: &MetadataMap, claimed: &str) -> Requester {
         let caller = Caller::of(metadata);
-        Order {
+        Requester {
             by: caller.name(claimed),
             caller,
             approved: None,
@@ -60,26 +60,26 @@ impl Order {
         }
     }
 
-    fn act(&self, deed: &Deed, outcome: ActOutcome) -> Act {
+    fn act(&self, operation: &Operation, outcome: ActOutcome) -> Act {
         let clip = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
         Act {
             at: wall(),
             by: clip(&self.by),
             proven: self.caller.identity.is_some(),
             via: self.caller.via.clone(),
-            action: deed.action.to_owned(),
-            groups: deed.groups.clone(),
-            detail: clip(&deed.detail),
+            action: operation.action.to_owned(),
+            groups: operation.groups.clone(),
+            detail: clip(&operation.detail),
             outcome,
             approved_by: self.approved.as_ref().map(|(_, by)| by.to_string()),
-            emergency: deed.emergency.as_deref().map(clip),
+            emergency: operation.emergency.as_deref().map(clip),
         }
     }
 }
 
-impl Deed {
-    pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Deed {
-        Deed { action, groups, detail: detail.into(), emergency: None }
+impl Operation {
+    pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Operation {
+        Operation { action, groups, detail: detail.into(), emergency: None }
     }
 }
 
@@ -87,33 +87,34 @@ impl Shared {
     /// Commits a command together with its entry. While a node is too old for the trail, commits the command alone.
     pub(crate) async fn commit(
         &self,
-        order: &Order,
-        deed: &Deed,
+        requester: &Requester,
+        operation: &Operation,
         command: Command,
     ) -> Result<Committed, Refusal> {
-        if self.oversees(order.within).await.is_ok() {
-            return self.audit(order, deed, ActOutcome::Done, Some(command)).await;
+        if self.oversees(requester.within).await.is_ok() {
+            return self.audit(requester, operation, ActOutcome::Done, Some(command)).await;
         }
-        self.consensus.propose(command, order.within).await.map_err(refuse::propose)
+        self.consensus.propose(command, requester.within).await.map_err(refuse::propose)
     }
 
     /// Commits an entry and its effect. Every node must know the trail.
     pub(crate) async fn audit(
         &self,
-        order: &Order,
-        deed: &Deed,
+        requester: &Requester,
+        operation: &Operation,
         outcome: ActOutcome,
         effect: Option<Command>,
     ) -> Result<Committed, Refusal> {
-        let (act, ends) = (order.act(deed, outcome), order.approved.as_ref().map(|(id, _)| id.clone()));
+        let (act, ends) =
+            (requester.act(operation, outcome), requester.approved.as_ref().map(|(id, _)| id.clone()));
         let command = Oversight::Audit { act, ends, effect }.into();
-        let committed = self.consensus.propose(command, order.within).await.map_err(refuse::propose)?;
-        if let Some(reason) = &deed.emergency {
+        let committed = self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
+        if let Some(reason) = &operation.emergency {
             counter!("primacy_emergencies_total").increment(1);
             tracing::error!(
-                by = order.by,
-                action = deed.action,
-                detail = deed.detail,
+                by = requester.by,
+                action = operation.action,
+                detail = operation.detail,
                 reason,
                 "emergency: a request went without its approval"
             );
@@ -122,19 +123,23 @@ impl Shared {
     }
 
     /// The entry that rejects a request which waits.
-    pub(crate) fn act_that_ends(order: &Order, deed: &Deed, id: &str) -> Command {
-        Oversight::Audit { act: order.act(deed, ActOutcome::Done), ends: Some(id.to_owned()), effect: None }
-            .into()
+    pub(crate) fn act_that_ends(requester: &Requester, operation: &Operation, id: &str) -> Command {
+        Oversight::Audit {
+            act: requester.act(operation, ActOutcome::Done),
+            ends: Some(id.to_owned()),
+            effect: None,
+        }
+        .into()
     }
 
     /// Records a refusal by a rule, and passes it on.
-    pub(crate) fn refused(&self, order: &Order, deed: &Deed, refusal: Refusal) -> Refusal {
+    pub(crate) fn refused(&self, requester: &Requester, operation: &Operation, refusal: Refusal) -> Refusal {
         if matches!(refusal, Refusal::Rule { .. } | Refusal::Invalid { .. }) {
             self.note_refusal(
-                &order.caller,
-                deed.action,
-                deed.groups.clone(),
-                &format!("{refusal} ({})", deed.detail),
+                &requester.caller,
+                operation.action,
+                operation.groups.clone(),
+                &format!("{refusal} ({})", operation.detail),
             );
         }
         refusal
@@ -147,9 +152,9 @@ impl Shared {
         {
             return;
         }
-        let order =
-            Order { caller: caller.clone(), by: caller.name(""), approved: None, within: UNARY_WITHIN };
-        let act = order.act(&Deed::new("", groups, detail), ActOutcome::Refused);
+        let requester =
+            Requester { caller: caller.clone(), by: caller.name(""), approved: None, within: UNARY_WITHIN };
+        let act = requester.act(&Operation::new("", groups, detail), ActOutcome::Refused);
         self.queue_refusal(Act { action: action.to_owned(), ..act });
     }
 

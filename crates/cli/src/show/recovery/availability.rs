@@ -12,7 +12,7 @@ pub(crate) struct AvailabilityReport {
     pub(crate) down_ms: f64,
     /// The time without writes in planned changes.
     pub(crate) planned_ms: f64,
-    /// The time in which nobody watched. It is in no ratio.
+    /// The time in which no leader watched. It is in no ratio.
     pub(crate) unknown_ms: f64,
     /// The number of unplanned outages.
     pub(crate) failures: usize,

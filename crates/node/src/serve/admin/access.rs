@@ -2,7 +2,7 @@
 
 use super::super::caller::Caller;
 use super::super::forward::{UNARY_WITHIN, at_leader};
-use super::super::trail::Order;
+use super::super::trail::Requester;
 use super::super::{Shared, refuse};
 use primacy_core::{AccessRole, Approval, Scope, State};
 use primacy_runtime::wall;
@@ -43,8 +43,8 @@ impl Access for AccessService {
             request,
             AccessClient::change_settings,
             async |message: v1::ChangeSettingsRequest, metadata| {
-                let order = Order::of(metadata, &message.requested_by);
-                Ok(v1::ChangeResponse { lines: self.0.change_settings(&order, message).await? })
+                let requester = Requester::of(metadata, &message.requested_by);
+                Ok(v1::ChangeResponse { lines: self.0.change_settings(&requester, message).await? })
             }
         )
     }
@@ -54,7 +54,9 @@ impl Access for AccessService {
         request: Request<v1::ApproveRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
         at_leader!(self, request, AccessClient::approve, async |message, metadata| {
-            Ok(v1::ChangeResponse { lines: self.0.approve(&Order::of(metadata, "unknown"), &message).await? })
+            Ok(v1::ChangeResponse {
+                lines: self.0.approve(&Requester::of(metadata, "unknown"), &message).await?,
+            })
         })
     }
 

@@ -1,7 +1,7 @@
 //! Applies groups.toml. First the rules are checked, then the servers are inspected, and only then a command
 //! goes into the log. Nothing changes while a problem is left.
 
-use super::super::trail::{Deed, Order};
+use super::super::trail::{Operation, Requester};
 use super::super::{Shared, refuse};
 use super::{diff, members};
 use crate::config::{Problem, problem_of};
@@ -20,7 +20,7 @@ const GROUPS_MAX: usize = 1_000;
 impl Shared {
     pub(super) async fn apply_groups(
         self: &Arc<Self>,
-        order: &Order,
+        requester: &Requester,
         request: v1::ApplyGroupsRequest,
     ) -> Result<v1::ApplyGroupsResponse, Status> {
         let (prune, dry_run) = (request.prune, request.dry_run);
@@ -28,16 +28,16 @@ impl Shared {
             return Err(WireError::new("groups", format!("more than {GROUPS_MAX} groups")).into());
         }
         let groups = specs(request.groups.clone())?;
-        self.consensus.linearizable(order.within).await.map_err(refuse::read)?;
+        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);
             (Vec::from_iter(refused), diff::changes(state, &groups, prune), state.revision)
         });
-        let deed = deed(&changes);
+        let operation = operation(&changes);
         let named: Vec<GroupName> = changes.iter().filter_map(|change| change.group.parse().ok()).collect();
         // Before the inspection, which sends the passwords of this node to the addresses in the request.
-        self.permit_all(&order.caller, AccessRole::Admin, &named, deed.action)?;
-        problems.extend(self.check_versions_for_keys(&groups, order.within).await);
+        self.permit_all(&requester.caller, AccessRole::Admin, &named, operation.action)?;
+        problems.extend(self.check_versions_for_keys(&groups, requester.within).await);
         problems.extend(self.unknown_sites(&groups));
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.check_versions_for_groups(&groups));
@@ -54,7 +54,12 @@ impl Shared {
         let weakened = self.consensus.read(|state| weakened(state, &groups, prune));
         if !problems.is_empty() || dry_run {
             if let Some(problem) = problems.first().filter(|_| !dry_run) {
-                self.note_refusal(&order.caller, deed.action, deed.groups, &problem.to_string());
+                self.note_refusal(
+                    &requester.caller,
+                    operation.action,
+                    operation.groups,
+                    &problem.to_string(),
+                );
             }
             for (group, why) in weakened {
                 let of_group = changes.iter_mut().filter(|change| change.group == group.as_str());
@@ -64,16 +69,16 @@ impl Shared {
             let problems = problems.into_iter().map(to_wire).collect();
             return Ok(v1::ApplyGroupsResponse { changes, problems, revision: revision.0 });
         }
-        let deed = if weakened.is_empty() {
-            deed
+        let operation = if weakened.is_empty() {
+            operation
         } else {
-            self.approved(order, deed, AccessRole::Admin, Request::Apply(request), 0).await?
+            self.approved(requester, operation, AccessRole::Admin, Request::Apply(request), 0).await?
         };
-        let command = Command::ConfigureGroups { groups, prune, by: order.by.clone(), at: wall() };
+        let command = Command::ConfigureGroups { groups, prune, by: requester.by.clone(), at: wall() };
         let committed = self
-            .commit(order, &deed, command)
+            .commit(requester, &operation, command)
             .await
-            .map_err(|refusal| self.refused(order, &deed, refusal))?;
+            .map_err(|refusal| self.refused(requester, &operation, refusal))?;
         Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision: committed.revision.0 })
     }
 
@@ -111,14 +116,14 @@ fn unknown_predecessors(state: &State, groups: &[GroupSpec], prune: bool) -> Vec
     groups.iter().filter_map(of).collect()
 }
 
-fn deed(changes: &[v1::Change]) -> Deed {
+fn operation(changes: &[v1::Change]) -> Operation {
     let changed = || changes.iter().filter(|change| change.kind() != v1::ChangeKind::Unchanged);
     let words = |change: &v1::Change| {
         let kind = change.kind().as_str_name().trim_start_matches("CHANGE_KIND_").to_lowercase();
         format!("{} {kind}: {}", change.group, change.lines.join(", "))
     };
     let groups = changed().filter_map(|change| change.group.parse().ok()).collect();
-    Deed::new("apply", groups, changed().map(words).collect::<Vec<_>>().join("; "))
+    Operation::new("apply", groups, changed().map(words).collect::<Vec<_>>().join("; "))
 }
 
 /// The groups with `approvals = 2` that a request removes or makes less safe, and how.

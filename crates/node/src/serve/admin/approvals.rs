@@ -4,7 +4,7 @@
 //! anew. The entry of the log that has its effect also ends the wait, so an approval is used once.
 
 use super::super::caller::Caller;
-use super::super::trail::{Deed, Order};
+use super::super::trail::{Operation, Requester};
 use super::super::{Shared, refuse};
 use super::transition;
 use futures::StreamExt;
@@ -26,20 +26,20 @@ impl Shared {
     /// `epoch` is that of the primary which a failover replaces.
     pub(super) async fn approved(
         &self,
-        order: &Order,
-        deed: Deed,
+        requester: &Requester,
+        operation: Operation,
         role: AccessRole,
         request: Request,
         epoch: u64,
-    ) -> Result<Deed, Refusal> {
-        if order.approved.is_some() {
-            return Ok(deed);
+    ) -> Result<Operation, Refusal> {
+        if requester.approved.is_some() {
+            return Ok(operation);
         }
-        if let Some(reason) = order.caller.emergency.clone().filter(|reason| !reason.trim().is_empty()) {
-            self.permit_all(&order.caller, AccessRole::Admin, &deed.groups, "emergency")?;
-            return Ok(Deed { emergency: Some(reason), ..deed });
+        if let Some(reason) = requester.caller.emergency.clone().filter(|reason| !reason.trim().is_empty()) {
+            self.permit_all(&requester.caller, AccessRole::Admin, &operation.groups, "emergency")?;
+            return Ok(Operation { emergency: Some(reason), ..operation });
         }
-        let Some(requested_by) = order.caller.identity.clone() else {
+        let Some(requested_by) = requester.caller.identity.clone() else {
             let message = "a second person must approve it, and that needs proven identities; use a certificate, or --emergency REASON";
             return Err(Refusal::rule("approval_required", message));
         };
@@ -54,11 +54,12 @@ impl Shared {
             same
         } else {
             let (id, ends_at) = (format!("{:08x}", random_u64() as u32), at.after(WAITS_FOR));
-            let (action, detail, groups) = (deed.action.to_owned(), deed.detail.clone(), deed.groups.clone());
-            let deed = Deed { detail: format!("request {id}: {detail}"), ..deed };
+            let (action, detail, groups) =
+                (operation.action.to_owned(), operation.detail.clone(), operation.groups.clone());
+            let operation = Operation { detail: format!("request {id}: {detail}"), ..operation };
             let approval = Approval { id, requested_by, action, detail, role, groups, request, ends_at };
             let effect = Oversight::AwaitApproval { approval: approval.clone(), at }.into();
-            self.audit(order, &deed, ActOutcome::Waiting, Some(effect)).await?;
+            self.audit(requester, &operation, ActOutcome::Waiting, Some(effect)).await?;
             approval
         };
         let (id, role, ends_at) = (approval.id, role.word(), approval.ends_at);
@@ -71,10 +72,10 @@ impl Shared {
     /// Carries out a request that waits, or rejects it.
     pub(super) async fn approve(
         self: &Arc<Self>,
-        order: &Order,
+        requester: &Requester,
         answer: &v1::ApproveRequest,
     ) -> Result<Vec<String>, Status> {
-        self.consensus.linearizable(order.within).await.map_err(refuse::read)?;
+        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
         let approval = self.consensus.read(|state| state.overseen.approvals.get(&answer.id).cloned());
         let Some(approval) = approval.filter(|approval| approval.ends_at > wall()) else {
             let message = format!("no request {:?} waits; `primacy approve` lists those that do", answer.id);
@@ -84,31 +85,32 @@ impl Shared {
             "request {} of {}: {} {}",
             approval.id, approval.requested_by, approval.action, approval.detail
         );
-        let deed =
-            Deed::new(if answer.reject { "reject" } else { "approve" }, approval.groups.clone(), &told);
-        self.permit_all(&order.caller, approval.role, &approval.groups, deed.action)?;
+        let operation =
+            Operation::new(if answer.reject { "reject" } else { "approve" }, approval.groups.clone(), &told);
+        self.permit_all(&requester.caller, approval.role, &approval.groups, operation.action)?;
         if answer.reject {
-            let command = Self::act_that_ends(order, &deed, &approval.id);
-            self.consensus.propose(command, order.within).await.map_err(refuse::propose)?;
+            let command = Self::act_that_ends(requester, &operation, &approval.id);
+            self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
             return Ok(vec![format!("rejected {told}")]);
         }
-        let second =
-            self.second_person(order, &approval).map_err(|refusal| self.refused(order, &deed, refusal))?;
+        let second = self
+            .second_person(requester, &approval)
+            .map_err(|refusal| self.refused(requester, &operation, refusal))?;
         let caller = Caller { identity: Some(approval.requested_by.clone()), ..Caller::default() };
-        let order = Order {
+        let requester = Requester {
             by: caller.name(""),
             caller,
             approved: Some((approval.id.clone(), second)),
-            within: order.within,
+            within: requester.within,
         };
-        let result = self.carry_out(order, &approval).await?;
+        let result = self.carry_out(requester, &approval).await?;
         Ok([format!("approved {told}")].into_iter().chain(result).collect())
     }
 
     /// Only a client certificate approves. An admin can create a token, and a node's key is no person.
-    fn second_person(&self, order: &Order, approval: &Approval) -> Result<Identity, Refusal> {
+    fn second_person(&self, requester: &Requester, approval: &Approval) -> Result<Identity, Refusal> {
         let author = self.consensus.read(|state| state.overseen.settings.person(&approval.requested_by));
-        let second = order
+        let second = requester
             .caller
             .identity
             .clone()
@@ -116,17 +118,21 @@ impl Shared {
         second.ok_or_else(|| {
             Refusal::rule(
                 "second_person",
-                format!("somebody other than {author} must approve it, with a client certificate"),
+                format!("a user other than {author} must approve it, with a client certificate"),
             )
         })
     }
 
-    async fn carry_out(self: &Arc<Self>, order: Order, approval: &Approval) -> Result<Vec<String>, Status> {
+    async fn carry_out(
+        self: &Arc<Self>,
+        requester: Requester,
+        approval: &Approval,
+    ) -> Result<Vec<String>, Status> {
         let waiting = v1::WaitingRequest::decode(&*approval.request)
             .map_err(|e| WireError::new("request", e.to_string()))?;
         match waiting.request.ok_or_else(|| WireError::missing("request"))? {
-            Request::Settings(request) => Ok(self.change_settings(&order, request).await?),
-            Request::Apply(request) => match self.apply_groups(&order, request).await?.problems.pop() {
+            Request::Settings(request) => Ok(self.change_settings(&requester, request).await?),
+            Request::Apply(request) => match self.apply_groups(&requester, request).await?.problems.pop() {
                 Some(v1::Problem { key, reason, remedy }) => {
                     Err(Refusal::Invalid { field: key, reason, remedy }.into())
                 }
@@ -141,7 +147,7 @@ impl Shared {
                         format!("{group} has had another primary since the request; reject it, and ask anew");
                     return Err(Refusal::rule("stale_epoch", message).into());
                 }
-                let mut progress = transition::failover(self, order, request)?;
+                let mut progress = transition::failover(self, requester, request)?;
                 while let Some(next) = progress.next().await {
                     if let Some(News::Started(t)) = next?.news {
                         return Ok(vec![format!(

@@ -20,7 +20,7 @@ pub(crate) use recovery::{Recovery, RecoveryService, keep as keep_journal};
 
 use super::caller::Caller;
 use super::forward::{Route, UNARY_WITHIN, at_leader};
-use super::trail::{Deed, Order};
+use super::trail::{Operation, Requester};
 use super::{Shared, answer, refuse};
 use crate::peers::Channel;
 use futures::StreamExt;
@@ -53,8 +53,8 @@ macro_rules! streamed_at_leader {
                 Ok(Response::new(passed_on.boxed()))
             }
             Route::Here => {
-                let order = Order::of(&metadata, &message.requested_by);
-                let stream: Progress = $here(&$self.0, order, message)?;
+                let requester = Requester::of(&metadata, &message.requested_by);
+                let stream: Progress = $here(&$self.0, requester, message)?;
                 Ok(Response::new(stream))
             }
         }
@@ -75,7 +75,7 @@ impl Admin for AdminService {
             request,
             AdminClient::apply_groups,
             async |message: v1::ApplyGroupsRequest, metadata| {
-                self.0.apply_groups(&Order::of(metadata, &message.requested_by), message).await
+                self.0.apply_groups(&Requester::of(metadata, &message.requested_by), message).await
             }
         )
     }
@@ -100,14 +100,14 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::RevisionResponse>, Status> {
         at_leader!(self, request, AdminClient::pause, async |message: v1::PauseRequest, metadata| {
             let group: GroupName = refuse::name(&message.group, "group")?;
-            let (order, reason) = (Order::of(metadata, &message.requested_by), message.reason);
-            let (by, deed) = (
-                order.by.clone(),
-                Deed::new("pause", vec![group.clone()], reason.clone().unwrap_or_default()),
+            let (requester, reason) = (Requester::of(metadata, &message.requested_by), message.reason);
+            let (by, operation) = (
+                requester.by.clone(),
+                Operation::new("pause", vec![group.clone()], reason.clone().unwrap_or_default()),
             );
             let command =
                 Command::Pause { group: group.clone(), by: by.clone(), reason: reason.clone(), at: wall() };
-            let committed = self.0.operate(&order, &deed, command).await?;
+            let committed = self.0.operate(&requester, &operation, command).await?;
             let already = self.0.consensus.read(|state| {
                 let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
                 // The client may have sent the same request before and lost the answer.
@@ -124,11 +124,17 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::RevisionResponse>, Status> {
         at_leader!(self, request, AdminClient::resume, async |message: v1::ResumeRequest, metadata| {
             let group: GroupName = refuse::name(&message.group, "group")?;
-            let (order, deed) =
-                (Order::of(metadata, &message.requested_by), Deed::new("resume", vec![group.clone()], ""));
+            let (requester, operation) = (
+                Requester::of(metadata, &message.requested_by),
+                Operation::new("resume", vec![group.clone()], ""),
+            );
             let committed = self
                 .0
-                .operate(&order, &deed, Command::Resume { group, by: order.by.clone(), at: wall() })
+                .operate(
+                    &requester,
+                    &operation,
+                    Command::Resume { group, by: requester.by.clone(), at: wall() },
+                )
                 .await?;
             Ok(v1::RevisionResponse { revision: committed.revision.0, already: None })
         })
@@ -207,7 +213,7 @@ impl Admin for AdminService {
             let site: SiteName = refuse::name(&message.site, "site")?;
             let detail = format!("n{} at {} ({site})", message.id, message.address);
             let change = |within| self.0.add_node(NodeId(message.id), site, message.address, within);
-            self.0.change_nodes(metadata, Deed::new("cluster add", vec![], detail), change).await
+            self.0.change_nodes(metadata, Operation::new("cluster add", vec![], detail), change).await
         })
     }
 
@@ -220,9 +226,11 @@ impl Admin for AdminService {
             request,
             AdminClient::promote_node,
             async |message: v1::PromoteNodeRequest, metadata| {
-                let deed = Deed::new("cluster promote", vec![], format!("n{}", message.id));
+                let operation = Operation::new("cluster promote", vec![], format!("n{}", message.id));
                 self.0
-                    .change_nodes(metadata, deed, |within| self.0.promote_node(NodeId(message.id), within))
+                    .change_nodes(metadata, operation, |within| {
+                        self.0.promote_node(NodeId(message.id), within)
+                    })
                     .await
             }
         )
@@ -237,9 +245,11 @@ impl Admin for AdminService {
             request,
             AdminClient::remove_node,
             async |message: v1::RemoveNodeRequest, metadata| {
-                let deed = Deed::new("cluster remove", vec![], format!("n{}", message.id));
+                let operation = Operation::new("cluster remove", vec![], format!("n{}", message.id));
                 self.0
-                    .change_nodes(metadata, deed, |within| self.0.remove_node(NodeId(message.id), within))
+                    .change_nodes(metadata, operation, |within| {
+                        self.0.remove_node(NodeId(message.id), within)
+                    })
                     .await
             }
         )
@@ -254,13 +264,15 @@ impl Admin for AdminService {
             request,
             AdminClient::transfer_leadership,
             async |message: v1::TransferLeadershipRequest, metadata| {
-                let deed = Deed::new(
+                let operation = Operation::new(
                     "cluster transfer",
                     vec![],
                     message.to.map(|to| format!("to n{to}")).unwrap_or_default(),
                 );
                 self.0
-                    .change_nodes(metadata, deed, |within| self.0.transfer(message.to.map(NodeId), within))
+                    .change_nodes(metadata, operation, |within| {
+                        self.0.transfer(message.to.map(NodeId), within)
+                    })
                     .await
             }
         )
@@ -293,29 +305,36 @@ impl Shared {
     }
 
     /// Commits the command of an operator.
-    async fn operate(&self, order: &Order, deed: &Deed, command: Command) -> Result<Committed, Refusal> {
-        self.permit_all(&order.caller, AccessRole::Operator, &deed.groups, deed.action)?;
-        self.commit(order, deed, command).await.map_err(|refusal| self.refused(order, deed, refusal))
+    async fn operate(
+        &self,
+        requester: &Requester,
+        operation: &Operation,
+        command: Command,
+    ) -> Result<Committed, Refusal> {
+        self.permit_all(&requester.caller, AccessRole::Operator, &operation.groups, operation.action)?;
+        self.commit(requester, operation, command)
+            .await
+            .map_err(|refusal| self.refused(requester, operation, refusal))
     }
 
     /// The entry in the audit trail comes first, because this node may no longer lead after the change.
     async fn change_nodes<F>(
         &self,
         metadata: &MetadataMap,
-        deed: Deed,
+        operation: Operation,
         change: impl FnOnce(Duration) -> F,
     ) -> Result<v1::ClusterStatusResponse, Status>
     where
         F: Future<Output = Result<v1::ClusterStatusResponse, Status>>,
     {
-        let order = Order::of(metadata, "unknown");
-        if self.oversees(order.within).await.is_ok() {
-            self.audit(&order, &deed, ActOutcome::Begun, None).await?;
+        let requester = Requester::of(metadata, "unknown");
+        if self.oversees(requester.within).await.is_ok() {
+            self.audit(&requester, &operation, ActOutcome::Begun, None).await?;
         }
-        let changed = change(order.within).await;
+        let changed = change(requester.within).await;
         changed.map_err(|status| {
             Refusal::from_status(&status)
-                .map_or(status, |refusal| self.refused(&order, &deed, refusal).into())
+                .map_or(status, |refusal| self.refused(&requester, &operation, refusal).into())
         })
     }
 

@@ -1,6 +1,6 @@
 //! Changes the grants, the tokens and the retention of the audit trail.
 
-use super::super::trail::{Deed, Order};
+use super::super::trail::{Operation, Requester};
 use super::super::{Shared, refuse};
 use primacy_core::{
     AccessRole, Grant, Identity, LossBudget, Oversight, Retention, Settings, Token, WallTime,
@@ -19,31 +19,32 @@ impl Shared {
     /// Returns one line for each change.
     pub(super) async fn change_settings(
         &self,
-        order: &Order,
+        requester: &Requester,
         request: v1::ChangeSettingsRequest,
     ) -> Result<Vec<String>, Refusal> {
-        self.permit_all(&order.caller, AccessRole::Admin, &[], "settings")?;
-        self.consensus.linearizable(order.within).await.map_err(refuse::read)?;
-        self.must_oversee(order.within).await?;
+        self.permit_all(&requester.caller, AccessRole::Admin, &[], "settings")?;
+        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        self.must_oversee(requester.within).await?;
         let (before, is_protected) = self.consensus.read(|state| {
             (
                 state.overseen.settings.clone(),
                 state.groups.values().any(|group| group.spec.policy.needs_approval),
             )
         });
-        let next = changed(&before, &request, order)?;
+        let next = changed(&before, &request, requester)?;
         let lines = differences(&before, &next);
-        let mut deed = Deed::new("settings", vec![], lines.join("; "));
+        let mut operation = Operation::new("settings", vec![], lines.join("; "));
         let checked = self.consensus.read(|state| state.overseen.check_settings(&next));
-        checked.map_err(|rejected| self.refused(order, &deed, Refusal::from(&rejected)))?;
-        if request.dry_run || (lines.is_empty() && order.approved.is_none()) {
+        checked.map_err(|rejected| self.refused(requester, &operation, Refusal::from(&rejected)))?;
+        if request.dry_run || (lines.is_empty() && requester.approved.is_none()) {
             return Ok(lines);
         }
         // An admin could otherwise create the second person, or remove the trail. Root on a node must stay able to get in.
-        if is_protected && !matches!(order.caller.identity, Some(Identity::Node(_))) {
-            deed = self.approved(order, deed, AccessRole::Admin, Request::Settings(request), 0).await?;
+        if is_protected && !matches!(requester.caller.identity, Some(Identity::Node(_))) {
+            operation =
+                self.approved(requester, operation, AccessRole::Admin, Request::Settings(request), 0).await?;
         }
-        self.commit(order, &deed, Oversight::ChangeSettings(next).into()).await?;
+        self.commit(requester, &operation, Oversight::ChangeSettings(next).into()).await?;
         Ok(lines)
     }
 }
@@ -55,7 +56,7 @@ fn invalid(field: &str, reason: String, remedy: &str) -> Refusal {
 fn changed(
     before: &Settings,
     request: &v1::ChangeSettingsRequest,
-    order: &Order,
+    requester: &Requester,
 ) -> Result<Settings, Refusal> {
     let mut next = Settings { version: before.version + 1, ..before.clone() };
     let is_revoked = |grant: &v1::Grant| {
@@ -70,11 +71,11 @@ fn changed(
         !(is_revoked(&grant.into()) || request.prune && matches!(grant.identity, Identity::Client(_)))
     });
     if let Some(token) = &request.token {
-        let created_by = order
+        let created_by = requester
             .caller
             .identity
             .as_ref()
-            .map_or_else(|| order.by.clone(), |identity| before.person(identity));
+            .map_or_else(|| requester.by.clone(), |identity| before.person(identity));
         add_token(&mut next, token, created_by)?;
     }
     for grant in &request.grant {

@@ -5,7 +5,7 @@
 //! ends early if this node loses its connection to the leader, or if the transition takes too long. The last
 //! message then says how to find out the result.
 
-use super::super::trail::{Deed, Order};
+use super::super::trail::{Operation, Requester};
 use super::super::{Shared, refuse};
 use super::Progress;
 use crate::lead::fault::{self, Place, command_word};
@@ -37,7 +37,7 @@ enum Kind {
 
 pub(super) fn switchover(
     shared: &Arc<Shared>,
-    order: Order,
+    requester: Requester,
     message: v1::SwitchoverRequest,
 ) -> Result<Progress, Status> {
     if message.failback && message.to.is_some() {
@@ -50,29 +50,29 @@ pub(super) fn switchover(
     let request = Request {
         group: refuse::name(&message.group, "group")?,
         to: member(message.to.as_deref())?,
-        requested_by: order.by.clone(),
+        requested_by: requester.by.clone(),
         reason: message.reason,
         allow_data_loss: false,
         cause: if message.failback { Cause::Failback } else { Cause::Operator },
     };
-    Ok(run(shared, order, Kind::Switchover, request, message.dry_run))
+    Ok(run(shared, requester, Kind::Switchover, request, message.dry_run))
 }
 
 pub(super) fn failover(
     shared: &Arc<Shared>,
-    order: Order,
+    requester: Requester,
     message: v1::FailoverRequest,
 ) -> Result<Progress, Status> {
     let request = Request {
         group: refuse::name(&message.group, "group")?,
         to: member(message.to.as_deref())?,
-        requested_by: order.by.clone(),
+        requested_by: requester.by.clone(),
         reason: message.reason.clone(),
         allow_data_loss: message.allow_data_loss,
         cause: Cause::Operator,
     };
     let dry_run = message.dry_run;
-    Ok(run(shared, order, Kind::Failover(message), request, dry_run))
+    Ok(run(shared, requester, Kind::Failover(message), request, dry_run))
 }
 
 fn member(name: Option<&str>) -> Result<Option<MemberName>, Status> {
@@ -81,9 +81,9 @@ fn member(name: Option<&str>) -> Result<Option<MemberName>, Status> {
 
 type Answer = Result<v1::TransitionProgress, Status>;
 
-fn run(shared: &Arc<Shared>, order: Order, kind: Kind, request: Request, dry_run: bool) -> Progress {
+fn run(shared: &Arc<Shared>, requester: Requester, kind: Kind, request: Request, dry_run: bool) -> Progress {
     let (sink, answers) = mpsc::channel::<Answer>(WAITING_MAX);
-    let story = Story { shared: shared.clone(), order, sink };
+    let story = Story { shared: shared.clone(), requester, sink };
     let task: Task<()> = spawn(async move {
         if let Err(refusal) = story.tell(kind, request, dry_run).await {
             // Fails only if the client is gone.
@@ -102,13 +102,13 @@ fn run(shared: &Arc<Shared>, order: Order, kind: Kind, request: Request, dry_run
 
 struct Story {
     shared: Arc<Shared>,
-    order: Order,
+    requester: Requester,
     sink: mpsc::Sender<Answer>,
 }
 
 impl Story {
     async fn tell(&self, kind: Kind, request: Request, dry_run: bool) -> Result<(), Refusal> {
-        let (shared, order, groups) = (&self.shared, &self.order, vec![request.group.clone()]);
+        let (shared, requester, groups) = (&self.shared, &self.requester, vec![request.group.clone()]);
         let action = match (&kind, request.cause) {
             (Kind::Failover(_), _) => "failover",
             (Kind::Switchover, cause) => {
@@ -119,7 +119,7 @@ impl Story {
                 }
             }
         };
-        shared.permit_all(&order.caller, AccessRole::Operator, &groups, action)?;
+        shared.permit_all(&requester.caller, AccessRole::Operator, &groups, action)?;
         shared.consensus.linearizable(PROPOSE_WITHIN).await.map_err(refuse::read)?;
         shared.check_versions_for_transition(&request.group)?;
         let checked = self.check(&kind, &request)?;
@@ -131,11 +131,13 @@ impl Story {
             needs_approval.then(|| ("approval", true, "a second operator must approve it".to_owned()));
         let checks = checked.checks.iter().map(|c| (c.name, c.passed, c.detail.clone())).chain(approval);
         let checks = checks.map(|(name, passed, detail)| v1::Check { name: name.to_owned(), passed, detail });
-        let mut deed = Deed::new(action, groups, request.reason.clone().unwrap_or_default());
+        let mut operation = Operation::new(action, groups, request.reason.clone().unwrap_or_default());
         // Before the checks are sent: the client leaves when one has failed.
         let start = checked.start.map_err(Refusal::from);
         let start =
-            start.map_err(|refusal| if dry_run { refusal } else { shared.refused(order, &deed, refusal) });
+            start.map_err(
+                |refusal| if dry_run { refusal } else { shared.refused(requester, &operation, refusal) },
+            );
         self.say(News::Checks(v1::Checks { checks: checks.collect() })).await;
         let start = start?;
         if dry_run {
@@ -144,16 +146,17 @@ impl Story {
         let accepted =
             if request.allow_data_loss { format!(", with {} accepted", start.lost) } else { String::new() };
         let reason = request.reason.iter().map(|reason| format!(": {reason}")).next().unwrap_or_default();
-        deed.detail = format!("to {}{accepted}{reason}", start.to);
+        operation.detail = format!("to {}{accepted}{reason}", start.to);
         if let (Kind::Failover(message), true) = (kind, needs_approval) {
             let epoch = start.from.as_ref().map_or(0, |(_, epoch)| epoch.0);
             let waiting =
                 Waiting::Failover(v1::FailoverRequest { to: Some(start.to.to_string()), ..message });
-            deed = shared.approved(order, deed, AccessRole::Operator, waiting, epoch).await?;
+            operation = shared.approved(requester, operation, AccessRole::Operator, waiting, epoch).await?;
         }
         let command = Command::StartTransition(Box::new(start));
-        let (word, order) = (command_word(&command), Order { within: PROPOSE_WITHIN, ..order.clone() });
-        let committed = shared.operate(&order, &deed, command).await?;
+        let (word, requester) =
+            (command_word(&command), Requester { within: PROPOSE_WITHIN, ..requester.clone() });
+        let committed = shared.operate(&requester, &operation, command).await?;
         fault::reach(Place::Committed(word));
         self.follow(&request.group, Epoch(committed.revision.0)).await
     }

@@ -30,7 +30,7 @@ impl Shared {
         let of_nodes = nodes.iter().flat_map(|node| certificate(node, at));
         let of_state = self.consensus.read(|state| {
             let no_admin = (self.config.is_closed() && !state.overseen.settings.has_admin())
-                .then(|| "nobody is admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
+                .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
             no_admin.into_iter().chain(emergency(state, at))
         });
         open.into_iter().chain(old).chain(of_nodes).chain(of_state).collect()

@@ -1,7 +1,7 @@
 //! The journal between reading and writing.
 
 use super::super::super::forward::UNARY_WITHIN;
-use super::super::super::trail::{Deed, Order};
+use super::super::super::trail::{Operation, Requester};
 use super::super::super::{Shared, refuse};
 use primacy_core::{JournalChange, JournalRecord, Oversight, State, WallTime};
 use primacy_runtime::wall;
@@ -21,7 +21,7 @@ pub(super) fn key_of_number(number: u64) -> u64 {
     2 * number + 1
 }
 
-pub(super) fn book(state: &State) -> Result<v1::RecoveryState, Refusal> {
+pub(super) fn progress(state: &State) -> Result<v1::RecoveryState, Refusal> {
     Ok(v1::RecoveryState::decode(&*state.overseen.journal.state)
         .map_err(|e| WireError::new("journal", e.to_string()))?)
 }
@@ -31,7 +31,7 @@ pub(super) fn record(state: &State, key: u64) -> Option<v1::RecoveryRecord> {
 }
 
 pub(super) struct Draft<'a> {
-    pub(super) book: v1::RecoveryState,
+    pub(super) progress: v1::RecoveryState,
     pub(super) at: WallTime,
     before: v1::RecoveryState,
     version: u64,
@@ -42,16 +42,24 @@ pub(super) struct Draft<'a> {
 impl Shared {
     pub(super) async fn draft(&self) -> Result<Draft<'_>, Refusal> {
         let writing = self.recovery.writing.lock().await;
-        let (book, version) = self.consensus.read(|state| (book(state), state.overseen.journal.version));
-        let book = book?;
-        Ok(Draft { before: book.clone(), book, at: wall(), version, records: vec![], _writing: writing })
+        let (progress, version) =
+            self.consensus.read(|state| (progress(state), state.overseen.journal.version));
+        let progress = progress?;
+        Ok(Draft {
+            before: progress.clone(),
+            progress,
+            at: wall(),
+            version,
+            records: vec![],
+            _writing: writing,
+        })
     }
 }
 
 impl Draft<'_> {
     pub(super) fn next_number(&mut self) -> u64 {
-        self.book.last_number += 1;
-        self.book.last_number
+        self.progress.last_number += 1;
+        self.progress.last_number
     }
 
     pub(super) fn put(&mut self, key: u64, at: WallTime, record: &v1::RecoveryRecord) {
@@ -67,11 +75,19 @@ impl Draft<'_> {
     ) {
         let [name, group, severity, status] = [name, group, severity, status].map(str::to_owned);
         let number = self.next_number();
-        self.book.alerts.push(v1::Alert { number, at_us: self.at.0, name, group, severity, summary, status });
+        self.progress.alerts.push(v1::Alert {
+            number,
+            at_us: self.at.0,
+            name,
+            group,
+            severity,
+            summary,
+            status,
+        });
     }
 
     pub(super) fn drilled(&mut self, group: &str) -> &mut v1::Drilled {
-        let all = &mut self.book.drilled;
+        let all = &mut self.progress.drilled;
         let at = all.iter().position(|drilled| drilled.group == group).unwrap_or_else(|| {
             all.push(v1::Drilled { group: group.to_owned(), ..Default::default() });
             all.len() - 1
@@ -83,20 +99,23 @@ impl Draft<'_> {
     pub(super) async fn save(
         mut self,
         shared: &Shared,
-        order: Option<(&Order, &Deed)>,
+        requester: Option<(&Requester, &Operation)>,
     ) -> Result<(), Refusal> {
-        let v1::RecoveryState { alerts, delivered, .. } = &mut self.book;
+        let v1::RecoveryState { alerts, delivered, .. } = &mut self.progress;
         let taken = shared.config.webhooks.iter().map(|webhook| delivered_to(delivered, &webhook.name)).min();
         alerts.retain(|alert| taken.is_some_and(|taken| alert.number > taken));
         alerts.drain(..alerts.len().saturating_sub(ALERTS_MAX));
-        if self.book == self.before && self.records.is_empty() {
+        if self.progress == self.before && self.records.is_empty() {
             return Ok(());
         }
-        let change =
-            JournalChange { version: self.version, records: self.records, state: self.book.encode_to_vec() };
+        let change = JournalChange {
+            version: self.version,
+            records: self.records,
+            state: self.progress.encode_to_vec(),
+        };
         let command = Oversight::Write(change).into();
-        match order {
-            Some((order, deed)) => shared.commit(order, deed, command).await.map(drop),
+        match requester {
+            Some((requester, operation)) => shared.commit(requester, operation, command).await.map(drop),
             None => shared.consensus.propose(command, UNARY_WITHIN).await.map(drop).map_err(refuse::propose),
         }
     }

@@ -114,7 +114,7 @@ async fn round(shared: &Shared, recorder: &mut Recorder) -> Result<bool, Refusal
     let mut draft = shared.draft().await?;
     recorder.record(shared, &mut draft);
     runs::advance(shared, &mut draft).await;
-    let is_running = draft.book.run.is_some();
+    let is_running = draft.progress.run.is_some();
     draft.save(shared, None).await.map(|()| is_running)
 }
 

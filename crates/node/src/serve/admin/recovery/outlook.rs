@@ -28,7 +28,7 @@ pub(crate) struct Surroundings {
 
 impl Shared {
     pub(crate) fn surroundings(&self) -> Surroundings {
-        let drilled = self.consensus.read(draft::book).unwrap_or_default().drilled;
+        let drilled = self.consensus.read(draft::progress).unwrap_or_default().drilled;
         Surroundings {
             timings: self.config.cluster.timings,
             site: self.config.node.site.clone(),

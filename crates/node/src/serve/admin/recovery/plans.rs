@@ -33,13 +33,13 @@ impl Shared {
 pub(super) fn plan(
     shared: &Shared,
     request: v1::StartRunRequest,
-    book: &v1::RecoveryState,
+    progress: &v1::RecoveryState,
 ) -> Result<v1::Run, Refusal> {
     let rtt = shared.surroundings().rtt();
     let (steps, checks) = shared.with_facts(|facts| match request.kind() {
         RunKind::Drill => facts.drill(&request, rtt),
         RunKind::Evacuation => facts.evacuation(&request, rtt),
-        RunKind::Return => Ok(facts.homecoming(&request, &book.evacuated, rtt)),
+        RunKind::Return => Ok(facts.homecoming(&request, &progress.evacuated, rtt)),
         RunKind::Unspecified => Err(WireError::missing("kind").into()),
     })??;
     Ok(v1::Run { request: Some(request), started_at_us: wall().0, steps, checks, ..Default::default() })

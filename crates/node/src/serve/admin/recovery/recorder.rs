@@ -51,7 +51,7 @@ impl Recorder {
         }
         self.last_round = at;
         mark(shared, draft, at);
-        let (surroundings, open) = (shared.surroundings(), draft.book.open.clone());
+        let (surroundings, open) = (shared.surroundings(), draft.progress.open.clone());
         let open: BTreeSet<_> = open.iter().map(|period| (period.group.as_str(), period.kind())).collect();
         let (mut holding, mut links) = (Holding::new(), BTreeMap::new());
         let mut due = Vec::new();
@@ -92,8 +92,8 @@ impl Recorder {
                 }
                 let exists =
                     |group: &str| GroupName::new(group).is_ok_and(|group| state.groups.contains_key(&group));
-                draft.book.drilled.retain(|drilled| exists(&drilled.group));
-                draft.book.evacuated.retain(|evacuated| exists(&evacuated.group));
+                draft.progress.drilled.retain(|drilled| exists(&drilled.group));
+                draft.progress.evacuated.retain(|evacuated| exists(&evacuated.group));
             });
         });
         if led.is_none() {
@@ -185,9 +185,9 @@ impl Recorder {
     }
 }
 
-/// Records the time that nobody has watched, and how far the record reaches.
+/// Records the time that no leader has watched, and how far the record reaches.
 fn mark(shared: &Shared, draft: &mut Draft<'_>, at: Moment) {
-    let recorded = WallTime(draft.book.watched_until_us);
+    let recorded = WallTime(draft.progress.watched_until_us);
     let mut contact = shared.recovery.contact.lock();
     contact.note(at, primacy_runtime::wall());
     let (gap, watched_until) = (contact.gap(recorded), contact.since.max(draft.at));
@@ -207,7 +207,7 @@ fn mark(shared: &Shared, draft: &mut Draft<'_>, at: Moment) {
         );
     }
     if gap.is_some() || draft.at.since(recorded) >= MARK_EVERY {
-        draft.book.watched_until_us = watched_until.0;
+        draft.progress.watched_until_us = watched_until.0;
     }
 }
 
@@ -255,9 +255,9 @@ fn periods(mut holding: Holding, draft: &mut Draft<'_>) {
         };
         draft.alert(name, &period.group, (severity, status), period.detail.clone());
     };
-    for period in std::mem::take(&mut draft.book.open) {
+    for period in std::mem::take(&mut draft.progress.open) {
         if holding.remove(&(period.group.clone(), period.kind())).is_some() {
-            draft.book.open.push(period);
+            draft.progress.open.push(period);
         } else {
             alert(draft, &period, "resolved");
             close(period, draft.at, draft);
@@ -266,7 +266,7 @@ fn periods(mut holding: Holding, draft: &mut Draft<'_>) {
     for ((group, kind), (from, detail)) in holding {
         let period = v1::RecordedPeriod { kind: kind.into(), group, from_us: from.0, to_us: None, detail };
         alert(draft, &period, "firing");
-        draft.book.open.push(period);
+        draft.progress.open.push(period);
     }
 }
 
@@ -308,7 +308,8 @@ fn announce(state: &State, group: &GroupName, outlook: &v1::Outlook, draft: &mut
             );
         }
     } else if !is_near
-        && let Some(drilled) = draft.book.drilled.iter_mut().find(|drilled| drilled.group == group.as_str())
+        && let Some(drilled) =
+            draft.progress.drilled.iter_mut().find(|drilled| drilled.group == group.as_str())
     {
         drilled.announced_at_us = None;
     }
@@ -316,15 +317,15 @@ fn announce(state: &State, group: &GroupName, outlook: &v1::Outlook, draft: &mut
 
 /// A drill starts by itself only while no group is down, no site is evacuated, and its own checks pass.
 fn start_drill(shared: &Shared, due: &[GroupName], draft: &mut Draft<'_>) {
-    let is_down = draft.book.open.iter().any(|period| period.kind() == PeriodKind::Outage);
-    if is_down || draft.book.run.is_some() || !draft.book.evacuated.is_empty() {
+    let is_down = draft.progress.open.iter().any(|period| period.kind() == PeriodKind::Outage);
+    if is_down || draft.progress.run.is_some() || !draft.progress.evacuated.is_empty() {
         return;
     }
     let plan = |group: &GroupName| {
         let (kind, requested_by) = (v1::RunKind::Drill.into(), "schedule".to_owned());
         let request =
             v1::StartRunRequest { kind, subject: group.to_string(), requested_by, ..Default::default() };
-        plans::plan(shared, request, &draft.book)
+        plans::plan(shared, request, &draft.progress)
             .ok()
             .filter(|run| run.checks.iter().all(|check| check.passed))
     };

@@ -32,7 +32,7 @@ pub(super) fn start(mut run: v1::Run, draft: &mut Draft<'_>) -> v1::Run {
         draft.drilled(&request.subject).tried_at_us = Some(draft.at.0);
     }
     if run.checks.iter().all(|check| check.passed) {
-        draft.book.run = Some(run.clone());
+        draft.progress.run = Some(run.clone());
         run
     } else {
         end(run, draft)
@@ -58,7 +58,7 @@ pub(super) fn end(mut run: v1::Run, draft: &mut Draft<'_>) -> v1::Run {
         (drilled.passed_at_us, drilled.announced_at_us) = (Some(at_us), None);
     }
     if request.kind() == RunKind::Return && run.passed {
-        draft.book.evacuated.retain(|evacuated| evacuated.site != request.subject);
+        draft.progress.evacuated.retain(|evacuated| evacuated.site != request.subject);
     }
     let (name, (severity, verdict)) =
         (word(request.kind()), if run.passed { ("info", "passed") } else { ("warning", "failed") });
@@ -78,7 +78,7 @@ pub(super) fn end(mut run: v1::Run, draft: &mut Draft<'_>) -> v1::Run {
 }
 
 pub(super) async fn advance(shared: &Shared, draft: &mut Draft<'_>) {
-    let Some(mut run) = draft.book.run.take() else { return };
+    let Some(mut run) = draft.progress.run.take() else { return };
     let (request, id, at) = (run.request.clone().unwrap_or_default(), run.id, draft.at);
     let moving = run.steps.iter_mut().enumerate().filter(|(_, step)| step.state() == StepState::Moving);
     let reason = |n: usize| format!("{} {id} of {}, step {}", word(request.kind()), request.subject, n + 1);
@@ -87,7 +87,7 @@ pub(super) async fn advance(shared: &Shared, draft: &mut Draft<'_>) {
         .into_iter()
         .flatten()
     {
-        note_move(&request, step, &mut draft.book.evacuated);
+        note_move(&request, step, &mut draft.progress.evacuated);
     }
     let count = |run: &v1::Run, state| run.steps.iter().filter(|step| step.state() == state).count();
     let has_failed = count(&run, StepState::Failed) > 0;
@@ -115,7 +115,7 @@ pub(super) async fn advance(shared: &Shared, draft: &mut Draft<'_>) {
     if count(&run, StepState::Moving) == 0 {
         end(run, draft);
     } else {
-        draft.book.run = Some(run);
+        draft.progress.run = Some(run);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::super::caller::Caller;
 use super::super::super::forward::{UNARY_WITHIN, at_leader};
-use super::super::super::trail::{Deed, Order};
+use super::super::super::trail::{Operation, Requester};
 use super::super::super::{Shared, refuse};
 use super::draft::{self, key_of_number};
 use super::{plans, runs};
@@ -41,7 +41,7 @@ impl Recovery for RecoveryService {
             request,
             RecoveryClient::start_run,
             async |message: v1::StartRunRequest, metadata| {
-                Ok(self.0.start_run(&Order::of(metadata, &message.requested_by), message).await?)
+                Ok(self.0.start_run(&Requester::of(metadata, &message.requested_by), message).await?)
             }
         )
     }
@@ -50,7 +50,7 @@ impl Recovery for RecoveryService {
         at_leader!(self, request, RecoveryClient::get_run, async |message: v1::GetRunRequest, metadata| {
             self.0.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
             let run = self.0.consensus.read(|state| {
-                let running = draft::book(state).ok()?.run.filter(|run| run.id == message.id);
+                let running = draft::progress(state).ok()?.run.filter(|run| run.id == message.id);
                 let run = running
                     .or_else(|| draft::record(state, key_of_number(message.id.min(u64::MAX / 4)))?.run)?;
                 shown(
@@ -85,7 +85,7 @@ impl Shared {
     ) -> Result<v1::RecordsResponse, Refusal> {
         self.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
         self.must_oversee(UNARY_WITHIN).await?;
-        let (mut page, book) = self.consensus.read(|state| {
+        let (mut page, progress) = self.consensus.read(|state| {
             let journal = &state.overseen.journal;
             let mut page = v1::RecordsResponse {
                 now_us: wall().0,
@@ -105,12 +105,12 @@ impl Shared {
                 bytes += record.bytes.len();
                 page.records.extend(v1::RecoveryRecord::decode(&*record.bytes).ok());
             }
-            (page, draft::book(state))
+            (page, draft::progress(state))
         });
         if page.next_key.is_none() {
-            let book = book?;
+            let progress = progress?;
             // The recorder has not noted the newest gap yet.
-            let gap = self.recovery.contact.lock().gap(primacy_core::WallTime(book.watched_until_us));
+            let gap = self.recovery.contact.lock().gap(primacy_core::WallTime(progress.watched_until_us));
             let gap = gap.map(|(from, to)| v1::RecordedPeriod {
                 kind: v1::PeriodKind::Unwatched.into(),
                 from_us: from.0,
@@ -118,13 +118,14 @@ impl Shared {
                 ..Default::default()
             });
             page.records.extend(
-                book.open
+                progress
+                    .open
                     .into_iter()
                     .chain(gap)
                     .map(|period| v1::RecoveryRecord { period: Some(period), ..Default::default() }),
             );
             page.records
-                .extend(book.run.map(|run| v1::RecoveryRecord { run: Some(run), ..Default::default() }));
+                .extend(progress.run.map(|run| v1::RecoveryRecord { run: Some(run), ..Default::default() }));
             page.memory = self.standby_memory(caller).await;
         }
         page.records = self.consensus.read(|state| {
@@ -156,19 +157,23 @@ impl Shared {
         sums.into_iter().map(|(group, bytes)| v1::StandbyMemory { group, bytes }).collect()
     }
 
-    async fn start_run(&self, order: &Order, mut request: v1::StartRunRequest) -> Result<v1::Run, Refusal> {
+    async fn start_run(
+        &self,
+        requester: &Requester,
+        mut request: v1::StartRunRequest,
+    ) -> Result<v1::Run, Refusal> {
         let (kind, action) = (request.kind(), runs::word(request.kind()));
         // A site has the groups of every team.
         let scope: Vec<GroupName> =
             request.subject.parse().ok().filter(|_| kind == RunKind::Drill).into_iter().collect();
-        self.permit_all(&order.caller, AccessRole::Operator, &scope, action)?;
-        self.consensus.linearizable(order.within).await.map_err(refuse::read)?;
-        self.must_oversee(order.within).await?;
-        request.requested_by.clone_from(&order.by);
+        self.permit_all(&requester.caller, AccessRole::Operator, &scope, action)?;
+        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        self.must_oversee(requester.within).await?;
+        request.requested_by.clone_from(&requester.by);
         request.ungraceful &= kind == RunKind::Evacuation;
         request.reason = request.reason.map(|reason| reason.chars().take(500).collect());
         let mut draft = self.draft().await?;
-        let run = plans::plan(self, request.clone(), &draft.book)?;
+        let run = plans::plan(self, request.clone(), &draft.progress)?;
         let is_refused = kind != RunKind::Drill && run.checks.iter().any(|check| !check.passed);
         if request.dry_run || is_refused {
             return Ok(run);
@@ -179,16 +184,17 @@ impl Shared {
             scope
         };
         let manner = if request.ungraceful { ", ungraceful" } else { "" };
-        let mut deed = Deed::new(
+        let mut operation = Operation::new(
             action,
             groups,
             format!("of {}{manner} {}", request.subject, request.reason.unwrap_or_default()).trim(),
         );
         if request.ungraceful {
-            deed.emergency =
-                self.loss_accepted(order, &deed).map_err(|refusal| self.refused(order, &deed, refusal))?;
+            operation.emergency = self
+                .loss_accepted(requester, &operation)
+                .map_err(|refusal| self.refused(requester, &operation, refusal))?;
         }
-        if let Some(other) = draft.book.run.take() {
+        if let Some(other) = draft.progress.run.take() {
             let its_kind = other.request.as_ref().map_or(RunKind::Drill, v1::StartRunRequest::kind);
             if (kind, its_kind) != (RunKind::Evacuation, RunKind::Drill) {
                 return Err(Refusal::rule(
@@ -199,27 +205,28 @@ impl Shared {
             runs::end(other, &mut draft);
         }
         let run = runs::start(run, &mut draft);
-        draft.save(self, Some((order, &deed))).await?;
+        draft.save(self, Some((requester, &operation))).await?;
         self.recovery.run_started.notify_one();
         Ok(run)
     }
 
     /// An evacuation cannot wait for a second person. Returns the reason of the emergency, if one is needed.
-    fn loss_accepted(&self, order: &Order, deed: &Deed) -> Result<Option<String>, Refusal> {
+    fn loss_accepted(&self, requester: &Requester, operation: &Operation) -> Result<Option<String>, Refusal> {
         let is_protected = |state: &State, name| {
             state.groups.get(name).is_some_and(|group| group.spec.policy.needs_approval)
         };
         let Some(group) =
-            self.consensus.read(|state| deed.groups.iter().find(|name| is_protected(state, name)))
+            self.consensus.read(|state| operation.groups.iter().find(|name| is_protected(state, name)))
         else {
             return Ok(None);
         };
-        let Some(reason) = order.caller.emergency.clone().filter(|reason| !reason.trim().is_empty()) else {
+        let Some(reason) = requester.caller.emergency.clone().filter(|reason| !reason.trim().is_empty())
+        else {
             let message = format!(
                 "{group} has approvals = 2; have its failover approved first, or add --emergency REASON"
             );
             return Err(Refusal::rule("approval_required", message));
         };
-        self.permit_all(&order.caller, AccessRole::Admin, &[], "emergency").map(|()| Some(reason))
+        self.permit_all(&requester.caller, AccessRole::Admin, &[], "emergency").map(|()| Some(reason))
     }
 }

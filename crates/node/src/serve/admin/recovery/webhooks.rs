@@ -26,9 +26,9 @@ pub(super) async fn deliver(shared: &Shared, webhook: &Webhook) {
     counter!("primacy_webhook_failures_total", "webhook" => name.clone()).absolute(0);
     loop {
         sleep(pause).await;
-        let book = shared.keeps_journal().then(|| shared.consensus.read(draft::book).ok()).flatten();
-        let heartbeat = webhook.heartbeat.filter(|_| book.is_some() && now() >= next_heartbeat);
-        let v1::RecoveryState { mut alerts, delivered, .. } = book.unwrap_or_default();
+        let progress = shared.keeps_journal().then(|| shared.consensus.read(draft::progress).ok()).flatten();
+        let heartbeat = webhook.heartbeat.filter(|_| progress.is_some() && now() >= next_heartbeat);
+        let v1::RecoveryState { mut alerts, delivered, .. } = progress.unwrap_or_default();
         let taken = delivered_to(&delivered, name);
         alerts.retain(|alert| alert.number > taken);
         gauge!("primacy_webhook_pending", "webhook" => name.clone()).set(alerts.len() as f64);
@@ -56,8 +56,8 @@ pub(super) async fn deliver(shared: &Shared, webhook: &Webhook) {
         if let Some(number) = last
             && let Ok(mut draft) = shared.draft().await
         {
-            draft.book.delivered.retain(|delivered| delivered.webhook != *name);
-            draft.book.delivered.push(v1::Delivered { webhook: name.clone(), number });
+            draft.progress.delivered.retain(|delivered| delivered.webhook != *name);
+            draft.progress.delivered.push(v1::Delivered { webhook: name.clone(), number });
             // If this fails, the alerts are sent again.
             let _ = draft.save(shared, None).await;
         }
