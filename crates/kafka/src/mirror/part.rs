@@ -68,6 +68,8 @@ struct Queued {
     joinable: bool,
     /// Its share of the buffer. It is free again with the last batch of a fetch.
     share: Arc<OwnedSemaphorePermit>,
+    /// The shares of the batches that were joined to it.
+    joined_shares: Vec<Arc<OwnedSemaphorePermit>>,
 }
 
 /// A partition.
@@ -313,6 +315,7 @@ impl Part {
             bytes: bytes.freeze(),
             joinable,
             share: share.clone(),
+            joined_shares: Vec::new(),
         });
         self.target_next += i64::from(count);
         self.next = origin.end;
@@ -373,7 +376,7 @@ impl Part {
         Some((queued.base, queued.bytes.clone()))
     }
 
-    /// Joins the next batches, if they wait behind each other and are small.
+    /// Joins the next batches, if they wait behind each other and are small. Before a slow target, each comes from another fetch.
     fn join(&mut self) {
         // Behind a gap, the next owner compares batch by batch.
         if !self.joins || self.translation.is_some() {
@@ -384,7 +387,7 @@ impl Part {
         let mut bytes = first.bytes.len();
         let fits = |next: &&Queued| {
             bytes += next.bytes.len();
-            next.joinable && bytes <= JOINED_BYTES_MAX && Arc::ptr_eq(&next.share, &first.share)
+            next.joinable && bytes <= JOINED_BYTES_MAX
         };
         let more = waiting.take_while(fits).count();
         if more == 0 {
@@ -396,12 +399,13 @@ impl Part {
         let (before, count) =
             together.fold((0, 0), |(bytes, count), q| (bytes + q.bytes.len(), count + q.count));
         self.queued_bytes = self.queued_bytes - before + joined.len();
-        let last = self.queue.drain(self.sent + 1..=self.sent + more).next_back();
-        if let Some((first, last)) = self.queue.get_mut(self.sent).zip(last) {
+        let others: Vec<Queued> = self.queue.drain(self.sent + 1..=self.sent + more).collect();
+        if let Some((first, last)) = self.queue.get_mut(self.sent).zip(others.last()) {
             first.count = count;
             first.origin.end = last.origin.end;
             first.end = last.end;
             first.bytes = joined.freeze();
+            first.joined_shares = others.into_iter().map(|other| other.share).collect();
         }
     }
 

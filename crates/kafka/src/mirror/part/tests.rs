@@ -107,6 +107,19 @@ fn small_waiting_batches_are_joined_and_stay_joined() {
 }
 
 #[test]
+fn batches_of_several_fetches_are_joined_and_keep_their_shares_until_they_are_acknowledged() {
+    let ((mut part, now), buffer) = (running(100, &[]), Arc::new(Semaphore::new(10)));
+    part.joins = true;
+    for from in 100..107 {
+        let share = Arc::new(buffer.clone().try_acquire_owned().unwrap());
+        part.enqueue(filler(0, 1, None, 0), 1, Origin { from, end: from + 1, thinned: false }, &share);
+    }
+    assert_eq!((sent(&mut part, now), buffer.available_permits()), (vec![100], 3));
+    part.taken(100);
+    assert_eq!((part.acked, part.reached, buffer.available_permits()), (107, 107, 10));
+}
+
+#[test]
 fn progress_before_the_first_gap_is_saved_as_equal() {
     let (mut part, now) = running(100, &[10, 10]);
     part.kept =
