@@ -590,6 +590,7 @@ impl LeaderState {
     }
 }
 
+mod in_step;
 mod mirrors;
 mod remote_copies;
 

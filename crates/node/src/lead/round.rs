@@ -239,11 +239,9 @@ impl<'a> Round<'a> {
     fn plan_group(&mut self, group: GroupName, at: Moment, stamp: primacy_core::WallTime) {
         let lead = self.lead;
         let verdicts = &mut self.verdicts;
-        let plan = lead.cluster_view.read(|view| {
-            lead.consensus.read(|state| {
-                verdicts.follow(state, &group, view, at);
-                plan::plan_group(state, &group, view, at, stamp)
-            })
+        let plan = lead.cluster_view.read_in_step(&lead.consensus, &group, |state, view| {
+            verdicts.follow(state, &group, view, at);
+            plan::plan_group(state, &group, view, at, stamp)
         });
         let Some(plan) = plan else { return };
         self.journal.wait(&group, plan.wait);

@@ -174,9 +174,12 @@ fn a_phase_counts_from_when_the_leader_first_saw_it() {
         at: WallTime(1),
     };
     state.apply(6, &Command::StartTransition(Box::new(start))).unwrap();
+    let since = || cluster_view.read_in_step(&state, &group(), |_, v| v.phase_since.get(&group()).copied());
+    cluster_view.take_due();
+    assert_eq!(since(), None, "a plan would take the phase for older than it is");
     cluster_view.follow(Moment(7), &state);
     cluster_view.follow(Moment(8), &state);
-    assert_eq!(cluster_view.read(|v| v.phase_since.get(&group()).copied()), Some(Some(Moment(7))));
+    assert_eq!((since(), cluster_view.take_due()), (Some(Some(Moment(7))), [group()].into()));
 }
 
 /// That process was the primary, and the next leader must know its last offset.
