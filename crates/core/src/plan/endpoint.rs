@@ -17,6 +17,9 @@ use std::time::Duration;
 /// How long the promotion waits for an answer of the candidate once the old primary is fenced.
 const PROMOTE_WITHIN: Duration = Duration::from_secs(3);
 
+/// How long a new Kafka group waits for its preferred cluster. That one usually has the records, and may only be busy.
+const FIRST_CLUSTER_WITHIN: Duration = Duration::from_secs(10);
+
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     steps_of(c, fail_over)
 }
@@ -58,8 +61,17 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
             let intent = start(c, None, m, asked);
             return Some((RULE, Command::StartTransition(Box::new(intent))));
         }
-        match detect::verdict(c.group, &m.name, c.view, c.now).health {
+        let verdict = detect::verdict(c.group, &m.name, c.view, c.now);
+        let since = verdict.since.unwrap_or(c.now);
+        match verdict.health {
             Health::Unseen | Health::Suspected | Health::Up => return None,
+            Health::Silent
+                if c.group.spec.kind == GroupKind::Kafka && c.now < since.after(FIRST_CLUSTER_WITHIN) =>
+            {
+                let reason = format!("{}, the preferred cluster, does not answer", m.name);
+                c.wait(reason, since, Some(since.after(FIRST_CLUSTER_WITHIN)));
+                return None;
+            }
             Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {}
         }
     }

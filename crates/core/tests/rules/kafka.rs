@@ -258,3 +258,13 @@ fn the_count_of_an_export_replaces_an_estimate_once() {
         assert_eq!(scene.steps(), ["settle: north is the active cluster"]);
     }
 }
+
+#[test]
+fn a_new_group_waits_for_its_preferred_cluster_longer_than_down_after() {
+    let mut scene = of(GroupKind::Kafka);
+    scene.group.primary = None;
+    scene.silent("east", ago(9_000));
+    assert_eq!(scene.steps(), [""; 0]);
+    scene.silent("east", ago(10_100));
+    assert_eq!(scene.steps(), ["start none -> north (initial)"]);
+}
