@@ -9,6 +9,10 @@
 //! depose a healthy leader. (The same exception as for a leadership transfer: Ongaro's dissertation, 4.2.3
 //! and 6.4.1.)
 //!
+//! A killed process closes its sockets one by one, and on a busy host it loses the CPU in between. So it may
+//! still accept a connection after it has closed the idle one. The voter holds that connection as its next idle
+//! one, and checks again when it ends.
+//!
 //! Of these voters, one with the longest log stands for election. The others would refuse a shorter log, and
 //! a refused candidate has voted for itself, so the next candidate in the same term lacks that vote.
 
@@ -16,7 +20,7 @@ use crate::context::{Core, peer};
 use crate::{LeaderHint, LeadershipView, Peer};
 use futures::FutureExt;
 use futures::future::{Either, join_all, select};
-use primacy_core::{Moment, NodeId};
+use primacy_core::{Moment, NodeId, Term};
 use primacy_runtime::watch;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,19 +41,31 @@ const TRIED_FOR: Duration = Duration::from_secs(2);
 /// The shortest time between two attempts to open an idle connection to the leader.
 const LINE_AGAIN: Duration = Duration::from_millis(200);
 
+/// How long a process may take to close all its sockets.
+const EXITS_WITHIN: Duration = Duration::from_secs(1);
+
+/// What a voter remembers between its idle connections.
+#[derive(Default)]
+struct Memory {
+    /// The term of the leader that last closed an idle connection by EOF, and when.
+    closed: Option<(Term, Moment)>,
+    /// When this node last stood for election.
+    stood_at: Option<Moment>,
+}
+
 /// Holds an idle connection to the leader, and stands for election when the leader is gone.
 pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<LeadershipView>) {
-    let mut stood_at = None;
+    let mut memory = Memory::default();
     loop {
         let leader = leadership.borrow_and_update().leader.clone();
         let other = leader.filter(|leader| leader.id != core.node());
         let step = async {
             match (other, core.lost_leader()) {
-                (Some(leader), _) => return core.watch_leader_process(&leader, &mut stood_at).await,
+                (Some(leader), _) => return core.watch_leader_process(&leader, &mut memory).await,
                 (None, Some(lost)) if !core.leads_itself() => {
                     // An election is under way, of this node or of another one. Give it its time first.
-                    stood_at.get_or_insert_with(primacy_runtime::now);
-                    core.succeed(&lost, &mut stood_at).await;
+                    memory.stood_at.get_or_insert_with(primacy_runtime::now);
+                    core.succeed(&lost, &mut memory.stood_at).await;
                 }
                 (None, _) => {}
             }
@@ -100,15 +116,21 @@ impl Core {
     }
 
     /// Opens an idle connection to the leader and waits until it ends.
-    async fn watch_leader_process(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
+    async fn watch_leader_process(&self, leader: &LeaderHint, memory: &mut Memory) {
         let again = primacy_runtime::now().after(LINE_AGAIN);
         if let Some(idle_connection) = self.identity.idle_connection(&peer_of(leader)).await {
             self.set_disconnected_leader(None);
-            *stood_at = None;
+            memory.stood_at = None;
             if idle_connection.await {
-                self.set_disconnected_leader(Some(leader.clone()));
-                self.succeed(leader, stood_at).await;
+                memory.closed = Some((leader.term, primacy_runtime::now()));
             }
+        }
+        let may_exit = |(term, at): (Term, Moment)| {
+            term == leader.term && primacy_runtime::now().since(at) <= EXITS_WITHIN
+        };
+        if memory.closed.is_some_and(may_exit) {
+            self.set_disconnected_leader(Some(leader.clone()));
+            self.succeed(leader, &mut memory.stood_at).await;
         }
         primacy_runtime::sleep_until(again).await;
     }

@@ -19,8 +19,12 @@ pub(crate) struct Mesh {
     cuts: watch::Sender<Cuts>,
     /// How often all idle connections were ended.
     idle_closes: watch::Sender<u64>,
+    /// From which node to which one an idle connection was ever opened.
+    idle_opened: Arc<Mutex<BTreeSet<(u64, u64)>>>,
     /// Whether requests with entries are delayed. Heartbeats pass.
     entries_held: watch::Sender<bool>,
+    /// The node whose process exits, and the nodes whose connections it has accepted since.
+    exiting: Arc<Mutex<(u64, BTreeSet<u64>)>>,
 }
 
 impl Mesh {
@@ -30,6 +34,8 @@ impl Mesh {
             cuts: watch::channel(Cuts::new()).0,
             idle_closes: watch::channel(0).0,
             entries_held: watch::channel(false).0,
+            idle_opened: Arc::default(),
+            exiting: Arc::default(),
         }
     }
 
@@ -63,6 +69,19 @@ impl Mesh {
         });
     }
 
+    /// The process of a node exits slowly. It ends the idle connections by EOF, and still accepts one connection
+    /// of each node. It resets the next idle connections, and refuses all others.
+    pub(crate) fn exit_slowly(&self, id: u64) {
+        self.exiting.lock().0 = id;
+        self.leave(id);
+        self.close_idle_connections();
+    }
+
+    /// How many nodes have opened an idle connection to that node.
+    pub(crate) fn idle_connections(&self, id: u64) -> usize {
+        self.idle_opened.lock().iter().filter(|(_, to)| *to == id).count()
+    }
+
     /// Delays entries and lets heartbeats pass, as a slow disk would.
     pub(crate) fn hold_entries(&self) {
         self.entries_held.send(true);
@@ -94,19 +113,24 @@ impl Transport for NodeTransport {
         let way = self.way(peer);
         async move {
             way.pass(way.from, way.to).await;
+            if way.mesh.exiting.lock().0 == way.to {
+                return Some(async { false }.boxed());
+            }
             let mut ended = way.mesh.idle_closes.subscribe();
             let before = *ended.borrow();
+            way.mesh.idle_opened.lock().insert((way.from, way.to));
             Some(async move { ended.wait_for(|times| *times > before).await.is_ok() }.boxed())
         }
         .boxed()
     }
 
-    /// No connection is refused in this network. A node that is cut off does not answer.
+    /// Only a process that exits refuses connections. A node that is cut off does not answer.
     fn refuses_connections(&self, peer: &Peer) -> BoxFuture<'static, bool> {
         let way = self.way(peer);
         async move {
             way.pass(way.from, way.to).await;
-            false
+            let mut exiting = way.mesh.exiting.lock();
+            exiting.0 == way.to && !exiting.1.insert(way.from)
         }
         .boxed()
     }

@@ -1,7 +1,8 @@
 //! The voters replace a leader whose process is gone without waiting for its lease.
 
+use crate::mesh::Mesh;
 use crate::support::{Node, Site, eventually, leader, mark, propose};
-use primacy_consensus::{Consensus, Timings};
+use primacy_consensus::{Config, Consensus, Timings};
 use std::time::Duration;
 
 /// So long that no election by timeout happens within the deadlines below.
@@ -38,6 +39,29 @@ async fn the_voters_replace_a_dead_leader_before_its_lease_ends() {
         .expect("a leader before the lease ends");
     assert!(nodes[next].term() > term);
     propose(&nodes[next], 2).await;
+}
+
+/// A killed process closes its sockets one by one, and may lose the CPU before it closes the one that listens.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_still_listens_while_it_exits_is_replaced_before_its_lease_ends() {
+    let mesh = Mesh::new();
+    let carrier = mesh.clone();
+    let (site, mut nodes) = (Site::over(3, move |id| carrier.transport(id)), Vec::new());
+    for id in 1..=3 {
+        let node = site.try_start(Config { timings: SLOW, ..site.config(id) }).await.unwrap();
+        mesh.join(id, &node.consensus);
+        nodes.push(node);
+    }
+    let leading = leader(&nodes).await;
+    propose(&nodes[leading], 1).await;
+    eventually("both idle connections", async || {
+        (mesh.idle_connections(leading as u64 + 1) == 2).then_some(()).ok_or(String::new())
+    })
+    .await;
+    nodes.remove(leading).kill();
+    mesh.exit_slowly(leading as u64 + 1);
+    let next = tokio::time::timeout(BEFORE_ANY_TIMEOUT, leader(&nodes)).await;
+    propose(&nodes[next.expect("a leader before the lease ends")], 2).await;
 }
 
 /// A leader that is killed while it writes leaves one voter with a longer log than the other. If the first
