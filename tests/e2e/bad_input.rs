@@ -92,6 +92,12 @@ async fn invalid_group_files_are_refused() {
     bad.refuse(&group("x", &[("a", "east", "127.0.0.1:1001")]), &["redis.x", "at least two"]).await;
     bad.refuse(&group("x", &[("a", "east", "127.0.0.1:1001"), ("b", "west", &taken)]), &[&taken, "features"])
         .await;
+    // With the group that the cluster has, these are one too many.
+    let many = (0..10_000).map(|n| {
+        let (a, b) = (format!("127.0.0.2:{}", 10_000 + n), format!("127.0.0.3:{}", 10_000 + n));
+        group(&format!("g{n}"), &[("a", "east", &a), ("b", "west", &b)])
+    });
+    bad.refuse(&many.collect::<String>(), &["10001 groups", "the limit is 10000"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

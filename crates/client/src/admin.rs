@@ -140,7 +140,9 @@ impl Admin {
         let leaderless: Mutex<BTreeSet<String>> = Mutex::default();
         let (request, ask, led, leaderless) = (&request, &ask, &led, &leaderless);
         let ask = |endpoint: Arc<Endpoint>| async move {
-            let said = answer(ask(AdminClient::new(endpoint.channel()?), request.clone()).await)?;
+            let client = AdminClient::new(endpoint.channel()?)
+                .max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX);
+            let said = answer(ask(client, request.clone()).await)?;
             let mut before = leaderless.lock();
             // When a node is asked a second time, all the others were asked as well.
             if led(&said) || !before.insert(endpoint.address().to_owned()) {

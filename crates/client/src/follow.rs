@@ -125,7 +125,8 @@ impl Follow {
         let ask = |endpoint: Arc<Endpoint>| {
             let request = request.clone();
             async move {
-                let mut client = DirectoryClient::new(endpoint.channel()?);
+                let mut client = DirectoryClient::new(endpoint.channel()?)
+                    .max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX);
                 let mut source =
                     Source { stream: answer(client.watch(request).await)?, endpoint, first: None };
                 source.first = Some(source.next().await?);
@@ -156,7 +157,12 @@ pub(crate) async fn list_groups(
 ) -> Result<v1::ListGroupsResponse, ClientError> {
     let request = v1::ListGroupsRequest { consistency: consistency.into() };
     let ask = |endpoint: Arc<Endpoint>| async move {
-        answer(DirectoryClient::new(endpoint.channel()?).list_groups(request).await)
+        answer(
+            DirectoryClient::new(endpoint.channel()?)
+                .max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX)
+                .list_groups(request)
+                .await,
+        )
     };
     pool.call(RetryPolicy::Read, "the list of groups", ask).await
 }

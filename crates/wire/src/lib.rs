@@ -22,6 +22,9 @@ pub use convert::{FORMAT, FORMAT_OLDEST, decode_command, decode_state, encode_co
 pub use error::WireError;
 pub use refusal::Refusal;
 
+/// The largest answer that a client reads. The status of a group takes a few KiB, and a cluster may have 10,000.
+pub const ANSWER_BYTES_MAX: usize = 64 << 20;
+
 /// The generated messages and services of `proto/primacy/v1`.
 #[allow(
     missing_docs,

@@ -61,7 +61,10 @@ pub(crate) fn snapshot_from(bytes: Bytes) -> Result<(State, BTreeMap<NodeId, u64
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use primacy_core::{Command, Term, WallTime};
+    use primacy_core::{
+        Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, LossBudget, MemberSpec,
+        OnNoSite, Policy, Probe, Term, WallTime,
+    };
     use primacy_storage::{Membership, NodeInfo, log_id};
     use std::collections::BTreeSet;
 
@@ -78,6 +81,52 @@ mod tests {
         state.apply(7, &command).unwrap();
         let registry = BTreeMap::from([(NodeId(1), 11), (NodeId(2), u64::MAX)]);
         assert_eq!(snapshot_from(snapshot_to(&state, &registry)).unwrap(), (state, registry));
+    }
+
+    /// A state with so many groups of three members.
+    fn with_groups(count: usize) -> State {
+        let group = |n: usize| {
+            let member = |site: &str| MemberSpec {
+                name: site.parse().unwrap(),
+                site: site.parse().unwrap(),
+                address: format!("{site}-{n:05}:6379").parse().unwrap(),
+                priority: 100,
+                probe: Probe::Native,
+            };
+            GroupSpec {
+                name: format!("group-{n:05}").parse().unwrap(),
+                kind: GroupKind::Redis,
+                failover: FailoverMode::Automatic,
+                down_after_ms: 1_000,
+                max_loss: LossBudget::Any,
+                fence: FencePolicy::Witness,
+                tail_max_bytes: 64 << 20,
+                may_kill: false,
+                busy_max_ms: GroupSpec::BUSY_MAX_MS,
+                durability: Durability::Local,
+                on_no_site: OnNoSite::Refuse,
+                mirror: None,
+                members: ["east", "north", "west"].map(member).to_vec(),
+                policy: Policy::default(),
+            }
+        };
+        let (mut state, groups) = (State::default(), (0..count).map(group).collect());
+        state
+            .apply(7, &Command::ConfigureGroups { groups, prune: true, by: "t".into(), at: WallTime(1) })
+            .unwrap();
+        state
+    }
+
+    #[test]
+    fn a_snapshot_grows_in_proportion_to_its_groups() {
+        let [small, large] = [1_000, 10_000].map(|count| {
+            let state = with_groups(count);
+            let snapshot = snapshot_to(&state, &BTreeMap::new());
+            let bytes = snapshot.len();
+            assert!(snapshot_from(snapshot).unwrap().0 == state);
+            bytes
+        });
+        assert!((9 * small..=10 * small).contains(&large), "{small} and {large} bytes");
     }
 
     #[test]

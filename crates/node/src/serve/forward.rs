@@ -98,7 +98,8 @@ impl Shared {
         let Ok(Route::Leader(channel)) = self.route(metadata) else { return None };
         let request = self.forwarded(metadata, message);
         let within = refuse::deadline(metadata, UNARY_WITHIN).min(FIRST_WITHIN);
-        match self.answered(within, MOVED_READ, call(AdminClient::new(channel), request)).await {
+        let client = AdminClient::new(channel).max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX);
+        match self.answered(within, MOVED_READ, call(client, request)).await {
             Ok(Err(status)) if out_of_reach(&status) => None,
             Ok(answer) => Some(answer),
             Err(_) => None,
@@ -120,7 +121,8 @@ impl Shared {
         let within = refuse::deadline(metadata, UNARY_WITHIN) + SLACK;
         let unreachable =
             |why: &str| Refusal::Unavailable { message: format!("the leader cannot be asked: {why}") };
-        match self.answered(within, MOVED_READ, call(DirectoryClient::new(channel), request)).await {
+        let client = DirectoryClient::new(channel).max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX);
+        match self.answered(within, MOVED_READ, call(client, request)).await {
             Err(why) => Err(unreachable(why).into()),
             Ok(Err(status)) if Refusal::from_status(&status).is_none() => {
                 Err(unreachable(status.message()).into())

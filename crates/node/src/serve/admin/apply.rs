@@ -10,12 +10,12 @@ use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{WireError, v1};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
 
-/// More groups than one node can watch.
-const GROUPS_MAX: usize = 1_000;
+/// The most groups of a cluster.
+const GROUPS_MAX: usize = 10_000;
 
 impl Shared {
     pub(super) async fn apply_groups(
@@ -24,11 +24,12 @@ impl Shared {
         request: v1::ApplyGroupsRequest,
     ) -> Result<v1::ApplyGroupsResponse, Status> {
         let (prune, dry_run) = (request.prune, request.dry_run);
-        if request.groups.len() > GROUPS_MAX {
-            return Err(WireError::new("groups", format!("more than {GROUPS_MAX} groups")).into());
-        }
+        within_limit(request.groups.len())?;
         let groups = specs(request.groups.clone())?;
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        let added =
+            |state: &State| groups.iter().filter(|group| !state.groups.contains_key(&group.name)).count();
+        within_limit(self.consensus.read(|state| if prune { 0 } else { state.groups.len() + added(state) }))?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);
             (Vec::from_iter(refused), diff::changes(state, &groups, prune), state.revision)
@@ -45,11 +46,7 @@ impl Shared {
             let known = self.consensus.read(members::known);
             let looked = members::look_over(self, &groups, &known).await;
             problems.extend(looked.problems);
-            for (group, note) in looked.notes {
-                if let Some(change) = changes.iter_mut().find(|c| c.group == group.as_str()) {
-                    change.lines.push(note);
-                }
-            }
+            add_notes(&mut changes, looked.notes);
         }
         let weakened = self.consensus.read(|state| weakened(state, &groups, prune));
         if !problems.is_empty() || dry_run {
@@ -61,11 +58,8 @@ impl Shared {
                     &problem.to_string(),
                 );
             }
-            for (group, why) in weakened {
-                let of_group = changes.iter_mut().filter(|change| change.group == group.as_str());
-                of_group
-                    .for_each(|change| change.lines.push(format!("note: a second admin must approve {why}")));
-            }
+            let note = |(group, why)| (group, format!("note: a second admin must approve {why}"));
+            add_notes(&mut changes, weakened.into_iter().map(note));
             let problems = problems.into_iter().map(to_wire).collect();
             return Ok(v1::ApplyGroupsResponse { changes, problems, revision: revision.0 });
         }
@@ -101,6 +95,25 @@ impl Shared {
     }
 }
 
+fn within_limit(groups: usize) -> Result<(), WireError> {
+    if groups <= GROUPS_MAX {
+        return Ok(());
+    }
+    let reason = format!(
+        "the cluster would have {groups} groups, and the limit is {GROUPS_MAX}; give some of them to another cluster"
+    );
+    Err(WireError::new("groups", reason))
+}
+
+fn add_notes(changes: &mut [v1::Change], notes: impl IntoIterator<Item = (GroupName, String)>) {
+    let mut lines: BTreeMap<&str, _> = changes.iter_mut().map(|c| (c.group.as_str(), &mut c.lines)).collect();
+    for (group, note) in notes {
+        if let Some(lines) = lines.get_mut(group.as_str()) {
+            lines.push(note);
+        }
+    }
+}
+
 /// Names in `after` that no group has. An evacuation would not wait for them.
 fn unknown_predecessors(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<Problem> {
     let kept = state.groups.keys().filter(|_| !prune);
@@ -129,7 +142,8 @@ fn operation(changes: &[v1::Change]) -> Operation {
 /// The groups with `approvals = 2` that a request removes or makes less safe, and how.
 fn weakened(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupName, String)> {
     let protected = state.groups.values().map(|group| &group.spec).filter(|spec| spec.policy.needs_approval);
-    let why = |spec: &GroupSpec| match groups.iter().find(|next| next.name == spec.name) {
+    let next = diff::by_name(groups);
+    let why = |spec: &GroupSpec| match next.get(&spec.name) {
         None => prune.then(|| "the removal".to_owned()),
         Some(next) => Some(spec.weakened_by(next))
             .filter(|keys| !keys.is_empty())

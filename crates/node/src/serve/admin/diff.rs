@@ -1,9 +1,11 @@
 //! Describes what an apply would change, in readable lines.
 
 use primacy_core::{
-    FailoverMode, FencePolicy, Group, GroupSpec, LossBudget, MemberSpec, MirrorSpec, OnNoSite, Probe, State,
+    FailoverMode, FencePolicy, Group, GroupName, GroupSpec, LossBudget, MemberSpec, MirrorSpec, OnNoSite,
+    Probe, State,
 };
 use primacy_wire::v1;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// One change for each group that is named or removed.
@@ -11,10 +13,15 @@ pub(super) fn changes(state: &State, wanted: &[GroupSpec], prune: bool) -> Vec<v
     let mut all: Vec<v1::Change> =
         wanted.iter().map(|spec| one(state.groups.get(&spec.name), spec)).collect();
     if prune {
-        let gone = state.groups.values().filter(|g| wanted.iter().all(|spec| spec.name != g.spec.name));
+        let wanted = by_name(wanted);
+        let gone = state.groups.values().filter(|g| !wanted.contains_key(&g.spec.name));
         all.extend(gone.map(removed));
     }
     all
+}
+
+pub(super) fn by_name(groups: &[GroupSpec]) -> BTreeMap<&GroupName, &GroupSpec> {
+    groups.iter().map(|group| (&group.name, group)).collect()
 }
 
 fn change(spec: &GroupSpec, kind: v1::ChangeKind, lines: Vec<String>) -> v1::Change {

@@ -192,9 +192,10 @@ async fn look<'a>(
 
 /// Maps the run id of each known server to its member.
 fn running(shared: &Shared, wanted: &[GroupSpec], known: &Known) -> BTreeMap<String, String> {
+    let wanted = super::diff::by_name(wanted);
     // A member that this change removes or renames causes no conflict.
     let stays = |(group, member): &&(GroupName, MemberName)| {
-        wanted.iter().find(|g| g.name == *group).is_none_or(|g| g.member(member).is_some())
+        wanted.get(group).is_none_or(|g| g.member(member).is_some())
     };
     shared.with_view(primacy_runtime::now(), |view| {
         let seen = |(group, member): &(GroupName, MemberName)| {

@@ -47,7 +47,10 @@ macro_rules! streamed_at_leader {
         let (metadata, _, message) = $request.into_parts();
         match $self.0.route(&metadata)? {
             Route::Leader(channel) => {
-                let call = |channel, request| async move { AdminClient::new(channel).$method(request).await };
+                let call = |channel, request| async move {
+                    let client = AdminClient::new(channel);
+                    client.max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX).$method(request).await
+                };
                 let answer = $self.0.ask_leader(channel, &metadata, message, call).await?;
                 let passed_on = answer.into_inner().map(|item| item.map_err(super::forward::named));
                 Ok(Response::new(passed_on.boxed()))
