@@ -17,10 +17,12 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// The size of one allocation. A tail uses at most this much memory above its limit.
+/// The largest size of one allocation. A tail uses at most this much memory above its limit.
 const BLOCK_BYTES: usize = 256 * 1024;
-/// Each read from the socket gets at least this much room. A block with less room left is full.
-const READ_BYTES_MIN: usize = 16 * 1024;
+/// A block is about as large as the tail before it, and at least this large. So an idle primary costs little.
+const FIRST_BLOCK_BYTES: usize = 8 * 1024;
+/// A block is full when the room that is left is less than its size divided by this.
+const ROOM_SHARE: usize = 16;
 
 /// Contiguous bytes of a replication stream, up to a limit: the oldest are dropped. Cheap to clone; clones
 /// share the bytes.
@@ -163,7 +165,7 @@ impl Tail {
         }
         let mut left = bytes;
         while !left.is_empty() {
-            let room = kept.room(1);
+            let room = kept.room();
             let n = room.len().min(left.len());
             room[..n].copy_from_slice(&left[..n]);
             kept.grow(n);
@@ -199,7 +201,7 @@ impl Tail {
         if kept.sealed {
             return Err(io::Error::other("the tail is sealed"));
         }
-        let n = read(kept.room(READ_BYTES_MIN))?;
+        let n = read(kept.room())?;
         if n > 0 {
             kept.grow(n);
             self.arrived(kept);
@@ -267,11 +269,12 @@ impl Tail {
 }
 
 impl Kept {
-    /// Free room of at least `bytes_min` after the end.
-    fn room(&mut self, bytes_min: usize) -> &mut [u8] {
-        if self.open.len() - self.filled < bytes_min {
+    /// Free room after the end.
+    fn room(&mut self) -> &mut [u8] {
+        if self.open.len() - self.filled <= self.open.len() / ROOM_SHARE {
             self.roll();
-            self.open = BytesMut::zeroed(BLOCK_BYTES);
+            let held = usize::try_from(self.end - self.start).unwrap_or(BLOCK_BYTES);
+            self.open = BytesMut::zeroed(held.clamp(FIRST_BLOCK_BYTES, BLOCK_BYTES));
         }
         &mut self.open[self.filled..]
     }
