@@ -7,12 +7,14 @@
 //! The process must first be proved to be that server: its name and start time must agree with what the
 //! server reports. The same process id may exist on another host or in another container.
 
-use primacy_core::Address;
-use primacy_runtime::Task;
+use parking_lot::Mutex;
+use primacy_core::{Address, Moment};
+use primacy_runtime::{Task, now};
 use rustix::fd::OwnedFd;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use std::net::UdpSocket;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -67,10 +69,28 @@ pub(super) fn find(address: &Address) -> Option<u32> {
     if !is_here(address) {
         return None;
     }
-    let pids =
-        std::fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    let mut servers = pids.filter(|pid| is_title(&title(*pid), address.port) && !is_contained(*pid));
+    let titles = titles();
+    let servers = titles.iter().filter(|(pid, title)| is_title(title, address.port) && !is_contained(*pid));
+    let mut servers = servers.map(|(pid, _)| *pid);
     servers.next().filter(|_| servers.next().is_none())
+}
+
+/// The id and the title of each process.
+type Titles = Arc<[(u32, String)]>;
+
+/// Reads all titles. Callers that wait for another caller share the next reading: when many servers fall silent
+/// at once, a reading for each would take the CPU from all of them.
+fn titles() -> Titles {
+    static LAST: Mutex<Option<(Moment, Titles)>> = Mutex::new(None);
+    let called_at = now();
+    let mut last = LAST.lock();
+    if let Some((_, titles)) = last.as_ref().filter(|(began, _)| *began >= called_at) {
+        return titles.clone();
+    }
+    let began = now();
+    let entries = std::fs::read_dir("/proc").into_iter().flatten();
+    let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    last.insert((began, pids.map(|pid| (pid, title(pid))).collect())).1.clone()
 }
 
 /// Whether the process runs in a container, whose ports may be others on this host.
