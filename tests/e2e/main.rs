@@ -19,6 +19,7 @@ mod failover;
 mod faults;
 mod harness;
 mod hostile;
+mod idle;
 mod kafka;
 mod kafka_gate;
 mod leader_faults;

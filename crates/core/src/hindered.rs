@@ -6,7 +6,7 @@
 //!
 //! This module must not know what is done about them.
 
-use crate::detect::{self, CURRENT_WITHIN, Candidate, Tail};
+use crate::detect::{self, Candidate, Tail};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, Reach, View};
 use crate::{
     AccessFailure, Group, Hindrance, Loss, MemberName, MemberSpec, Moment, NodeId, SiteName, WriteObstacle,
@@ -55,9 +55,7 @@ fn reported_by_all(
     obstacle: impl Fn(&MemberStatus) -> Option<WriteObstacle>,
 ) -> Option<WriteObstacle> {
     let primary = group.primary.as_ref()?;
-    let seen = view
-        .of(&group.spec.name, &primary.member)
-        .filter(|(_, _, seen)| now.since(seen.at) <= CURRENT_WITHIN);
+    let seen = view.current(&group.spec.name, &primary.member, now);
     let said: Option<Vec<WriteObstacle>> =
         seen.filter_map(|(_, _, seen)| seen.status()).map(obstacle).collect();
     said?.first().copied()
@@ -81,24 +79,20 @@ pub fn may_serve(group: &Group, view: &View, now: Moment) -> bool {
     let Some(at) = group.spec.member(&primary.member).map(|m| &m.address) else { return false };
     let refused: BTreeSet<&SiteName> =
         refused_nodes(group, &primary.member, view, now).map(|(_, site, _)| site).collect();
-    let seen = view
-        .of(&group.spec.name, &primary.member)
-        .filter(|(_, _, seen)| now.since(seen.at) <= CURRENT_WITHIN);
+    let seen = view.current(&group.spec.name, &primary.member, now);
     let (answered, without): (Vec<_>, Vec<_>) = seen.partition(|(_, _, seen)| seen.status().is_some());
     let unanswered: BTreeSet<&SiteName> =
         without.into_iter().map(|(_, site, _)| site).filter(|site| !refused.contains(site)).collect();
     if !answered.is_empty() || refused.is_empty() || unanswered.len() >= view.site_quorum() {
         return false;
     }
-    let may_follow = |m: &&MemberSpec| {
-        let fresh = view.freshest(&group.spec.name, &m.name);
-        match fresh.filter(|(seen, _)| now.since(*seen) <= CURRENT_WITHIN).map(|(_, status)| &status.role) {
+    let may_follow =
+        |m: &&MemberSpec| match view.answer(&group.spec.name, &m.name, now).map(|(_, status)| &status.role) {
             None => true,
             Some(role) => role.follows(at) && matches!(role, MemberRole::Replica { link_up: true, .. }),
-        }
-    };
+        };
     let members = group.spec.members.iter().filter(|m| m.name != primary.member).filter(may_follow).count();
-    let witness = view.witness(group).is_some_and(|(_, r)| r.attached && now.since(r.at) <= CURRENT_WITHIN);
+    let witness = view.is_witness_attached(group, now);
     let attached = members as u64 + u64::from(witness) + detect::unmanaged_replicas(group, view);
     attached >= primary.fence.min_replicas.max(1)
 }
@@ -110,9 +104,7 @@ pub fn refused_nodes<'a>(
     view: &'a View,
     now: Moment,
 ) -> impl Iterator<Item = (NodeId, &'a SiteName, AccessFailure)> + 'a {
-    let seen =
-        view.of(&group.spec.name, member).filter(move |(_, _, seen)| now.since(seen.at) <= CURRENT_WITHIN);
-    seen.filter_map(|(node, site, seen)| match seen.reach {
+    view.current(&group.spec.name, member, now).filter_map(|(node, site, seen)| match seen.reach {
         Reach::Down { access: Some(access), .. } => Some((node, site, access)),
         Reach::Down { access: None, .. } | Reach::Up(_) => None,
     })

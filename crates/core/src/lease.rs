@@ -5,7 +5,7 @@
 //! The leader grants leases only under its own quorum lease, which the caller checks. It remembers the time
 //! of each grant, and waits until the lease has expired before it promotes another member.
 
-use crate::view::{View, WitnessGrant, WitnessReport};
+use crate::view::{View, WitnessGrant, WitnessReport, of_group};
 use crate::{Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, State, Transition};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -87,7 +87,7 @@ pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Res
         let let_go = report.is_some_and(|r| Some(r.epoch) == epoch && r.at >= grant.at && ends(r));
         let_go || now >= view.times.lease_over(grant.at)
     };
-    let granted = view.witness_granted.iter().filter(|((name, _), _)| *name == group.spec.name);
+    let granted = of_group(&view.witness_granted, &group.spec.name);
     let mut others = granted.filter(|((_, other), grant)| *other != node && Some(grant.epoch) == epoch);
     if others.all(|((_, other), grant)| closed(*other, grant)) { Ok(()) } else { Err(NoLease::NotWitness) }
 }
@@ -154,12 +154,12 @@ pub fn gates_over_at(group: &Group, t: &Transition, view: &View) -> Moment {
 /// The same for witnesses, of any epoch. A node that holds a lease only for its gates is not attached to the
 /// primary.
 pub fn witness_over_at(group: &Group, view: &View) -> Moment {
-    let granted = view.witness_granted.iter().filter(|((name, _), _)| *name == group.spec.name);
+    let granted = of_group(&view.witness_granted, &group.spec.name);
     last_of(view, granted.map(|(_, grant)| grant.at))
 }
 
 fn last_over_at(group: &Group, view: &View, relies: impl Fn(NodeId) -> bool) -> Moment {
-    let granted = view.granted.iter().filter(|((name, node), _)| *name == group.spec.name && relies(*node));
+    let granted = of_group(&view.granted, &group.spec.name).filter(|((_, node), _)| relies(*node));
     last_of(view, granted.map(|(_, at)| *at))
 }
 
@@ -179,7 +179,7 @@ pub fn gates_shut(group: &Group, t: &Transition, view: &View, node: NodeId) -> b
 /// one. While a lease of an earlier leader may hold, that is every node.
 pub fn leased_nodes(group: &Group, view: &View, now: Moment) -> BTreeSet<NodeId> {
     let relies = |at: Moment| now < view.times.lease_over(at);
-    let granted = view.granted.iter().filter(|((name, _), at)| *name == group.spec.name && relies(**at));
+    let granted = of_group(&view.granted, &group.spec.name).filter(|(_, at)| relies(**at));
     let mut leased_nodes: BTreeSet<NodeId> = granted.map(|((_, node), _)| *node).collect();
     if relies(view.leading_since) {
         leased_nodes.extend(view.nodes.keys().chain(view.learners.keys()));
@@ -296,7 +296,13 @@ mod tests {
         view.heard.insert(NodeId(3), over);
         assert_eq!(may(&view, 1, over), Err(NoLease::NotMirror), "one is back");
         let status = MemberStatus::cluster("A".to_owned(), String::new(), ClusterStatus::default(), 0);
-        let sees = |reach| Observation { at: over, reach, last_up: None, rate_peak_bytes: None };
+        let sees = |reach| Observation {
+            at: over,
+            reach,
+            last_up: None,
+            rate_peak_bytes: None,
+            pause: Duration::ZERO,
+        };
         let since = LATER;
         let down = Reach::Down {
             since,

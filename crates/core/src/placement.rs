@@ -10,11 +10,11 @@
 //! to a node that reaches them, even during a transition.
 //!
 //! Each move costs an election, and the next leader starts without observations. So the leader moves only
-//! while no group is in trouble, only to a site with fewer primaries, and only to a node that reaches every
-//! member that it reaches itself. It stays if the nodes at other sites are no majority: without its site they
-//! could not elect a leader anyway.
+//! while no group is in trouble, and only to a node that reaches every member that it reaches itself. The site of
+//! that node must have fewer primaries, or as many and more next candidates. The leader stays if the nodes at
+//! other sites are no majority: without its site they could not elect a leader anyway.
 
-use crate::detect::{CURRENT_WITHIN, Health, verdict};
+use crate::detect::{Health, verdict};
 use crate::view::{Observation, View};
 use crate::{BlockReason, Group, GroupKind, GroupName, MemberName, Moment, NodeId, Phase, SiteName, State};
 use std::cmp::Reverse;
@@ -32,8 +32,7 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     if let Some(node) = in_its_place(state, view, now) {
         return Some(node);
     }
-    let calm = state.groups.values().all(|group| is_calm(group, view, now));
-    if !calm || now < view.leading_since.after(STAYS) {
+    if now < view.leading_since.after(STAYS) {
         return None;
     }
     let site = view.nodes.get(&view.me)?;
@@ -41,12 +40,11 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     if elsewhere * 2 <= view.nodes.len() {
         return None;
     }
-    let here = primaries(state, site);
-    let heard = |id: &NodeId| view.heard.get(id).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN);
-    let others = view.nodes.iter().filter(|(id, _)| **id != view.me && heard(id) && sees_as_much(view, **id));
-    let best =
-        others.min_by_key(|(id, site)| (primaries(state, site), Reverse(successors(state, site)), **id))?;
-    (primaries(state, best.1) < here).then_some(*best.0)
+    let rank = |site: &SiteName| (primaries(state, site), Reverse(successors(state, site)));
+    let here = rank(site);
+    let better = view.nodes.iter().map(|(id, site)| (rank(site), *id)).filter(|(rank, _)| *rank < here);
+    let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
+    state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
 }
 
 /// A node that can act where this leader cannot. The leader misses a member that it has to open or to fence,
@@ -76,8 +74,7 @@ fn who_reaches(needed: &[(&GroupName, &MemberName)], view: &View, now: Moment) -
     let reaches = |id: NodeId, (group, member): &(&GroupName, &MemberName)| {
         view.of(group, member).any(|(by, _, seen)| by == id && seen.status().is_some())
     };
-    let heard = |id: &NodeId| view.heard.get(id).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN);
-    let mut others = view.nodes.keys().copied().filter(|id| *id != view.me && heard(id));
+    let mut others = view.nodes.keys().copied().filter(|id| *id != view.me && view.is_heard(*id, now));
     others.find(|id| needed.iter().all(|member| reaches(*id, member)))
 }
 
@@ -94,8 +91,7 @@ fn to_shut<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<I
     let others = group.spec.members.iter().map(|m| &m.name);
     let others = others.filter(move |name| present.is_some_and(|present| present != *name));
     others.filter(move |name| {
-        let fresh = view.freshest(&group.spec.name, name);
-        fresh.is_some_and(|(at, status)| now.since(at) <= CURRENT_WITHIN && status.accepts_writes())
+        view.answer(&group.spec.name, name, now).is_some_and(|(_, status)| status.accepts_writes())
     })
 }
 

@@ -38,13 +38,13 @@ struct Silence {
 
 impl StaleReplicas {
     /// Takes in an answer of the primary at `at`, and returns the members whose connections it should close.
-    /// `heard` tells when a member last answered this node. A member that stays silent is returned once every
-    /// [`SILENT_MAX`].
+    /// The node made a `pause` before that probe, in which a silence may have begun. `heard` tells when a member
+    /// last answered this node. A member that stays silent is returned once every [`SILENT_MAX`].
     pub fn to_close<'a>(
         &mut self,
         members: impl IntoIterator<Item = &'a MemberSpec>,
         status: &MemberStatus,
-        at: Moment,
+        (at, pause): (Moment, Duration),
         heard: impl Fn(&MemberName) -> Option<Moment>,
     ) -> Vec<MemberName> {
         if self.run_id != status.run_id {
@@ -58,7 +58,9 @@ impl StaleReplicas {
         let mut to_close = vec![];
         for member in members {
             let known = before.get(&member.name);
-            let Some(silence) = silence(member, replicas, status, known, at, &heard) else { continue };
+            let Some(silence) = silence(member, replicas, status, known, at.before(pause), &heard) else {
+                continue;
+            };
             let over = at.since(silence.since) >= SILENT_MAX;
             if over {
                 to_close.push(member.name.clone());
@@ -67,6 +69,11 @@ impl StaleReplicas {
             self.silent.insert(member.name.clone(), Silence { since, ..silence });
         }
         to_close
+    }
+
+    /// Since when a replica has been silent for the longest time.
+    pub fn longest_since(&self) -> Option<Moment> {
+        self.silent.values().map(|silence| silence.since).min()
     }
 }
 
@@ -142,7 +149,10 @@ mod tests {
         let looks = (0..60).map(|n| n * 100);
         looks
             .flat_map(|ms| {
-                let named = unheard.to_close(&members(), &status(ms / 100), at(ms), |name| heard(name, ms));
+                let named =
+                    unheard.to_close(&members(), &status(ms / 100), (at(ms), Duration::ZERO), |name| {
+                        heard(name, ms)
+                    });
                 named.into_iter().map(move |name| (name.to_string(), ms)).collect::<Vec<_>>()
             })
             .collect()
@@ -154,6 +164,16 @@ mod tests {
         let status = |n| answer(10 + n, &[(2, 10 + n / 10 * 10), (3, 5), (9, 0)]);
         let named = closed(status, |_, ms| Some(at(ms)));
         assert_eq!(named, [("c".to_owned(), 2_200), ("c".to_owned(), 4_400)]);
+    }
+
+    #[test]
+    fn a_silence_counts_from_the_begin_of_a_pause() {
+        let mut unheard = StaleReplicas::default();
+        let mut look = |ms, pause_ms| {
+            let when = (at(ms), Duration::from_millis(pause_ms));
+            unheard.to_close(&members(), &answer(10, &[(2, 5), (3, 10)]), when, |_| None).len()
+        };
+        assert_eq!([look(1_000, 150), look(3_000, 150), look(3_050, 0)], [0, 0, 1]);
     }
 
     #[test]
@@ -188,7 +208,7 @@ mod tests {
         let mut unheard = StaleReplicas::default();
         let mut look = |run_id: &str, ms| {
             let status = MemberStatus { run_id: run_id.into(), ..answer(10, &[(2, 5), (3, 10)]) };
-            unheard.to_close(&members(), &status, at(ms), |_| None).len()
+            unheard.to_close(&members(), &status, (at(ms), Duration::ZERO), |_| None).len()
         };
         assert_eq!([look("r", 0), look("s", 5_000), look("s", 8_000)], [0, 0, 1]);
     }

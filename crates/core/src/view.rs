@@ -3,9 +3,11 @@
 mod busy;
 mod cluster;
 mod condition;
+mod current;
 mod member;
 mod mirror;
 mod news;
+mod of_group;
 mod period;
 mod rate;
 mod reports;
@@ -14,12 +16,14 @@ mod turns;
 pub use busy::BusyReport;
 pub use cluster::{ClusterStatus, PartitionList};
 pub use condition::{Condition, DataMark, Persistence};
+pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
 pub use mirror::{Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport};
+pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use rate::{LastSecond, StreamRate};
 pub use reports::{GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};
-pub use turns::Turns;
+pub use turns::{TURN_COVERED, Turns};
 
 use crate::{
     AccessFailure, ActionKey, Group, GroupKind, GroupName, Lineage, MemberName, Moment, NodeId, SiteName,
@@ -92,6 +96,8 @@ pub struct Observation {
     /// The highest rate at which its offset grew in the last ten seconds while it accepted writes, in bytes a
     /// second; none if the node did not watch it for long enough in that time.
     pub rate_peak_bytes: Option<u64>,
+    /// How much later than at the full pace the node makes the next one.
+    pub pause: Duration,
 }
 
 impl Observation {
@@ -332,12 +338,12 @@ impl View {
         let is_former = |(_, node): &(GroupName, NodeId)| {
             group.primary.as_ref().is_some_and(|p| p.witness != Some(*node))
         };
-        let held =
-            self.remote_copies.iter().map(|(of, r)| (of, r.epoch, &r.replid, r.start_bytes..r.end_bytes));
-        let former = self.witnesses.iter().filter(move |(of, _)| is_former(of));
+        let held = of_group(&self.remote_copies, &group.spec.name)
+            .map(|(of, r)| (of, r.epoch, &r.replid, r.start_bytes..r.end_bytes));
+        let former = of_group(&self.witnesses, &group.spec.name).filter(move |(of, _)| is_former(of));
         let former = former.map(|(of, r)| (of, r.epoch, &r.replid, r.start_bytes..r.end_bytes));
-        held.chain(former).filter_map(move |((name, node), epoch, replid, range)| {
-            let primary = group.primary.as_ref().filter(|p| p.epoch == epoch && *name == group.spec.name)?;
+        held.chain(former).filter_map(move |((_, node), epoch, replid, range)| {
+            let primary = group.primary.as_ref().filter(|p| p.epoch == epoch)?;
             (replid.as_ref() == Some(&primary.lineage.start.replid)).then_some((*node, range))
         })
     }

@@ -68,7 +68,8 @@ fn add(
     for member in &group.spec.members {
         for node in 1..=3 {
             let reach = Reach::Up(Arc::new(MemberStatus::endpoint(100)));
-            let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
+            let seen =
+                Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
             view.record(&group, &member.name, NodeId(node), seen);
         }
     }
@@ -104,7 +105,10 @@ fn a_leader_that_misses_a_redis_primary_moves_to_a_node_that_reaches_it() -> Res
             busy_since: None,
             detail,
         };
-        seen.insert(NodeId(node), Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None });
+        seen.insert(
+            NodeId(node),
+            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO },
+        );
         Ok(())
     };
     miss(&mut view, 1, &a, "north")?;
@@ -138,7 +142,8 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
         detail: String::new(),
     };
     let mut sees = |node, reach| {
-        let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
+        let seen =
+            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
         view.record(group, &group.spec.members[1].name, NodeId(node), seen);
     };
     sees(1, down.clone());
@@ -161,7 +166,8 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
             busy_since: None,
             detail: String::new(),
         };
-        let seen = Observation { at: NOW, reach: down, last_up: None, rate_peak_bytes: None };
+        let seen =
+            Observation { at: NOW, reach: down, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
         view.record(group, &group.spec.members[0].name, NodeId(node), seen);
     }
     assert_eq!(
@@ -173,15 +179,25 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
 }
 
 #[test]
-fn a_leader_stays_if_no_other_site_has_fewer_primaries() -> Result {
+fn a_leader_at_a_site_without_a_primary_moves_to_the_next_candidate_and_stays_there() -> Result {
+    let (mut state, mut view) = (State::default(), view()?);
+    add(&mut state, &mut view, "a", &[("north", 100), ("east", 10), ("west", 90)])?;
+    assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)));
+    view.me = NodeId(3);
+    assert_eq!(better_leader(&state, &view, NOW), None);
+    Ok(())
+}
+
+#[test]
+fn a_leader_stays_if_no_other_site_is_better() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     assert_eq!(better_leader(&state, &view, NOW), None, "there is no group");
-    add(&mut state, &mut view, "a", &[("north", 100), ("east", 10), ("west", 90)])?;
-    assert_eq!(better_leader(&state, &view, NOW), None, "its site has no primary");
-    add(&mut state, &mut view, "b", &[("east", 100), ("north", 90)])?;
+    add(&mut state, &mut view, "a", &[("north", 100), ("east", 90), ("west", 10)])?;
+    assert_eq!(better_leader(&state, &view, NOW), None, "its site has no primary, and the next candidate");
+    add(&mut state, &mut view, "b", &[("east", 100), ("west", 90)])?;
     add(&mut state, &mut view, "c", &[("west", 100), ("north", 90)])?;
-    assert_eq!(better_leader(&state, &view, NOW), None, "each site has a primary");
-    add(&mut state, &mut view, "d", &[("east", 100), ("west", 90)])?;
+    assert_eq!(better_leader(&state, &view, NOW), None, "each site has a primary and a next candidate");
+    add(&mut state, &mut view, "d", &[("east", 100), ("north", 90)])?;
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "its own site has two");
     Ok(())
 }
@@ -211,7 +227,8 @@ fn a_leader_moves_only_to_a_node_that_reaches_each_member() -> Result {
             detail: String::new(),
         };
         let reach = if up { Reach::Up(Arc::new(MemberStatus::endpoint(100))) } else { down };
-        let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
+        let seen =
+            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
         view.record(&group, &group.spec.members[1].name, NodeId(node), seen);
         better_leader(&state, &view, NOW)
     };

@@ -262,6 +262,17 @@ proptest! {
         });
     }
 
+    /// A node finds the groups that need work by their revisions.
+    #[test]
+    fn a_group_that_changes_gets_another_revision(draws in draws()) {
+        run(&draws, |before, _, _, after| {
+            for (name, group) in &after.groups {
+                let known = before.groups.get(name).filter(|known| known.revision == group.revision);
+                assert!(known.is_none_or(|known| known == group), "{group:?}");
+            }
+        });
+    }
+
     #[test]
     fn revisions_of_events_rise_and_none_is_repeated(draws in draws()) {
         let (state, _) = run(&draws, |_, _, _, _| {});

@@ -10,13 +10,14 @@ use crate::lead::{ClusterView, Lead, place_leader};
 use crate::observe::{News, Observer, ProbeRequests, report_to_leader};
 use crate::peers::Peers;
 use crate::serve::{self, Shared, WATCHERS_MAX, access_for};
-use crate::services::{Gates, Parts, SiteServices, watch_stale_replicas};
+use crate::services::{Gates, Parts, SiteServices};
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_consensus::{Config, Consensus, Peer, Timings};
 use primacy_core::view::SafetyTimes;
 use primacy_redis::{ActionExecutor, Links, TailServer};
 use primacy_runtime::{Cancelled, Task, spawn, watch};
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tonic::service::Routes;
 
@@ -57,15 +58,17 @@ impl Engine {
     /// Starts everything except the gates, even if the configuration has some. Replicas read tails at
     /// `announce`, where [`Engine::tails`] must answer.
     pub fn start(config: NodeConfig, consensus: Consensus, peers: Peers, announce: (String, u16)) -> Engine {
-        Engine::with_gates(&Arc::new(config), consensus, peers, announce, Gates::default())
+        Engine::with_gates(&Arc::new(config), consensus, peers, announce, Gates::default(), None)
     }
 
+    /// The probers run on the threads of `probes`, if there is one.
     pub(crate) fn with_gates(
         config: &Arc<NodeConfig>,
         consensus: Consensus,
         peers: Peers,
         announce: (String, u16),
         gates: Gates,
+        probes: Option<&Handle>,
     ) -> Engine {
         let me = config.node.id;
         let times = SafetyTimes::of(config.cluster.timings.lease_ttl);
@@ -102,6 +105,7 @@ impl Engine {
         let executor = ActionExecutor::new(links.clone());
         let probe_requests = Arc::new(ProbeRequests::default());
         let observer = Observer {
+            site: config.node.site.clone(),
             consensus: consensus.clone(),
             links,
             kafka: config.kafka.clone(),
@@ -109,10 +113,13 @@ impl Engine {
             news: news.clone(),
             probe_requests: probe_requests.clone(),
         };
+        let observer = {
+            let _entered = probes.map(Handle::enter);
+            spawn(observer.run())
+        };
         let mut tasks = Tasks(vec![
-            ("observer", spawn(observer.run())),
+            ("observer", observer),
             ("report", spawn(report_to_leader(consensus.clone(), me, cluster_view.clone(), news, peers))),
-            ("stale_replicas", spawn(watch_stale_replicas(services.clone()))),
             ("guard", spawn(services.clone().run())),
         ]);
         if config.cluster.leader_placement == LeaderPlacement::Auto {

@@ -12,6 +12,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod certificates;
+mod changes;
 pub mod config;
 mod dial;
 mod engine;
@@ -24,9 +25,11 @@ mod node;
 mod observe;
 mod open_files;
 mod peers;
+mod probe_threads;
 mod serve;
 mod services;
 pub mod telemetry;
+mod timers;
 mod trend;
 
 pub use engine::{Engine, consensus_config};

@@ -94,7 +94,14 @@ impl Node {
         let consensus =
             Consensus::start_over(consensus_config(&config), Arc::new(Grpc(dialer(None)))).await?;
         let peers = Peers::over(dialer(Some(consensus.clone())));
-        let mut engine = Engine::with_gates(&config, consensus.clone(), peers, announce, gates);
+        let mut engine = Engine::with_gates(
+            &config,
+            consensus.clone(),
+            peers,
+            announce,
+            gates,
+            crate::probe_threads::handle(),
+        );
         let shared = engine.shared.clone();
         let stopping = shared.stopping.clone();
         let (health, health_service) = tonic_health::server::health_reporter();

@@ -22,6 +22,7 @@ mod info;
 mod inspect;
 mod link;
 mod offset;
+mod pace;
 mod probe;
 mod reply;
 mod stale_replicas;
@@ -34,6 +35,7 @@ pub use conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use inspect::{InspectError, Inspection, inspect};
 pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
+pub use pace::Writes;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use witness::{
     Offered, Read, Tail, TailAccess, TailGap, TailServer, Witness, WitnessOptions, WitnessStatus,

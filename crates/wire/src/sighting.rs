@@ -49,6 +49,7 @@ pub fn to_wire(group: &GroupName, member: &MemberName, seen: &Observation, now: 
         reach: Some(reach),
         last_up: seen.last_up.as_ref().map(last_answer),
         rate_peak_bytes: seen.rate_peak_bytes,
+        pause_us: seen.pause.as_micros() as u64,
     }
 }
 
@@ -84,8 +85,13 @@ pub fn from_wire(
         None => None,
         Some(last) => Some((at(last.age_us), Arc::new(required(last.status, "last_up.status")?))),
     };
-    let observation =
-        Observation { at: at(sighting.age_us), reach, last_up, rate_peak_bytes: sighting.rate_peak_bytes };
+    let observation = Observation {
+        at: at(sighting.age_us),
+        reach,
+        last_up,
+        rate_peak_bytes: sighting.rate_peak_bytes,
+        pause: Duration::from_micros(sighting.pause_us),
+    };
     Ok((parsed(&sighting.group, "group")?, parsed(&sighting.member, "member")?, observation))
 }
 

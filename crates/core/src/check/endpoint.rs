@@ -5,9 +5,9 @@
 
 use super::switchover::{moves, nodes_report, reachable, target};
 use super::{Checked, Checklist, Request, no_transition};
-use crate::detect::{self, CURRENT_WITHIN};
+use crate::detect::{self};
 use crate::plan::{Asked, Context, start_endpoint};
-use crate::{MemberName, MemberSpec, Primary, lease};
+use crate::{MemberName, MemberSpec, NodeId, Primary, lease};
 
 pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Checked {
     let mut list = Checklist::default();
@@ -78,9 +78,9 @@ pub(super) fn asked(request: &Request, planned: bool) -> Asked {
 /// A node that may hold a lease and does not report cannot confirm that its gates are closed: the switchover
 /// would have to wait until its lease expires.
 fn gates_hear(list: &mut Checklist, c: &Context<'_>) {
-    let heard = |id| c.view.heard.get(id).is_some_and(|at| c.now.since(*at) <= CURRENT_WITHIN);
+    let heard = |id: &NodeId| c.view.is_heard(*id, c.now);
     let leased_nodes = lease::leased_nodes(c.group, c.view, c.now);
-    let away: Vec<String> = leased_nodes.iter().filter(|id| !heard(*id)).map(|id| format!("n{id}")).collect();
+    let away: Vec<String> = leased_nodes.iter().filter(|id| !heard(id)).map(|id| format!("n{id}")).collect();
     let detail = if away.is_empty() {
         format!("{} nodes may hold a lease, and all are heard", leased_nodes.len())
     } else {

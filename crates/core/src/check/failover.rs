@@ -1,7 +1,7 @@
 //! Failover by an operator. It is unplanned and may lose data, but it always needs a fence.
 
 use super::{Checked, Checklist, Refusal, Request, context, group_and_primary, no_transition};
-use crate::detect::{self, CURRENT_WITHIN, Candidate, Health, Until, Verdict};
+use crate::detect::{self, Candidate, Health, Until, Verdict};
 use crate::plan::{Asked, never_fenced, start};
 use crate::view::View;
 use crate::{
@@ -168,14 +168,14 @@ fn choose<'a>(
 /// A member that answers, whatever its lineage.
 fn of_any_history<'a>(group: &'a Group, to: &MemberName, view: &View, now: Moment) -> Option<Candidate<'a>> {
     let member: &MemberSpec = group.spec.member(to).filter(|m| m.priority > 0)?;
-    let (at, status) = view.freshest(&group.spec.name, to)?;
-    let usable = now.since(at) <= CURRENT_WITHIN && !status.loading;
+    let (_, status) = view.answer(&group.spec.name, to, now)?;
+    let usable = !status.loading;
     let (reach_bytes, history) = (status.reach_bytes(), status.replid.clone());
     usable.then_some(Candidate { member, reach_bytes, history, in_lineage: false })
 }
 
 fn answers(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> bool {
-    view.freshest(&group.spec.name, &member.name).is_some_and(|(at, _)| now.since(at) <= CURRENT_WITHIN)
+    view.answer(&group.spec.name, &member.name, now).is_some()
 }
 
 fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Loss) {

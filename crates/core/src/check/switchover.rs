@@ -1,12 +1,12 @@
 //! A switchover is planned and loses nothing, so it starts only if all these conditions hold.
 
 use super::{Checked, Checklist, Refusal, Request, context, group_and_primary, no_transition};
-use crate::detect::{self, CURRENT_WITHIN, Candidate, Health};
+use crate::detect::{self, Candidate, Health};
 use crate::plan::{Asked, Context, start};
 use crate::view::{MemberRole, View};
 use crate::{
-    Cause, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, Primary, SiteName, State, WallTime,
-    hindered,
+    Cause, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName, State,
+    WallTime, hindered,
 };
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -125,10 +125,10 @@ pub(super) fn moves(
 
 /// Fails unless nodes at a quorum of sites report: a node that does not report may see something else.
 pub(super) fn nodes_report(list: &mut Checklist, view: &View, now: Moment) {
-    let heard = |id| view.heard.get(id).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN);
+    let heard = |id: &NodeId| view.is_heard(*id, now);
     let away: Vec<String> =
-        view.nodes.iter().filter(|(id, _)| !heard(*id)).map(|(id, site)| format!("n{id} ({site})")).collect();
-    let sites: BTreeSet<&SiteName> = view.nodes.iter().filter(|(id, _)| heard(*id)).map(|(_, s)| s).collect();
+        view.nodes.iter().filter(|(id, _)| !heard(id)).map(|(id, site)| format!("n{id} ({site})")).collect();
+    let sites: BTreeSet<&SiteName> = view.nodes.iter().filter(|(id, _)| heard(id)).map(|(_, s)| s).collect();
     let enough = sites.len() >= view.site_quorum();
     let detail = if away.is_empty() {
         format!("{} of {} nodes report", view.nodes.len(), view.nodes.len())
@@ -167,9 +167,7 @@ pub(super) fn reachable(
     view: &View,
     now: Moment,
 ) {
-    let sees = view
-        .of(&group.spec.name, member)
-        .filter(|(_, _, o)| o.status().is_some() && now.since(o.at) <= CURRENT_WITHIN);
+    let sees = view.current(&group.spec.name, member, now).filter(|(_, _, o)| o.status().is_some());
     let sites: BTreeSet<&SiteName> = sees.map(|(_, site, _)| site).collect();
     let detail = format!("{member} is reached from {} of {} sites", sites.len(), view.sites().len());
     list.check(check, sites.len() >= view.site_quorum(), detail);
@@ -218,12 +216,14 @@ fn link_and_lag(
     now: Moment,
 ) {
     let (name, to) = (&group.spec.name, &chosen.member.name);
-    let link_up = view.freshest(name, to).is_some_and(|(at, s)| {
-        now.since(at) <= CURRENT_WITHIN && matches!(&s.role, MemberRole::Replica { link_up: true, .. })
-    });
+    let link_up = view
+        .answer(name, to, now)
+        .is_some_and(|(_, s)| matches!(&s.role, MemberRole::Replica { link_up: true, .. }));
     let detail = if link_up { "is up" } else { "is down; wait until it has synchronised" };
     list.check("link_up", link_up && chosen.in_lineage, format!("replication link of {to} {detail}"));
     let at_primary = view.freshest(name, &primary.member).map_or(0, |(_, s)| s.offset_bytes);
+    let at_primary =
+        view.freshest(name, to).map_or(at_primary, |(at, _)| view.offset_beside(name, at, at_primary));
     let lag = at_primary.saturating_sub(chosen.reach_bytes);
     let detail = format!("{to} is {lag} bytes behind (at most {LAG_MAX_BYTES})");
     list.check("lag", lag <= LAG_MAX_BYTES, detail);

@@ -1,6 +1,6 @@
 //! Which members can be promoted. Lineage comes first: offsets of different lineages cannot be compared.
 
-use super::{CURRENT_WITHIN, Health, verdict};
+use super::{Health, verdict};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View};
 use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, hindered};
 use std::cmp::Reverse;
@@ -58,8 +58,7 @@ fn candidate<'a>(
         }
     }
     let name = &group.spec.name;
-    let fresh = view.freshest(name, &member.name).filter(|(at, _)| now.since(*at) <= CURRENT_WITHIN);
-    let Some((_, status)) = fresh else {
+    let Some((_, status)) = view.answer(name, &member.name, now) else {
         return Err(match verdict(group, &member.name, view, now).health {
             Health::Unseen => "has not been seen yet".to_owned(),
             Health::Dead => "is dead".to_owned(),

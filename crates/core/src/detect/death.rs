@@ -1,7 +1,7 @@
 //! Certain death: findings that neither a firewall nor a slow network can imitate. And certain life: a
 //! primary that refuses the nodes, and may serve its clients, is neither dead nor silent.
 
-use super::{CURRENT_WITHIN, Health, Verdict, current, findings};
+use super::{CURRENT_WITHIN, Health, Verdict, findings};
 use crate::view::{ConnectFailure, LinkEnd, MemberRole, Observation, Reach, View};
 use crate::{Evidence, Finding, Group, MemberName, Moment, NodeId, SiteName, hindered};
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ fn alive(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option
     if !is_primary || !is_open || !hindered::may_serve(group, view, now) {
         return None;
     }
-    let seen = view.of(&group.spec.name, member).filter(|(_, _, o)| current(o.at, now));
+    let seen = view.current(&group.spec.name, member, now);
     let since = seen.filter_map(|(_, _, o)| down_since(o)).min();
     Some(Verdict { health: Health::Suspected, evidence: vec![], since })
 }
@@ -33,10 +33,8 @@ fn dead(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<
         let began = down_since(o).unwrap_or(o.at);
         answered.is_none_or(|at| o.at >= at && at.since(began) <= CURRENT_WITHIN)
     };
-    let mut votes: Vec<(NodeId, &SiteName, &Observation)> = view
-        .of(name, member)
-        .filter(|(_, _, o)| current(o.at, now) && newer(o) && (ended(o) || exited(o)))
-        .collect();
+    let mut votes: Vec<(NodeId, &SiteName, &Observation)> =
+        view.current(name, member, now).filter(|(_, _, o)| newer(o) && (ended(o) || exited(o))).collect();
     if votes.is_empty() {
         return None;
     }
@@ -105,9 +103,9 @@ fn links(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option
     let address = group.spec.member(&primary.member).map(|m| &m.address);
     let mut down = Vec::new();
     for standby in group.spec.members.iter().filter(|m| m.name != *member) {
-        let Some((at, status)) = view.freshest(&group.spec.name, &standby.name) else { continue };
+        let Some((_, status)) = view.answer(&group.spec.name, &standby.name, now) else { continue };
         let MemberRole::Replica { host, port, link_up, .. } = &status.role else { continue };
-        if !current(at, now) || address.is_none_or(|a| a.host != *host || a.port != *port) {
+        if address.is_none_or(|a| a.host != *host || a.port != *port) {
             continue;
         }
         if *link_up {

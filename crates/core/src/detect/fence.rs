@@ -7,8 +7,8 @@
 //! fewer than `min_replicas` replicas can still be attached: the witness, the members that could not be
 //! detached, and the replicas that are not members.
 
-use super::{CURRENT_WITHIN, busy};
-use crate::view::{AttachedReplica, MemberStatus, View};
+use super::busy;
+use crate::view::{AttachedReplica, MemberStatus, View, of_group};
 use crate::{
     ActionKey, Evidence, FencePolicy, Finding, Group, MemberName, MemberSpec, Moment, Primary, Proof,
     Transition, lease,
@@ -118,7 +118,7 @@ fn witnessed(group: &Group, view: &View) -> bool {
     let Some(primary) = &group.primary else { return false };
     let name = &group.spec.name;
     primary.witness.is_some()
-        || view.witnesses.iter().any(|((g, _), r)| g == name && r.epoch == primary.epoch && r.attached)
+        || of_group(&view.witnesses, name).any(|(_, r)| r.epoch == primary.epoch && r.attached)
 }
 
 /// All replicas that the primary may count: its fence quorum, its witness, replicas that are not members, and
@@ -169,7 +169,7 @@ fn in_force(group: &Group, view: &View) -> bool {
 }
 
 fn answers(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool {
-    view.freshest(&group.spec.name, member).is_some_and(|(at, _)| now.since(at) <= CURRENT_WITHIN)
+    view.answer(&group.spec.name, member, now).is_some()
 }
 
 /// Since when this leader knows that the member is detached in this transition.

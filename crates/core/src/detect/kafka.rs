@@ -1,8 +1,8 @@
 //! What the nodes know about the clusters of a Kafka group: whether the active one is down, what its standbys
 //! lack, and whether a mirror may still write.
 
-use super::{CURRENT_WITHIN, Health, candidates, current, verdict};
-use crate::view::{ConnectFailure, MirrorEnding, MirrorReport, Reach, View};
+use super::{Health, candidates, current, verdict};
+use crate::view::{ConnectFailure, MirrorEnding, MirrorReport, Reach, View, of_group};
 use crate::{
     Entrance, Epoch, Group, LagBudget, Loss, MemberName, MemberSpec, MirrorEngine, Moment, NodeId, Transition,
 };
@@ -57,8 +57,8 @@ pub fn why_no_gates(group: &Group, view: &View, now: Moment) -> Option<String> {
              to Kafka gates, and write entrance = \"gate\""
         ));
     }
-    let mut gates = view.gates.iter().filter(|((of, _), _)| of == name);
-    let has_gate = gates.any(|((_, node), report)| report.open && is_heard(*node, view, now));
+    let mut gates = of_group(&view.gates, name);
+    let has_gate = gates.any(|((_, node), report)| report.open && view.is_heard(*node, now));
     (!has_gate).then(|| {
         format!(
             "no node has an open gate to {name}, and nothing could lead its clients to another cluster; add a \
@@ -120,7 +120,7 @@ pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Est
         return unknown;
     }
     // A node that is cut off with the cluster keeps its gates open until its lease ends.
-    let unheard = view.nodes.keys().chain(view.learners.keys()).filter(|node| !is_heard(**node, view, now));
+    let unheard = view.nodes.keys().chain(view.learners.keys()).filter(|node| !view.is_heard(**node, now));
     let granted = |node: &NodeId| view.granted.get(&(group.spec.name.clone(), *node)).copied();
     let leased_until = unheard.map(|node| view.times.lease_over(granted(node).unwrap_or(view.leading_since)));
     let leased_until = leased_until.max().filter(|until| *until > served_until);
@@ -161,8 +161,4 @@ fn reports<'a>(
     let epoch: Option<Epoch> = group.primary.as_ref().filter(|p| p.member != *member).map(|p| p.epoch);
     let all = view.mirrors.get(&(group.spec.name.clone(), member.clone())).into_iter().flatten();
     all.filter(move |(_, report)| Some(report.epoch) == epoch).map(|(node, report)| (*node, report))
-}
-
-fn is_heard(node: NodeId, view: &View, now: Moment) -> bool {
-    view.heard.get(&node).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN)
 }

@@ -34,7 +34,7 @@ use crate::view::{MemberStatus, Reach, View};
 use crate::{Evidence, Finding, Group, GroupKind, MemberName, Moment, Primary};
 use std::time::Duration;
 
-/// An observation older than this says nothing about now.
+/// A report older than this says nothing about now, unless its node announced a pause: see [`View::is_current`].
 pub const CURRENT_WITHIN: Duration = Duration::from_millis(500);
 
 /// An observation from another site may be made before a promotion and arrive after it. So a new primary
@@ -105,13 +105,12 @@ pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
     let down_after = Duration::from_millis(group.spec.down_after_ms);
     let redis_primary = primary.filter(|_| group.spec.kind == GroupKind::Redis);
     // One recent answer of another process proves a restart, even if other sites have had no answer for long.
-    let met = view.freshest(name, member).filter(|(at, _)| current(*at, now));
+    let met = view.answer(name, member, now);
     if let Some(restarted) = redis_primary.zip(met).and_then(|(p, (at, status))| restarted(p, status, at)) {
         return restarted;
     }
-    let silence = silence::of(name, member, view, now, down_after);
-    let answer =
-        view.freshest(name, member).filter(|(at, _)| now.since(*at) <= CURRENT_WITHIN.max(down_after));
+    let silence = silence::of((name, member), primary.is_some(), view, now, down_after);
+    let answer = met.or_else(|| view.freshest(name, member).filter(|(at, _)| now.since(*at) <= down_after));
     if let Some(since) = busy_since(name, member, view, now).filter(|_| answer.is_none()) {
         return Verdict { health: Health::Busy, evidence: silence.evidence, since: Some(since) };
     }

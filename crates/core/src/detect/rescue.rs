@@ -55,7 +55,7 @@ fn of_witness(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail 
         return Tail::None;
     }
     let ended = report.ended == Some(LinkEnd::Eof) && at >= report.heard_at;
-    match (ended && status.reach_bytes() >= report.end_bytes, heard(view, node, now)) {
+    match (ended && status.reach_bytes() >= report.end_bytes, view.is_heard(node, now)) {
         (true, _) => Tail::Held,
         (false, true) => Tail::At(node),
         (false, false) => Tail::None,
@@ -72,7 +72,7 @@ pub fn copy(group: &Group, view: &View, to: &MemberName, now: Moment) -> Option<
     }
     let reach_bytes = status.reach_bytes();
     let joining =
-        view.copies(group).filter(|(node, copy)| heard(view, *node, now) && copy.contains(&reach_bytes));
+        view.copies(group).filter(|(node, copy)| view.is_heard(*node, now) && copy.contains(&reach_bytes));
     joining.map(|(node, copy)| (node, copy.end)).max_by_key(|(node, end)| (*end, Reverse(*node)))
 }
 
@@ -87,13 +87,13 @@ pub fn copy_node_is_missing(group: &Group, view: &View, now: Moment) -> bool {
     let Some(node) = group.primary.as_ref().and_then(|p| p.copy_node.filter(|_| !p.degraded)) else {
         return false;
     };
-    view.copy_node(group).is_none() || !heard(view, node, now)
+    view.copy_node(group).is_none() || !view.is_heard(node, now)
 }
 
 /// Whether the group has a witness and its node does not report now.
 pub fn witness_is_silent(group: &Group, view: &View, now: Moment) -> bool {
     let witness = group.primary.as_ref().and_then(|primary| primary.witness);
-    witness.is_some_and(|node| !heard(view, node, now))
+    witness.is_some_and(|node| !view.is_heard(node, now))
 }
 
 /// Whether the witness stopped reporting at most two seconds ago.
@@ -125,10 +125,6 @@ fn witness_outlasted_the_writes(group: &Group, view: &View, gone_at: Moment) -> 
         && report.heard_at.since(answered) > CURRENT_WITHIN
         && fence::counts_witness(group, last)
         && last.offset_bytes <= report.end_bytes
-}
-
-fn heard(view: &View, node: NodeId, now: Moment) -> bool {
-    view.heard.get(&node).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN)
 }
 
 /// Until when the primary may have accepted writes.

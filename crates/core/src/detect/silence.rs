@@ -1,7 +1,7 @@
 //! Silence: no answer for longer than `down_after`, at a quorum of sites.
 
-use super::{busy, current, findings};
-use crate::view::{Observation, Reach, View};
+use super::{busy, findings};
+use crate::view::{IDLE_EVERY, LinkEnd, Observation, PROBE_EVERY, Reach, View, of_group};
 use crate::{Evidence, GroupName, MemberName, Moment, SiteName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,8 +19,8 @@ pub(super) struct Silence {
 }
 
 pub(super) fn of(
-    group: &GroupName,
-    member: &MemberName,
+    (group, member): (&GroupName, &MemberName),
+    is_primary: bool,
     view: &View,
     now: Moment,
     down_after: Duration,
@@ -36,7 +36,7 @@ pub(super) fn of(
         let answered = answered(o, view);
         last_answer = last_answer.max(Some(answered));
         // Ignore a node that does not report now.
-        if !current(o.at, now) {
+        if !view.is_current(id, o, now) {
             continue;
         }
         // A refusal, as of a password, comes from the server: it runs, and that site is not cut off from it.
@@ -45,7 +45,7 @@ pub(super) fn of(
             continue;
         }
         let for_so_long = now.since(answered.max(busy));
-        if for_so_long <= down_after {
+        if for_so_long <= down_after + unasked(o, answered, is_primary) {
             up.insert(site);
         } else {
             silent.insert(site);
@@ -63,6 +63,18 @@ pub(super) fn of(
     Silence { quorum, excused, evidence, since }
 }
 
+/// How much of the time since its last answer a member was not asked. That does not excuse a primary that misses
+/// an answer: it is asked four times within `down_after` or at the full pace.
+fn unasked(o: &Observation, answered: Moment, is_primary: bool) -> Duration {
+    match &o.reach {
+        Reach::Up(_) => o.pause,
+        Reach::Down { since, ended: Some(LinkEnd::Unanswered), .. } if !is_primary => {
+            since.since(answered).min(IDLE_EVERY).saturating_sub(PROBE_EVERY)
+        }
+        Reach::Down { .. } => Duration::ZERO,
+    }
+}
+
 /// Whether the member performed an action of the leader within `down_after`. Such an action closes the
 /// connections of all other nodes, and some of them need several round trips between sites until they get an
 /// answer again.
@@ -73,7 +85,7 @@ fn did_as_told(
     now: Moment,
     down_after: Duration,
 ) -> bool {
-    let done = view.done.iter().filter(|(key, _)| key.group == *group && key.member == *member);
+    let done = of_group(&view.done, group).filter(|(key, _)| key.member == *member);
     done.map(|(_, at)| *at).any(|at| now.since(at) <= down_after)
 }
 
@@ -111,10 +123,16 @@ mod tests {
         let nodes = [(1, "east"), (2, "north"), (3, "west")].map(|(id, name)| (NodeId(id), site(name)));
         let mut view = View { nodes: nodes.into(), leading_since: Moment(0), ..View::default() };
         let mut silent = |now: Moment| {
-            let seen = Observation { at: now, reach: reach.clone(), last_up: None, rate_peak_bytes: None };
+            let seen = Observation {
+                at: now,
+                reach: reach.clone(),
+                last_up: None,
+                rate_peak_bytes: None,
+                pause: Duration::ZERO,
+            };
             let by_all: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), seen.clone())).collect();
             view.seen.insert((group.clone(), member.clone()), by_all);
-            of(&group, &member, &view, now, down_after).quorum
+            of((&group, &member), true, &view, now, down_after).quorum
         };
         assert!(!silent(looked_for.after(Duration::from_millis(100))));
         assert!(silent(looked_for.after(Duration::from_millis(1_100))));

@@ -6,7 +6,7 @@
 //! step, planned from scratch each time.
 
 use super::{Context, Step, StepKind, remote_copy};
-use crate::detect::{self, CURRENT_WITHIN, Health};
+use crate::detect::{self, Health};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, Reach};
 use crate::{
     ActionKey, ActionKind, Command, FencePolicy, FenceQuorum, Group, MemberName, MemberSpec, NodeId, Primary,
@@ -35,11 +35,11 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if detect::verdict(c.group, &member.name, c.view, c.now).health != Health::Up {
         return vec![];
     }
-    let Some((at, status)) = c.view.freshest(&c.group.spec.name, &member.name) else { return vec![] };
+    let Some((_, status)) = c.view.answer(&c.group.spec.name, &member.name, c.now) else { return vec![] };
     let shut = status.min_replicas == FENCED_MIN_REPLICAS;
     // An `open` action that runs sets the number that was committed when it started.
     let shut = shut || is_under_way(c, primary, "open");
-    if shut || !status.is_primary() || c.now.since(at) > CURRENT_WITHIN {
+    if shut || !status.is_primary() {
         return vec![];
     }
     if c.group.spec.fence == FencePolicy::None {
@@ -244,9 +244,7 @@ fn is_short(status: &MemberStatus, fence: &FenceQuorum) -> bool {
 fn attached(c: &Context<'_>, status: &MemberStatus) -> u64 {
     let members =
         c.group.spec.members.iter().filter(|m| admitted(c.group, &m.name) && status.counts(&m.address));
-    let witness =
-        c.view.witness(c.group).is_some_and(|(_, r)| r.attached && c.now.since(r.at) <= CURRENT_WITHIN);
-    members.count() as u64 + u64::from(witness)
+    members.count() as u64 + u64::from(c.view.is_witness_attached(c.group, c.now))
 }
 
 /// Whether a member has been detached for too long. The limit is `down_after` if the primary refuses writes
@@ -265,8 +263,7 @@ fn missing_for(c: &Context<'_>, m: &MemberSpec) -> Option<Duration> {
 }
 
 fn answers(c: &Context<'_>, m: &MemberSpec) -> bool {
-    let fresh = c.view.freshest(&c.group.spec.name, &m.name);
-    fresh.is_some_and(|(at, s)| c.now.since(at) <= CURRENT_WITHIN && !s.loading)
+    c.view.answer(&c.group.spec.name, &m.name, c.now).is_some_and(|(_, s)| !s.loading)
 }
 
 /// Whether a member receives or loads a full copy from the primary, by its last answer. It may answer no node

@@ -5,7 +5,6 @@
 //! different lineages, an operator decides.
 
 use super::{Context, Step};
-use crate::detect::CURRENT_WITHIN;
 use crate::view::{MemberStatus, Reach};
 use crate::{BlockReason, Command, MemberSpec, StartTransition};
 use std::cmp::Reverse;
@@ -48,10 +47,7 @@ fn may_answer_soon(c: &Context<'_>) -> bool {
             Reach::Up(_) => true,
         })
     };
-    let silent = |m: &&MemberSpec| {
-        let fresh = c.view.freshest(&c.group.spec.name, &m.name);
-        fresh.is_none_or(|(at, _)| c.now.since(at) > CURRENT_WITHIN)
-    };
+    let silent = |m: &&MemberSpec| c.view.answer(&c.group.spec.name, &m.name, c.now).is_none();
     c.now.since(c.view.leading_since) < PATIENCE || !c.group.spec.members.iter().filter(silent).any(is_lost)
 }
 
@@ -64,8 +60,7 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, Undecided> {
     let mut seen: Vec<(&MemberSpec, &MemberStatus)> = Vec::new();
     let mut missing = Vec::new();
     for m in &c.group.spec.members {
-        let fresh = c.view.freshest(&c.group.spec.name, &m.name);
-        match fresh.filter(|(at, s)| c.now.since(*at) <= CURRENT_WITHIN && !s.loading) {
+        match c.view.answer(&c.group.spec.name, &m.name, c.now).filter(|(_, s)| !s.loading) {
             Some((_, status)) => seen.push((m, status)),
             None => missing.push(m.name.as_str()),
         }

@@ -7,22 +7,18 @@
 
 use super::{Context, Step};
 use crate::ActionKind;
-use crate::detect::CURRENT_WITHIN;
 use crate::view::DataMark;
 use std::time::Duration;
 
 const RULE: &str = "mark";
-/// A node reads the mark once a second, and the last answer may have gone to another node.
+/// A node reads the mark once a second after an action, and the last answer may have gone to another node.
 const SHOWS_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) fn step(c: &Context<'_>) -> Option<Step> {
     let primary = c.group.primary.as_ref()?;
     let member = c.group.spec.member(&primary.member)?;
-    let (at, status) = c.view.freshest(&c.group.spec.name, &member.name)?;
-    let accepts = status.is_primary()
-        && status.accepts_writes()
-        && status.condition.obstacle.is_none()
-        && c.now.since(at) <= CURRENT_WITHIN;
+    let (_, status) = c.view.answer(&c.group.spec.name, &member.name, c.now)?;
+    let accepts = status.is_primary() && status.accepts_writes() && status.condition.obstacle.is_none();
     let mark = DataMark::of(primary);
     if !accepts || !status.condition.markable || status.condition.mark.as_ref() == Some(&mark) {
         return None;

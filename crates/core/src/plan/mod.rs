@@ -9,6 +9,7 @@ mod endpoint;
 mod fail_over;
 mod fence_quorum;
 mod first_primary;
+mod idle;
 mod kafka;
 mod maintain;
 mod mark;
@@ -27,7 +28,7 @@ pub use wait::Wait;
 pub(crate) use write_access::never_fenced;
 
 use crate::detect::{self, Tail};
-use crate::view::View;
+use crate::view::{View, of_group};
 use crate::{
     Action, ActionKey, ActionKind, Command, Durability, Group, GroupKind, GroupName, MemberName, MemberSpec,
     Moment, Phase, State, WallTime,
@@ -112,7 +113,8 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
     let context = Context { group, view, now, wall, waits: RefCell::default() };
     let steps = context.steps();
     let rule = steps.first().map_or("steady", |s| s.rule);
-    let wake_at = Some(context.wake_at());
+    let is_idle = steps.is_empty() && idle::is_idle(&context);
+    let wake_at = Some(if is_idle { now.after(idle::PLAN_EVERY) } else { context.wake_at() });
     Plan { rule, steps, wake_at, wait: context.waits.into_inner() }
 }
 
@@ -159,7 +161,7 @@ impl Context<'_> {
     /// Retries and timeouts need a new plan even if no node reports anything.
     fn wake_at(&self) -> Moment {
         let name = &self.group.spec.name;
-        let retry = self.view.failures.iter().filter(|(key, _)| key.group == *name);
+        let retry = of_group(&self.view.failures, name);
         let retry = retry.map(|(_, f)| f.at.after(backoff(f.count))).filter(|at| *at > self.now).min();
         let busy =
             self.group.transition.is_some() || self.group.primary.is_none() || self.doubts_the_primary();

@@ -231,8 +231,7 @@ fn waits_out(c: &Context<'_>, t: &Transition, from: &MemberSpec) -> bool {
 
 /// The status of a member, if it answers now.
 fn answer_of<'a>(c: &Context<'a>, t: &Transition, m: &MemberSpec) -> Option<&'a MemberStatus> {
-    let (at, status) = c.view.freshest(&t.group, &m.name)?;
-    (c.now.since(at) <= detect::CURRENT_WITHIN).then_some(status)
+    c.view.answer(&t.group, &m.name, c.now).map(|(_, status)| status)
 }
 
 /// Whether this is the process that was promoted.
@@ -462,9 +461,9 @@ fn attached(c: &Context<'_>, m: &MemberSpec) -> bool {
     // reliable.
     let counted =
         c.view.freshest(&c.group.spec.name, &primary.member).is_some_and(|(_, s)| s.counts(&m.address));
-    let Some((at, status)) = c.view.freshest(&c.group.spec.name, &m.name).filter(|_| counted) else {
+    let Some((_, status)) = c.view.answer(&c.group.spec.name, &m.name, c.now).filter(|_| counted) else {
         return false;
     };
     let link_up = matches!(&status.role, MemberRole::Replica { link_up: true, .. });
-    c.now.since(at) <= detect::CURRENT_WITHIN && link_up && status.replid == primary.lineage.start.replid
+    link_up && status.replid == primary.lineage.start.replid
 }

@@ -123,7 +123,7 @@ impl MemberData<'_> {
 fn look<'a>(c: &Context<'a>) -> Vec<Option<MemberData<'a>>> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let look = |spec: &'a MemberSpec| {
-        let (at, status) = c.view.freshest(&c.group.spec.name, &spec.name)?;
+        let (_, status) = c.view.answer(&c.group.spec.name, &spec.name, c.now)?;
         let same = status.replid == primary.lineage.start.replid;
         // A member that has lost its replication id can show only by a mark where its data comes from.
         let told = status.condition.markable || same;
@@ -134,7 +134,7 @@ fn look<'a>(c: &Context<'a>) -> Vec<Option<MemberData<'a>>> {
             **mark == DataMark::of(primary) || (before && ended)
         };
         let marked = status.condition.mark.as_ref().filter(known).map(|mark| mark.epoch);
-        (ready && c.now.since(at) <= CURRENT_WITHIN).then(|| MemberData {
+        ready.then(|| MemberData {
             spec,
             status,
             epoch: marked.max(same.then_some(primary.epoch)),

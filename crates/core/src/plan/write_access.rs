@@ -9,7 +9,7 @@
 //! be seen fenced or dead: one that does not answer may serve clients.
 
 use super::Context;
-use crate::detect::{self, CURRENT_WITHIN, Health};
+use crate::detect::{self, Health};
 use crate::view::{MemberStatus, Observation};
 use crate::{FencePolicy, GroupKind, MemberSpec, Phase, Proof, Transition};
 use std::time::Duration;
@@ -111,14 +111,15 @@ fn is_replaced(c: &Context<'_>, m: &MemberSpec) -> bool {
 /// The members that answer and are not the primary.
 pub(super) fn others<'a>(c: &'a Context<'_>) -> impl Iterator<Item = (&'a MemberSpec, &'a MemberStatus)> {
     let primary = c.group.primary.as_ref().map(|p| &p.member);
-    c.group.spec.members.iter().filter(move |m| Some(&m.name) != primary).filter_map(|m| {
-        let (at, status) = c.view.freshest(&c.group.spec.name, &m.name)?;
-        (c.now.since(at) <= CURRENT_WITHIN).then_some((m, status))
-    })
+    c.group
+        .spec
+        .members
+        .iter()
+        .filter(move |m| Some(&m.name) != primary)
+        .filter_map(|m| c.view.answer(&c.group.spec.name, &m.name, c.now).map(|(_, status)| (m, status)))
 }
 
 /// Whether the member answered a node just now.
 pub(super) fn answers(c: &Context<'_>, m: &MemberSpec) -> bool {
-    let fresh = c.view.freshest(&c.group.spec.name, &m.name);
-    fresh.is_some_and(|(at, _)| c.now.since(at) <= CURRENT_WITHIN)
+    c.view.answer(&c.group.spec.name, &m.name, c.now).is_some()
 }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Why a name was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -113,6 +113,14 @@ name!(
     /// One Redis server, Kafka cluster or endpoint of a group. Unique within its group.
     MemberName
 );
+
+impl MemberName {
+    /// The name that is ordered before all others.
+    pub(crate) fn first() -> MemberName {
+        static FIRST: LazyLock<MemberName> = LazyLock::new(|| MemberName("0".into()));
+        FIRST.clone()
+    }
+}
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {

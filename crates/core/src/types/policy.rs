@@ -19,7 +19,7 @@ pub struct Policy {
     pub rpo: Option<Rpo>,
     /// An evacuation moves these groups first.
     pub after: Vec<GroupName>,
-    /// An evacuation begins with the highest.
+    /// An evacuation begins with the highest, and so do many failovers at once.
     pub priority: u32,
 }
 

@@ -47,8 +47,8 @@ impl GateReport {
     }
 }
 
-fn character(s: &MemberStatus) -> (&str, &str, u64, u64, bool, bool) {
-    (&s.run_id, &s.replid, s.min_replicas, s.replicas_online(), s.loading, s.keys == 0)
+fn character(s: &MemberStatus) -> (&str, &str, u64, u64, [bool; 3]) {
+    (&s.run_id, &s.replid, s.min_replicas, s.replicas_online(), [s.loading, s.keys == 0, s.notices_silence])
 }
 
 fn role_differs(before: &MemberRole, after: &MemberRole) -> bool {
@@ -135,13 +135,14 @@ mod tests {
             |s| s.replid.push('2'),
             |s| s.min_replicas += 1,
             |s| s.loading = true,
+            |s| s.notices_silence = !s.notices_silence,
             |s| s.keys = 0,
             |s| replicas(s)[0].online = false,
             |s| replicas(s)[1].online = true,
             |s| s.role = MemberRole::Endpoint,
             |s| s.role = replica(("a", 1), true, true, 5).role,
         ];
-        assert_eq!(news_of(&primary(), reach_is_news, changes), [true; 9]);
+        assert_eq!(news_of(&primary(), reach_is_news, changes), [true; 10]);
     }
 
     fn replica(of: (&str, u16), link_up: bool, read_only: bool, read_offset_bytes: u64) -> MemberStatus {

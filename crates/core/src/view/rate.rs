@@ -1,8 +1,8 @@
 //! How fast the streams of a group's primaries grow. By these rates the leader estimates what a lost primary
 //! wrote last.
 
-use super::{Observation, View, is_the_one};
-use crate::{Group, MemberName, Moment, NodeId};
+use super::{Observation, PROBE_EVERY, View, is_the_one, of_group};
+use crate::{Group, GroupName, MemberName, Moment, NodeId};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -122,6 +122,17 @@ impl View {
         self.last_second.get(&group.spec.name).filter(|last| last.run_id == *run_id)?.began_at()
     }
 
+    /// The offset of the present primary when a standby answered at `at`, to compare the two. That is
+    /// `latest_bytes` unless the primary has answered again much later.
+    pub fn offset_beside(&self, group: &GroupName, at: Moment, latest_bytes: u64) -> u64 {
+        let answers = self.last_second.get(group).into_iter().flat_map(|last| &last.answers);
+        let later = answers.filter(|(answered, _)| *answered > at.after(PROBE_EVERY));
+        later
+            .map(|(_, offset_bytes)| *offset_bytes)
+            .next()
+            .map_or(latest_bytes, |then| then.min(latest_bytes))
+    }
+
     /// The highest rate of all recent primaries that were watched for long enough, the present one and
     /// earlier ones.
     pub fn rate_of_any_primary(&self, group: &Group) -> Option<u64> {
@@ -134,6 +145,6 @@ impl View {
     }
 
     fn rates_of<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a StreamRate> + 'a {
-        self.rates.iter().filter(|((name, _), _)| *name == group.spec.name).flat_map(|(_, rates)| rates)
+        of_group(&self.rates, &group.spec.name).flat_map(|(_, rates)| rates)
     }
 }

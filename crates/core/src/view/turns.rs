@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Turns of the timer between two checks of the replicas, with `hz 10`.
 const TURNS: u32 = 10;
 /// The passive bound allows for turns of this length.
-const TURN_COVERED: Duration = Duration::from_millis(20);
+pub const TURN_COVERED: Duration = Duration::from_millis(20);
 /// A longer turn is a single long command. The nodes then report the server as busy.
 const TURN_MAX: Duration = Duration::from_millis(300);
 

@@ -156,7 +156,10 @@ fn a_primary_that_answers_every_node_but_the_leader_cannot_be_fenced() {
             busy_since: None,
             detail: String::new(),
         };
-        seen.insert(NodeId(2), Observation { at, reach, last_up, rate_peak_bytes: None });
+        seen.insert(
+            NodeId(2),
+            Observation { at, reach, last_up, rate_peak_bytes: None, pause: Duration::ZERO },
+        );
         scene.steps()
     };
     assert_eq!(unheard_for(1_000), ["start east -> north (death)"]);

@@ -148,7 +148,8 @@ fn a_primary_is_not_opened_while_its_fence_is_being_set() {
 fn min_replicas_rises_when_enough_replicas_are_attached() {
     let mut scene = redis();
     scene.primary().fence.min_replicas = 1;
-    let mut steps = |witness_ms: u64| {
+    let mut steps = |witness_ms: u64, node_ms: u64| {
+        scene.view.heard.insert(NodeId(1), ago(node_ms));
         scene.answers("east", NOW, |s| {
             without(WEST)(s);
             s.min_replicas = 1;
@@ -158,8 +159,10 @@ fn min_replicas_rises_when_enough_replicas_are_attached() {
         scene.view.witnesses.insert((scene.name(), NodeId(1)), report);
         scene.steps()
     };
-    assert_eq!(steps(500), ["set_fence east to 2, to commit it"], "north and the witness");
-    assert!(steps(501).is_empty(), "the witness was attached a while ago");
+    assert_eq!(steps(500, 501), ["set_fence east to 2, to commit it"], "north and the witness");
+    assert!(steps(501, 501).is_empty(), "the witness was attached a while ago");
+    assert_eq!(steps(1_500, 0), ["set_fence east to 2, to commit it"], "its node would report a change");
+    assert!(steps(1_501, 0).is_empty(), "its node would have repeated the report");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod endpoints;
 mod fail_over;
 mod fence_quorum;
 mod first_primary;
+mod idle;
 mod kafka;
 mod leases;
 mod outcomes;

@@ -176,7 +176,8 @@ impl Scene {
             busy_since: None,
             detail: String::new(),
         };
-        let observation = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None };
+        let observation =
+            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
         let seen = self.view.seen.get_mut(&(self.name(), member(name))).unwrap();
         seen.insert(NodeId(node), observation);
     }
@@ -241,7 +242,13 @@ impl Scene {
         change(&mut status);
         let reach = Reach::Up(status.into());
         for node in 1..=3 {
-            let seen = Observation { at, reach: reach.clone(), last_up: None, rate_peak_bytes: Some(1_000) };
+            let seen = Observation {
+                at,
+                reach: reach.clone(),
+                last_up: None,
+                rate_peak_bytes: Some(1_000),
+                pause: Duration::ZERO,
+            };
             self.view.record(&self.group, &member(name), NodeId(node), seen);
         }
     }
@@ -282,7 +289,8 @@ impl Scene {
             };
             // A prober reports how fast the offset grew until the last answer.
             let rate_peak_bytes = answer.as_ref().map(|_| 1_000);
-            let seen = Observation { at: NOW, reach, last_up: answer, rate_peak_bytes };
+            let seen =
+                Observation { at: NOW, reach, last_up: answer, rate_peak_bytes, pause: Duration::ZERO };
             self.view.record(&self.group, &member(name), node, seen);
         }
     }

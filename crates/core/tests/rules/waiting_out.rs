@@ -365,7 +365,7 @@ fn the_rates_of_former_primaries_are_remembered() {
     let mut scene = silent_primary();
     let mut was_primary = |rate_peak_bytes| {
         let reach = Reach::Up(scene.status("north").into());
-        let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes };
+        let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes, pause: Duration::ZERO };
         scene.view.record(&scene.group, &member("north"), NodeId(2), seen);
         scene.view.rate_of_any_primary(&scene.group)
     };
@@ -380,7 +380,8 @@ fn the_rate_of_the_previous_primary_counts_at_any_age() {
     scene.taken_over(Phase::Settle);
     let late = NOW.after(Duration::from_hours(1));
     let reach = Reach::Up(scene.status("north").into());
-    let seen = Observation { at: late, reach, last_up: None, rate_peak_bytes: Some(0) };
+    let seen =
+        Observation { at: late, reach, last_up: None, rate_peak_bytes: Some(0), pause: Duration::ZERO };
     scene.view.record(&scene.group, &member("north"), NodeId(2), seen);
     assert_eq!(scene.view.rate_of_any_primary(&scene.group), Some(1_000));
 }

@@ -517,7 +517,13 @@ impl World {
                     Reach::Up(status) => Some((self.now, status.clone())),
                     Reach::Down { .. } => before.and_then(|b| b.last_up),
                 };
-                let observation = Observation { at: self.now, reach, last_up, rate_peak_bytes: server.rate };
+                let observation = Observation {
+                    at: self.now,
+                    reach,
+                    last_up,
+                    rate_peak_bytes: server.rate,
+                    pause: Duration::ZERO,
+                };
                 if let Some(group) = self.state.groups.get(&key.0) {
                     self.view.record(group, &key.1, node, observation);
                 }

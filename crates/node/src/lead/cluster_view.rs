@@ -7,6 +7,7 @@
 //!
 //! This module must not plan and reads no clock: every moment is an argument.
 
+use leader_state::LeaderState;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::Consensus;
 use primacy_core::view::{
@@ -14,12 +15,12 @@ use primacy_core::view::{
     WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    ActionKey, Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, RepliesOn, Revision, SiteName,
-    State, Term, lease,
+    ActionKey, Epoch, GroupName, MemberName, Moment, NodeId, RepliesOn, SiteName, State, Term, lease,
 };
-use primacy_runtime::wall;
+use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -67,20 +68,19 @@ pub(crate) struct ClusterView {
     times: SafetyTimes,
     view_state: Mutex<ViewState>,
     wake: Notify,
+    may_pause: AtomicBool,
 }
 
 #[derive(Default)]
 struct ViewState {
     /// This node's last observation of each member.
-    own: BTreeMap<(GroupName, MemberName), Observation>,
+    own: Reports<(GroupName, MemberName), Observation>,
     /// This node's last observation of the previous process of each member.
     previous: BTreeMap<(GroupName, MemberName), Observation>,
-    /// Members with news that no batch has carried yet.
-    unsent: BTreeSet<(GroupName, MemberName)>,
     /// The reports of this node's witness connections.
-    witnesses: BTreeMap<GroupName, WitnessReport>,
+    witnesses: Reports<GroupName, WitnessReport>,
     /// The reports of this node's gates.
-    gates: BTreeMap<GroupName, GateReport>,
+    gates: Reports<GroupName, GateReport>,
     /// The reports of this node's remote copies.
     remote_copies: BTreeMap<GroupName, RemoteCopyReport>,
     /// The reports of the mirrors that this node runs, or ran last.
@@ -90,25 +90,24 @@ struct ViewState {
     leader_state: Option<LeaderState>,
 }
 
-struct LeaderState {
-    view: View,
-    /// Groups that need a plan now.
-    due: BTreeSet<GroupName>,
-    known: BTreeMap<GroupName, Known>,
-}
-
-/// The last known state of a group, to tell since when it is so.
-#[derive(Default)]
-struct Known {
-    revision: Revision,
-    primary: Option<Epoch>,
-    phase: Option<(Epoch, Phase)>,
-    held: Option<(Epoch, Option<NodeId>, bool)>,
-}
-
 impl ClusterView {
     pub(crate) fn new(me: NodeId, times: SafetyTimes) -> ClusterView {
-        ClusterView { me, times, view_state: Mutex::default(), wake: Notify::new() }
+        ClusterView {
+            me,
+            times,
+            view_state: Mutex::default(),
+            wake: Notify::new(),
+            may_pause: AtomicBool::new(true),
+        }
+    }
+
+    /// False while the last known leader has an earlier version, which lets no report count during a pause.
+    pub(crate) fn may_pause(&self) -> bool {
+        self.may_pause.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_may_pause(&self, may_pause: bool) {
+        self.may_pause.store(may_pause, Ordering::Relaxed);
     }
 
     /// Takes in a report of this node's witness connection. True if it has news.
@@ -136,14 +135,18 @@ impl ClusterView {
         before.is_none_or(|before| report.is_news_after(&before))
     }
 
-    /// Forgets the gates of removed groups.
-    pub(crate) fn keep_gates(&self, kept: impl Fn(&GroupName) -> bool) {
-        self.lock().gates.retain(|group, _| kept(group));
+    /// Forgets the gates of a removed group.
+    pub(crate) fn forget_gates(&self, group: &GroupName) {
+        self.lock().gates.remove(group);
     }
 
-    /// The reports of this node's gates, to be sent.
-    pub(crate) fn own_gates<R>(&self, each: impl Fn(&GroupName, &GateReport) -> R) -> Vec<R> {
-        self.lock().gates.iter().map(|(group, report)| each(group, report)).collect()
+    /// The reports of this node's gates, to be sent: all of them, or the new ones.
+    pub(crate) fn own_gates<R>(
+        &self,
+        everything: bool,
+        each: impl Fn(&GroupName, &GateReport) -> R,
+    ) -> Vec<R> {
+        self.lock().gates.take(everything, each)
     }
 
     /// Takes in a node's reports of its gates, while this node leads.
@@ -159,14 +162,18 @@ impl ClusterView {
         }
     }
 
-    /// Forgets the witness connections of groups without one on this node.
-    pub(crate) fn keep_witnesses(&self, kept: impl Fn(&GroupName) -> bool) {
-        self.lock().witnesses.retain(|group, _| kept(group));
+    /// Forgets the witness connection of a group.
+    pub(crate) fn forget_witness(&self, group: &GroupName) {
+        self.lock().witnesses.remove(group);
     }
 
-    /// The reports of this node's witness connections, to be sent.
-    pub(crate) fn own_witnesses<R>(&self, each: impl Fn(&GroupName, &WitnessReport) -> R) -> Vec<R> {
-        self.lock().witnesses.iter().map(|(group, report)| each(group, report)).collect()
+    /// The reports of this node's witness connections, to be sent: all of them, or the new ones.
+    pub(crate) fn own_witnesses<R>(
+        &self,
+        everything: bool,
+        each: impl Fn(&GroupName, &WitnessReport) -> R,
+    ) -> Vec<R> {
+        self.lock().witnesses.take(everything, each)
     }
 
     /// The last answer of a member to this node itself.
@@ -242,9 +249,6 @@ impl ClusterView {
                 self.wake.notify_one();
             }
         }
-        if news {
-            view_state.unsent.insert(key.clone());
-        }
         let before = view_state.own.insert(key.clone(), observation.clone());
         if let Some(before) = before.filter(|before| observation.is_of_the_next_process(before)) {
             view_state.previous.insert(key, before);
@@ -255,23 +259,22 @@ impl ClusterView {
     /// Forgets members that this node no longer observes.
     pub(crate) fn keep_own(&self, watched: impl Fn(&GroupName, &MemberName) -> bool) {
         let mut view_state = self.lock();
-        view_state.own.retain(|(group, member), _| watched(group, member));
+        view_state.own.retain(|(group, member)| watched(group, member));
         view_state.previous.retain(|(group, member), _| watched(group, member));
     }
 
-    /// This node's observations, to be sent: all of them, or the news since the last call.
+    /// This node's observations, to be sent: all of them, or the new ones.
     pub(crate) fn take_unsent<R>(
         &self,
         everything: bool,
         each: impl Fn(&GroupName, &MemberName, &Observation) -> R,
     ) -> Vec<R> {
         let mut view_state = self.lock();
-        let unsent = std::mem::take(&mut view_state.unsent);
-        if everything {
-            return view_state.all().map(|((group, member), seen)| each(group, member, seen)).collect();
-        }
-        let seen = unsent.iter().filter_map(|key| Some((key, view_state.own.get(key)?)));
-        seen.map(|((group, member), seen)| each(group, member, seen)).collect()
+        let each = |(group, member): &(GroupName, MemberName), seen: &Observation| each(group, member, seen);
+        let previous = view_state.previous.iter().filter(|_| everything);
+        let mut all: Vec<R> = previous.map(|(key, seen)| each(key, seen)).collect();
+        all.extend(view_state.own.take(everything, each));
+        all
     }
 
     /// A view of this node's own observations alone, for the answers of a follower.
@@ -294,6 +297,7 @@ impl ClusterView {
         let mut view_state = self.lock();
         leader_state.take_in_view_state(self.me, committed, &view_state);
         view_state.leader_state = Some(leader_state);
+        self.set_may_pause(true);
         self.wake.notify_one();
     }
 
@@ -354,6 +358,13 @@ impl ClusterView {
     pub(crate) fn set_due(&self, group: &GroupName) {
         if let Some(leader_state) = self.lock().leader_state.as_mut() {
             leader_state.due.insert(group.clone());
+        }
+    }
+
+    /// Marks every group as due.
+    pub(crate) fn set_all_due(&self) {
+        if let Some(leader_state) = self.lock().leader_state.as_mut() {
+            leader_state.all_due();
         }
     }
 
@@ -420,179 +431,15 @@ impl ClusterView {
 impl ViewState {
     /// All observations of this node, the oldest first.
     fn all(&self) -> impl Iterator<Item = (&(GroupName, MemberName), &Observation)> {
-        self.previous.iter().chain(&self.own)
-    }
-}
-
-impl LeaderState {
-    fn new(me: NodeId, term: Term, now: Moment, times: SafetyTimes) -> LeaderState {
-        let heard = BTreeMap::from([(me, now)]);
-        let view = View {
-            me,
-            term,
-            leading_since: now,
-            leading_since_wall: wall(),
-            heard,
-            times,
-            ..View::default()
-        };
-        LeaderState { view, due: BTreeSet::new(), known: BTreeMap::new() }
-    }
-
-    /// Takes in everything that this node itself observes and reports.
-    fn take_in_view_state(&mut self, me: NodeId, committed: &dyn Committed, view_state: &ViewState) {
-        let seen = view_state.all().map(|((group, member), o)| (group.clone(), member.clone(), o.clone()));
-        self.take_in_all(me, committed, seen.collect());
-        for (group, report) in &view_state.witnesses {
-            self.take_in_witness(me, group, report.clone());
-        }
-        for (group, report) in &view_state.gates {
-            self.take_in_gates(me, group, report.clone());
-        }
-        for (group, report) in &view_state.remote_copies {
-            self.take_in_remote_copy(me, group, report.clone());
-        }
-        for ((group, member), report) in &view_state.mirrors {
-            self.take_in_mirror(me, group, member, report.clone());
-        }
-    }
-
-    /// Keeps the observations of committed members that are newer than the known ones. True if one has news.
-    fn take_in_all(&mut self, from: NodeId, committed: &dyn Committed, seen: Vec<Seen>) -> bool {
-        if seen.is_empty() {
-            return false;
-        }
-        let mut seen = Some(seen);
-        let mut news = false;
-        committed.lend(&mut |state| {
-            for (group, member, observation) in seen.take().into_iter().flatten() {
-                let known = state.groups.get(&group).filter(|g| g.spec.member(&member).is_some());
-                if let Some(known) = known {
-                    news |= self.take_in(from, known, &member, observation);
-                }
-            }
-        });
-        news
-    }
-
-    fn take_in(
-        &mut self,
-        from: NodeId,
-        group: &Group,
-        member: &MemberName,
-        observation: Observation,
-    ) -> bool {
-        let name = &group.spec.name;
-        let before =
-            self.view.seen.get(&(name.clone(), member.clone())).and_then(|by_node| by_node.get(&from));
-        if before.is_some_and(|b| b.at > observation.at) {
-            return false;
-        }
-        let news = before.is_none_or(|b| observation.reach.is_news_after(&b.reach));
-        self.view.record(group, member, from, observation);
-        if news {
-            self.due.insert(name.clone());
-        }
-        news
-    }
-
-    /// Keeps the newest report of a node's witness connection. True if a plan could depend on the change.
-    fn take_in_witness(&mut self, from: NodeId, group: &GroupName, report: WitnessReport) -> bool {
-        let key = (group.clone(), from);
-        let before = self.view.witnesses.get(&key);
-        if before.is_some_and(|b| b.at > report.at) {
-            return false;
-        }
-        let news = before.is_none_or(|b| report.is_news_after(b));
-        self.view.witnesses.insert(key, report);
-        if news {
-            self.due.insert(group.clone());
-        }
-        news
-    }
-
-    /// Keeps the newest report of a node's gates. True if a plan could depend on the change.
-    fn take_in_gates(&mut self, from: NodeId, group: &GroupName, report: GateReport) -> bool {
-        let key = (group.clone(), from);
-        let before = self.view.gates.get(&key);
-        if before.is_some_and(|b| b.at > report.at) {
-            return false;
-        }
-        let news = before.is_none_or(|b| report.is_news_after(b));
-        self.view.gates.insert(key, report);
-        if news {
-            self.due.insert(group.clone());
-        }
-        news
-    }
-
-    fn all_due(&mut self) {
-        self.due.extend(self.known.keys().cloned());
-    }
-
-    fn follow(&mut self, state: &State, now: Moment) {
-        self.view.follow_leadership(state);
-        // What is so when this node begins to lead may have begun earlier.
-        let begins = self.known.is_empty();
-        for (name, group) in &state.groups {
-            let fresh = !self.known.contains_key(name);
-            let known = self.known.entry(name.clone()).or_default();
-            if !fresh && known.revision == group.revision {
-                continue;
-            }
-            known.revision = group.revision;
-            self.due.insert(name.clone());
-            let primary = group.primary.as_ref().map(|p| p.epoch);
-            if known.primary != primary {
-                known.primary = primary;
-                let since = if begins { self.view.leading_since } else { now };
-                self.view.primary_since.insert(name.clone(), since);
-            }
-            let phase = group.transition.as_ref().map(|t| (t.epoch, t.phase));
-            if known.phase != phase {
-                known.phase = phase;
-                self.view.phase_since.insert(name.clone(), now);
-            }
-            self.follow_copy_node(group, now);
-            let live = [primary, phase.map(|(epoch, _)| epoch)];
-            let over = |key: &ActionKey| key.group == *name && !live.contains(&Some(key.epoch));
-            self.view.failures.retain(|key, _| !over(key));
-            self.view.done.retain(|key, _| !over(key));
-            let is_member = |m: &MemberName| group.spec.member(m).is_some();
-            self.view.seen.retain(|(g, m), _| g != name || is_member(m));
-            self.view.unattached.retain(|(g, m), _| g != name || is_member(m));
-        }
-        self.forget_removed(state, now);
-    }
-
-    fn forget_removed(&mut self, state: &State, now: Moment) {
-        let known = |group: &GroupName| state.groups.contains_key(group);
-        self.known.retain(|g, _| known(g));
-        self.view.seen.retain(|(g, _), _| known(g));
-        self.view.failures.retain(|key, _| known(&key.group));
-        self.view.done.retain(|key, _| known(&key.group));
-        self.view.last_of_primary.retain(|g, _| known(g));
-        self.view.rates.retain(|(g, _), _| known(g));
-        self.view.primary_since.retain(|g, _| known(g));
-        self.view.phase_since.retain(|g, _| known(g));
-        // Leases of a removed group count until they end, because a new group may take its name.
-        let times = self.view.times;
-        let kept = |g: &GroupName, at: Moment| known(g) || now < times.lease_over(at);
-        self.view.granted.retain(|(g, _), at| kept(g, *at));
-        self.view.witness_granted.retain(|(g, _), grant| kept(g, grant.at));
-        self.view.witnesses.retain(|(g, _), _| known(g));
-        self.view.gates.retain(|(g, _), _| known(g));
-        self.view.remote_copies.retain(|(g, _), _| known(g));
-        self.view.mirrors.retain(|(g, _), _| known(g));
-        self.view.mirror_granted.retain(|(g, _), (_, at)| kept(g, *at));
-        self.view.copy_node_since.retain(|g, _| known(g));
-        self.view.unattached.retain(|(g, _), _| known(g));
+        self.previous.iter().chain(self.own.all())
     }
 }
 
 mod in_step;
+mod leader_state;
 mod mirrors;
 mod remote_copies;
+mod reports;
 
 #[cfg(test)]
 mod tests;

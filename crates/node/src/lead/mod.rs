@@ -13,6 +13,7 @@ pub(crate) mod fault;
 mod journal;
 mod placement;
 mod round;
+mod starts;
 mod verdicts;
 
 pub(crate) use cluster_view::{ClusterView, Granted, LeaseAsk};

@@ -19,7 +19,7 @@ pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<Cluster
         sleep(LOOK_EVERY).await;
         let better = cluster_view.read(|view| consensus.read(|state| better_leader(state, view, now())));
         if let Some(to) = better.flatten() {
-            info!(%to, "transferring leadership: that node has fewer primaries at its site, or reaches one that this node does not");
+            info!(%to, "transferring leadership: that node is farther from the primaries, nearer to the next candidates, or reaches a primary that this node does not");
             // The consensus logs the result. A transfer that fails is tried again.
             let _ = consensus.transfer(Some(to), HAND_OVER_WITHIN).await;
         }

@@ -7,18 +7,22 @@ use super::actions::{self, Actions, Done};
 use super::cluster_view::ClusterView;
 use super::fault::{self, Place, command_word};
 use super::journal::Journal;
+use super::starts::Starts;
 use super::verdicts::Verdicts;
 use crate::observe::{ProbeRequests, until};
 use crate::services::SiteServices;
+use crate::timers::Timers;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use metrics::{counter, gauge, histogram};
 use primacy_consensus::{Committed, Consensus, ProposeError};
-use primacy_core::plan::{self, Plan, StepKind};
-use primacy_core::{Action, Command, GroupName, Moment, NodeId, SiteName, Term};
+use primacy_core::plan::{self, Plan, Step, StepKind, Wait};
+use primacy_core::view::GroupKey;
+use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, SiteName, Term};
 use primacy_redis::ActionExecutor;
 use primacy_runtime::{now, wall};
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -29,6 +33,10 @@ const PROPOSE_WITHIN: Duration = Duration::from_secs(2);
 const REST: Duration = Duration::from_millis(20);
 /// How often the set of voting nodes is read again. It is also read at each change.
 const NODES_EVERY: Duration = Duration::from_millis(200);
+/// Groups in trouble ask for many plans without news. Together they get one in this time, and each gets one within
+/// [`SOON`].
+const PLANS_APART: Duration = Duration::from_micros(500);
+const SOON: Duration = Duration::from_millis(400);
 
 /// The leader's part of a node.
 pub(crate) struct Lead {
@@ -100,10 +108,17 @@ struct Round<'a> {
     /// later one is.
     uncertain: bool,
     /// When a group needs a new plan even without news.
-    wake_at: BTreeMap<GroupName, Moment>,
-    /// Until when a group is not planned; `None`: all groups.
-    rest_until: BTreeMap<Option<GroupName>, Moment>,
+    wake_at: Timers,
+    /// The groups whose last plan asked for the next one within [`SOON`].
+    hurried: BTreeSet<GroupName>,
+    /// Until when a group is not planned.
+    rest_until: Timers,
+    /// Until when no group is planned.
+    all_rest_until: Option<Moment>,
+    starts: Starts,
     nodes_at: Moment,
+    /// The nodes that reported at the last look.
+    heard: BTreeSet<NodeId>,
     journal: Journal,
     verdicts: Verdicts,
 }
@@ -118,9 +133,13 @@ impl<'a> Round<'a> {
             proposing: BTreeMap::new(),
             assuming: false,
             uncertain: false,
-            wake_at: BTreeMap::new(),
-            rest_until: BTreeMap::new(),
+            wake_at: Timers::default(),
+            hurried: BTreeSet::new(),
+            rest_until: Timers::default(),
+            all_rest_until: None,
+            starts: Starts::default(),
             nodes_at: Moment(0),
+            heard: BTreeSet::new(),
             journal: lead.consensus.read(Journal::begin),
             verdicts: Verdicts::default(),
         }
@@ -132,6 +151,7 @@ impl<'a> Round<'a> {
         self.follow_state();
         loop {
             self.refresh_nodes();
+            self.mark_due();
             self.plan_due();
             let wake_at = self.next_wake();
             tokio::select! {
@@ -145,7 +165,7 @@ impl<'a> Round<'a> {
                 Some(proposed) = self.proposals.next() => self.on_proposed(proposed),
                 done = self.actions.next() => self.on_done(done),
                 () = lead.cluster_view.woken() => {}
-                () = until(wake_at) => self.mark_woken(),
+                () = until(wake_at) => {}
             }
         }
     }
@@ -153,10 +173,7 @@ impl<'a> Round<'a> {
     fn follow_state(&mut self) {
         let consensus = &self.lead.consensus;
         self.lead.cluster_view.follow(now(), consensus);
-        consensus.read(|state| {
-            self.journal.follow(state);
-            self.wake_at.retain(|group, _| state.groups.contains_key(group));
-        });
+        consensus.read(|state| self.journal.follow(state));
         self.nodes_at = Moment(0);
     }
 
@@ -169,29 +186,32 @@ impl<'a> Round<'a> {
         }
         self.nodes_at = at.after(NODES_EVERY);
         self.lead.cluster_view.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
+        let heard = self.lead.cluster_view.read(|view| {
+            view.nodes.keys().copied().filter(|node| view.is_heard(*node, at)).collect::<BTreeSet<_>>()
+        });
+        // An idle group has no timer for a node that falls silent.
+        if let Some(heard) = heard.filter(|heard| *heard != self.heard) {
+            self.heard = heard;
+            self.lead.cluster_view.set_all_due();
+        }
     }
 
     fn next_wake(&self) -> Option<Moment> {
-        let planned = self.wake_at.iter().filter(|(group, _)| !self.proposing.contains_key(group));
-        let rests = self.rest_until.values().copied();
-        planned.map(|(_, at)| *at).chain(rests).chain([self.nodes_at]).min()
+        let timers =
+            [self.wake_at.next(), self.rest_until.next(), self.all_rest_until, self.starts.next_at()];
+        timers.into_iter().flatten().chain([self.nodes_at]).min()
     }
 
-    fn mark_woken(&mut self) {
-        let (at, lead) = (now(), self.lead);
-        // Removed from the map: a group that rests is not planned now, and a time in the past would make this
-        // loop spin.
-        for (group, _) in self.wake_at.extract_if(.., |_, wake| *wake <= at) {
-            lead.cluster_view.set_due(&group);
-        }
-        let rested: Vec<_> = self.rest_until.extract_if(.., |_, until| *until <= at).collect();
-        for group in rested.into_iter().filter_map(|(group, _)| group) {
-            self.lead.cluster_view.set_due(&group);
-        }
+    /// Makes the groups due whose timers have ended, or whose turn has come.
+    fn mark_due(&mut self) {
+        let at = now();
+        self.all_rest_until = self.all_rest_until.filter(|until| at < *until);
+        let due = [self.wake_at.take_due(at), self.rest_until.take_due(at), self.starts.admit(at)];
+        due.iter().flatten().for_each(|group| self.lead.cluster_view.set_due(group));
     }
 
     fn plan_due(&mut self) {
-        if self.assuming || self.rest_until.contains_key(&None) {
+        if self.assuming || self.all_rest_until.is_some() {
             return;
         }
         let (at, stamp) = (now(), wall());
@@ -205,13 +225,17 @@ impl<'a> Round<'a> {
             }
             return;
         }
-        for group in self.lead.cluster_view.take_due() {
-            let rests = self.rest_until.contains_key(&Some(group.clone()));
-            if self.proposing.contains_key(&group) || rests {
-                // The group becomes due again when its proposal is done or its rest is over.
-                continue;
-            }
-            self.plan_group(group, at, stamp);
+        let mut due = self.lead.cluster_view.take_due();
+        // Such a group becomes due again when its proposal is done or its rest is over.
+        due.retain(|group| !self.proposing.contains_key(group) && !self.rest_until.has(group));
+        let mut due: Vec<(Reverse<u32>, GroupName)> = self.lead.consensus.read(|state| {
+            let priority =
+                |name: &GroupName| state.groups.get(name).map_or(0, |group| group.spec.policy.priority);
+            due.into_iter().map(|name| (Reverse(priority(&name)), name)).collect()
+        });
+        due.sort();
+        for (Reverse(priority), group) in due {
+            self.plan_group(group, priority);
         }
     }
 
@@ -236,19 +260,37 @@ impl<'a> Round<'a> {
         self.propose(None, vec![command]);
     }
 
-    fn plan_group(&mut self, group: GroupName, at: Moment, stamp: primacy_core::WallTime) {
-        let lead = self.lead;
+    fn plan_group(&mut self, group: GroupName, priority: u32) {
+        let (lead, at, stamp) = (self.lead, now(), wall());
         let verdicts = &mut self.verdicts;
-        let plan = lead.cluster_view.read_in_step(&lead.consensus, &group, |state, view| {
+        let planned = lead.cluster_view.read_in_step(&lead.consensus, &group, |state, view| {
             verdicts.follow(state, &group, view, at);
-            plan::plan_group(state, &group, view, at, stamp)
+            // A fence or a kill may wait for a server that does not answer, which is no work.
+            let running = view.running.range(ActionKey::first(&group)..).take_while(|key| key.group == group);
+            let acts = running.map(|key| key.word).any(|word| !matches!(word, "fence" | "kill"));
+            (plan::plan_group(state, &group, view, at, stamp), acts)
         });
-        let Some(plan) = plan else { return };
+        let Some((mut plan, acts)) = planned else { return };
+        let starts = |step: &Step| matches!(step.kind, StepKind::Propose(Command::StartTransition(_)));
+        if plan.steps.first().is_some_and(starts) && !self.starts.ask(&group, priority, at) {
+            let reason = "the transitions of other groups come first".to_owned();
+            plan = Plan {
+                steps: vec![],
+                wake_at: None,
+                wait: Some(Wait { reason, since: at, until: None }),
+                ..plan
+            };
+        } else if plan.steps.is_empty() && !acts {
+            self.starts.give_back(&group);
+        }
         self.journal.wait(&group, plan.wait);
-        match plan.wake_at {
-            Some(wake) => self.wake_at.insert(group.clone(), wake),
-            None => self.wake_at.remove(&group),
-        };
+        if plan.wake_at.is_some_and(|wake| wake.since(at) < SOON) {
+            self.hurried.insert(group.clone());
+        } else {
+            self.hurried.remove(&group);
+        }
+        let earliest = at.after((PLANS_APART * self.hurried.len() as u32).min(SOON));
+        self.wake_at.set(&group, plan.wake_at.map(|wake| wake.max(earliest)));
         for step in plan.steps {
             counter!("primacy_plan_steps_total", "rule" => step.rule).increment(1);
             match step.kind {
@@ -298,10 +340,9 @@ impl<'a> Round<'a> {
     fn on_proposed(&mut self, proposed: Proposed) {
         let Proposed { group, each } = proposed;
         if let Some(group) = &group {
-            if let Some(count) = self.proposing.get_mut(group) {
-                *count -= 1;
+            if let Some(count) = self.proposing.remove(group).filter(|count| *count > 1) {
+                self.proposing.insert(group.clone(), count - 1);
             }
-            self.proposing.retain(|_, count| *count > 0);
             self.lead.cluster_view.set_due(group);
         } else {
             self.assuming = false;
@@ -353,7 +394,11 @@ impl<'a> Round<'a> {
     }
 
     fn rest(&mut self, group: Option<&GroupName>) {
-        self.rest_until.insert(group.cloned(), now().after(REST));
+        let until = Some(now().after(REST));
+        match group {
+            Some(group) => self.rest_until.set(group, until),
+            None => self.all_rest_until = until,
+        }
     }
 
     fn on_done(&mut self, done: Done) {

@@ -100,6 +100,14 @@ impl Teller {
         let last_up = self.last_up.clone().filter(|_| matches!(reach, Reach::Down { .. }));
         let (group, member) = (self.group.clone(), self.member.clone());
         // Without room the report is dropped: the next probe reports the same, and newer.
-        let _ = self.sink.try_send(Sighting { group, member, at, reach, last_up, rate_peak_bytes: None });
+        let _ = self.sink.try_send(Sighting {
+            group,
+            member,
+            at,
+            reach,
+            last_up,
+            rate_peak_bytes: None,
+            pause: Duration::ZERO,
+        });
     }
 }

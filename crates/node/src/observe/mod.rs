@@ -5,42 +5,47 @@
 //! with the committed configuration. Observations go into the [`ClusterView`]. That is the leader's view if
 //! this node leads; otherwise they are streamed to the leader. When a connection ends, the whole group is
 //! probed at once, so that the standbys' view is known within a round trip and not only at the next probe.
+//! The members of an idle Redis group are probed less often.
 //!
 //! This module must not judge: the leader decides what an observation means.
 
 mod endpoint;
 mod kafka;
 mod looking;
+mod pace;
 mod recheck;
 mod report;
+mod stale_replicas;
+mod watched;
 
 pub(crate) use report::run as report_to_leader;
 
+use crate::changes::Changes;
 use crate::config::KafkaAccess;
 use crate::lead::ClusterView;
-use crate::serve::cluster_access;
-use looking::Looking;
 use parking_lot::Mutex;
 use primacy_consensus::Consensus;
 use primacy_core::view::{LinkEnd, Observation, Reach};
-use primacy_core::{Address, GroupName, MemberName, Moment, Probe};
-use primacy_redis::{Links, Prober, ProberHandle, Sighting};
-use primacy_runtime::{now, sleep_until};
+use primacy_core::{GroupName, Moment, SiteName};
+use primacy_redis::{Links, Sighting};
+use primacy_runtime::{now, sleep, sleep_until};
 use recheck::Rechecks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
+use watched::Watched;
 
-/// How often a member is probed.
-const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// Sightings that wait to be taken in. Without room, a prober replaces its own sighting.
 const SIGHTINGS_MAX: usize = 1_024;
 /// Sightings that are taken in at once.
 const BATCH_MAX: usize = 64;
+/// How often the pace of the groups that are not idle is set again.
+const PACE_EVERY: Duration = Duration::from_millis(500);
 
 /// Watches the members of all groups.
 pub(crate) struct Observer {
+    pub(crate) site: SiteName,
     pub(crate) consensus: Consensus,
     pub(crate) links: Links,
     pub(crate) kafka: KafkaAccess,
@@ -85,172 +90,124 @@ impl News {
     }
 }
 
-struct Watched {
-    address: Address,
-    probe: Probe,
-    prober: Watcher,
+/// The probers of all groups.
+#[derive(Default)]
+struct Groups {
+    all: BTreeMap<GroupName, Watched>,
+    /// The groups that were not idle at the last look.
+    active: BTreeSet<GroupName>,
+    /// Whether the leader lets observations count during a pause.
+    may_pause: bool,
+    changes: Changes,
+    rechecks: Rechecks,
 }
 
-/// The prober of a member.
-enum Watcher {
-    Redis(ProberHandle),
-    Kafka(Looking, kafka::Topics),
-    Other(Looking),
-}
+impl Groups {
+    /// Something has happened to a group, so it is not idle.
+    fn note_event(&mut self, name: &GroupName, at: Moment) {
+        let Some(watched) = self.all.get_mut(name) else { return };
+        watched.pace.note_event(at);
+        self.active.insert(name.clone());
+        watched.set_pace(self.may_pause.then_some(self.active.len()), at);
+    }
 
-impl Watcher {
-    fn probe_now(&self) {
-        match self {
-            Watcher::Redis(prober) => prober.probe_now(),
-            Watcher::Kafka(prober, _) | Watcher::Other(prober) => prober.probe_now(),
+    fn set_paces(&mut self, may_pause: bool, at: Moment) {
+        let active = may_pause.then_some(self.active.len());
+        if std::mem::replace(&mut self.may_pause, may_pause) != may_pause {
+            self.all.values().for_each(|watched| watched.set_pace(active, at));
         }
+        self.active.retain(|name| {
+            let watched = self.all.get(name).inspect(|watched| watched.set_pace(active, at));
+            watched.is_some_and(|watched| !watched.pace.is_idle(at))
+        });
     }
 }
-
-impl Watcher {
-    /// Sets the topics of a Kafka prober.
-    fn follow(&self, topics: &Vec<String>) {
-        if let Watcher::Kafka(_, told) = self {
-            told.send_if_modified(|known| {
-                let changed = known != topics;
-                if changed {
-                    known.clone_from(topics);
-                }
-                changed
-            });
-        }
-    }
-}
-
-type Members = BTreeMap<GroupName, BTreeMap<MemberName, Watched>>;
 
 impl Observer {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
         let (sink, mut sightings) = mpsc::channel(SIGHTINGS_MAX);
         let mut revisions = self.consensus.revision_watch();
-        let mut members = Members::new();
-        let mut rechecks = Rechecks::default();
+        let mut groups = Groups { may_pause: self.cluster_view.may_pause(), ..Groups::default() };
+        let mut pace_due = sleep(PACE_EVERY);
         let mut batch = Vec::with_capacity(BATCH_MAX);
-        self.follow_configuration(&mut members, &sink);
+        self.follow_configuration(&mut groups, &sink);
         loop {
-            let recheck_at = rechecks.next_at();
+            let recheck_at = groups.rechecks.next_at();
             tokio::select! {
+                // First what slows the probers down: a node that is short of CPU always has sightings.
                 biased;
+                () = &mut pace_due => {
+                    groups.set_paces(self.cluster_view.may_pause(), now());
+                    pace_due = sleep(PACE_EVERY);
+                }
                 _ = sightings.recv_many(&mut batch, BATCH_MAX) => {
                     for sighting in batch.drain(..) {
-                        self.take_in(sighting, &members, &mut rechecks);
+                        self.take_in(sighting, &mut groups);
                     }
                 }
-                groups = self.probe_requests.next() => {
-                    let requested = groups.iter().filter_map(|group| members.get(group));
-                    requested.flat_map(BTreeMap::values).for_each(|watched| watched.prober.probe_now());
+                requested = self.probe_requests.next() => {
+                    for name in &requested {
+                        groups.note_event(name, now());
+                        groups.all.get(name).inspect(|watched| watched.probe_now(|_| true));
+                    }
                 }
                 () = until(recheck_at) => {
-                    for (group, member) in rechecks.take_due(now()) {
-                        probe(&members, &group, &member);
+                    for (name, member) in groups.rechecks.take_due(now()) {
+                        groups.all.get(&name).inspect(|watched| watched.probe_now(|m| *m == member));
                     }
                 }
                 changed = revisions.changed() => match changed {
-                    Ok(()) => self.follow_configuration(&mut members, &sink),
+                    Ok(()) => self.follow_configuration(&mut groups, &sink),
                     Err(_) => return,
                 },
             }
         }
     }
 
-    /// Makes the set of probers equal to the committed members.
-    fn follow_configuration(&self, members: &mut Members, sink: &mpsc::Sender<Sighting>) {
-        let wanted: BTreeMap<GroupName, BTreeMap<MemberName, (Address, Probe)>> =
-            self.consensus.read(|state| {
-                let of = |group: &primacy_core::Group| {
-                    group
-                        .spec
-                        .members
-                        .iter()
-                        .map(|m| (m.name.clone(), (m.address.clone(), m.probe.clone())))
-                        .collect()
+    /// Makes the probers of each changed group equal to its committed members.
+    fn follow_configuration(&self, groups: &mut Groups, sink: &mpsc::Sender<Sighting>) {
+        let (at, mut ended) = (now(), BTreeSet::new());
+        self.consensus.read(|state| {
+            let changed = groups.changes.since_last(state);
+            // First, because the pace of each depends on their number.
+            groups.active.extend(changed.iter().cloned());
+            for name in changed {
+                let members = if let Some(group) = state.groups.get(&name) {
+                    groups.all.entry(name.clone()).or_default().follow(self, group, sink, at)
+                } else {
+                    groups.rechecks.forget(&name);
+                    groups.all.remove(&name).map(Watched::end).unwrap_or_default()
                 };
-                state.groups.iter().map(|(name, group)| (name.clone(), of(group))).collect()
-            });
-        let is_wanted = |group: &GroupName, member: &MemberName, w: &Watched| {
-            let wanted = wanted.get(group).and_then(|g| g.get(member));
-            wanted.is_some_and(|(address, probe)| *address == w.address && *probe == w.probe)
-        };
-        let mut changed = false;
-        members.retain(|group, watched| {
-            let before = watched.len();
-            watched.retain(|member, w| is_wanted(group, member, w));
-            changed |= watched.len() != before;
-            !watched.is_empty()
+                groups.note_event(&name, at);
+                ended.extend(members.into_iter().map(|member| (name.clone(), member)));
+            }
         });
-        if changed {
-            self.cluster_view.keep_own(|g, m| members.get(g).is_some_and(|watched| watched.contains_key(m)));
-        }
-        for (group, wanted) in wanted {
-            let watched = members.entry(group.clone()).or_default();
-            let topics = self.topics(&group);
-            for (member, (address, probe)) in wanted {
-                if let Some(watched) = watched.get(&member) {
-                    watched.prober.follow(&topics);
-                    continue;
-                }
-                let (name, sink) = (member.clone(), sink.clone());
-                let prober = match &probe {
-                    Probe::Native => {
-                        let group = group.clone();
-                        Watcher::Redis(Prober::spawn(&self.links, group, name, &address, PROBE_EVERY, sink))
-                    }
-                    Probe::Tcp | Probe::Http { .. } => {
-                        let names = (group.clone(), name);
-                        Watcher::Other(endpoint::watch(names, address.clone(), probe.clone(), sink))
-                    }
-                    Probe::Cluster { bootstrap } => {
-                        let access = cluster_access(&self.kafka, &group, bootstrap);
-                        let (told, topics) = watch::channel(topics.clone());
-                        Watcher::Kafka(kafka::watch((group.clone(), name), access, topics, sink), told)
-                    }
-                };
-                watched.insert(member, Watched { address, probe, prober });
-            }
+        if !ended.is_empty() {
+            self.cluster_view.keep_own(|group, member| !ended.contains(&(group.clone(), member.clone())));
         }
     }
 
-    /// The topics of a Kafka group, on which this node's rights are checked. Empty for other groups.
-    fn topics(&self, group: &GroupName) -> Vec<String> {
-        let topics =
-            |state: &primacy_core::State| Some(state.groups.get(group)?.spec.mirror.as_ref()?.topics.clone());
-        self.consensus.read(topics).unwrap_or_default()
-    }
-
-    fn take_in(&self, mut sighting: Sighting, members: &Members, rechecks: &mut Rechecks) {
+    fn take_in(&self, mut sighting: Sighting, groups: &mut Groups) {
         // The member may have been removed meanwhile.
-        let Some(watched) = members.get(&sighting.group).filter(|all| all.contains_key(&sighting.member))
-        else {
-            return;
-        };
-        if let Watcher::Redis(prober) = &watched[&sighting.member].prober {
-            prober.note_if_busy(&mut sighting);
-        }
-        let Sighting { group, member, at, reach, last_up, rate_peak_bytes } = sighting;
-        let observation = Observation { at, reach, last_up, rate_peak_bytes };
-        if !self.cluster_view.see(now(), &self.consensus, (&group, &member, &observation)) {
-            return;
-        }
-        self.news.tell();
-        rechecks.note(&group, &member, &watched[&member].address, &observation);
-        if link_ended(&observation.reach) {
-            for (_, other) in watched.iter().filter(|(name, _)| **name != member) {
-                other.prober.probe_now();
+        let Some(watched) = groups.all.get_mut(&sighting.group) else { return };
+        let Some(address) = watched.complete(&mut sighting) else { return };
+        let Sighting { group, member, at, reach, last_up, rate_peak_bytes, pause } = sighting;
+        let observation = Observation { at, reach, last_up, rate_peak_bytes, pause };
+        let is_news = self.cluster_view.see(now(), &self.consensus, (&group, &member, &observation));
+        if is_news {
+            self.news.tell();
+            groups.rechecks.note(&group, &member, address, &observation);
+            if link_ended(&observation.reach) {
+                watched.probe_now(|other| *other != member);
+                tracing::debug!(%group, %member, "a connection ended; probing the whole group");
             }
-            tracing::debug!(%group, %member, "a connection ended; probing the whole group");
         }
-    }
-}
-
-fn probe(members: &Members, group: &GroupName, member: &MemberName) {
-    if let Some(watched) = members.get(group).and_then(|g| g.get(member)) {
-        watched.prober.probe_now();
+        let is_event =
+            watched.pace.is_primary(&member) && watched.take_in_primary(self, &group, &observation);
+        if is_news || is_event {
+            groups.note_event(&group, now());
+        }
     }
 }
 

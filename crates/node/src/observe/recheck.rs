@@ -5,6 +5,7 @@
 //! ms, 8 ms and so on, until it has noticed or a second is over. In the latter case the primary lives, and
 //! only our own connection ended.
 
+use crate::timers::Timers;
 use primacy_core::view::{LinkEnd, MemberRole, Observation, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment};
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ const FOR: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Rechecks {
     groups: BTreeMap<GroupName, Group>,
-    next: Option<Moment>,
+    timers: Timers,
 }
 
 #[derive(Default)]
@@ -39,12 +40,12 @@ impl Rechecks {
     /// Notes news about a member at `address`.
     pub(super) fn note(
         &mut self,
-        group: &GroupName,
+        name: &GroupName,
         member: &MemberName,
         address: &Address,
         seen: &Observation,
     ) {
-        let group = self.groups.entry(group.clone()).or_default();
+        let group = self.groups.entry(name.clone()).or_default();
         match &seen.reach {
             Reach::Up(status) => {
                 group.ended.remove(member);
@@ -59,26 +60,24 @@ impl Rechecks {
             }
         }
         group.schedule(seen.at);
-        if group.ended.is_empty() && group.claims.is_empty() {
-            self.groups.retain(|_, g| !g.ended.is_empty() || !g.claims.is_empty());
-        }
-        self.find_next();
+        self.timers.set(name, group.next_at());
+    }
+
+    /// Forgets a removed group.
+    pub(super) fn forget(&mut self, name: &GroupName) {
+        self.groups.remove(name);
     }
 
     /// When the next standby is due.
     pub(super) fn next_at(&self) -> Option<Moment> {
-        self.next
-    }
-
-    fn find_next(&mut self) {
-        let claims = self.groups.values().flat_map(|g| g.claims.values());
-        self.next = claims.filter_map(|c| c.next.map(|(at, _)| at)).min();
+        self.timers.next()
     }
 
     /// The standbys that are due. The pause before the next probe of each is doubled.
     pub(super) fn take_due(&mut self, now: Moment) -> Vec<(GroupName, MemberName)> {
         let mut due = Vec::new();
-        for (name, group) in &mut self.groups {
+        for name in self.timers.take_due(now) {
+            let Some(group) = self.groups.get_mut(&name) else { continue };
             for (member, claim) in &mut group.claims {
                 let Some((at, pause)) = claim.next.filter(|(at, _)| *at <= now) else { continue };
                 let longer = (pause * 2).min(LONGEST);
@@ -86,13 +85,17 @@ impl Rechecks {
                 due.push((name.clone(), member.clone()));
             }
             group.give_up(now);
+            self.timers.set(&name, group.next_at());
         }
-        self.find_next();
         due
     }
 }
 
 impl Group {
+    fn next_at(&self) -> Option<Moment> {
+        self.claims.values().filter_map(|claim| claim.next.map(|(at, _)| at)).min()
+    }
+
     fn claim(&mut self, member: &MemberName, role: &MemberRole) {
         match role {
             MemberRole::Replica { host, port, link_up: true, .. } => {
@@ -173,6 +176,7 @@ mod tests {
             reach: Reach::Up(status.into()),
             last_up: None,
             rate_peak_bytes: Some(0),
+            pause: Duration::ZERO,
         }
     }
 
@@ -186,7 +190,13 @@ mod tests {
             busy_since: None,
             detail: String::new(),
         };
-        Observation { at: Moment(moment), reach, last_up: None, rate_peak_bytes: Some(0) }
+        Observation {
+            at: Moment(moment),
+            reach,
+            last_up: None,
+            rate_peak_bytes: Some(0),
+            pause: Duration::ZERO,
+        }
     }
 
     #[test]

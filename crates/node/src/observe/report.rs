@@ -1,8 +1,8 @@
-//! Reports from a follower to the leader: one stream, with news at once and everything every 100 ms.
+//! Reports from a follower to the leader: one stream, with news at once and other new reports every 100 ms.
 //!
-//! Nothing is queued for long. A batch without room is dropped, because the next one has the same
-//! information, and newer. A new leader has no reports of other nodes yet, so a new stream begins with
-//! everything.
+//! Nothing is queued for long. Without room for a batch its reports wait, and newer ones replace them. A new
+//! leader has no reports of other nodes yet, so it gets all of them first. A leader of an earlier version gets all
+//! of them every 100 ms.
 
 use super::News;
 use crate::lead::ClusterView;
@@ -93,26 +93,32 @@ impl Reporter<'_> {
             },
         };
         let mut known: Option<LeaderTime> = None;
+        // The term in which the leader keeps reports, and the one in which it has received all.
+        let (mut term, mut has_all) = (0, None);
         let mut ticks = interval(BATCH_EVERY);
         loop {
-            tokio::select! {
+            let is_tick = tokio::select! {
                 biased;
                 ended = self.leads_no_more(address, leadership) => return ended,
                 time = times.message() => match time {
                     Ok(Some(time)) => {
-                        let first = known.is_none();
-                        let time = known.map_or(LeaderTime::new(time), |before| before.or(time));
-                        known = Some(time);
-                        if first {
-                            self.send(&batches, time, true);
+                        known = Some(known.map_or(LeaderTime::new(time), |before| before.or(time)));
+                        term = time.term;
+                        self.cluster_view.set_may_pause(term > 0);
+                        if has_all == Some(term) {
+                            continue;
                         }
+                        false
                     }
                     Ok(None) => return Ended::ByLeader,
                     Err(status) => return refused(address, &status),
                 },
-                () = self.news.heard() => if let Some(time) = known { self.send(&batches, time, false) },
-                () = ticks.tick() => if let Some(time) = known { self.send(&batches, time, true) },
-            }
+                () = self.news.heard() => false,
+                () = ticks.tick() => true,
+            };
+            let (Some(time), Ok(room)) = (known, batches.try_reserve()) else { continue };
+            let lacks_all = has_all.replace(term) != Some(term);
+            room.send(self.batch(time, lacks_all || (is_tick && term == 0)));
         }
     }
 
@@ -128,30 +134,30 @@ impl Reporter<'_> {
         }
     }
 
-    /// Sends the news, or everything. Without room, the next full batch has it.
-    fn send(&self, batches: &mpsc::Sender<v1::SightingBatch>, time: LeaderTime, everything: bool) {
-        let Ok(room) = batches.try_reserve() else { return };
+    /// The reports that no batch has carried yet, or all of them.
+    fn batch(&self, time: LeaderTime, everything: bool) -> v1::SightingBatch {
         let at = now();
         let sightings = self
             .cluster_view
             .take_unsent(everything, |group, member, seen| sighting::to_wire(group, member, seen, at));
-        let witnesses = self.cluster_view.own_witnesses(|group, report| witness::to_wire(group, report, at));
-        let gates = self.cluster_view.own_gates(|group, report| gate::to_wire(group, report, at));
+        let witnesses =
+            self.cluster_view.own_witnesses(everything, |group, report| witness::to_wire(group, report, at));
+        let gates = self.cluster_view.own_gates(everything, |group, report| gate::to_wire(group, report, at));
         let remote_copies =
             self.cluster_view.own_remote_copies(|group, report| remote_copy::to_wire(group, report, at));
         let mirrors =
             self.cluster_view.own_mirrors(|group, member, report| mirror::to_wire(group, member, report, at));
-        room.send(v1::SightingBatch {
+        v1::SightingBatch {
             node_id: self.me.0,
             sightings,
             witnesses,
             gates,
             holders: remote_copies,
             mirrors,
-            leader_time: Some(v1::LeaderTime { at_us: time.theirs.0 }),
+            leader_time: Some(v1::LeaderTime { at_us: time.theirs.0, ..Default::default() }),
             leader_time_age_us: at.since(time.ours).as_micros() as u64,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-        });
+        }
     }
 }
 

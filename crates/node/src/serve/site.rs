@@ -145,8 +145,10 @@ impl Site for SiteService {
         let (mut stopping, service) = (self.0.stopping.clone(), SiteService(Arc::clone(&self.0)));
         let receiving = async move {
             loop {
+                // A node that does not lead refuses the next batch. Its term must only differ from 0.
+                let term = service.0.cluster_view.read(|view| view.term.0).unwrap_or(u64::MAX);
                 // Fails if enough times wait to be sent already.
-                let _ = times.try_send(Ok(v1::LeaderTime { at_us: now().0 }));
+                let _ = times.try_send(Ok(v1::LeaderTime { at_us: now().0, term }));
                 let next = tokio::select! {
                     biased;
                     _ = stopping.wait_for(|stop| *stop) => return,

@@ -27,6 +27,7 @@ const EARLY_SLACK: Duration = Duration::from_millis(500);
 /// The early requests: one for each set of transitions that became known since the last request.
 #[derive(Default)]
 pub(super) struct EarlyLeaseRequests {
+    wanted: BTreeMap<GroupName, Want>,
     asked: BTreeMap<GroupName, Epoch>,
     under_way: FuturesUnordered<BoxFuture<'static, EarlyLease>>,
     again_at: Moment,
@@ -40,16 +41,23 @@ pub(super) struct EarlyLease {
 }
 
 impl EarlyLeaseRequests {
+    /// Sets the leases that this node will need for a group.
+    pub(super) fn want(&mut self, group: &GroupName, want: Option<Want>) {
+        match want {
+            Some(want) => self.wanted.insert(group.clone(), want),
+            None => self.wanted.remove(group),
+        };
+    }
+
     /// Requests the leases that were not requested yet. Returns when refused ones are due again.
-    pub(super) fn plan(
-        &mut self,
-        services: &SiteServices,
-        wanted: &BTreeMap<GroupName, Want>,
-        at: Moment,
-    ) -> Option<Moment> {
+    pub(super) fn plan(&mut self, services: &SiteServices, at: Moment) -> Option<Moment> {
         let is_new = |(group, want): &(&GroupName, &Want)| self.asked.get(*group) != Some(&want.epoch);
-        let asks: Vec<LeaseAsk> =
-            wanted.iter().filter(is_new).map(|(group, want)| want.ask(group, &services.leases)).collect();
+        let asks: Vec<LeaseAsk> = self
+            .wanted
+            .iter()
+            .filter(is_new)
+            .map(|(group, want)| want.ask(group, &services.leases))
+            .collect();
         // A leader learns of the promotion from its own state.
         let leader = services.consensus.leadership().borrow().leader.as_ref().map(|leader| leader.id);
         let leader = leader.filter(|id| !asks.is_empty() && *id != services.me)?;
@@ -78,12 +86,21 @@ impl EarlyLeaseRequests {
         }
     }
 
-    pub(super) fn take_in(&mut self, services: &SiteServices, early: &EarlyLease, at: Moment) {
-        self.asked
-            .retain(|group, epoch| early.asks.iter().all(|ask| (&ask.group, ask.epoch) != (group, *epoch)));
+    /// Returns the groups that have a lease now.
+    pub(super) fn take_in(
+        &mut self,
+        services: &SiteServices,
+        early: EarlyLease,
+        at: Moment,
+    ) -> Vec<GroupName> {
+        for ask in &early.asks {
+            if self.asked.get(&ask.group) == Some(&ask.epoch) {
+                self.asked.remove(&ask.group);
+            }
+        }
         if early.granted.leases.is_empty() {
             self.again_at = at.after(AGAIN_AFTER);
         }
-        services.leases.take_in(early.asked_at, &early.granted);
+        services.leases.take_in(early.asked_at, early.granted).into_iter().map(|grant| grant.group).collect()
     }
 }

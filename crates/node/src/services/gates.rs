@@ -230,14 +230,10 @@ impl Gates {
         }
     }
 
-    /// Closes the gates of groups that no longer exist.
-    pub(super) fn close_others(&self, is_there: impl Fn(&GroupName) -> bool) {
-        for (_, entrances) in self.entrances.iter().filter(|(group, _)| !is_there(group)) {
-            for entrance in entrances {
-                entrance.close();
-            }
-        }
-        self.followed().retain(|group, _| is_there(group));
+    /// Closes the gates of a removed group.
+    pub(super) fn close(&self, group: &GroupName) {
+        self.entrances.get(group).into_iter().flatten().for_each(Entrance::close);
+        self.followed().remove(group);
     }
 
     /// Whether anything may still pass through the group's gates on this node.

@@ -19,7 +19,7 @@ use primacy_runtime::{now, sleep, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Request;
 
@@ -107,14 +107,11 @@ impl Leases {
         until.filter(|until| *until > at)
     }
 
-    /// When the next lease ends.
-    pub(super) fn next_end(&self, at: Moment) -> Option<Moment> {
+    /// When the next lease of a group ends.
+    pub(super) fn next_end(&self, group: &GroupName, at: Moment) -> Option<Moment> {
         let leases = self.held.lock();
-        let of = |lease: &Lease| {
-            let mirrors = lease.mirrors_until.values().copied();
-            mirrors.chain([lease.until, lease.witness_until]).collect::<Vec<_>>()
-        };
-        let ends = leases.values().flat_map(of);
+        let lease = leases.get(group)?;
+        let ends = lease.mirrors_until.values().copied().chain([lease.until, lease.witness_until]);
         ends.filter(|end| *end > at).min()
     }
 
@@ -139,17 +136,15 @@ impl Leases {
         }
     }
 
-    /// Takes in leases that were requested at `asked_at` and hold from then on. Returns false if one was for
-    /// a witness that this node has closed since the request.
-    pub(super) fn take_in(&self, asked_at: Moment, granted: &Granted) -> bool {
-        let mut all = true;
-        let until = asked_at.after(granted.ttl);
-        for grant in &granted.leases {
-            let witness = grant.witness && asked_at > self.closed_before(&grant.group);
-            all &= witness == grant.witness;
-            self.granted(&LeaseAsk { witness, ..grant.clone() }, until);
+    /// Takes in leases that were requested at `asked_at` and hold from then on. Returns them without the right
+    /// to be the witness where this node has closed its witness since the request.
+    pub(super) fn take_in(&self, asked_at: Moment, granted: Granted) -> Vec<LeaseAsk> {
+        let (until, mut leases) = (asked_at.after(granted.ttl), granted.leases);
+        for grant in &mut leases {
+            grant.witness &= asked_at > self.closed_before(&grant.group);
+            self.granted(grant, until);
         }
-        all
+        leases
     }
 
     fn granted(&self, grant: &LeaseAsk, until: Moment) {
@@ -193,42 +188,59 @@ struct Way {
     leader: Option<NodeId>,
 }
 
-/// The requests for leases: one at a time, each `lease_renew`, and at once when something new is wanted.
+/// The requests for leases, one at a time: for all groups each `lease_renew`, and in between for those that lack one.
 #[derive(Default)]
 pub(super) struct Asking {
     wanted: BTreeMap<GroupName, Want>,
-    /// Whether the last answer left out a wanted lease.
-    refused: bool,
-    last_at: Option<Moment>,
+    /// The groups that no request has named since their wish changed.
+    new: BTreeSet<GroupName>,
+    /// The groups of the last request that have no lease from it: all of them while it is under way.
+    lacking: BTreeSet<GroupName>,
+    last_at: Moment,
+    /// When all leases are due again.
+    renew_at: Moment,
     /// The path of the last answer.
     way: Option<Way>,
     under_way: Option<BoxFuture<'static, Answer>>,
 }
 
 impl Asking {
+    /// Sets the leases that this node needs for a group.
+    pub(super) fn want(&mut self, group: &GroupName, want: Option<Want>) {
+        let Some(want) = want else {
+            self.wanted.remove(group);
+            self.new.remove(group);
+            self.lacking.remove(group);
+            return;
+        };
+        if self.wanted.insert(group.clone(), want.clone()) != Some(want) {
+            self.new.insert(group.clone());
+        }
+    }
+
     /// Sends a request when it is due. Returns when the next one is.
-    pub(super) fn plan(
-        &mut self,
-        services: &SiteServices,
-        wanted: BTreeMap<GroupName, Want>,
-        at: Moment,
-    ) -> Option<Moment> {
-        let news = wanted.iter().any(|(group, want)| self.wanted.get(group) != Some(want));
-        self.wanted = wanted;
+    pub(super) fn plan(&mut self, services: &SiteServices, at: Moment) -> Option<Moment> {
         if self.wanted.is_empty() || self.under_way.is_some() {
-            // The request under way does not include the new wish, so the next one follows its answer at
-            // once.
-            self.refused |= news;
             return None;
         }
-        let every = if self.refused { AGAIN_AFTER } else { services.config.cluster.timings.lease_renew };
-        let due = self.last_at.map_or(at, |last| last.after(every));
-        if at < due && !news {
+        let again_at = if self.lacking.is_empty() { self.renew_at } else { self.last_at.after(AGAIN_AFTER) };
+        let due = again_at.min(self.renew_at);
+        if at < due && self.new.is_empty() {
             return Some(due);
         }
-        let asks = self.wanted.iter().map(|(group, want)| want.ask(group, &services.leases)).collect();
-        self.last_at = Some(at);
-        self.under_way = Some(ask(services, asks, self.way, at));
+        self.lacking.append(&mut self.new);
+        if at >= self.renew_at {
+            self.lacking = self.wanted.keys().cloned().collect();
+        }
+        if self.lacking.len() == self.wanted.len() {
+            self.renew_at = at.after(services.config.cluster.timings.lease_renew);
+        }
+        let asks = self
+            .lacking
+            .iter()
+            .filter_map(|group| Some(self.wanted.get(group)?.ask(group, &services.leases)));
+        self.last_at = at;
+        self.under_way = Some(ask(services, asks.collect(), self.way, at));
         None
     }
 
@@ -240,17 +252,19 @@ impl Asking {
         }
     }
 
-    pub(super) fn take_in(&mut self, services: &SiteServices, answer: Answer) {
+    /// Returns the groups of the request.
+    pub(super) fn take_in(&mut self, services: &SiteServices, answer: Answer) -> BTreeSet<GroupName> {
         self.under_way = None;
         self.way = answer.way;
-        let answered = answer.granted.unwrap_or_default();
-        // A refused mirror lease is no reason to hurry: another node runs that mirror.
-        let granted = |(group, want): (&GroupName, &Want)| {
-            let is = |g: &LeaseAsk| g.group == *group && g.epoch == want.epoch;
-            answered.leases.iter().any(|g| is(g) && (g.witness || !want.witness))
-        };
-        self.refused = !self.wanted.iter().all(granted);
-        self.refused |= !services.leases.take_in(answer.asked_at, &answered);
+        let asked = self.lacking.clone();
+        for grant in services.leases.take_in(answer.asked_at, answer.granted.unwrap_or_default()) {
+            // A refused mirror lease is no reason to hurry: another node runs that mirror.
+            let is_enough = |want: &Want| grant.epoch == want.epoch && (grant.witness || !want.witness);
+            if self.wanted.get(&grant.group).is_some_and(is_enough) {
+                self.lacking.remove(&grant.group);
+            }
+        }
+        asked
     }
 }
 

@@ -19,20 +19,20 @@ mod leases;
 mod mirrors;
 mod orphans;
 mod remote_copy;
-mod stale_replicas;
 mod tails;
 mod witness_session;
 
 pub(crate) use gates::Gates;
 pub(crate) use remote_copy::watch_remote_copy;
-pub(crate) use stale_replicas::watch_stale_replicas;
 pub(crate) use tails::{Asked, TailError, send};
 
+use crate::changes::Changes;
 use crate::config::NodeConfig;
 use crate::lead::ClusterView;
 use crate::observe::{News, until};
 use crate::peers::Peers;
 use crate::telemetry::Gauges;
+use crate::timers::Timers;
 use leases::{Leases, Want};
 use metrics::counter;
 use mirrors::Mirrors;
@@ -41,13 +41,11 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::Consensus;
 use primacy_core::lease;
 use primacy_core::view::GateReport;
-use primacy_core::{
-    Durability, Epoch, FencePolicy, Group, GroupKind, GroupName, Moment, NodeId, RepliesOn, State,
-};
+use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupKind, GroupName, Moment, NodeId, RepliesOn};
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
 use primacy_runtime::{now, spawn, wall, watch};
 use remote_copy::RemoteCopy;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -77,6 +75,8 @@ pub(crate) struct SiteServices {
     leases: Leases,
     /// Locked before the cluster view.
     mirrors: Mirrors,
+    /// The groups whose witnesses have news. `wake` is notified of them.
+    told: Mutex<BTreeSet<GroupName>>,
     wake: Notify,
     /// Rises whenever a witness session begins, attaches or ends. Tasks that follow its tail watch this.
     changed: watch::Sender<u64>,
@@ -116,31 +116,44 @@ impl SiteServices {
             remote_copies: Mutex::default(),
             leases: Leases::new(now(), wall()),
             mirrors: Mirrors::default(),
+            told: Mutex::default(),
             wake: Notify::new(),
             changed,
             gauges: Mutex::default(),
         })
     }
 
-    /// Runs until it is dropped.
+    /// Runs until it is dropped. A group is reconciled when it changes, when its leases do, and when its witness
+    /// has news.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut revisions = self.consensus.revision_watch();
         let mut asking = leases::Asking::default();
         let mut early = early_leases::EarlyLeaseRequests::default();
+        let (mut changes, mut timers, mut due) = (Changes::default(), Timers::default(), BTreeSet::new());
         loop {
-            let (wanted, to_come) =
-                self.consensus.read(|state| (self.wanted(state), self.wanted_early(state)));
-            let ask_at = asking.plan(&self, wanted, now());
-            let ahead_at = early.plan(&self, &to_come, now());
-            let end_at = self.reconcile();
-            let wake_at = [ask_at, ahead_at, end_at].into_iter().flatten().min();
+            let changed = self.consensus.read(|state| {
+                let changed = changes.since_last(state);
+                for name in &changed {
+                    let group = state.groups.get(name);
+                    asking.want(name, group.and_then(|group| self.wanted(group)));
+                    early.want(name, group.and_then(|group| self.wanted_early(group)));
+                }
+                BTreeSet::from_iter(changed)
+            });
+            let ask_at = asking.plan(&self, now());
+            let ahead_at = early.plan(&self, now());
+            due.extend(changed.iter().cloned().chain(timers.take_due(now())));
+            due.append(&mut self.told.lock());
+            self.reconcile(&std::mem::take(&mut due), &changed, &mut timers);
+            let wake_at = [ask_at, ahead_at, timers.next()].into_iter().flatten().min();
             tokio::select! {
                 biased;
                 // Handled before the promotion that the request waited for, so that the witness can attach at
                 // once.
-                answer = early.answered() => early.take_in(&self, &answer, now()),
+                answer = early.answered() => due.extend(early.take_in(&self, answer, now())),
+                // Before changes: while many groups change, the leases of the others must not end.
+                answer = asking.answered() => due.extend(asking.take_in(&self, answer)),
                 changed = revisions.changed() => if changed.is_err() { return },
-                answer = asking.answered() => asking.take_in(&self, answer),
                 () = self.wake.notified() => {}
                 () = until(wake_at) => {}
             }
@@ -148,64 +161,77 @@ impl SiteServices {
     }
 
     /// The leases that this node needs: as witness, for its gates, and for the mirrors that it could run.
-    fn wanted(&self, state: &State) -> BTreeMap<GroupName, Want> {
-        let of = |(name, group): (&GroupName, &Group)| {
-            let primary = group.primary.as_ref()?;
-            let witness = primary.witness == Some(self.me) && group.spec.kind == GroupKind::Redis;
-            let on_witness = self.gates.has(name) && group.replies_on() == RepliesOn::Witness;
-            let mirrors = mirrors::mirrored_to(group);
-            (witness || !mirrors.is_empty() || self.gates.has(name))
-                .then(|| (name.clone(), Want { epoch: primary.epoch, witness, on_witness, mirrors }))
-        };
-        state.groups.iter().filter_map(of).collect()
+    fn wanted(&self, group: &Group) -> Option<Want> {
+        let (primary, has_gate) = (group.primary.as_ref()?, self.gates.has(&group.spec.name));
+        let witness = primary.witness == Some(self.me) && group.spec.kind == GroupKind::Redis;
+        let on_witness = has_gate && group.replies_on() == RepliesOn::Witness;
+        let mirrors = mirrors::mirrored_to(group);
+        (witness || !mirrors.is_empty() || has_gate).then_some(Want {
+            epoch: primary.epoch,
+            witness,
+            on_witness,
+            mirrors,
+        })
     }
 
-    /// The leases that this node will need once the transitions under way have made their primaries.
-    fn wanted_early(&self, state: &State) -> BTreeMap<GroupName, Want> {
-        let of = |(name, group): (&GroupName, &Group)| {
-            let t = group.transition.as_ref().filter(|t| lease::may_come(group, t.epoch))?;
-            let beside = group.spec.member(&t.to).is_some_and(|to| to.site == self.config.node.site);
-            let witness = beside && group.spec.kind == GroupKind::Redis;
-            let on_witness = self.gates.has(name) && group.spec.durability != Durability::Site;
-            let want = Want { epoch: t.epoch, witness, on_witness, mirrors: Vec::new() };
-            (witness || self.gates.has(name)).then(|| (name.clone(), want))
-        };
-        state.groups.iter().filter_map(of).collect()
+    /// The leases that this node will need once the transition under way has made its primary.
+    fn wanted_early(&self, group: &Group) -> Option<Want> {
+        let t = group.transition.as_ref().filter(|t| lease::may_come(group, t.epoch))?;
+        let beside = group.spec.member(&t.to).is_some_and(|to| to.site == self.config.node.site);
+        let (witness, has_gate) =
+            (beside && group.spec.kind == GroupKind::Redis, self.gates.has(&group.spec.name));
+        let on_witness = has_gate && group.spec.durability != Durability::Site;
+        (witness || has_gate).then_some(Want { epoch: t.epoch, witness, on_witness, mirrors: Vec::new() })
     }
 
-    /// Makes witnesses, copies and gates match the state and the leases. Returns when the first lease ends.
-    fn reconcile(self: &Arc<Self>) -> Option<Moment> {
-        let at = now();
-        let (mut changed, mut gates) = (false, BTreeMap::new());
-        {
+    /// Makes the witnesses, copies, gates and mirrors of the `due` groups match the state and the leases. Sets the
+    /// timer of each to the end of its first lease. The `changed` ones are among them.
+    fn reconcile(
+        self: &Arc<Self>,
+        due: &BTreeSet<GroupName>,
+        changed: &BTreeSet<GroupName>,
+        timers: &mut Timers,
+    ) {
+        let (mut has_other_tail, mut has_mirrors) = (false, false);
+        for name in due {
+            let at = now();
             let (mut witness_sessions, mut remote_copies) = (self.witness_sessions(), self.remote_copies());
-            let mut held = Vec::new();
-            self.consensus.read(|state| {
-                let before = witness_sessions.len();
-                witness_sessions.retain(|name, _| state.groups.contains_key(name));
-                remote_copies.retain(|name, _| state.groups.contains_key(name));
-                changed |= witness_sessions.len() != before;
-                for (name, group) in &state.groups {
-                    changed |= self.reconcile_witness_session(&mut witness_sessions, name, group, at);
-                    let report = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
-                    held.extend(report.map(|report| (name.clone(), report)));
-                    let leads = self.gates.follow(self, name, group, at);
-                    gates.insert(name.clone(), (group.epoch_last(), leads));
-                }
+            let found = self.consensus.read(|state| {
+                let group = state.groups.get(name)?;
+                has_other_tail |= self.reconcile_witness_session(&mut witness_sessions, name, group, at);
+                has_mirrors |= group.spec.kind == GroupKind::Kafka;
+                let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
+                Some((copy, group.epoch_last(), self.gates.follow(self, name, group, at)))
             });
-            self.cluster_view.keep_witnesses(|group| witness_sessions.contains_key(group));
-            self.cluster_view.keep_remote_copies(|group| remote_copies.contains_key(group));
-            for (group, report) in &held {
-                self.tell_remote_copy(group, report);
+            if found.is_none() {
+                has_other_tail |= witness_sessions.remove(name).is_some();
+                remote_copies.remove(name);
             }
+            if !witness_sessions.contains_key(name) {
+                self.cluster_view.forget_witness(name);
+            }
+            if !remote_copies.contains_key(name) {
+                self.cluster_view.forget_remote_copy(name);
+            }
+            if let Some((Some(copy), ..)) = &found {
+                self.tell_remote_copy(name, copy);
+            }
+            drop((witness_sessions, remote_copies));
+            let Some((_, epoch, leads)) = found else {
+                self.gates.close(name);
+                self.cluster_view.forget_gates(name);
+                continue;
+            };
+            let is_told = self.gates.has(name) || changed.contains(name);
+            let again = (is_told && self.tell_gates(name, epoch, leads, at)).then(|| at.after(CLOSING));
+            timers.set(name, self.leases.next_end(name, at).into_iter().chain(again).min());
         }
-        self.gates.close_others(|group| gates.contains_key(group));
-        if changed {
+        if has_other_tail {
             self.tell_followers();
         }
-        self.reconcile_mirrors(at);
-        let again = self.tell_gates(gates, at).then(|| at.after(CLOSING));
-        [self.leases.next_end(at), again].into_iter().flatten().min()
+        if has_mirrors || !changed.is_empty() {
+            self.reconcile_mirrors(now());
+        }
     }
 
     /// Tells followers that there may be another tail.
@@ -213,19 +239,14 @@ impl SiteServices {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Tells the leader the last epoch of each group, and whether its gates are open. Returns whether some
-    /// gates are still closing.
-    fn tell_gates(&self, gates: BTreeMap<GroupName, (Epoch, bool)>, at: Moment) -> bool {
-        self.cluster_view.keep_gates(|group| gates.contains_key(group));
-        let mut closing = false;
-        for (name, (epoch, leads)) in gates {
-            let open = leads || self.gates.are_open(&name);
-            closing |= open && !leads;
-            if self.cluster_view.note_gates(&name, &GateReport { at, epoch, open }) {
-                self.news.tell();
-            }
+    /// Tells the leader the last epoch of a group, and whether its gates are open. Returns whether they are
+    /// still closing.
+    fn tell_gates(&self, name: &GroupName, epoch: Epoch, leads: bool, at: Moment) -> bool {
+        let open = leads || self.gates.are_open(name);
+        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open }) {
+            self.news.tell();
         }
-        closing
+        open && !leads
     }
 
     fn reconcile_witness_session(
@@ -364,6 +385,7 @@ impl SiteServices {
     fn tell(&self, group: &GroupName, report: &primacy_core::view::WitnessReport) {
         if self.cluster_view.note_witness(now(), group, report) {
             self.news.tell();
+            self.told.lock().insert(group.clone());
             self.wake.notify_one();
         }
     }

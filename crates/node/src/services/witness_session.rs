@@ -2,14 +2,15 @@
 
 use super::SiteServices;
 use super::leases::Leases;
-use primacy_core::view::WitnessReport;
+use primacy_core::view::{IDLE_EVERY, WitnessReport};
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
 use primacy_redis::{Links, Tail, Witness, WitnessOptions, WitnessStatus};
 use primacy_runtime::{Task, now, spawn, timeout};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often an unchanged state is reported again: a report counts only for a moment.
+/// How often an unchanged state is reported again: a report counts only for a moment. That of an attached
+/// witness counts for [`IDLE_EVERY`] longer, unless the leader has an earlier version.
 const TOLD_EVERY: Duration = Duration::from_millis(250);
 
 /// A witness of one primary under one epoch. Dropping it closes the connection and seals the tail.
@@ -101,8 +102,9 @@ async fn tell(services: Weak<SiteServices>, group: GroupName, epoch: Epoch, witn
             services.tell_followers();
         }
         attached = status.attached;
+        let every = if attached && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
         drop(services);
-        if let Ok(Err(_)) = timeout(TOLD_EVERY, changes.changed()).await {
+        if let Ok(Err(_)) = timeout(every, changes.changed()).await {
             return;
         }
     }

@@ -31,7 +31,7 @@ use tokio::sync::Notify;
 /// The names of Primacy's connections begin with this.
 pub(crate) const NAME_PREFIX: &str = "primacy-";
 const NAME_CONTROL: &str = "primacy-control";
-/// A node sends several commands a second. After this many seconds without one, the node is gone.
+/// A node sends a command at least once a second. After this many seconds without one, the node is gone.
 const CONTROLLER_SILENT_S: u64 = 10;
 const NAME_QUIET: &str = "primacy-quiet";
 
@@ -221,7 +221,10 @@ impl Links {
         if let Some(link) = links.get(&key).and_then(Weak::upgrade).filter(|l| l.address == *address) {
             return link;
         }
-        links.retain(|_, link| link.strong_count() > 0);
+        // Not each time: adding many members would take a time that grows with the square of their number.
+        if links.len().is_power_of_two() {
+            links.retain(|_, link| link.strong_count() > 0);
+        }
         let link = Arc::new(Link::new(address.clone(), (self.access_for)(group), self.store_id.clone()));
         links.insert(key, Arc::downgrade(&link));
         link

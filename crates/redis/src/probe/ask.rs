@@ -2,7 +2,8 @@
 //!
 //! Each probe asks for what changes: whether the server is loading (`PING`), `INFO replication`, and
 //! `min-replicas-*`. Values that are fixed for the life of a process, and counters, are asked first on a
-//! connection and then once a second. Each `INFO` names one section: only Redis 7.0 and later accept several.
+//! connection and then once a second, or every five seconds in an idle group.
+//! Each `INFO` names one section: only Redis 7.0 and later accept several.
 
 use super::condition;
 use crate::{boot, info, reply};

@@ -21,6 +21,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Without a sign of work for this time the server is no longer busy. On a host that is short of CPU there
 /// may be pauses between two signs.
 const SIGN_WITHIN: Duration = Duration::from_millis(300);
+/// A server is not checked before it has been without an answer for this long. A connection takes less to open.
+const BEGINS_AFTER: Duration = Duration::from_millis(250);
 const CONNECT_WITHIN: Duration = Duration::from_millis(250);
 /// A server that serves empties its queue of new connections in each turn. So a queue is full if its length
 /// is the same at this many looks.
@@ -48,7 +50,7 @@ impl BusyCheck {
             *watch = None;
             return;
         };
-        if is_gone(*connect) {
+        if is_gone(*connect) || (watch.is_none() && sighting.at.since(*since) < BEGINS_AFTER) {
             *watch = None;
             return;
         }

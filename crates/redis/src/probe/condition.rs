@@ -1,6 +1,6 @@
 //! A server's condition: whether a client could write, and which data survives a restart.
 //!
-//! These questions are asked once a second, with the others that are not part of every probe. The question
+//! These questions are asked with the others that are not part of every probe. The question
 //! for the promotion mark comes last, because a server before Redis 7.0 has none. If the server refuses a
 //! question, that part of the condition stays unknown. Nothing else depends on it.
 

@@ -1,4 +1,4 @@
-//! Probes a member ten times a second, and reports how it stops answering.
+//! Probes a member at the pace that its owner sets, and reports how it stops answering.
 //!
 //! The problem: a dead primary must be known to be dead within milliseconds. A silent primary must never be
 //! taken for a dead one. And watching hundreds of members must cost a node little. The idea: one request at a
@@ -24,6 +24,7 @@ use primacy_core::view::{MemberStatus, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment};
 use primacy_runtime::Task;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
@@ -43,6 +44,8 @@ pub struct Sighting {
     /// The highest rate at which its offset grew over the last ten seconds, in bytes a second; none if the
     /// process was watched for less than one of these seconds.
     pub rate_peak_bytes: Option<u64>,
+    /// How much later than at the full pace the next sighting follows.
+    pub pause: Duration,
 }
 
 /// Watches one member.
@@ -62,19 +65,19 @@ impl Prober {
         every: Duration,
         sink: mpsc::Sender<Sighting>,
     ) -> ProberHandle {
-        let ask_now = Arc::new(Notify::new());
+        let orders = Arc::new(Orders::default());
         let link = links.link(&group, &member, address);
         let every = every.max(Duration::from_millis(1));
-        let watcher = watcher::Watcher::new(link, group, member, every, sink, ask_now.clone());
+        let watcher = watcher::Watcher::new(link, group, member, every, sink, orders.clone());
         let busy_check = BusyCheck::of(address.clone());
-        ProberHandle { ask_now, busy_check, _task: primacy_runtime::spawn(watcher.run()) }
+        ProberHandle { orders, busy_check, _task: primacy_runtime::spawn(watcher.run()) }
     }
 }
 
 /// Dropping it stops the prober and, unless an action uses it, closes the connection.
 #[derive(Debug)]
 pub struct ProberHandle {
-    ask_now: Arc<Notify>,
+    orders: Arc<Orders>,
     busy_check: BusyCheck,
     _task: Task<()>,
 }
@@ -88,6 +91,36 @@ impl ProberHandle {
 
     /// Asks the member now instead of at the next interval.
     pub fn probe_now(&self) {
-        self.ask_now.notify_one();
+        self.orders.ask_now.notify_one();
+    }
+
+    /// Makes the interval longer by `pause`. If that is shorter than the last pause, the member is asked now.
+    /// A probe counts as silence no earlier than the next one is due.
+    /// With a pause and `may_skip`, an answer of a primary in which nothing has changed gives a sighting only once
+    /// a second.
+    pub fn set_pause(&self, pause: Duration, may_skip: bool) {
+        self.orders.may_skip.store(may_skip, Ordering::Relaxed);
+        let pause_us = pause.as_micros() as u64;
+        if self.orders.pause_us.swap(pause_us, Ordering::Relaxed) > pause_us {
+            self.probe_now();
+        }
+    }
+}
+
+/// What the owner of a prober tells it.
+#[derive(Debug, Default)]
+struct Orders {
+    ask_now: Notify,
+    pause_us: AtomicU64,
+    may_skip: AtomicBool,
+}
+
+impl Orders {
+    fn may_skip(&self) -> bool {
+        self.may_skip.load(Ordering::Relaxed)
+    }
+
+    fn pause(&self) -> Duration {
+        Duration::from_micros(self.pause_us.load(Ordering::Relaxed))
     }
 }

@@ -1,25 +1,28 @@
 //! The event loop of a prober: one closed set of events, one state.
 
-use super::Sighting;
 use super::ask::{self, Known, Scope, Unusable};
 use super::exit::{self, Claim};
 use super::rate::RatePeak;
+use super::{Orders, Sighting};
 use crate::Link;
 use crate::boot::{self, BootWatch};
 use crate::link::{AskError, DialError, Quiet, Session};
+use crate::pace::{next_tick, stands_still};
 use futures::future::{BoxFuture, OptionFuture};
-use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus, Reach};
+use primacy_core::view::{ConnectFailure, IDLE_EVERY, LinkEnd, MemberStatus, Reach};
 use primacy_core::{AccessFailure, GroupName, MemberName, Moment};
 use primacy_runtime::{Sleep, Task, now, sleep_until};
 use redis::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 
 /// A connection attempt without an answer is given up after this time.
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
 const SILENCE_MIN: Duration = Duration::from_millis(300);
 const FULL_EVERY: Duration = Duration::from_secs(1);
+/// The same while the prober pauses between its probes.
+const FULL_IDLE_EVERY: Duration = Duration::from_secs(5);
 /// How long after a refused question for the mark it is asked again. Each refusal adds an entry to the
 /// server's `ACL LOG`.
 const MARK_AGAIN: Duration = Duration::from_mins(10);
@@ -72,8 +75,8 @@ fn installed(link: Arc<Link>) -> BoxFuture<'static, ()> {
     Box::pin(async move { link.wait_installed().await })
 }
 
-fn asked_now(ask_now: Arc<Notify>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { ask_now.notified().await })
+fn asked_now(orders: Arc<Orders>) -> BoxFuture<'static, ()> {
+    Box::pin(async move { orders.ask_now.notified().await })
 }
 
 pub(super) struct Watcher {
@@ -82,7 +85,7 @@ pub(super) struct Watcher {
     member: MemberName,
     every: Duration,
     sink: mpsc::Sender<Sighting>,
-    ask_now: Arc<Notify>,
+    orders: Arc<Orders>,
     waits: Waits,
 
     session: Option<Arc<Session>>,
@@ -98,12 +101,17 @@ pub(super) struct Watcher {
     boot: Option<(String, BootWatch)>,
     question: Option<Question>,
     known: Option<Known>,
-    full_at: Moment,
+    /// When `known` was asked for.
+    known_at: Moment,
     mark_at: Moment,
     dialing: Option<BoxFuture<'static, Result<Arc<Session>, DialError>>>,
     dial_at: Option<Moment>,
-    pause: Duration,
+    dial_pause: Duration,
     tick_at: Moment,
+    /// How much longer than `every` the time until `tick_at` may be.
+    pause: Duration,
+    /// The last sighting counts long enough to leave out the answers before this moment.
+    skips_until: Moment,
     /// Whether another probe was requested while a question was open.
     again: bool,
 
@@ -125,10 +133,10 @@ impl Watcher {
         member: MemberName,
         every: Duration,
         sink: mpsc::Sender<Sighting>,
-        ask_now: Arc<Notify>,
+        orders: Arc<Orders>,
     ) -> Self {
         let at = now();
-        let (installed, asked_now) = (installed(link.clone()), asked_now(ask_now.clone()));
+        let (installed, asked_now) = (installed(link.clone()), asked_now(orders.clone()));
         Watcher {
             waits: Waits { ended: None, quiet_ended: None, installed, asked_now, woken: None },
             link,
@@ -136,7 +144,7 @@ impl Watcher {
             member,
             every,
             sink,
-            ask_now,
+            orders,
             session: None,
             quiet: None,
             quiet_since: at,
@@ -147,12 +155,14 @@ impl Watcher {
             boot: None,
             question: None,
             known: None,
-            full_at: at,
+            known_at: at,
             mark_at: at,
             dialing: None,
             dial_at: Some(at),
+            dial_pause: Duration::ZERO,
             pause: Duration::ZERO,
             tick_at: at.after(every),
+            skips_until: at,
             again: false,
             down: Down { detail: "not probed yet".to_owned(), ..Down::default() },
             up: false,
@@ -165,6 +175,12 @@ impl Watcher {
     }
 
     pub(super) async fn run(mut self) {
+        self.pause = self.orders.pause();
+        if !self.pause.is_zero() {
+            // The probers of many groups begin together. They connect one slot after the other.
+            let dial_at = next_tick(&self.group, now(), self.every + self.pause);
+            (self.dial_at, self.tick_at) = (Some(dial_at), dial_at.after(self.every + self.pause));
+        }
         loop {
             match self.next().await {
                 Event::Ended(end) => self.on_ended(end),
@@ -233,7 +249,7 @@ impl Watcher {
 
     /// How long a question may stay unanswered before it counts as silence.
     fn silence(&self) -> Duration {
-        (self.every * 3).max(SILENCE_MIN)
+        (self.every * 3).max(self.every + self.pause).max(SILENCE_MIN)
     }
 
     fn on_woken(&mut self) {
@@ -246,7 +262,8 @@ impl Watcher {
             self.dial();
         }
         if at >= self.tick_at {
-            self.tick_at = at.after(self.every);
+            self.pause = self.orders.pause();
+            self.tick_at = next_tick(&self.group, at, self.every + self.pause);
             self.ask(at);
             if !self.up {
                 self.tell(at);
@@ -265,7 +282,8 @@ impl Watcher {
         self.down.detail = format!("no answer for {} ms", self.silence().as_millis());
         self.go_down(asked_at);
         self.tell(at);
-        self.dial_soon(at);
+        // Where many members are slow at once, a new connection to each would make them slower.
+        self.dial_soon(at.after(self.pause));
     }
 
     fn on_ended(&mut self, end: LinkEnd) {
@@ -341,7 +359,7 @@ impl Watcher {
 
     fn dial_soon(&mut self, at: Moment) {
         self.dial_at = Some(at);
-        self.pause = Duration::ZERO;
+        self.dial_pause = Duration::ZERO;
     }
 
     fn dial(&mut self) {
@@ -359,9 +377,9 @@ impl Watcher {
             Ok(session) => self.adopt(session, at),
             Err(error) => {
                 // The first pauses are short: a server that restarts is back soon.
-                let longest = self.every;
-                self.pause = (self.pause * 2).clamp(longest / 8, longest);
-                self.dial_at = Some(at.after(self.pause));
+                let longest = self.every + self.pause;
+                self.dial_pause = (self.dial_pause * 2).clamp(longest / 8, longest);
+                self.dial_at = Some(at.after(self.dial_pause));
                 let first_refusal = error == DialError::Refused && !self.refused;
                 self.refused |= first_refusal;
                 if first_refusal && !self.up {
@@ -402,7 +420,12 @@ impl Watcher {
     }
 
     fn on_asked_now(&mut self) {
-        self.waits.asked_now = asked_now(self.ask_now.clone());
+        self.waits.asked_now = asked_now(self.orders.clone());
+        if self.orders.pause() < self.pause {
+            self.pause = self.orders.pause();
+            let soon = now().after(self.every + self.pause);
+            (self.tick_at, self.dial_at) = (self.tick_at.min(soon), self.dial_at.map(|at| at.min(soon)));
+        }
         match self.question {
             Some(_) => self.again = true,
             None => self.ask(now()),
@@ -411,13 +434,14 @@ impl Watcher {
 
     fn ask(&mut self, at: Moment) {
         let (Some(session), None) = (&self.session, &self.question) else { return };
-        let scope = match self.known.is_none() || at >= self.full_at {
+        let full_every = if self.pause.is_zero() { FULL_EVERY } else { FULL_IDLE_EVERY };
+        let scope = match self.known.is_none() || at.since(self.known_at) >= full_every {
             true if at >= self.mark_at => Scope::FullAndMark,
             true => Scope::Full,
             false => Scope::Brief,
         };
         if scope != Scope::Brief {
-            self.full_at = at.after(FULL_EVERY);
+            self.known_at = at;
         }
         let session = session.clone();
         let answer = Box::pin(async move { session.ask(ask::questions(scope)).await });
@@ -433,7 +457,8 @@ impl Watcher {
         match ask::status(&replies, &mut self.known, at.since(question.asked_at)) {
             // The status is dated by the question: the network may have delayed the answer.
             Ok(status) => {
-                let status = self.with_boot(status);
+                let uptime_s = status.uptime_s + question.asked_at.since(self.known_at).as_secs();
+                let status = self.with_boot(MemberStatus { uptime_s, ..status });
                 self.on_status(status, question.asked_at);
             }
             Err(unusable) => {
@@ -466,8 +491,20 @@ impl Watcher {
             self.idle_timeout = Some(Duration::from_secs(known.idle_timeout_s)).filter(|t| !t.is_zero());
         }
         self.watch_end(at);
-        self.last_up = Some((at, Arc::new(status)));
-        self.tell(at);
+        let status = Arc::new(status);
+        let is_same = |(_, before): (Moment, Arc<MemberStatus>)| {
+            stands_still(&before, &status) && !Reach::Up(status.clone()).is_news_after(&Reach::Up(before))
+        };
+        let before = self.last_up.replace((at, status.clone()));
+        if !(self.skips() && at < self.skips_until && before.is_some_and(is_same)) {
+            self.tell(at);
+        }
+    }
+
+    /// Whether answers without a change may go untold.
+    fn skips(&self) -> bool {
+        let is_primary = self.last_up.as_ref().is_some_and(|(_, status)| status.is_primary());
+        self.up && is_primary && !self.pause.is_zero() && self.orders.may_skip()
     }
 
     /// Adds the verdict on the configuration. Each process may have been started with another one.
@@ -534,6 +571,9 @@ impl Watcher {
         };
         // While the member is silent, the peak covers the seconds before its last answer.
         let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
+        let pause = if self.skips() { IDLE_EVERY.saturating_sub(self.every) } else { self.pause };
+        let untold = pause.checked_sub(self.pause).filter(|untold| !untold.is_zero());
+        self.skips_until = untold.map_or(Moment(0), |untold| at.after(untold + self.every / 2));
         let sighting = Sighting {
             group: self.group.clone(),
             member: self.member.clone(),
@@ -541,6 +581,7 @@ impl Watcher {
             reach,
             last_up,
             rate_peak_bytes: self.rate.peak(answered),
+            pause,
         };
         self.owed = None;
         if let Err(mpsc::error::TrySendError::Full(sighting) | mpsc::error::TrySendError::Closed(sighting)) =

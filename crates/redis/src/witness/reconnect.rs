@@ -7,6 +7,7 @@ use super::socket::Socket;
 use super::tail::Tail;
 use super::wire::Wire;
 use crate::link::{Link, Quiet};
+use crate::pace::{Writes, next_tick};
 use futures::FutureExt;
 use futures::future::{FusedFuture, OptionFuture};
 use primacy_core::view::LinkEnd;
@@ -21,6 +22,8 @@ use tokio::io::AsyncWrite;
 /// Makes the witness count as a replica. With offset 0 it never satisfies a client's WAIT.
 const ACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n";
 const ACK_EVERY: Duration = Duration::from_millis(100);
+/// The same while no client writes. The primary counts a replica for at least a second after its acknowledgement.
+const ACK_IDLE_EVERY: Duration = Duration::from_millis(500);
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_WITHIN: Duration = Duration::from_secs(2);
 /// The primary answers only when it has finished a copy for other replicas.
@@ -170,7 +173,8 @@ async fn stream_into(shared: &Shared, link: &Link, tail: &Tail, silence_max: Dur
     let mut abandoned = OptionFuture::default();
     let mut acks = Acks { socket: socket.clone(), left: ACK };
     let mut tick = sleep(Duration::ZERO);
-    let mut heard = (tail.end(), now());
+    let (began, mut writes) = (now(), Writes::default());
+    let mut heard = (tail.end(), began);
     let mut quiet = (link.open_quiet(CONNECT_WITHIN), now());
     loop {
         tokio::select! {
@@ -190,7 +194,10 @@ async fn stream_into(shared: &Shared, link: &Link, tail: &Tail, silence_max: Dur
                     quiet = (link.open_quiet(CONNECT_WITHIN), at);
                 }
                 shared.attached(tail, silent);
-                tick = sleep(ACK_EVERY);
+                writes.note(at, end);
+                let is_idle = !writes.go_on(at) && at.since(began) >= LASTING;
+                let every = if is_idle { ACK_IDLE_EVERY } else { ACK_EVERY };
+                tick = sleep_until(next_tick(&shared.options.group, at, every));
             }
             Some(()) = &mut abandoned => return LinkEnd::Unanswered,
             read = poll_fn(|cx| socket.poll_fill(cx)) => match read {

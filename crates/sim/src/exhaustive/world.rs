@@ -381,7 +381,13 @@ impl World {
                 let reach = self.reach(n, m, since);
                 // For a member that answers, the observation itself is the last answer.
                 let last_up = last_up.filter(|_| matches!(reach, Reach::Down { .. }));
-                let observation = Observation { at: self.now, reach, last_up, rate_peak_bytes: Some(RATE) };
+                let observation = Observation {
+                    at: self.now,
+                    reach,
+                    last_up,
+                    rate_peak_bytes: Some(RATE),
+                    pause: Duration::ZERO,
+                };
                 let state = Rc::clone(&self.state);
                 if let Some(group) = state.groups.values().next() {
                     self.see().record(group, &key.1, node_id(n), observation);

@@ -111,7 +111,7 @@ impl Prober {
         };
         // For a silent member the last seconds are those before its last answer.
         let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
-        Observation { at, reach, last_up, rate_peak_bytes: self.rate.peak(answered) }
+        Observation { at, reach, last_up, rate_peak_bytes: self.rate.peak(answered), pause: Duration::ZERO }
     }
 
     fn go_down(&mut self, since: Moment) {

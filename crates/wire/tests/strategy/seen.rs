@@ -96,8 +96,15 @@ pub(crate) fn observation(now: Moment) -> impl Strategy<Value = Observation> {
         });
     let status = member_status().prop_map(Arc::new).boxed();
     let reach = prop_oneof![status.clone().prop_map(Reach::Up), down.boxed()].boxed();
-    (past(), reach, option::of((past(), status)), option::of(number()))
-        .prop_map(|(at, reach, last_up, rate_peak_bytes)| Observation { at, reach, last_up, rate_peak_bytes })
+    (past(), reach, option::of((past(), status)), option::of(number()), number()).prop_map(
+        |(at, reach, last_up, rate_peak_bytes, pause_us)| Observation {
+            at,
+            reach,
+            last_up,
+            rate_peak_bytes,
+            pause: std::time::Duration::from_micros(pause_us),
+        },
+    )
 }
 
 prop_compose! {

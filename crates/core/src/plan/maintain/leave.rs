@@ -5,7 +5,7 @@
 //! disk is full, it stays.
 
 use super::super::Context;
-use crate::detect::{self, CURRENT_WITHIN};
+use crate::detect::{self};
 use crate::{
     Cause, Evidence, FailoverMode, Finding, Hindrance, MemberName, MemberSpec, StartTransition,
     TransitionOutcome, WriteObstacle, check, hindered,
@@ -49,8 +49,7 @@ pub(super) fn start(c: &Context<'_>) -> Option<StartTransition> {
 
 /// Whether a member would accept writes now, and the group did not leave it lately because it refused them.
 fn accepts(c: &Context<'_>, m: &MemberSpec) -> bool {
-    let fresh = c.view.freshest(&c.group.spec.name, &m.name);
-    let answers = fresh.is_some_and(|(at, _)| c.now.since(at) <= CURRENT_WITHIN);
+    let answers = c.view.answer(&c.group.spec.name, &m.name, c.now).is_some();
     answers && hindered::would_refuse(c.group, &m.name, c.view).is_none() && !was_just_left(c, &m.name)
 }
 

@@ -19,9 +19,9 @@ impl ClusterView {
         before.is_none_or(|before| report.is_news_after(&before))
     }
 
-    /// Forgets the copies of groups without one on this node.
-    pub(crate) fn keep_remote_copies(&self, kept: impl Fn(&GroupName) -> bool) {
-        self.lock().remote_copies.retain(|group, _| kept(group));
+    /// Forgets the copy of a group.
+    pub(crate) fn forget_remote_copy(&self, group: &GroupName) {
+        self.lock().remote_copies.remove(group);
     }
 
     /// The reports of this node's copies, to be sent.
@@ -135,7 +135,7 @@ mod tests {
         assert!(cluster_view.note_remote_copy(&group, &report(6, true, 30)), "news to be sent");
         assert!(!cluster_view.note_remote_copy(&group, &report(7, true, 40)));
         assert_eq!(cluster_view.own_remote_copies(|_, r| r.end_bytes), [40]);
-        cluster_view.keep_remote_copies(|_| false);
+        cluster_view.forget_remote_copy(&group);
         assert_eq!(cluster_view.own_remote_copies(|_, _| ()).len(), 0);
     }
 

@@ -81,7 +81,13 @@ fn up(at: u64, offset_bytes: u64, link_up: bool) -> Observation {
         condition: Condition::default(),
         rtt_us: at,
     };
-    Observation { at: Moment(at), reach: Reach::Up(status.into()), last_up: None, rate_peak_bytes: Some(0) }
+    Observation {
+        at: Moment(at),
+        reach: Reach::Up(status.into()),
+        last_up: None,
+        rate_peak_bytes: Some(0),
+        pause: Duration::ZERO,
+    }
 }
 
 #[test]
@@ -125,10 +131,15 @@ fn gates_that_close_make_a_group_due() {
     assert_eq!(due(4, true), 0, "an older one that comes late is dropped");
     assert!(cluster_view.note_gates(&group(), &report(6, true)), "news to be sent");
     assert!(!cluster_view.note_gates(&group(), &report(7, true)));
-    assert_eq!(cluster_view.own_gates(|g, r| (g.clone(), r.open)), [(group(), true)]);
+    let sent = |everything| cluster_view.own_gates(everything, |_, report| report.at.0);
+    assert_eq!(
+        [false, false, true].map(sent),
+        [vec![7], vec![], vec![7]],
+        "each is sent once, or on request"
+    );
     assert_eq!(cluster_view.read(|v| v.gates.len()), Some(2));
-    cluster_view.keep_gates(|_| false);
-    assert_eq!(cluster_view.own_gates(|_, _| ()).len(), 0);
+    cluster_view.forget_gates(&group());
+    assert_eq!(sent(true).len(), 0);
 }
 
 #[test]

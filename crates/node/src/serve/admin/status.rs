@@ -6,9 +6,9 @@ mod refusals;
 
 use super::super::answer::{self, Fresh};
 use super::super::{Shared, refuse};
-use primacy_core::detect::{self, CURRENT_WITHIN, Health, Verdict};
+use primacy_core::detect::{self, Health, Verdict};
 use primacy_core::plan::{self, Wait};
-use primacy_core::view::{MemberRole, MemberStatus, View, WitnessReport};
+use primacy_core::view::{MemberRole, MemberStatus, View, of_group};
 use primacy_core::{
     Durability, FencePolicy, Group, GroupKind, GroupName, GroupState, MemberSpec, Moment, Primary, Revision,
     SiteName,
@@ -16,10 +16,6 @@ use primacy_core::{
 use primacy_runtime::{now, wall};
 use primacy_wire::{Refusal, v1};
 use std::collections::BTreeSet;
-use std::time::Duration;
-
-/// A witness counts as detached when its node has sent no report for this long.
-const WITNESS_REPORTS_WITHIN: Duration = Duration::from_secs(1);
 
 impl Shared {
     /// The status of one group or of all, as this node sees them.
@@ -100,15 +96,13 @@ impl Seen<'_> {
         let (group, view) = (self.group, self.view);
         let last = view.last_of_primary(group).map(|(_, status)| status);
         let witness = view.witness(group).map(|(_, report)| report);
-        // The view keeps the last report of a node that is gone, so the age of the report counts.
-        let is_attached =
-            |report: &WitnessReport| report.attached && self.at.since(report.at) <= WITNESS_REPORTS_WITHIN;
+        let is_attached = view.is_witness_attached(group, self.at);
         let counted = |status: &MemberStatus| {
             let members = group.spec.members.iter().filter(|m| primary.fence.replicas.contains(&m.name));
             let members = members.filter(|m| status.counts(&m.address)).count() as u64;
-            members + u64::from(witness.is_some_and(is_attached))
+            members + u64::from(is_attached)
         };
-        let granted = view.witness_granted.iter().filter(|((name, _), _)| *name == group.spec.name);
+        let granted = of_group(&view.witness_granted, &group.spec.name);
         let granted = granted.map(|(_, grant)| grant.at);
         let lease_left = |at: Moment| at.after(view.times.lease_ttl).since(self.at).as_millis() as u64;
         v1::FenceStatus {
@@ -119,7 +113,7 @@ impl Seen<'_> {
             strangers: detect::unmanaged_replicas(group, view),
             witness_node: primary.witness.map(|node| node.0),
             witness: witness.map(|report| v1::WitnessStatus {
-                attached: is_attached(report),
+                attached: is_attached,
                 end_bytes: report.end_bytes,
                 tail_bytes: report.end_bytes.saturating_sub(report.start_bytes),
                 copies: report.copies,
@@ -136,8 +130,8 @@ impl Seen<'_> {
         let name = &group.spec.name;
         let is_primary = group.primary.as_ref().is_some_and(|p| p.member == m.name);
         let redis = group.spec.kind == GroupKind::Redis;
-        let fresh = self.view.freshest(name, &m.name).filter(|(at, _)| self.at.since(*at) <= CURRENT_WITHIN);
-        let fresh = fresh.map(|(_, status)| status);
+        let answer = self.view.answer(name, &m.name, self.at);
+        let fresh = answer.map(|(_, status)| status);
         let last = self.last_answer(m);
         let why_not = if is_primary { None } else { detect::why_not(group, &m.name, self.view, self.at) };
         v1::MemberStatus {
@@ -148,7 +142,7 @@ impl Seen<'_> {
             health: verdict.health.word().to_owned(),
             reachable_from: self.sites(m, true).into_iter().map(ToString::to_string).collect(),
             offset_bytes: last.filter(|_| redis).map(MemberStatus::reach_bytes),
-            lag_bytes: fresh.filter(|_| redis && !is_primary).and_then(|status| self.lag(status)),
+            lag_bytes: answer.filter(|_| redis && !is_primary).and_then(|answer| self.lag(answer)),
             link_up: if is_primary { None } else { fresh.and_then(link_up) },
             shut: fresh.filter(|_| redis).map(|status| !status.accepts_writes()),
             rtt_us: self.rtt_us(m),
@@ -166,11 +160,8 @@ impl Seen<'_> {
 
     /// The sites with a current observation of the member: those that had an answer, or those that had none.
     fn sites(&self, m: &MemberSpec, answered: bool) -> BTreeSet<&SiteName> {
-        let current = |at: Moment| self.at.since(at) <= CURRENT_WITHIN;
-        let seen = self.view.of(&self.group.spec.name, &m.name);
-        seen.filter(|(_, _, o)| current(o.at) && o.status().is_some() == answered)
-            .map(|(_, site, _)| site)
-            .collect()
+        let seen = self.view.current(&self.group.spec.name, &m.name, self.at);
+        seen.filter(|(_, _, o)| o.status().is_some() == answered).map(|(_, site, _)| site).collect()
     }
 
     /// The last answer of the member, however old.
@@ -179,11 +170,12 @@ impl Seen<'_> {
         answers.max_by_key(|(at, _)| *at).map(|(_, status)| &**status)
     }
 
-    fn lag(&self, standby: &MemberStatus) -> Option<u64> {
+    fn lag(&self, (at, standby): (Moment, &MemberStatus)) -> Option<u64> {
         let primary = self.group.primary.as_ref()?;
         let at_primary = self.last_answer(self.group.spec.member(&primary.member)?)?;
         let same_history = standby.replid == at_primary.replid;
-        same_history.then(|| at_primary.offset_bytes.saturating_sub(standby.reach_bytes()))
+        let offset_bytes = self.view.offset_beside(&self.group.spec.name, at, at_primary.offset_bytes);
+        same_history.then(|| offset_bytes.saturating_sub(standby.reach_bytes()))
     }
 
     /// The round-trip time from the member's own site, else the shortest.
@@ -234,7 +226,7 @@ impl Seen<'_> {
     /// Gates are the only fence of an endpoint: without a gate it has none.
     fn gate_note(&self) -> Option<String> {
         let serves = self.group.state() == GroupState::Serving && self.group.spec.kind == GroupKind::Endpoint;
-        let reports = self.view.gates.iter().filter(|((name, _), _)| *name == self.group.spec.name);
+        let reports = of_group(&self.view.gates, &self.group.spec.name);
         let known = reports.clone().count() >= self.view.nodes.len();
         let none = serves && known && !reports.clone().any(|(_, report)| report.open);
         none.then(|| {

@@ -149,20 +149,17 @@ fn redis(
     at: Moment,
 ) -> Option<Measured> {
     let name = &group.spec.name;
-    let fresh = |member: &MemberSpec| {
-        view.freshest(name, &member.name)
-            .filter(|(seen, _)| at.since(*seen) <= FRESH)
-            .map(|(_, status)| status)
-    };
-    let (source, copy) = (fresh(primary)?, fresh(standby)?);
+    let fresh =
+        |member: &MemberSpec| view.freshest(name, &member.name).filter(|(seen, _)| at.since(*seen) <= FRESH);
+    let ((_, source), (answered, copy)) = (fresh(primary)?, fresh(standby)?);
     if !copy.role.follows(&primary.address) || !matches!(copy.role, MemberRole::Replica { link_up: true, .. })
     {
         return None;
     }
     let bytes_per_second =
         view.of(name, &primary.name).filter_map(|(_, _, seen)| seen.rate_peak_bytes).max().unwrap_or(0);
-    let behind =
-        source.offset_bytes.saturating_sub(copy.offset_bytes) as f64 / bytes_per_second.max(1 << 10) as f64;
+    let offset_bytes = view.offset_beside(name, answered, source.offset_bytes);
+    let behind = offset_bytes.saturating_sub(copy.offset_bytes) as f64 / bytes_per_second.max(1 << 10) as f64;
     let answers_in = view
         .of(name, &standby.name)
         .filter(|(_, site, _)| **site == standby.site)

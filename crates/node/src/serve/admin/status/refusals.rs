@@ -1,7 +1,6 @@
 //! Running servers that refuse writes of clients, the nodes, a standby, or the mark in their data.
 
 use super::Seen;
-use primacy_core::detect::CURRENT_WITHIN;
 use primacy_core::view::{MemberRole, MemberStatus, Persistence};
 use primacy_core::{AccessFailure, BlockReason, GroupKind, Hindrance, MemberSpec, hindered};
 use std::collections::BTreeMap;
@@ -24,8 +23,7 @@ impl Seen<'_> {
     }
 
     fn current(&self, m: &MemberSpec) -> Option<&MemberStatus> {
-        let (at, status) = self.view.freshest(&self.group.spec.name, &m.name)?;
-        (self.at.since(at) <= CURRENT_WITHIN).then_some(status)
+        self.view.answer(&self.group.spec.name, &m.name, self.at).map(|(_, status)| status)
     }
 
     /// Whether the reason why the group is blocked says that already.

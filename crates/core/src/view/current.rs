@@ -1,0 +1,58 @@
+//! For how long a report counts.
+//!
+//! The problem: a node asks the members of an idle group seldom, so their answers are older than those of a group
+//! in trouble. The idea: each observation says how much later its node asks next, and counts for that much
+//! longer. But it does so only while its node reports, because that node would report a change at once.
+
+use super::{MemberStatus, Observation, View};
+use crate::detect::CURRENT_WITHIN;
+use crate::{Group, GroupName, MemberName, Moment, NodeId, SiteName};
+use std::time::Duration;
+
+/// How often a node probes a member at the full pace.
+pub const PROBE_EVERY: Duration = Duration::from_millis(100);
+/// How often a node probes a member at the slowest pace, and repeats the report of an attached witness.
+pub const IDLE_EVERY: Duration = Duration::from_secs(1);
+
+impl View {
+    /// Whether a node has reported to this leader just now.
+    pub fn is_heard(&self, node: NodeId, now: Moment) -> bool {
+        self.heard.get(&node).is_some_and(|at| now.since(*at) <= CURRENT_WITHIN)
+    }
+
+    /// Whether an observation of a node still counts.
+    pub fn is_current(&self, node: NodeId, seen: &Observation, now: Moment) -> bool {
+        self.counts(node, seen.at, seen.pause, now)
+    }
+
+    /// The observations of a member that still count.
+    pub fn current<'a>(
+        &'a self,
+        group: &GroupName,
+        member: &MemberName,
+        now: Moment,
+    ) -> impl Iterator<Item = (NodeId, &'a SiteName, &'a Observation)> + 'a {
+        self.of(group, member).filter(move |(node, _, seen)| self.is_current(*node, seen, now))
+    }
+
+    /// The latest answer of a member and its time; none unless an answer still counts.
+    pub fn answer(
+        &self,
+        group: &GroupName,
+        member: &MemberName,
+        now: Moment,
+    ) -> Option<(Moment, &MemberStatus)> {
+        let answers = self.current(group, member, now).any(|(_, _, seen)| seen.status().is_some());
+        answers.then(|| self.freshest(group, member)).flatten()
+    }
+
+    /// Whether the witness of the present primary is attached, by a report that still counts.
+    pub fn is_witness_attached(&self, group: &Group, now: Moment) -> bool {
+        self.witness(group).is_some_and(|(node, r)| r.attached && self.counts(node, r.at, IDLE_EVERY, now))
+    }
+
+    fn counts(&self, node: NodeId, at: Moment, pause: Duration, now: Moment) -> bool {
+        let age = now.since(at);
+        age <= CURRENT_WITHIN || (age <= CURRENT_WITHIN + pause.min(IDLE_EVERY) && self.is_heard(node, now))
+    }
+}

@@ -1,0 +1,204 @@
+//! The view of one leadership, and the groups that are due for a plan.
+
+use super::{Committed, Seen, ViewState};
+use crate::changes::Changes;
+use primacy_core::view::{GateReport, Observation, SafetyTimes, View, WitnessReport, retain_in_group};
+use primacy_core::{
+    ActionKey, Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, Revision, State, Term,
+};
+use primacy_runtime::wall;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) struct LeaderState {
+    pub(super) view: View,
+    /// Groups that need a plan now.
+    pub(super) due: BTreeSet<GroupName>,
+    pub(super) known: BTreeMap<GroupName, Known>,
+    changes: Changes,
+}
+
+/// The last known state of a group, to tell since when it is so.
+#[derive(Default)]
+pub(super) struct Known {
+    pub(super) revision: Revision,
+    primary: Option<Epoch>,
+    phase: Option<(Epoch, Phase)>,
+    pub(super) held: Option<(Epoch, Option<NodeId>, bool)>,
+}
+
+impl LeaderState {
+    pub(super) fn new(me: NodeId, term: Term, now: Moment, times: SafetyTimes) -> LeaderState {
+        let heard = BTreeMap::from([(me, now)]);
+        let view = View {
+            me,
+            term,
+            leading_since: now,
+            leading_since_wall: wall(),
+            heard,
+            times,
+            ..View::default()
+        };
+        LeaderState { view, due: BTreeSet::new(), known: BTreeMap::new(), changes: Changes::default() }
+    }
+
+    /// Takes in everything that this node itself observes and reports.
+    pub(super) fn take_in_view_state(
+        &mut self,
+        me: NodeId,
+        committed: &dyn Committed,
+        view_state: &ViewState,
+    ) {
+        let seen = view_state.all().map(|((group, member), o)| (group.clone(), member.clone(), o.clone()));
+        self.take_in_all(me, committed, seen.collect());
+        for (group, report) in view_state.witnesses.all() {
+            self.take_in_witness(me, group, report.clone());
+        }
+        for (group, report) in view_state.gates.all() {
+            self.take_in_gates(me, group, report.clone());
+        }
+        for (group, report) in &view_state.remote_copies {
+            self.take_in_remote_copy(me, group, report.clone());
+        }
+        for ((group, member), report) in &view_state.mirrors {
+            self.take_in_mirror(me, group, member, report.clone());
+        }
+    }
+
+    /// Keeps the observations of committed members that are newer than the known ones. True if one has news.
+    pub(super) fn take_in_all(&mut self, from: NodeId, committed: &dyn Committed, seen: Vec<Seen>) -> bool {
+        if seen.is_empty() {
+            return false;
+        }
+        let mut seen = Some(seen);
+        let mut news = false;
+        committed.lend(&mut |state| {
+            for (group, member, observation) in seen.take().into_iter().flatten() {
+                let known = state.groups.get(&group).filter(|g| g.spec.member(&member).is_some());
+                if let Some(known) = known {
+                    news |= self.take_in(from, known, &member, observation);
+                }
+            }
+        });
+        news
+    }
+
+    fn take_in(
+        &mut self,
+        from: NodeId,
+        group: &Group,
+        member: &MemberName,
+        observation: Observation,
+    ) -> bool {
+        let name = &group.spec.name;
+        let before =
+            self.view.seen.get(&(name.clone(), member.clone())).and_then(|by_node| by_node.get(&from));
+        if before.is_some_and(|b| b.at > observation.at) {
+            return false;
+        }
+        let news = before.is_none_or(|b| observation.reach.is_news_after(&b.reach));
+        self.view.record(group, member, from, observation);
+        if news {
+            self.due.insert(name.clone());
+        }
+        news
+    }
+
+    /// Keeps the newest report of a node's witness connection. True if a plan could depend on the change.
+    pub(super) fn take_in_witness(&mut self, from: NodeId, group: &GroupName, report: WitnessReport) -> bool {
+        let key = (group.clone(), from);
+        let before = self.view.witnesses.get(&key);
+        if before.is_some_and(|b| b.at > report.at) {
+            return false;
+        }
+        let news = before.is_none_or(|b| report.is_news_after(b));
+        self.view.witnesses.insert(key, report);
+        if news {
+            self.due.insert(group.clone());
+        }
+        news
+    }
+
+    /// Keeps the newest report of a node's gates. True if a plan could depend on the change.
+    pub(super) fn take_in_gates(&mut self, from: NodeId, group: &GroupName, report: GateReport) -> bool {
+        let key = (group.clone(), from);
+        let before = self.view.gates.get(&key);
+        if before.is_some_and(|b| b.at > report.at) {
+            return false;
+        }
+        let news = before.is_none_or(|b| report.is_news_after(b));
+        self.view.gates.insert(key, report);
+        if news {
+            self.due.insert(group.clone());
+        }
+        news
+    }
+
+    pub(super) fn all_due(&mut self) {
+        self.due.extend(self.known.keys().cloned());
+    }
+
+    pub(super) fn follow(&mut self, state: &State, now: Moment) {
+        self.view.follow_leadership(state);
+        // What is so when this node begins to lead may have begun earlier.
+        let begins = self.known.is_empty();
+        let mut has_removed = begins;
+        for name in &self.changes.since_last(state) {
+            let Some(group) = state.groups.get(name) else {
+                has_removed = true;
+                continue;
+            };
+            let known = self.known.entry(name.clone()).or_default();
+            known.revision = group.revision;
+            self.due.insert(name.clone());
+            let primary = group.primary.as_ref().map(|p| p.epoch);
+            if known.primary != primary {
+                known.primary = primary;
+                let since = if begins { self.view.leading_since } else { now };
+                self.view.primary_since.insert(name.clone(), since);
+            }
+            let phase = group.transition.as_ref().map(|t| (t.epoch, t.phase));
+            if known.phase != phase {
+                known.phase = phase;
+                self.view.phase_since.insert(name.clone(), now);
+            }
+            self.follow_copy_node(group, now);
+            let live = [primary, phase.map(|(epoch, _)| epoch)];
+            let is_live = |key: &ActionKey| live.contains(&Some(key.epoch));
+            retain_in_group(&mut self.view.failures, name, is_live);
+            retain_in_group(&mut self.view.done, name, is_live);
+            let is_member = |(_, member): &(GroupName, MemberName)| group.spec.member(member).is_some();
+            retain_in_group(&mut self.view.seen, name, is_member);
+            retain_in_group(&mut self.view.unattached, name, is_member);
+        }
+        if has_removed {
+            self.forget_removed(state, now);
+        }
+    }
+
+    fn forget_removed(&mut self, state: &State, now: Moment) {
+        let known = |group: &GroupName| state.groups.contains_key(group);
+        self.known.retain(|g, _| known(g));
+        self.view.seen.retain(|(g, _), _| known(g));
+        self.view.failures.retain(|key, _| known(&key.group));
+        self.view.done.retain(|key, _| known(&key.group));
+        self.view.last_of_primary.retain(|g, _| known(g));
+        self.view.last_second.retain(|g, _| known(g));
+        self.view.turns.retain(|g, _| known(g));
+        self.view.busy.retain(|(g, _), _| known(g));
+        self.view.rates.retain(|(g, _), _| known(g));
+        self.view.primary_since.retain(|g, _| known(g));
+        self.view.phase_since.retain(|g, _| known(g));
+        // Leases of a removed group count until they end, because a new group may take its name.
+        let times = self.view.times;
+        let kept = |g: &GroupName, at: Moment| known(g) || now < times.lease_over(at);
+        self.view.granted.retain(|(g, _), at| kept(g, *at));
+        self.view.witness_granted.retain(|(g, _), grant| kept(g, grant.at));
+        self.view.witnesses.retain(|(g, _), _| known(g));
+        self.view.gates.retain(|(g, _), _| known(g));
+        self.view.remote_copies.retain(|(g, _), _| known(g));
+        self.view.mirrors.retain(|(g, _), _| known(g));
+        self.view.mirror_granted.retain(|(g, _), (_, at)| kept(g, *at));
+        self.view.copy_node_since.retain(|g, _| known(g));
+        self.view.unattached.retain(|(g, _), _| known(g));
+    }
+}

@@ -1,0 +1,97 @@
+//! When a periodic question or acknowledgement is due, and whether a primary is being written to.
+//!
+//! The problem: waking a thread costs more than the question that it then sends. The idea: slow timers end
+//! together, at multiples of [`SLOT`]. The name of the group chooses the slot, so that the work of many groups is
+//! spread over the whole period.
+
+use primacy_core::view::{MemberRole, MemberStatus, PROBE_EVERY};
+use primacy_core::{GroupName, Moment};
+use std::time::Duration;
+
+const SLOT: Duration = Duration::from_millis(50);
+/// The length of the `PING` that a primary adds to its stream once a second.
+const PING_BYTES: u64 = 14;
+/// An answer that takes this much longer than the last one may show a slow event loop.
+const SLOWER_US: u64 = 10_000;
+/// How much less than a second may lie between two pings.
+const PING_EARLY: Duration = Duration::from_millis(200);
+/// A primary counts as written to for this long after its last write.
+const WRITTEN_FOR: Duration = Duration::from_secs(10);
+
+/// The next tick of a group's timer: after `at`, and at most `every` later.
+pub(crate) fn next_tick(group: &GroupName, at: Moment, every: Duration) -> Moment {
+    if every <= PROBE_EVERY {
+        return at.after(every);
+    }
+    let slot_us = SLOT.as_micros() as u64;
+    let slots = every.as_micros() as u64 / slot_us;
+    let hash =
+        group.as_str().bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+    let next = at.0 / slot_us + 1;
+    Moment((next + (hash % slots + slots - next % slots) % slots) * slot_us)
+}
+
+/// Whether a primary has added nothing to its stream between two answers, has not become slower, and has no
+/// replica that lacks more than its last ping. A witness acknowledges offset 0.
+pub(crate) fn stands_still(before: &MemberStatus, after: &MemberStatus) -> bool {
+    let MemberRole::Primary { replicas } = &after.role else { return false };
+    let is_behind = |acknowledged: u64| acknowledged > 0 && acknowledged + PING_BYTES < after.offset_bytes;
+    before.offset_bytes == after.offset_bytes
+        && after.rtt_us <= before.rtt_us + SLOWER_US
+        && !replicas.iter().any(|replica| is_behind(replica.offset_bytes))
+}
+
+/// Tells the writes of clients from the pings of a primary.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Writes {
+    last: Option<(Moment, u64)>,
+    until: Moment,
+}
+
+impl Writes {
+    /// Takes in the end of the primary's stream.
+    pub fn note(&mut self, at: Moment, offset_bytes: u64) {
+        let Some((then, before)) = self.last.replace((at, offset_bytes)) else { return };
+        let (grown, pings) = (offset_bytes.abs_diff(before), (at.since(then) + PING_EARLY).as_secs() + 1);
+        if !grown.is_multiple_of(PING_BYTES) || grown > pings * PING_BYTES {
+            self.until = at.after(WRITTEN_FOR);
+        }
+    }
+
+    /// Whether a client has written in the last ten seconds.
+    pub fn go_on(self, at: Moment) -> bool {
+        at < self.until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_thousand_timers_share_twenty_ticks_and_none_is_late() {
+        let every = Duration::from_secs(1);
+        let mut ticks = BTreeSet::new();
+        for n in 0..1_000 {
+            let (group, at) = (GroupName::new(format!("group-{n}")).unwrap(), Moment(7_000_000 + n * 997));
+            let first = next_tick(&group, at, every);
+            assert!(at < first && first <= at.after(every));
+            assert_eq!(next_tick(&group, first.after(Duration::from_millis(2)), every), first.after(every));
+            ticks.insert(first.0 % 1_000_000);
+        }
+        assert_eq!(ticks.len(), 20);
+    }
+
+    #[test]
+    fn pings_are_no_writes() {
+        let (mut writes, second) = (Writes::default(), |n: u64| Moment(n * 1_000_000));
+        for (at, offset_bytes) in [(1, 500), (1, 500), (2, 514), (3, 528)] {
+            writes.note(second(at), offset_bytes);
+        }
+        assert!(!writes.go_on(second(3)));
+        writes.note(second(4), 548);
+        assert!(writes.go_on(second(13)) && !writes.go_on(second(14)));
+    }
+}

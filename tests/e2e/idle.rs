@@ -1,0 +1,61 @@
+//! A group without writes and events: the nodes probe it seldom, and still act at once.
+
+use crate::harness::{GROUP, PATIENCE, at_rest, deployment, last_transition, ok, wait_other};
+use anyhow::ensure;
+use primacy_testbed::{Deployment, wait_for};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+/// How often a member has been probed: each probe begins with a PING. A standby also counts those of its primary.
+async fn pings(d: &Deployment, member: &str) -> anyhow::Result<u64> {
+    let mut connection = d.group.member(member)?.connection().await?;
+    let stats: String = redis::cmd("INFO").arg("commandstats").query_async(&mut connection).await?;
+    let calls = stats.split_once("cmdstat_ping:calls=").and_then(|(_, rest)| rest.split(',').next());
+    Ok(calls.unwrap_or("0").parse()?)
+}
+
+/// Waits until the three nodes together probe a standby fewer than ten times a second. At the full pace each of
+/// them does that alone.
+async fn wait_idle(d: &Deployment, standby: &str) {
+    wait_for("the probes to slow down", PATIENCE, async || {
+        let (before, began) = (pings(d, standby).await?, Instant::now());
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let rate = (pings(d, standby).await? - before) as f64 / began.elapsed().as_secs_f64();
+        ensure!(rate < 10.0, "{rate:.0} probes a second");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_group_is_probed_seldom_shown_as_well_and_failed_over() {
+    let d = deployment().await;
+    wait_idle(&d, "north-a").await;
+    at_rest(&d).await;
+    wait_for("every site to reach every member", PATIENCE, async || {
+        let status: Value = serde_json::from_str(&ok(&d, &format!("status {GROUP} -o json")).await)?;
+        let members = status["groups"][0]["members"].as_array().unwrap();
+        let is_well = |m: &Value| m["health"] == "up" && m["reachable_from"].as_array().unwrap().len() == 3;
+        ensure!(members.len() == 3 && members.iter().all(is_well), "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    d.group.member("east-a").unwrap().kill().unwrap();
+    wait_other(&d, "east-a").await;
+    let t = last_transition(&d, 2).await;
+    assert_eq!((&t["cause"], &t["outcome"]), (&"death".into(), &"settled".into()), "{t}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_frozen_primary_of_an_idle_group_is_replaced() {
+    let d = deployment().await;
+    wait_idle(&d, "north-a").await;
+    d.group.member("east-a").unwrap().freeze().unwrap();
+    wait_other(&d, "east-a").await;
+    d.group.member("east-a").unwrap().thaw().unwrap();
+    let t = last_transition(&d, 2).await;
+    assert_eq!((&t["cause"], &t["proof"]), (&"silence".into(), &"expired".into()), "{t}");
+}
