@@ -176,7 +176,7 @@ pub(crate) fn plan(setup: &Setup) -> Vec<Fault> {
     let count = if allowed.is_empty() { 0 } else { dice.range(3, 12) };
     let mut faults: Vec<Fault> = (0..count)
         .map(|_| {
-            let at_us = dice.range(QUIET_US, setup.calm_us);
+            let at_us = setup.idle_us + dice.range(QUIET_US, setup.calm_us - setup.idle_us);
             let lasts_us = dice.pick(&[30_000, 500_000, 1_500_000, 4_000_000]) * dice.range(50, 150) / 100;
             let target = if dice.chance(50) {
                 FaultTarget::Leader

@@ -16,6 +16,10 @@ use std::time::Duration;
 /// The largest drift of a clock. Leases allow for one per cent between two clocks.
 const DRIFT_PPM_MAX: u64 = 4_000;
 
+/// How many runs of whole nodes begin with an idle group, and for how long.
+const IDLE_PERCENT: u64 = 30;
+const IDLE_US: u64 = 22_000_000;
+
 /// The timings of all runs.
 pub(crate) const TIMINGS: Timings = Timings {
     heartbeat: Duration::from_millis(100),
@@ -46,6 +50,8 @@ pub(crate) struct Setup {
     pub(crate) clients: u64,
     /// The longest pause of a client in milliseconds.
     pub(crate) pause_max_ms: u64,
+    /// For how long neither a fault nor a write happens at first, in microseconds. The group becomes idle meanwhile.
+    pub(crate) idle_us: u64,
     /// When the faults end, in microseconds.
     pub(crate) calm_us: u64,
 }
@@ -56,6 +62,7 @@ impl Setup {
         let mut dice = Dice::new(seed, 100);
         let delay_min_us = dice.pick(&[50, 300, 2_000, 15_000]);
         let sync_min_us = dice.pick(&[20, 200, 2_000]);
+        let idle_us = if whole && Dice::new(seed, 110).chance(IDLE_PERCENT) { IDLE_US } else { 0 };
         Self {
             seed,
             whole,
@@ -74,7 +81,8 @@ impl Setup {
             snapshot_every: dice.pick(&[20, 60, 1_000]),
             clients: dice.range(1, 4),
             pause_max_ms: dice.pick(&[40, 150, 500]),
-            calm_us: 1_000_000 * dice.range(12, 24),
+            idle_us,
+            calm_us: idle_us + 1_000_000 * dice.range(12, 24),
         }
     }
 

@@ -24,6 +24,12 @@ pub(super) async fn run(cluster: Cluster, number: u64) {
     let mut site = dice.pick(&sites);
     let mut open: Option<(u64, Socket)> = None;
     let mut written = 0;
+    let idle_us = cluster.setup().idle_us;
+    if idle_us > 0 {
+        // All clients begin together: before the first fault, or after it.
+        let later_us = Dice::new(cluster.setup().seed, 699).range(0, 8_000_000);
+        cluster.executor().sleep_until_us(idle_us + later_us).await;
+    }
     while !cluster.checker().truth.over {
         let pause_us = dice.range(500, cluster.setup().pause_max_ms * 1_000);
         primacy_runtime::sleep(Duration::from_micros(pause_us)).await;
