@@ -29,3 +29,4 @@ mod world;
 pub use defect::Defect;
 pub use run::ClusterSimulator;
 pub use whole::redis::alone::among_servers;
+pub use whole::redis::light::serve_light;

@@ -38,7 +38,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("sim", &["core"]),
     ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "node", "sim"]),
     ("cli", &["core", "client", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
-    ("bench", &["testbed", "client", "core", "wire", "kafka"]),
+    ("bench", &["testbed", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "client", "core", "wire"]),
     ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "node"]),
     ("xtask", &[]),

@@ -6,15 +6,21 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use primacy_testbed::{
-    Cluster, ClusterOptions, Credentials, RedisGroup, RedisOptions, RedisServer, Workdir, ports, wait_for,
+    Cluster, ClusterOptions, Credentials, Process, RedisGroup, RedisOptions, RedisServer, Workdir, ports,
+    wait_for,
 };
 use primacy_wire::v1;
 use primacy_wire::v1::directory_client::DirectoryClient;
 
+use crate::light;
+
 /// The number of servers that start at the same time.
 const STARTS_MAX: usize = 8;
+/// The number of groups that are applied at once. Nodes and servers share the cores of one machine.
+const APPLIED_MAX: usize = 100;
 /// The time limit until all groups have a primary and all standbys follow.
 const SERVING_DEADLINE: Duration = Duration::from_mins(2);
 
@@ -29,6 +35,8 @@ pub(crate) struct FleetOptions {
     pub(crate) group_settings: Vec<String>,
     /// Further lines of each server's redis.conf, after those that `primacy redis-conf` prints.
     pub(crate) redis_config: Vec<String>,
+    /// Whether the servers are light ones instead of Redis.
+    pub(crate) is_light: bool,
 }
 
 /// Three nodes at three sites. They connect to Redis as the user with the permissions that
@@ -42,6 +50,8 @@ pub(crate) fn cluster_options(binary: &Path) -> ClusterOptions {
 pub(crate) struct Fleet {
     pub(crate) cluster: Cluster,
     _servers: Vec<RedisServer>,
+    /// The processes of light servers. The first has the first primary, and the second all other primaries.
+    pub(crate) light: Vec<Process>,
     groups: Vec<String>,
     // The last field, so that the processes end before their data is removed.
     _workdir: Workdir,
@@ -67,27 +77,36 @@ impl Fleet {
         let groups: Vec<String> = (0..options.groups).map(|index| format!("group-{index:03}")).collect();
         let members = plan_members(&options, &groups)?;
         let cluster = Cluster::start(options.cluster.clone()).await?;
-        let file = workdir.path().join("groups.toml");
-        std::fs::write(&file, groups_toml(&members, &options.group_settings))
-            .with_context(|| format!("cannot write {}", file.display()))?;
-        let starting = members.iter().map(|member| {
-            let (cluster, cluster_options, file, workdir, lines) =
-                (&cluster, &options.cluster, &file, &workdir, &options.redis_config);
-            async move {
-                let dir = workdir.path().join(format!("{}-{}", member.group, member.name()));
-                let mut redis = RedisOptions::new(format!("{}/{}", member.group, member.name()), dir);
-                redis.port = Some(member.port);
-                redis.credentials = cluster_options.redis.clone();
-                redis.config = printed_config(cluster, file, member).await?;
-                redis.config.extend(lines.iter().cloned());
-                RedisServer::start(redis).await
-            }
+        // A file for each group, so that printing the lines of one member does not read all groups.
+        let file_of = |member: &MemberPlan| workdir.path().join(format!("{}.toml", member.group));
+        for group in members.chunks(options.members.max(1)) {
+            std::fs::write(file_of(&group[0]), groups_toml(group, &options.group_settings))?;
+        }
+        let printing = members.iter().map(async |member| {
+            let mut config = printed_config(&cluster, &file_of(member), member).await?;
+            config.extend(options.redis_config.iter().cloned());
+            anyhow::Ok((member, config))
         });
-        let servers = stream::iter(starting).buffer_unordered(STARTS_MAX).try_collect().await?;
-        let apply = ["apply".into(), "-f".into(), file.into_os_string()];
-        cluster.cli().run(apply).await?.success()?;
-        let fleet = Self { cluster, _servers: servers, groups, _workdir: workdir };
-        fleet.wait_serving().await?;
+        let configs: Vec<_> = stream::iter(printing).buffered(STARTS_MAX).try_collect().await?;
+        let (servers, light) = if options.is_light {
+            (Vec::new(), start_light(&workdir, configs).await?)
+        } else {
+            let starting = configs.into_iter().map(|(member, config)| {
+                let dir = workdir.path().join(format!("{}-{}", member.group, member.name()));
+                let redis = RedisOptions::new(format!("{}/{}", member.group, member.name()), dir);
+                let credentials = options.cluster.redis.clone();
+                RedisServer::start(RedisOptions { port: Some(member.port), credentials, config, ..redis })
+            });
+            (stream::iter(starting).buffer_unordered(STARTS_MAX).try_collect().await?, Vec::new())
+        };
+        let file = workdir.path().join("groups.toml");
+        let fleet = Self { cluster, _servers: servers, light, groups, _workdir: workdir };
+        for (n, part) in members.chunks(APPLIED_MAX * options.members.max(1)).enumerate() {
+            std::fs::write(&file, groups_toml(part, &options.group_settings))
+                .with_context(|| format!("cannot write {}", file.display()))?;
+            fleet.cluster.cli().run([OsStr::new("apply"), "-f".as_ref(), file.as_ref()]).await?.success()?;
+            fleet.wait_serving(fleet.groups.len().min((n + 1) * APPLIED_MAX)).await?;
+        }
         Ok(fleet)
     }
 
@@ -96,8 +115,9 @@ impl Fleet {
         &self.groups
     }
 
-    async fn wait_serving(&self) -> Result<()> {
-        let what = format!("{} groups to serve with all standbys", self.groups.len());
+    /// Waits until so many groups have a primary and all their standbys.
+    async fn wait_serving(&self, count: usize) -> Result<()> {
+        let what = format!("{count} groups to serve with all standbys");
         let leader = self.cluster.leader().await?;
         let address = format!("http://{}", self.cluster.node(leader)?.address());
         wait_for(&what, SERVING_DEADLINE, async || {
@@ -105,11 +125,26 @@ impl Fleet {
             let listed = directory.list_groups(v1::ListGroupsRequest::default()).await?.into_inner();
             let ready = listed.groups.iter().filter(|group| is_ready(group)).count();
             let waiting = listed.groups.iter().find(|group| !is_ready(group));
-            ensure!(ready == self.groups.len(), "{ready} are ready; the first that is not: {waiting:?}");
+            ensure!(ready == count, "{ready} are ready; the first that is not: {waiting:?}");
             Ok(())
         })
         .await
     }
+}
+
+/// One process for the first member alone, and one for the other members at each site.
+async fn start_light(workdir: &Workdir, configs: Vec<(&MemberPlan, Vec<String>)>) -> Result<Vec<Process>> {
+    let mut processes: Vec<(&str, Vec<light::Server>)> = Vec::new();
+    for (n, (member, config)) in configs.into_iter().enumerate() {
+        if n == 0 {
+            processes.extend([("first", vec![(member.port, config.join("\n"))]), (&member.site, Vec::new())]);
+        } else if let Some((_, servers)) = processes.iter_mut().find(|(site, _)| *site == member.site) {
+            servers.push((member.port, config.join("\n")));
+        } else {
+            processes.push((&member.site, vec![(member.port, config.join("\n"))]));
+        }
+    }
+    try_join_all(processes.iter().map(|(name, servers)| light::start(name, workdir.path(), servers))).await
 }
 
 fn is_ready(group: &v1::GroupSummary) -> bool {

@@ -13,6 +13,7 @@ mod fleet;
 mod freeze;
 mod gate;
 mod kafka;
+mod light;
 mod locate;
 mod machine;
 mod outage;
@@ -58,6 +59,9 @@ struct Args {
     /// itself with this option.
     #[arg(long, hide = true, num_args = 3)]
     mirror: Option<Vec<String>>,
+    /// Runs the light servers of a file. The benchmark starts itself with this option.
+    #[arg(long, hide = true)]
+    light: Option<PathBuf>,
     /// The program to measure. The default is the one in the directory of this program.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
@@ -106,8 +110,10 @@ enum Subject {
     KafkaSilence,
     /// Commits, reads, failovers and switchovers with TLS, compared with plain connections.
     Tls,
-    /// Memory and CPU time of nodes that watch 100 groups.
+    /// Memory and CPU time of nodes that watch 100 groups, compared with Redis Sentinel.
     Watch100,
+    /// Memory and CPU time with up to 1,000 groups, and all their primaries killed at once.
+    Many,
 }
 
 #[tokio::main]
@@ -126,6 +132,9 @@ async fn main() -> ExitCode {
 async fn run(args: Args) -> Result<bool> {
     if let Some([source, target, topic]) = args.mirror.as_deref() {
         return kafka::run_child(source, target, topic).await.map(|()| true);
+    }
+    if let Some(file) = &args.light {
+        return light::run(file).await.map(|()| true);
     }
     let binary = binary(&args)?;
     let plan = if args.quick { Plan::quick() } else { Plan::full() };
@@ -175,7 +184,8 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::KafkaRedirect => kafka::redirect_figures(binary, plan).await,
         Subject::KafkaGate => kafka::gate_figures(binary, plan).await,
         Subject::Tls => Box::pin(tls::figures(binary, plan)).await,
-        Subject::Watch100 => watch::figures(binary, plan).await,
+        Subject::Watch100 => watch::beside_sentinel(binary, plan).await,
+        Subject::Many => watch::many(binary, plan).await,
     }
 }
 

@@ -86,7 +86,7 @@ impl Plan {
                 members: 3,
                 windows: 4,
                 window: Duration::from_secs(5),
-                settle: Duration::from_secs(10),
+                settle: Duration::from_secs(20),
             },
             benchmark: BenchmarkPlan { rounds: 4, pipelined: 400_000, single: 20_000, far: 40 },
             kafka: KafkaPlan { rounds: 3, records: 1_000_000, lag_seconds: 8 },

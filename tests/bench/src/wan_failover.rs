@@ -21,6 +21,7 @@ use crate::plan::Plan;
 use crate::progress;
 
 const GOAL: Goal = Goal::MedianAtMost(350.0);
+const PLACED: &str = "beside the new primary";
 
 /// Measures outage and loss of both sides.
 pub(crate) fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
@@ -68,6 +69,16 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
             note: Some(format!("{}; {}", by_place(&places)?, phases.text().unwrap_or_default())),
         },
         Figure {
+            name: "wan_failover.first_ack_placed",
+            title: format!("{fault}: the same with the leader {PLACED}, where it moves by default"),
+            unit: "ms",
+            ours: places.get(PLACED).unwrap_or(&tally).outage()?,
+            peer: sentinel(of_peer.outage()?),
+            goal: Goal::MedianAtMost(180.0),
+            note: (!places.contains_key(PLACED))
+                .then(|| "no round had the leader there; these are all".to_owned()),
+        },
+        Figure {
             name: "wan_failover.first_ack_gate",
             title: format!("{fault}: time to the next acknowledged record through a gate"),
             unit: "ms",
@@ -87,7 +98,7 @@ type Places = BTreeMap<&'static str, Tally>;
 fn place(leader: &str, transition: &Transition) -> &'static str {
     match transition.from.as_deref().map(site_of) {
         Some(from) if from == leader => "beside the old primary",
-        _ if site_of(&transition.to) == leader => "beside the new primary",
+        _ if site_of(&transition.to) == leader => PLACED,
         _ => "beside neither",
     }
 }

@@ -78,7 +78,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         rates::commits(&ours, &etcd, MANY, "raft.commits_64", plan).await?,
         rates::reads(&ours, &etcd, MANY, "raft.reads_64", plan).await?,
     ];
-    figures.push(takeover::figure(&mut ours, &mut etcd, plan).await?);
+    figures.extend(takeover::figures(&mut ours, &mut etcd, plan).await?);
     Ok(figures)
 }
 

@@ -40,6 +40,7 @@ impl PrimacyCluster {
             // Only the clients cause changes.
             group_settings: vec!["failover = \"manual\"".to_owned()],
             redis_config: Vec::new(),
+            is_light: false,
         };
         Ok(Self { fleet: Fleet::start(options).await? })
     }

@@ -5,6 +5,7 @@
 //! starts at each surviving node, whatever happened to the earlier attempts. The first committed attempt ends
 //! the measurement. Both sides are measured in the same way.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
@@ -22,13 +23,30 @@ const ATTEMPT_DEADLINE: Duration = Duration::from_millis(150);
 const GIVE_UP: Duration = Duration::from_secs(20);
 const LEADER_DEADLINE: Duration = Duration::from_secs(10);
 
-pub(super) async fn figure(
+/// The longest time for which the busy loops run.
+const BUSY_MAX: Duration = Duration::from_mins(5);
+
+pub(super) async fn figures(
     ours: &mut impl RaftCluster,
     peer: &mut impl RaftCluster,
     plan: &Plan,
-) -> Result<Figure> {
+) -> Result<[Figure; 2]> {
+    let quiet = figure(ours, peer, plan.takeover_rounds).await?;
+    // The loops end when the last other owner of `running` is gone.
+    let (running, began) = (Arc::new(()), Instant::now());
+    for _ in 0..2 {
+        let running = Arc::downgrade(&running);
+        std::thread::spawn(move || while running.strong_count() > 0 && began.elapsed() < BUSY_MAX {});
+    }
+    let busy = figure(ours, peer, 3 * plan.takeover_rounds).await?;
+    let goal = Goal::MaxAtMost(busy.peer.as_ref().map_or(0.0, |peer| peer.samples.median()));
+    let title = format!("{}, beside two busy loops", busy.title);
+    Ok([quiet, Figure { name: "raft.takeover_busy", title, goal, ..busy }])
+}
+
+async fn figure(ours: &mut impl RaftCluster, peer: &mut impl RaftCluster, rounds: usize) -> Result<Figure> {
     let (mut ours_ms, mut peer_ms) = (Vec::new(), Vec::new());
-    for _ in 0..plan.takeover_rounds {
+    for _ in 0..rounds {
         let (ours_took, peer_took) = (takeover(ours).await?, takeover(peer).await?);
         progress!("leader killed to next commit: {ours_took:.0?}, peer {peer_took:.0?}");
         ours_ms.push(ours_took.as_secs_f64() * 1_000.0);

@@ -39,7 +39,10 @@ pub(super) struct Conf {
 }
 
 /// The defaults of Redis.
-const DEFAULTS: [(&str, &str); 6] = [
+const DEFAULTS: [(&str, &str); 9] = [
+    ("cluster-enabled", "no"),
+    ("maxmemory", "0"),
+    ("requirepass", ""),
     ("min-replicas-to-write", "0"),
     ("min-replicas-max-lag", "10"),
     ("repl-timeout", "60"),

@@ -17,6 +17,8 @@ enum Done {
     Waits,
 }
 
+const NO_NUMBER: &str = "ERR value is not an integer or out of range";
+
 impl Server {
     /// A client has connected.
     pub(super) fn connected(&mut self, id: u64) {
@@ -86,6 +88,14 @@ impl Server {
             ("ACL", [what, user, rest @ ..]) => self.acl(what, user, rest),
             ("CLIENT", [what, rest @ ..]) => self.client(id, what, rest),
             ("PUBSUB", [_, channel]) => Reply::Array(vec![Reply::text(*channel), Reply::Int(0)]),
+            // An inspection tests its rights with arguments that a server refuses.
+            ("PUBSUB", [_]) => Reply::Array(vec![]),
+            ("REPLICAOF" | "PSYNC", [_, last]) if *last != "ONE" && last.parse::<i64>().is_err() => {
+                Reply::error(NO_NUMBER)
+            }
+            ("ROLE", []) => {
+                Reply::Array(vec![Reply::text(if self.is_primary() { "master" } else { "slave" })])
+            }
             ("REPLICAOF", [host, port]) => {
                 self.replicate_from(host, port);
                 Reply::Ok
@@ -143,6 +153,7 @@ impl Server {
                     found.flat_map(|(name, value)| [Reply::text(name), Reply::text(value)]).collect(),
                 )
             }
+            ("SET", [MIN_REPLICAS, value]) if value.parse::<u64>().is_err() => Reply::error(NO_NUMBER),
             ("SET", [name, value]) => {
                 if *name == MIN_REPLICAS && self.defect == Some(Defect::FenceMadeUp) {
                     self.claims_fenced = *value == FENCED && self.is_primary();

@@ -15,6 +15,7 @@ mod boot;
 mod command;
 mod cron;
 mod info;
+pub(crate) mod light;
 mod link;
 pub(crate) mod process;
 pub(crate) mod resp;

@@ -1,0 +1,137 @@
+//! The memory and CPU time of a node that watches many idle groups, and the failover of all of them at once.
+
+mod at_once;
+mod sentinels;
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::Result;
+use tokio::time::sleep;
+
+use crate::figure::{Figure, Goal};
+use crate::fleet::{Fleet, FleetOptions, cluster_options};
+use crate::plan::{Plan, WatchPlan};
+use crate::{progress, usage};
+use sentinels::Sentinels;
+
+/// Lines of each server's configuration. Idle servers leave more CPU time for the nodes.
+const IDLE: [&str; 2] = ["hz 1", "dynamic-hz no"];
+/// The goals are those of a thousand groups. Three nodes and all servers share this machine, so it may carry fewer.
+const MANY_MAX: usize = 1_000;
+const MANY_FOR_A_CORE: usize = 200;
+
+/// Samples of some processes.
+#[derive(Default)]
+struct Usage {
+    cpu_percent: Vec<f64>,
+    memory_mib: Vec<f64>,
+}
+
+/// Measures the leader and the followers with 100 groups, and then three Sentinels with as many.
+pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    let watch = plan.watch;
+    let [leader, followers] = of_nodes(&start(binary, watch, false).await?, watch).await?;
+    let sentinels = Sentinels::start(watch, &IDLE).await?;
+    let peer: Usage = measure(&sentinels.pids(), watch).await?.into_iter().collect();
+    let cpu = |name, of: &str, ours| {
+        let figure =
+            figure(watch, name, &format!("CPU of {of}"), "% of a core", ours, Goal::RatioAtMost(1.0))?;
+        anyhow::Ok(figure.beside("Sentinel", peer.cpu_percent.clone()))
+    };
+    let memory = |name, of: &str, ours| {
+        let figure = figure(watch, name, &format!("memory of {of}"), "MiB", ours, Goal::MaxAtMost(64.0))?;
+        anyhow::Ok(figure.beside("Sentinel", peer.memory_mib.clone()))
+    };
+    Ok(vec![
+        memory("watch100.memory_leader", "the leader", leader.memory_mib)?,
+        memory("watch100.memory_follower", "a follower", followers.memory_mib)?,
+        cpu("watch100.cpu_leader", "the leader", leader.cpu_percent)?,
+        cpu("watch100.cpu_follower", "a follower", followers.cpu_percent)?,
+    ])
+}
+
+/// Measures the nodes with many groups of light servers, and then kills all primaries.
+pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    let carried = MANY_FOR_A_CORE * std::thread::available_parallelism()?.get();
+    let watch = WatchPlan { groups: carried.min(10 * plan.watch.groups), ..plan.watch };
+    let share = watch.groups as f64 / MANY_MAX as f64;
+    let fleet = start(binary, watch, true).await?;
+    let [leader, followers] = of_nodes(&fleet, watch).await?;
+    let cpu =
+        |name, title, ours| figure(watch, name, title, "% of a core", ours, Goal::MedianAtMost(15.0 * share));
+    let memory = |name, title, ours| figure(watch, name, title, "MiB", ours, Goal::MaxAtMost(256.0));
+    Ok(vec![
+        memory("many.memory_leader", "memory of the leader", leader.memory_mib)?,
+        memory("many.memory_follower", "memory of a follower", followers.memory_mib)?,
+        cpu("many.cpu_leader", "CPU of the leader", leader.cpu_percent)?,
+        cpu("many.cpu_follower", "CPU of a follower", followers.cpu_percent)?,
+        at_once::figure(&fleet).await?,
+    ])
+}
+
+async fn start(binary: &Path, watch: WatchPlan, is_light: bool) -> Result<Fleet> {
+    progress!("watch: starting {} servers", watch.groups * watch.members);
+    let fleet = Fleet::start(FleetOptions {
+        cluster: cluster_options(binary),
+        groups: watch.groups,
+        members: watch.members,
+        group_settings: Vec::new(),
+        redis_config: IDLE.map(str::to_owned).to_vec(),
+        is_light,
+    })
+    .await?;
+    progress!("watch: {} groups serve", watch.groups);
+    Ok(fleet)
+}
+
+fn figure(
+    watch: WatchPlan,
+    name: &'static str,
+    title: &str,
+    unit: &'static str,
+    values: Vec<f64>,
+    goal: Goal,
+) -> Result<Figure> {
+    let WatchPlan { groups, members, windows, window, .. } = watch;
+    let note = format!("{groups} groups of {members} servers on loopback, {windows} windows of {window:?}");
+    let figure = Figure::of(name, format!("{groups} groups watched: {title}"), unit, values, goal)?;
+    Ok(Figure { note: Some(note), ..figure })
+}
+
+/// The samples of the leader, and those of the followers.
+async fn of_nodes(fleet: &Fleet, watch: WatchPlan) -> Result<[Usage; 2]> {
+    let nodes = fleet.cluster.nodes();
+    let usage = measure(&nodes.iter().map(|node| node.process().pid()).collect::<Vec<_>>(), watch).await?;
+    let leads = fleet.cluster.leader().await?;
+    let (leader, followers): (Vec<_>, Vec<_>) =
+        nodes.iter().zip(usage).partition(|(node, _)| node.id() == leads);
+    Ok([leader, followers].map(|of| of.into_iter().map(|(_, usage)| usage).collect()))
+}
+
+/// The samples of each process, once it has settled.
+async fn measure(pids: &[u32], watch: WatchPlan) -> Result<Vec<Usage>> {
+    sleep(watch.settle).await;
+    let mut all: Vec<Usage> = pids.iter().map(|_| Usage::default()).collect();
+    for _ in 0..watch.windows {
+        let began = Instant::now();
+        let before = pids.iter().map(|pid| usage::cpu_time(*pid)).collect::<Result<Vec<_>>>()?;
+        sleep(watch.window).await;
+        for ((pid, before), of) in pids.iter().zip(before).zip(&mut all) {
+            let used = usage::cpu_time(*pid)?.saturating_sub(before);
+            of.cpu_percent.push(used.as_secs_f64() / began.elapsed().as_secs_f64() * 100.0);
+            of.memory_mib.push(usage::resident_bytes(*pid)? as f64 / f64::from(1 << 20));
+        }
+    }
+    Ok(all)
+}
+
+impl FromIterator<Usage> for Usage {
+    fn from_iter<I: IntoIterator<Item = Usage>>(each: I) -> Usage {
+        each.into_iter().fold(Usage::default(), |mut all, one| {
+            all.cpu_percent.extend(one.cpu_percent);
+            all.memory_mib.extend(one.memory_mib);
+            all
+        })
+    }
+}
