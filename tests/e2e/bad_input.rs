@@ -24,8 +24,9 @@ impl<'a> Bad<'a> {
     async fn refuse(&self, text: &str, words: &[&str]) {
         let path = self.dir.path().join("bad.toml");
         std::fs::write(&path, text).unwrap();
-        let output = run(self.d, &format!("apply -f {}", path.display())).await;
-        assert_eq!(output.status, Some(2), "{text}\n{output:?}");
+        // The largest file takes a debug build some seconds.
+        let output = run(self.d, &format!("apply --timeout 1m -f {}", path.display())).await;
+        assert_eq!(output.status, Some(2), "{text:.2000}\n{output:?}");
         for word in words {
             assert!(output.stderr.contains(word), "{word:?} is missing in\n{}", output.stderr);
         }

@@ -24,12 +24,13 @@ impl Shared {
         request: v1::ApplyGroupsRequest,
     ) -> Result<v1::ApplyGroupsResponse, Status> {
         let (prune, dry_run) = (request.prune, request.dry_run);
-        within_limit(request.groups.len())?;
+        let listed: BTreeSet<&str> = request.groups.iter().map(|group| group.name.as_str()).collect();
+        let kept = |state: &State| {
+            state.groups.keys().filter(|name| !prune && !listed.contains(name.as_str())).count()
+        };
+        within_limit(request.groups.len() + self.consensus.read(kept))?;
         let groups = specs(request.groups.clone())?;
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
-        let added =
-            |state: &State| groups.iter().filter(|group| !state.groups.contains_key(&group.name)).count();
-        within_limit(self.consensus.read(|state| if prune { 0 } else { state.groups.len() + added(state) }))?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);
             (Vec::from_iter(refused), diff::changes(state, &groups, prune), state.revision)
