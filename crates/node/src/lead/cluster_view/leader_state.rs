@@ -97,36 +97,30 @@ impl LeaderState {
         }
         let news = before.is_none_or(|b| observation.reach.is_news_after(&b.reach));
         self.view.record(group, member, from, observation);
-        if news {
-            self.due.insert(name.clone());
-        }
-        news
+        self.due_if(news, name)
     }
 
     /// Keeps the newest report of a node's witness connection. True if a plan could depend on the change.
     pub(super) fn take_in_witness(&mut self, from: NodeId, group: &GroupName, report: WitnessReport) -> bool {
-        let key = (group.clone(), from);
-        let before = self.view.witnesses.get(&key);
-        if before.is_some_and(|b| b.at > report.at) {
-            return false;
-        }
-        let news = before.is_none_or(|b| report.is_news_after(b));
-        self.view.witnesses.insert(key, report);
-        if news {
-            self.due.insert(group.clone());
-        }
-        news
+        let news = keep_newest(
+            &mut self.view.witnesses,
+            (group, from),
+            report,
+            |r| r.at,
+            WitnessReport::is_news_after,
+        );
+        self.due_if(news, group)
     }
 
     /// Keeps the newest report of a node's gates. True if a plan could depend on the change.
     pub(super) fn take_in_gates(&mut self, from: NodeId, group: &GroupName, report: GateReport) -> bool {
-        let key = (group.clone(), from);
-        let before = self.view.gates.get(&key);
-        if before.is_some_and(|b| b.at > report.at) {
-            return false;
-        }
-        let news = before.is_none_or(|b| report.is_news_after(b));
-        self.view.gates.insert(key, report);
+        let news =
+            keep_newest(&mut self.view.gates, (group, from), report, |r| r.at, GateReport::is_news_after);
+        self.due_if(news, group)
+    }
+
+    /// Makes the group due if there is news. Returns `news`.
+    pub(super) fn due_if(&mut self, news: bool, group: &GroupName) -> bool {
         if news {
             self.due.insert(group.clone());
         }
@@ -201,4 +195,22 @@ impl LeaderState {
         self.view.copy_node_since.retain(|g, _| known(g));
         self.view.unattached.retain(|(g, _), _| known(g));
     }
+}
+
+/// Keeps a node's report on a group, unless a newer one is known. True if it has news.
+pub(super) fn keep_newest<R>(
+    reports: &mut BTreeMap<(GroupName, NodeId), R>,
+    (group, from): (&GroupName, NodeId),
+    report: R,
+    at: fn(&R) -> Moment,
+    is_news_after: fn(&R, &R) -> bool,
+) -> bool {
+    let key = (group.clone(), from);
+    let before = reports.get(&key);
+    if before.is_some_and(|before| at(before) > at(&report)) {
+        return false;
+    }
+    let news = before.is_none_or(|before| is_news_after(&report, before));
+    reports.insert(key, report);
+    news
 }

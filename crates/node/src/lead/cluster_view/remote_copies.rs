@@ -1,5 +1,6 @@
 //! The nodes' reports of the remote copies that they keep.
 
+use super::leader_state::keep_newest;
 use super::{ClusterView, LeaderState};
 use primacy_core::detect::CURRENT_WITHIN;
 use primacy_core::view::{Reach, RemoteCopyReport};
@@ -75,17 +76,14 @@ impl LeaderState {
         group: &GroupName,
         report: RemoteCopyReport,
     ) -> bool {
-        let key = (group.clone(), from);
-        let before = self.view.remote_copies.get(&key);
-        if before.is_some_and(|b| b.at > report.at) {
-            return false;
-        }
-        let news = before.is_none_or(|b| report.is_news_after(b));
-        self.view.remote_copies.insert(key, report);
-        if news {
-            self.due.insert(group.clone());
-        }
-        news
+        let news = keep_newest(
+            &mut self.view.remote_copies,
+            (group, from),
+            report,
+            |r| r.at,
+            RemoteCopyReport::is_news_after,
+        );
+        self.due_if(news, group)
     }
 
     /// Notes since when this node knows the current `copy_node`.
