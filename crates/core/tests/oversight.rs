@@ -64,7 +64,8 @@ fn a_rejected_effect_leaves_no_entry_and_an_approval_is_used_once() {
     for (ends, effect, code) in
         [(None, Some(effect), "unknown_group"), (Some("1".to_owned()), None, "approval_ended")]
     {
-        let rejected = state.apply(1, &Oversight::Audit { act: act(1), ends, effect }.into());
+        let rejected =
+            state.apply(1, &Oversight::Audit { act: act(1), ends, effect: effect.map(Box::new) }.into());
         assert_eq!((rejected.unwrap_err().code(), &state), (code, &State::default()));
     }
 }

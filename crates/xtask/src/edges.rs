@@ -50,7 +50,7 @@ const PREFIX: &str = "primacy-";
 /// Whether a crate may use a library of others, `dev` only in its tests.
 fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
-        _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2"),
+        _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2" | "smol_str"),
         "sled" => package == "storage",
         "redis" => matches!(package, "redis" | "client" | "testbed" | "bench") || dev && package == "cli",
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),

@@ -307,7 +307,7 @@ pub enum Oversight {
         /// The id of the request that this act approves or rejects.
         ends: Option<String>,
         /// The effect. If it is rejected, the trail stays as it is.
-        effect: Option<Command>,
+        effect: Option<Box<Command>>,
     },
     /// Replaces the settings, unless their version shows that they were changed meanwhile.
     ChangeSettings(Settings),

@@ -1,9 +1,7 @@
 //! Names and numbers, each as a type of its own so that they cannot be confused.
 
-use std::cmp::Ordering;
+use smol_str::SmolStr;
 use std::fmt;
-use std::hash::{Hash, Hasher};
-use std::sync::{Arc, LazyLock};
 
 /// Why a name was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,33 +34,9 @@ fn check(value: &str) -> Result<(), &'static str> {
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, Eq)]
-        pub struct $name(Arc<str>);
-
-        // Names are compared far more often than they are created, and most equal names share the same text.
-        impl PartialEq for $name {
-            fn eq(&self, other: &Self) -> bool {
-                Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
-            }
-        }
-
-        impl Ord for $name {
-            fn cmp(&self, other: &Self) -> Ordering {
-                if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
-            }
-        }
-
-        impl PartialOrd for $name {
-            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-                Some(self.cmp(other))
-            }
-        }
-
-        impl Hash for $name {
-            fn hash<H: Hasher>(&self, state: &mut H) {
-                self.0.hash(state);
-            }
-        }
+        // The text is inline: a lookup among thousands of groups would miss the CPU's cache at each comparison.
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(SmolStr);
 
         impl $name {
             /// Accepts 1 to 63 of `a-z A-Z 0-9 . _ -`, beginning with a letter or digit.
@@ -117,8 +91,7 @@ name!(
 impl MemberName {
     /// The name that is ordered before all others.
     pub(crate) fn first() -> MemberName {
-        static FIRST: LazyLock<MemberName> = LazyLock::new(|| MemberName("0".into()));
-        FIRST.clone()
+        MemberName(SmolStr::new_inline("0"))
     }
 }
 

@@ -107,7 +107,7 @@ impl Shared {
     ) -> Result<Committed, Refusal> {
         let (act, ends) =
             (requester.act(operation, outcome), requester.approved.as_ref().map(|(id, _)| id.clone()));
-        let command = Oversight::Audit { act, ends, effect }.into();
+        let command = Oversight::Audit { act, ends, effect: effect.map(Box::new) }.into();
         let committed = self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
         if let Some(reason) = &operation.emergency {
             counter!("primacy_emergencies_total").increment(1);

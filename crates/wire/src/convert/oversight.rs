@@ -216,7 +216,7 @@ impl From<&Oversight> for v1::Oversight {
         let kind = match oversight {
             Oversight::Begin { at } => Kind::BeginAtUs(at.0),
             Oversight::Audit { act, ends, effect } => {
-                let effect = effect.as_ref().map(|effect| Box::new(effect.into()));
+                let effect = effect.as_deref().map(|effect| Box::new(effect.into()));
                 Kind::Audit(Box::new(Audit { act: Some(act.into()), ends: ends.clone(), effect }))
             }
             Oversight::Write(JournalChange { version, records, state }) => {
@@ -246,7 +246,7 @@ impl TryFrom<v1::Oversight> for Oversight {
             Kind::Audit(audit) => Oversight::Audit {
                 act: required(audit.act, "audit.act")?,
                 ends: audit.ends,
-                effect: optional(audit.effect.map(|effect| *effect), "audit.effect")?,
+                effect: optional(audit.effect.map(|effect| *effect), "audit.effect")?.map(Box::new),
             },
             Kind::ChangeSettings(settings) => {
                 Oversight::ChangeSettings(required(Some(settings), "change_settings")?)

@@ -77,7 +77,7 @@ pub(super) fn oversight() -> impl Strategy<Value = Oversight> {
         (act(), option::of(text()), effect).prop_map(|(act, ends, effect)| Oversight::Audit {
             act,
             ends,
-            effect
+            effect: effect.map(Box::new)
         }),
         change().prop_map(Oversight::Write),
         settings().prop_map(Oversight::ChangeSettings),
