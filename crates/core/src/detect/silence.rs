@@ -68,7 +68,7 @@ pub(super) fn of(
 fn unasked(o: &Observation, answered: Moment, is_primary: bool) -> Duration {
     match &o.reach {
         Reach::Up(_) => o.pause,
-        Reach::Down { since, ended: Some(LinkEnd::Unanswered), .. } if !is_primary => {
+        Reach::Down { since, ended: Some(LinkEnd::Unanswered | LinkEnd::Reset), .. } if !is_primary => {
             since.since(answered).min(IDLE_EVERY).saturating_sub(PROBE_EVERY)
         }
         Reach::Down { .. } => Duration::ZERO,

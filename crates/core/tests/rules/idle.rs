@@ -3,7 +3,7 @@
 use crate::scene::{NOW, Scene, ago, member, redis};
 use primacy_core::NodeId;
 use primacy_core::detect::{Health, candidates, verdict};
-use primacy_core::view::Reach;
+use primacy_core::view::{LinkEnd, Reach};
 use std::time::Duration;
 
 /// The standbys answered that long ago. Each node announced its pauses.
@@ -55,17 +55,20 @@ fn a_primary_is_not_dead_before_a_standby_was_asked_again() {
 
 #[test]
 fn the_pause_delays_the_silence_of_a_standby_and_not_that_of_a_primary() {
-    let silent = |name: &str, answered_ms, asked_ms| {
+    let silent = |name: &str, end, answered_ms, asked_ms| {
         let mut scene = idle(0);
         scene.silent(name, ago(answered_ms));
         for seen in scene.view.seen.get_mut(&(scene.name(), member(name))).unwrap().values_mut() {
-            let Reach::Down { since, .. } = &mut seen.reach else { panic!("{seen:?}") };
-            *since = ago(asked_ms);
+            let Reach::Down { since, ended, .. } = &mut seen.reach else { panic!("{seen:?}") };
+            (*since, *ended) = (ago(asked_ms), Some(end));
         }
         health(&scene, name) == Health::Silent
     };
-    assert_eq!([silent("east", 1_000, 750), silent("east", 1_001, 751)], [false, true]);
-    assert_eq!([silent("west", 1_900, 900), silent("west", 1_901, 901)], [false, true]);
+    // A promotion resets the connections of the other nodes to the candidate.
+    for end in [LinkEnd::Unanswered, LinkEnd::Reset] {
+        assert_eq!([silent("east", end, 1_000, 750), silent("east", end, 1_001, 751)], [false, true]);
+        assert_eq!([silent("west", end, 1_900, 900), silent("west", end, 1_901, 901)], [false, true]);
+    }
 }
 
 #[test]
