@@ -30,6 +30,8 @@ pub(super) fn parts(entry: &[u8]) -> u16 {
 /// How long a reader waits for the copy to catch up before it reads the segments.
 const PATIENCE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(1);
+/// Changes gather for this long, unless a reader waits. A copy after each commit would take CPU time from the next.
+const GATHER: Duration = Duration::from_millis(200);
 
 /// A change of the log that the copy must repeat.
 pub(super) enum Change {
@@ -46,6 +48,7 @@ pub(crate) struct Table {
     made: AtomicU64,
     copied: AtomicU64,
     given_up: AtomicBool,
+    copier: OnceLock<thread::Thread>,
 }
 
 /// Sends the changes of the log to the copy.
@@ -70,6 +73,7 @@ pub(crate) fn table(dir: &Path, first: u64, entries: VecDeque<Bytes>) -> (Change
         made: AtomicU64::new(0),
         copied: AtomicU64::new(0),
         given_up: AtomicBool::new(false),
+        copier: OnceLock::new(),
     });
     let copier = Copier { table: table.clone(), dir: dir.to_owned(), queue: changes };
     let changes = Changes { table, queue };
@@ -91,6 +95,7 @@ impl Drop for Changes {
     /// A closed log needs no copy.
     fn drop(&mut self) {
         self.table.given_up.store(true, Ordering::Release);
+        self.table.wake_copier();
     }
 }
 
@@ -112,16 +117,22 @@ impl Copier {
 
     fn run(&self) -> Result<(), StorageError> {
         let path = &self.table.path;
+        self.table.copier.get_or_init(thread::current);
         remove_tree(&self.dir)?;
         let tree = tree(&open_sled(&self.dir)?, path)?;
         let tree = self.table.tree.get_or_init(|| tree);
         let wanted = || !self.table.given_up.load(Ordering::Acquire);
-        while let Ok(changes) = self.queue.recv()
+        while let Ok(first) = self.queue.recv()
             && wanted()
         {
-            let mut wanted = changes.iter().take_while(|_| wanted());
-            guarded(path, "write", || wanted.try_for_each(|change| apply(tree, change)))?;
-            self.table.copied.fetch_add(1, Ordering::Release);
+            thread::park_timeout(GATHER);
+            // Only those that are queued now: otherwise the copy would keep step with the commits.
+            let queued: Vec<_> = std::iter::once(first).chain(self.queue.try_iter()).collect();
+            for changes in queued {
+                let mut wanted = changes.iter().take_while(|_| wanted());
+                guarded(path, "write", || wanted.try_for_each(|change| apply(tree, change)))?;
+                self.table.copied.fetch_add(1, Ordering::Release);
+            }
         }
         Ok(())
     }
@@ -139,6 +150,10 @@ impl Table {
         }
     }
 
+    fn wake_copier(&self) {
+        self.copier.get().inspect(|copier| copier.unpark());
+    }
+
     /// The tree, when it holds every change that was made before this call.
     fn up_to_date(&self) -> Option<&sled::Tree> {
         let made = self.made.load(Ordering::Acquire);
@@ -149,6 +164,7 @@ impl Table {
             {
                 return Some(tree);
             }
+            self.wake_copier();
             thread::sleep(RETRY);
         }
         None
