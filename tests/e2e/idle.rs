@@ -6,21 +6,28 @@ use primacy_testbed::{Deployment, wait_for};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// How often a member has been probed: each probe begins with a PING. A standby also counts those of its primary.
-async fn pings(d: &Deployment, member: &str) -> anyhow::Result<u64> {
+/// How often a member has executed a command.
+async fn calls(d: &Deployment, member: &str, command: &str) -> anyhow::Result<u64> {
     let mut connection = d.group.member(member)?.connection().await?;
     let stats: String = redis::cmd("INFO").arg("commandstats").query_async(&mut connection).await?;
-    let calls = stats.split_once("cmdstat_ping:calls=").and_then(|(_, rest)| rest.split(',').next());
+    let calls =
+        stats.split_once(&format!("cmdstat_{command}:calls=")).and_then(|(_, rest)| rest.split(',').next());
     Ok(calls.unwrap_or("0").parse()?)
+}
+
+/// How often a member executes a command in a second.
+async fn rate(d: &Deployment, member: &str, command: &str) -> anyhow::Result<f64> {
+    let (before, began) = (calls(d, member, command).await?, Instant::now());
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    Ok((calls(d, member, command).await? - before) as f64 / began.elapsed().as_secs_f64())
 }
 
 /// Waits until the three nodes together probe a standby fewer than ten times a second. At the full pace each of
 /// them does that alone.
 async fn wait_idle(d: &Deployment, standby: &str) {
     wait_for("the probes to slow down", PATIENCE, async || {
-        let (before, began) = (pings(d, standby).await?, Instant::now());
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        let rate = (pings(d, standby).await? - before) as f64 / began.elapsed().as_secs_f64();
+        // Each probe for a status begins with a PING. A standby also counts those of its primary.
+        let rate = rate(d, standby, "ping").await?;
         ensure!(rate < 10.0, "{rate:.0} probes a second");
         Ok(())
     })
@@ -32,6 +39,13 @@ async fn wait_idle(d: &Deployment, standby: &str) {
 async fn an_idle_group_is_probed_seldom_shown_as_well_and_failed_over() {
     let d = deployment().await;
     wait_idle(&d, "north-a").await;
+    wait_for("most probes of the primary to ask only for its role", PATIENCE, async || {
+        let (roles, pings) = tokio::try_join!(rate(&d, "east-a", "role"), rate(&d, "east-a", "ping"))?;
+        ensure!(roles > pings, "{roles:.0} ROLE and {pings:.0} PING a second");
+        Ok(())
+    })
+    .await
+    .unwrap();
     at_rest(&d).await;
     wait_for("every site to reach every member", PATIENCE, async || {
         let status: Value = serde_json::from_str(&ok(&d, &format!("status {GROUP} -o json")).await)?;

@@ -66,7 +66,7 @@ impl From<DialError> for NoOffset {
 impl From<AskError> for NoOffset {
     fn from(error: AskError) -> Self {
         match error {
-            AskError::Ended(_) => NoOffset::Ended(error.to_string()),
+            AskError::Ended => NoOffset::Ended(error.to_string()),
             AskError::TimedOut => NoOffset::NotYet(error.to_string()),
         }
     }

@@ -4,8 +4,10 @@
 //! together, at multiples of [`SLOT`]. The name of the group chooses the slot, so that the work of many groups is
 //! spread over the whole period.
 
+use crate::reply;
 use primacy_core::view::{MemberRole, MemberStatus, PROBE_EVERY};
 use primacy_core::{GroupName, Moment};
+use redis::Value;
 use std::time::Duration;
 
 const SLOT: Duration = Duration::from_millis(50);
@@ -31,14 +33,32 @@ pub(crate) fn next_tick(group: &GroupName, at: Moment, every: Duration) -> Momen
     Moment((next + (hash % slots + slots - next % slots) % slots) * slot_us)
 }
 
-/// Whether a primary has added nothing to its stream between two answers, has not become slower, and has no
-/// replica that lacks more than its last ping. A witness acknowledges offset 0.
-pub(crate) fn stands_still(before: &MemberStatus, after: &MemberStatus) -> bool {
-    let MemberRole::Primary { replicas } = &after.role else { return false };
-    let is_behind = |acknowledged: u64| acknowledged > 0 && acknowledged + PING_BYTES < after.offset_bytes;
-    before.offset_bytes == after.offset_bytes
-        && after.rtt_us <= before.rtt_us + SLOWER_US
-        && !replicas.iter().any(|replica| is_behind(replica.offset_bytes))
+/// What the answer to `ROLE` shows of a primary that stands still.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Standstill {
+    offset_bytes: u64,
+    replicas: usize,
+    rtt_us: u64,
+}
+
+impl Standstill {
+    /// `None` unless that is a primary of which no replica lacks more than the last ping. A witness acknowledges
+    /// offset 0.
+    pub(crate) fn of(status: &MemberStatus) -> Option<Standstill> {
+        let MemberRole::Primary { replicas } = &status.role else { return None };
+        let MemberStatus { offset_bytes, rtt_us, .. } = *status;
+        let is_behind = |acknowledged: u64| acknowledged > 0 && acknowledged + PING_BYTES < offset_bytes;
+        let is_well = replicas.iter().all(|replica| replica.online && !is_behind(replica.offset_bytes));
+        (is_well && !status.loading).then_some(Standstill { offset_bytes, replicas: replicas.len(), rtt_us })
+    }
+
+    /// Whether the primary has added nothing to its stream, has as many replicas, and has not become slower.
+    pub(crate) fn lasts(self, role: &Value, round_trip: Duration) -> bool {
+        let replicas = reply::items(role).and_then(|items| reply::items(items.get(2)?));
+        reply::primary_offset(role) == Some(self.offset_bytes)
+            && replicas.is_some_and(|replicas| replicas.len() == self.replicas)
+            && round_trip <= Duration::from_micros(self.rtt_us + SLOWER_US)
+    }
 }
 
 /// Tells the writes of clients from the pings of a primary.
@@ -82,6 +102,19 @@ mod tests {
             ticks.insert(first.0 % 1_000_000);
         }
         assert_eq!(ticks.len(), 20);
+    }
+
+    #[test]
+    fn a_write_a_lost_replica_a_slow_turn_and_another_role_end_a_standstill() {
+        let still = Standstill { offset_bytes: 70, replicas: 1, rtt_us: 100 };
+        let lasts = |wire: &str, ms| {
+            still.lasts(&redis::parse_redis_value(wire.as_bytes()).unwrap(), Duration::from_millis(ms))
+        };
+        let role = "*3\r\n+master\r\n:70\r\n*1\r\n*3\r\n+h\r\n+1\r\n+56\r\n";
+        assert!(lasts(role, 1) && !lasts(role, 11));
+        for (old, new) in [(":70", ":84"), ("*1", "*0"), ("master", "slave"), ("*3", "-BUSY a script")] {
+            assert!(!lasts(&role.replacen(old, new, 1), 1), "{new}");
+        }
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(super) struct Replicas {
     /// The last moment at which the primary worked on one long command. It reads what its replicas sent
     /// meanwhile only afterwards, and its first answer belongs to an earlier question.
     busy_until: Moment,
-    /// The pause between the probes after the last answer. A prober leaves out no answer that shows a new ping.
+    /// The pause between the probes after the last answer. A prober reports each new ping.
     pause: Duration,
     /// Whether a member is not attached. Its silence does not show in the answers, so each of them is needed.
     pub(super) has_detached: bool,

@@ -262,7 +262,7 @@ impl Attempt<'_> {
             let session = self.session().await?;
             match self.ask(&session, pipeline).await? {
                 Ok(replies) => return Ok(replies),
-                Err(AskError::Ended(_)) if now() < self.deadline && session.ended().is_some() => {}
+                Err(AskError::Ended) if now() < self.deadline && session.ended().is_some() => {}
                 Err(error) => return Err(error.into()),
             }
         }

@@ -5,7 +5,7 @@ use crate::{Access, reply};
 use primacy_core::view::ConnectFailure;
 use primacy_core::{AccessFailure, Address};
 use primacy_runtime::{Inbox, Unsent};
-use redis::{RedisError, Value};
+use redis::Value;
 use rustls_pki_types::ServerName;
 use std::fmt;
 use std::io;
@@ -253,8 +253,7 @@ pub(crate) fn accept_greeting(replies: &[Value]) -> Result<(), DialError> {
 
 /// Sends the greeting on a new connection and waits for the answers.
 ///
-/// This function reads them, not the client library. A server with too many clients says so in one line and
-/// closes the connection, and the library would report only the close.
+/// A server with too many clients says so in one line and closes the connection. The error then names that reason.
 pub(super) async fn greet(
     stream: &mut dyn primacy_runtime::Stream,
     access: &Access,
@@ -301,9 +300,4 @@ fn of_greeting(error: &io::Error) -> DialError {
         }
         _ => DialError::Unreachable(error.to_string()),
     }
-}
-
-/// Maps an error of the client library during its setup.
-pub(super) fn of_library(error: &RedisError) -> DialError {
-    DialError::Unreachable(error.to_string())
 }

@@ -10,12 +10,15 @@
 
 mod dial;
 mod record;
+mod replies;
+mod requests;
 mod session;
 
 pub(crate) use dial::{DialError, accept_greeting, greeting};
 pub(crate) use record::Ending;
 #[cfg(test)]
 pub(crate) use record::Recording;
+pub(crate) use requests::{Answer, Packed};
 pub(crate) use session::{AskError, Quiet, Resync, Session};
 
 use crate::Access;

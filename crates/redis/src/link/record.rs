@@ -1,8 +1,8 @@
 //! A stream that records how it ended.
 //!
-//! The problem: the client library reports "closed" for every end, but a dead process, a firewall and a lost
-//! route mean different things. The idea: wrap the stream that the library uses. The library always has a
-//! read pending, so the wrapper sees the end as soon as the kernel does, also on an idle connection.
+//! The problem: a dead process, a firewall and a lost route all end a connection, but mean different things. The
+//! idea: wrap the stream. Its user always has a read pending, so the wrapper sees the end as soon as the kernel
+//! does, also on an idle connection.
 
 use futures::future::BoxFuture;
 use primacy_core::view::LinkEnd;

@@ -2,13 +2,13 @@
 
 use super::dial::{self, DialError};
 use super::record::Ending;
+use super::requests::{Answer, Packed, Requests};
 use crate::Access;
 use futures::future::BoxFuture;
 use primacy_core::view::LinkEnd;
 use primacy_core::{Address, Moment};
 use primacy_runtime::Task;
-use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError, Value};
+use redis::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,9 +16,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// A connection whose greeting was answered. Several callers share it.
 #[derive(Debug)]
 pub(crate) struct Session {
-    connection: MultiplexedConnection,
+    requests: Requests,
     ending: Arc<Ending>,
-    driver: Task<()>,
 }
 
 /// Why a request has no answer. It is unknown whether the server executed it.
@@ -26,8 +25,8 @@ pub(crate) struct Session {
 pub(crate) enum AskError {
     #[error("no answer in time")]
     TimedOut,
-    #[error("the connection ended before the answer ({0})")]
-    Ended(String),
+    #[error("the connection ended before the answer")]
+    Ended,
 }
 
 impl Session {
@@ -53,19 +52,15 @@ impl Session {
         let ending = Arc::new(Ending::default());
         let mut stream = dial::open_stream(address, access, &ending, within).await?;
         dial::greet(&mut *stream, access, name).await?;
-        // Timeouts are set by the callers, with the clock of `primacy_runtime`. The library sends nothing by
-        // itself.
-        let config = AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
-        let settings = RedisConnectionInfo::default().set_skip_set_lib_name();
-        let (connection, driver) = MultiplexedConnection::new_with_config(&settings, stream, config)
-            .await
-            .map_err(|e| dial::of_library(&e))?;
-        Ok(Session { connection, ending, driver: primacy_runtime::spawn(driver) })
+        Ok(Session { requests: Requests::over(stream), ending })
     }
 
     /// Sends the commands in one write and waits for all answers, refusals included.
     pub(crate) async fn ask(&self, pipeline: &redis::Pipeline) -> Result<Vec<Value>, AskError> {
-        self.send(pipeline).await.map_err(|e| AskError::Ended(e.to_string()))
+        if pipeline.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.send(pipeline.into()).await.map_err(|_| AskError::Ended)
     }
 
     /// [`Session::ask`] until `deadline`. Commands that were not written by then are never sent.
@@ -74,13 +69,16 @@ impl Session {
         pipeline: &redis::Pipeline,
         deadline: Moment,
     ) -> Result<Vec<Value>, AskError> {
+        if primacy_runtime::now() >= deadline {
+            return Err(AskError::TimedOut);
+        }
         let asked = primacy_runtime::timeout_at(deadline, self.ask(pipeline)).await;
         asked.unwrap_or(Err(AskError::TimedOut))
     }
 
-    async fn send(&self, pipeline: &redis::Pipeline) -> Result<Vec<Value>, RedisError> {
-        let mut connection = self.connection.clone();
-        connection.send_packed_commands(pipeline, 0, pipeline.len()).await
+    /// [`Session::ask`] for commands that are sent often.
+    pub(crate) fn send(&self, request: Packed) -> Answer {
+        self.requests.send(request)
     }
 
     /// How the session ended; none while it is open.
@@ -95,7 +93,7 @@ impl Session {
 
     /// Gives the session up: bytes in this process's buffers are not sent.
     pub(crate) fn abandon(&self) {
-        self.driver.abort();
+        self.requests.close();
     }
 }
 

@@ -3,9 +3,11 @@
 //! Each probe asks for what changes: whether the server is loading (`PING`), `INFO replication`, and
 //! `min-replicas-*`. Values that are fixed for the life of a process, and counters, are asked first on a
 //! connection and then once a second, or every five seconds in an idle group.
+//! While a primary stands still, three of four probes only ask for its `ROLE`.
 //! Each `INFO` names one section: only Redis 7.0 and later accept several.
 
 use super::condition;
+use crate::link::Packed;
 use crate::{boot, info, reply};
 use primacy_core::AccessFailure;
 use primacy_core::view::{Condition, ConnectFailure, MemberStatus};
@@ -16,12 +18,13 @@ use std::time::Duration;
 /// The channel on which Redis Sentinels find each other. They publish to it on the server that they watch.
 const SENTINELS: &str = "__sentinel__:hello";
 
-static BRIEF: LazyLock<Pipeline> = LazyLock::new(brief);
-static FULL: LazyLock<Pipeline> = LazyLock::new(full);
-static FULL_AND_MARK: LazyLock<Pipeline> = LazyLock::new(|| {
+static ROLE: LazyLock<Packed> = LazyLock::new(|| Packed::from(&*redis::pipe().cmd("ROLE")));
+static BRIEF: LazyLock<Packed> = LazyLock::new(|| Packed::from(&brief()));
+static FULL: LazyLock<Packed> = LazyLock::new(|| Packed::from(&full()));
+static FULL_AND_MARK: LazyLock<Packed> = LazyLock::new(|| {
     let mut pipeline = full();
     condition::ask_mark(&mut pipeline);
-    pipeline
+    Packed::from(&pipeline)
 });
 
 fn full() -> Pipeline {
@@ -47,6 +50,8 @@ fn brief() -> Pipeline {
 /// How much a probe asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
+    /// Whether a primary still answers, with the same offset and replicas.
+    Role,
     /// Only what changes quickly.
     Brief,
     /// Everything except the mark in the data, which the server or the user's rights refuse.
@@ -56,11 +61,12 @@ pub(super) enum Scope {
 }
 
 /// The questions.
-pub(super) fn questions(scope: Scope) -> &'static Pipeline {
+pub(super) fn questions(scope: Scope) -> Packed {
     match scope {
-        Scope::Brief => &BRIEF,
-        Scope::Full => &FULL,
-        Scope::FullAndMark => &FULL_AND_MARK,
+        Scope::Role => ROLE.clone(),
+        Scope::Brief => BRIEF.clone(),
+        Scope::Full => FULL.clone(),
+        Scope::FullAndMark => FULL_AND_MARK.clone(),
     }
 }
 

@@ -13,6 +13,7 @@ mod busy;
 mod condition;
 mod exit;
 mod rate;
+mod waits;
 mod watcher;
 
 pub(crate) use exit::{Claim, age_of, runs_here};
@@ -96,8 +97,8 @@ impl ProberHandle {
 
     /// Makes the interval longer by `pause`. If that is shorter than the last pause, the member is asked now.
     /// A probe counts as silence no earlier than the next one is due.
-    /// With a pause and `may_skip`, an answer of a primary in which nothing has changed gives a sighting only once
-    /// a second.
+    /// With a pause and `may_skip`, a primary that stands still is asked for its status once a second. The probes
+    /// in between only ask for its role, and give no sighting.
     pub fn set_pause(&self, pause: Duration, may_skip: bool) {
         self.orders.may_skip.store(may_skip, Ordering::Relaxed);
         let pause_us = pause.as_micros() as u64;

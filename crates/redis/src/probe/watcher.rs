@@ -3,16 +3,19 @@
 use super::ask::{self, Known, Scope, Unusable};
 use super::exit::{self, Claim};
 use super::rate::RatePeak;
+use super::waits::{Rare, Wait, Waits};
 use super::{Orders, Sighting};
 use crate::Link;
 use crate::boot::{self, BootWatch};
-use crate::link::{AskError, DialError, Quiet, Session};
-use crate::pace::{next_tick, stands_still};
-use futures::future::{BoxFuture, OptionFuture};
+use crate::link::{Answer, DialError, Quiet, Session};
+use crate::pace::{Standstill, next_tick};
+use futures::FutureExt;
+use futures::future::OptionFuture;
 use primacy_core::view::{ConnectFailure, IDLE_EVERY, LinkEnd, MemberStatus, Reach};
 use primacy_core::{AccessFailure, GroupName, MemberName, Moment};
-use primacy_runtime::{Sleep, Task, now, sleep_until};
+use primacy_runtime::{Sleep, now, sleep_until};
 use redis::Value;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -30,14 +33,10 @@ const MARK_AGAIN: Duration = Duration::from_mins(10);
 const QUIET_AGAIN: Duration = Duration::from_secs(1);
 
 enum Event {
-    Ended(LinkEnd),
-    QuietEnded(LinkEnd),
-    ProcessWatched(bool),
-    Dialed(Result<Arc<Session>, DialError>),
-    Installed,
-    Answered(Result<Vec<Value>, AskError>),
+    Rare(Rare),
+    /// `None`: the connection has ended.
+    Answered(Option<Vec<Value>>),
     Delivered,
-    AskedNow,
     Woken,
     SinkClosed,
 }
@@ -47,7 +46,8 @@ struct Question {
     asked_at: Moment,
     /// Whether the question already counts as silence. A late answer is still used.
     given_up: bool,
-    answer: BoxFuture<'static, Result<Vec<Value>, AskError>>,
+    scope: Scope,
+    answer: Answer,
 }
 
 /// Why the member does not answer, as far as that is known.
@@ -61,24 +61,6 @@ struct Down {
     detail: String,
 }
 
-/// Futures that the loop always waits for. Each is kept until it completes: creating them anew in each turn
-/// would be most of the cost of a probe.
-struct Waits {
-    ended: Option<BoxFuture<'static, LinkEnd>>,
-    quiet_ended: Option<BoxFuture<'static, LinkEnd>>,
-    installed: BoxFuture<'static, ()>,
-    asked_now: BoxFuture<'static, ()>,
-    woken: Option<(Moment, Sleep)>,
-}
-
-fn installed(link: Arc<Link>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { link.wait_installed().await })
-}
-
-fn asked_now(orders: Arc<Orders>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { orders.ask_now.notified().await })
-}
-
 pub(super) struct Watcher {
     link: Arc<Link>,
     group: GroupName,
@@ -87,6 +69,7 @@ pub(super) struct Watcher {
     sink: mpsc::Sender<Sighting>,
     orders: Arc<Orders>,
     waits: Waits,
+    timer: Option<(Moment, Sleep)>,
 
     session: Option<Arc<Session>>,
     quiet: Option<Quiet>,
@@ -95,8 +78,8 @@ pub(super) struct Watcher {
     quiet_ended_at: Option<Moment>,
     /// The time after which the server closes idle connections.
     idle_timeout: Option<Duration>,
-    /// The id of the server's process. The task watches it on this host, until it ends or proves impossible.
-    process: Option<(u32, Option<Task<bool>>)>,
+    /// The id of the server's process. It is watched if it runs on this host.
+    pid: Option<u32>,
     /// The run id of the process whose configuration is watched.
     boot: Option<(String, BootWatch)>,
     question: Option<Question>,
@@ -104,16 +87,17 @@ pub(super) struct Watcher {
     /// When `known` was asked for.
     known_at: Moment,
     mark_at: Moment,
-    dialing: Option<BoxFuture<'static, Result<Arc<Session>, DialError>>>,
     dial_at: Option<Moment>,
     dial_pause: Duration,
     tick_at: Moment,
     /// How much longer than `every` the time until `tick_at` may be.
     pause: Duration,
-    /// The last sighting counts long enough to leave out the answers before this moment.
-    skips_until: Moment,
+    /// While a primary stands still: until when its last sighting counts without another one.
+    still: Option<(Standstill, Moment)>,
     /// Whether another probe was requested while a question was open.
     again: bool,
+    /// How long the answer to `ROLE` took after which the status is asked for. That status reports it.
+    slow_turn: Duration,
 
     down: Down,
     up: bool,
@@ -136,9 +120,9 @@ impl Watcher {
         orders: Arc<Orders>,
     ) -> Self {
         let at = now();
-        let (installed, asked_now) = (installed(link.clone()), asked_now(orders.clone()));
         Watcher {
-            waits: Waits { ended: None, quiet_ended: None, installed, asked_now, woken: None },
+            waits: Waits::default(),
+            timer: None,
             link,
             group,
             member,
@@ -151,19 +135,19 @@ impl Watcher {
             quiet_again_at: at,
             quiet_ended_at: None,
             idle_timeout: None,
-            process: None,
+            pid: None,
             boot: None,
             question: None,
             known: None,
             known_at: at,
             mark_at: at,
-            dialing: None,
             dial_at: Some(at),
             dial_pause: Duration::ZERO,
             pause: Duration::ZERO,
             tick_at: at.after(every),
-            skips_until: at,
+            still: None,
             again: false,
+            slow_turn: Duration::ZERO,
             down: Down { detail: "not probed yet".to_owned(), ..Down::default() },
             up: false,
             down_since: at,
@@ -181,16 +165,18 @@ impl Watcher {
             let dial_at = next_tick(&self.group, now(), self.every + self.pause);
             (self.dial_at, self.tick_at) = (Some(dial_at), dial_at.after(self.every + self.pause));
         }
+        self.wait_installed();
+        self.wait_asked_now();
         loop {
             match self.next().await {
-                Event::Ended(end) => self.on_ended(end),
-                Event::QuietEnded(end) => self.on_quiet_ended(end),
-                Event::ProcessWatched(exited) => self.on_process_watched(exited),
-                Event::Dialed(outcome) => self.on_dialed(outcome),
-                Event::Installed => self.on_installed(),
-                Event::Answered(answer) => self.on_answered(answer),
-                Event::Delivered => {}
-                Event::AskedNow => self.on_asked_now(),
+                Event::Rare(Rare::Ended(end)) => self.on_ended(end),
+                Event::Rare(Rare::QuietEnded(end)) => self.on_quiet_ended(end),
+                Event::Rare(Rare::ProcessWatched(true)) => self.on_exited(),
+                Event::Rare(Rare::Dialed(outcome)) => self.on_dialed(outcome),
+                Event::Rare(Rare::Installed) => self.on_installed(),
+                Event::Rare(Rare::AskedNow) => self.on_asked_now(),
+                Event::Answered(replies) => self.on_answered(replies),
+                Event::Delivered | Event::Rare(Rare::ProcessWatched(false)) => {}
                 Event::Woken => self.on_woken(),
                 Event::SinkClosed => return,
             }
@@ -199,25 +185,15 @@ impl Watcher {
 
     async fn next(&mut self) -> Event {
         let wake_at = self.wake_at();
-        let Self { waits, process, question, dialing, sink, owed, .. } = self;
-        let woken = match waits.woken.take() {
-            Some((at, sleep)) if at == wake_at => sleep,
-            _ => sleep_until(wake_at),
-        };
-        let (_, woken) = waits.woken.insert((wake_at, woken));
-        let ended: OptionFuture<_> = waits.ended.as_mut().into();
-        let quiet_ended: OptionFuture<_> = waits.quiet_ended.as_mut().into();
-        let watched: OptionFuture<_> = process.as_mut().and_then(|(_, task)| task.as_mut()).into();
-        let dialed: OptionFuture<_> = dialing.as_mut().into();
+        let Self { waits, timer, question, sink, owed, .. } = self;
+        timer.take_if(|(at, _)| *at != wake_at);
+        let (_, woken) = timer.get_or_insert_with(|| (wake_at, sleep_until(wake_at)));
         let answered: OptionFuture<_> = question.as_mut().map(|q| &mut q.answer).into();
         let room: OptionFuture<_> = owed.as_ref().map(|_| sink.reserve()).into();
         tokio::select! {
             biased;
-            Some(end) = ended => Event::Ended(end),
-            Some(exited) = watched => Event::ProcessWatched(exited.unwrap_or(false)),
-            Some(end) = quiet_ended => Event::QuietEnded(end),
-            Some(outcome) = dialed => Event::Dialed(outcome),
-            Some(answer) = answered => Event::Answered(answer),
+            rare = poll_fn(|cx| waits.poll(cx)) => Event::Rare(rare),
+            Some(answer) = answered => Event::Answered(answer.ok()),
             Some(permit) = room => match (permit, owed.take()) {
                 (Ok(permit), Some(sighting)) => {
                     permit.send(sighting);
@@ -226,10 +202,20 @@ impl Watcher {
                 (Ok(_), None) => Event::Delivered,
                 (Err(_), _) => Event::SinkClosed,
             },
-            () = &mut waits.installed => Event::Installed,
-            () = &mut waits.asked_now => Event::AskedNow,
             () = woken => Event::Woken,
         }
+    }
+
+    fn wait_installed(&mut self) {
+        let link = self.link.clone();
+        self.waits
+            .begin(Wait::Installed, async move { link.wait_installed().map(|()| Rare::Installed).await });
+    }
+
+    fn wait_asked_now(&mut self) {
+        let orders = self.orders.clone();
+        self.waits
+            .begin(Wait::AskedNow, async move { orders.ask_now.notified().map(|()| Rare::AskedNow).await });
     }
 
     fn wake_at(&self) -> Moment {
@@ -253,7 +239,7 @@ impl Watcher {
     }
 
     fn on_woken(&mut self) {
-        self.waits.woken = None;
+        self.timer = None;
         let at = now();
         if self.silence_at().is_some_and(|due| at >= due) {
             self.give_up_waiting(at);
@@ -264,7 +250,9 @@ impl Watcher {
         if at >= self.tick_at {
             self.pause = self.orders.pause();
             self.tick_at = next_tick(&self.group, at, self.every + self.pause);
-            self.ask(at);
+            let stands_still = self.still.is_some_and(|(_, until)| at < until) && self.skips();
+            let scope = self.scope(at);
+            self.ask(at, if stands_still && scope == Scope::Brief { Scope::Role } else { scope });
             if !self.up {
                 self.tell(at);
             }
@@ -288,7 +276,6 @@ impl Watcher {
 
     fn on_ended(&mut self, end: LinkEnd) {
         let at = now();
-        self.waits.ended = None;
         self.session = None;
         self.question = None;
         self.down.ended = Some(self.judged(end));
@@ -308,8 +295,7 @@ impl Watcher {
 
     fn on_quiet_ended(&mut self, end: LinkEnd) {
         let at = now();
-        self.waits.quiet_ended = None;
-        self.quiet_ended_at = Some(at);
+        (self.quiet_ended_at, self.still) = (Some(at), None);
         let waiting = matches!(self.down.ended, Some(LinkEnd::Reset | LinkEnd::Unanswered));
         if !self.up && waiting && self.judged(end) == LinkEnd::Eof {
             // The member may have served others until now, behind a firewall that refuses this node. So only
@@ -339,14 +325,10 @@ impl Watcher {
         self.idle_timeout.is_some_and(|timeout| open_for >= timeout)
     }
 
-    fn on_process_watched(&mut self, exited: bool) {
-        let Some((pid, task)) = &mut self.process else { return };
-        *task = None;
-        if !exited {
-            return;
-        }
+    fn on_exited(&mut self) {
+        let Some(pid) = self.pid else { return };
         let at = now();
-        self.down.exited_pid = Some(*pid);
+        self.down.exited_pid = Some(pid);
         self.down.detail = format!("its process {pid} has exited");
         self.question = None;
         self.go_down(at);
@@ -364,14 +346,13 @@ impl Watcher {
 
     fn dial(&mut self) {
         self.dial_at = None;
-        if self.dialing.is_none() {
+        if !self.waits.has(Wait::Dialed) {
             let link = self.link.clone();
-            self.dialing = Some(Box::pin(async move { link.reopen(DIAL_WITHIN).await }));
+            self.waits.begin(Wait::Dialed, async move { Rare::Dialed(link.reopen(DIAL_WITHIN).await) });
         }
     }
 
     fn on_dialed(&mut self, outcome: Result<Arc<Session>, DialError>) {
-        self.dialing = None;
         let at = now();
         match outcome {
             Ok(session) => self.adopt(session, at),
@@ -397,7 +378,7 @@ impl Watcher {
     }
 
     fn on_installed(&mut self) {
-        self.waits.installed = installed(self.link.clone());
+        self.wait_installed();
         if let Some(session) = self.link.live() {
             self.adopt(session, now());
         }
@@ -407,20 +388,20 @@ impl Watcher {
         if self.session.as_ref().is_some_and(|held| Arc::ptr_eq(held, &session)) {
             return;
         }
-        self.waits.ended = Some(session.wait_end());
+        self.waits.begin(Wait::Ended, session.wait_end().map(Rare::Ended));
         self.refused = false;
         self.session = Some(session);
         self.dial_at = None;
-        self.dialing = None;
+        self.waits.cancel(Wait::Dialed);
         self.known = None;
         self.mark_at = at;
         self.question = None;
         self.rate.forget_offset();
-        self.ask(at);
+        self.ask(at, self.scope(at));
     }
 
     fn on_asked_now(&mut self) {
-        self.waits.asked_now = asked_now(self.orders.clone());
+        self.wait_asked_now();
         if self.orders.pause() < self.pause {
             self.pause = self.orders.pause();
             let soon = now().after(self.every + self.pause);
@@ -428,48 +409,72 @@ impl Watcher {
         }
         match self.question {
             Some(_) => self.again = true,
-            None => self.ask(now()),
+            None => self.ask(now(), self.scope(now())),
         }
     }
 
-    fn ask(&mut self, at: Moment) {
-        let (Some(session), None) = (&self.session, &self.question) else { return };
+    /// How much a probe for the status asks.
+    fn scope(&self, at: Moment) -> Scope {
         let full_every = if self.pause.is_zero() { FULL_EVERY } else { FULL_IDLE_EVERY };
-        let scope = match self.known.is_none() || at.since(self.known_at) >= full_every {
+        match self.known.is_none() || at.since(self.known_at) >= full_every {
             true if at >= self.mark_at => Scope::FullAndMark,
             true => Scope::Full,
             false => Scope::Brief,
-        };
-        if scope != Scope::Brief {
-            self.known_at = at;
         }
-        let session = session.clone();
-        let answer = Box::pin(async move { session.ask(ask::questions(scope)).await });
-        self.again = false;
-        self.question = Some(Question { asked_at: at, given_up: false, answer });
     }
 
-    fn on_answered(&mut self, answer: Result<Vec<Value>, AskError>) {
-        let Some(question) = self.question.take() else { return };
-        let at = now();
+    fn ask(&mut self, at: Moment, scope: Scope) {
+        let (Some(session), None) = (&self.session, &self.question) else { return };
+        if matches!(scope, Scope::Full | Scope::FullAndMark) {
+            self.known_at = at;
+        }
+        let answer = session.send(ask::questions(scope));
+        self.again = false;
+        self.question = Some(Question { asked_at: at, given_up: false, scope, answer });
+    }
+
+    fn on_answered(&mut self, replies: Option<Vec<Value>>) {
         // The end of the connection comes as an event of its own.
-        let Ok(replies) = answer else { return };
-        match ask::status(&replies, &mut self.known, at.since(question.asked_at)) {
+        let (Some(question), Some(replies)) = (self.question.take(), replies) else { return };
+        let at = now();
+        if question.scope == Scope::Role {
+            self.on_role(&replies, question.asked_at, at);
+        } else {
+            self.on_replies(&replies, question.asked_at, at);
+        }
+        if self.again {
+            self.ask(at, self.scope(at));
+        }
+    }
+
+    /// Dates the last status anew if it still holds. Otherwise asks for the status.
+    fn on_role(&mut self, replies: &[Value], asked_at: Moment, at: Moment) {
+        match (self.still, &mut self.last_up, replies) {
+            (Some((still, _)), Some((answered, status)), [role]) if still.lasts(role, at.since(asked_at)) => {
+                *answered = asked_at;
+                if status.accepts_writes() {
+                    self.rate.record(asked_at, &status.run_id, status.reach_bytes());
+                }
+            }
+            _ => (self.again, self.slow_turn) = (true, at.since(asked_at)),
+        }
+    }
+
+    fn on_replies(&mut self, replies: &[Value], asked_at: Moment, at: Moment) {
+        let round_trip = at.since(asked_at).max(std::mem::take(&mut self.slow_turn));
+        match ask::status(replies, &mut self.known, round_trip) {
             // The status is dated by the question: the network may have delayed the answer.
             Ok(status) => {
-                let uptime_s = status.uptime_s + question.asked_at.since(self.known_at).as_secs();
+                let uptime_s = status.uptime_s + asked_at.since(self.known_at).as_secs();
                 let status = self.with_boot(MemberStatus { uptime_s, ..status });
-                self.on_status(status, question.asked_at);
+                self.on_status(status, asked_at);
             }
             Err(unusable) => {
                 let Unusable { failure, access, detail } = unusable;
                 self.down = Down { connect: failure, access, detail, ..Down::default() };
-                self.go_down(question.asked_at);
+                self.go_down(asked_at);
                 self.tell(at);
             }
-        }
-        if self.again {
-            self.ask(at);
         }
     }
 
@@ -480,7 +485,7 @@ impl Watcher {
             self.rate.forget_offset();
         }
         self.down = Down::default();
-        self.dialing = None;
+        self.waits.cancel(Wait::Dialed);
         self.dial_at = None;
         self.up = true;
         self.watch_process(&status);
@@ -491,20 +496,16 @@ impl Watcher {
             self.idle_timeout = Some(Duration::from_secs(known.idle_timeout_s)).filter(|t| !t.is_zero());
         }
         self.watch_end(at);
-        let status = Arc::new(status);
-        let is_same = |(_, before): (Moment, Arc<MemberStatus>)| {
-            stands_still(&before, &status) && !Reach::Up(status.clone()).is_news_after(&Reach::Up(before))
-        };
-        let before = self.last_up.replace((at, status.clone()));
-        if !(self.skips() && at < self.skips_until && before.is_some_and(is_same)) {
-            self.tell(at);
-        }
+        let untold = IDLE_EVERY.saturating_sub(self.every + self.pause);
+        let still = Standstill::of(&status).filter(|_| self.skips() && !untold.is_zero());
+        self.still = still.map(|still| (still, at.after(untold + self.every / 2)));
+        self.last_up = Some((at, Arc::new(status)));
+        self.tell(at);
     }
 
     /// Whether answers without a change may go untold.
     fn skips(&self) -> bool {
-        let is_primary = self.last_up.as_ref().is_some_and(|(_, status)| status.is_primary());
-        self.up && is_primary && !self.pause.is_zero() && self.orders.may_skip()
+        !self.pause.is_zero() && self.orders.may_skip()
     }
 
     /// Adds the verdict on the configuration. Each process may have been started with another one.
@@ -521,14 +522,15 @@ impl Watcher {
     /// Starts to watch the process, once for each process.
     fn watch_process(&mut self, status: &MemberStatus) {
         let Some(known) = &self.known else { return };
-        if self.process.as_ref().is_none_or(|(pid, _)| *pid != status.pid) {
+        if self.pid.replace(status.pid) != Some(status.pid) {
             let claim = Claim {
                 address: self.link.address().clone(),
                 pid: status.pid,
                 uptime_s: status.uptime_s,
                 executable: known.server.executable.clone(),
             };
-            self.process = Some((status.pid, Some(exit::watch(claim))));
+            let exited = exit::watch(claim).map(|exited| Rare::ProcessWatched(exited.unwrap_or(false)));
+            self.waits.begin(Wait::ProcessWatched, exited);
         }
     }
 
@@ -539,11 +541,12 @@ impl Watcher {
         let ended = self.quiet_ended_at.is_some_and(|ended| ended <= asked_at);
         let old = self.idle_timeout.is_some_and(|timeout| at.since(self.quiet_since) >= timeout / 2);
         if ended || (old && at >= self.quiet_again_at) {
-            (self.quiet, self.quiet_ended_at, self.waits.quiet_ended) = (None, None, None);
+            (self.quiet, self.quiet_ended_at) = (None, None);
+            self.waits.cancel(Wait::QuietEnded);
         }
         if self.quiet.is_none() && at >= self.quiet_again_at {
             let quiet = self.link.open_quiet(DIAL_WITHIN);
-            self.waits.quiet_ended = Some(quiet.wait_end());
+            self.waits.begin(Wait::QuietEnded, quiet.wait_end().map(Rare::QuietEnded));
             self.quiet = Some(quiet);
             self.quiet_since = at;
             self.quiet_again_at = at.after(QUIET_AGAIN);
@@ -552,7 +555,7 @@ impl Watcher {
 
     fn go_down(&mut self, since: Moment) {
         if self.up {
-            self.up = false;
+            (self.up, self.still) = (false, None);
             self.down_since = since;
         }
     }
@@ -571,9 +574,7 @@ impl Watcher {
         };
         // While the member is silent, the peak covers the seconds before its last answer.
         let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
-        let pause = if self.skips() { IDLE_EVERY.saturating_sub(self.every) } else { self.pause };
-        let untold = pause.checked_sub(self.pause).filter(|untold| !untold.is_zero());
-        self.skips_until = untold.map_or(Moment(0), |untold| at.after(untold + self.every / 2));
+        let pause = if self.still.is_some() { IDLE_EVERY.saturating_sub(self.every) } else { self.pause };
         let sighting = Sighting {
             group: self.group.clone(),
             member: self.member.clone(),

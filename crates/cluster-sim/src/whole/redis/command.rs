@@ -93,9 +93,7 @@ impl Server {
             ("REPLICAOF" | "PSYNC", [_, last]) if *last != "ONE" && last.parse::<i64>().is_err() => {
                 Reply::error(NO_NUMBER)
             }
-            ("ROLE", []) => {
-                Reply::Array(vec![Reply::text(if self.is_primary() { "master" } else { "slave" })])
-            }
+            ("ROLE", []) => self.role(),
             ("REPLICAOF", [host, port]) => {
                 self.replicate_from(host, port);
                 Reply::Ok

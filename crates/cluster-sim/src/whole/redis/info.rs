@@ -1,6 +1,7 @@
-//! The output of `INFO`, in the format of Redis 7.0.
+//! The output of `INFO` and `ROLE`, in the format of Redis 7.0.
 
 use super::boot::Conf;
+use super::resp::Reply;
 use super::{Phase, Server};
 use crate::defect::Defect;
 use std::fmt::Write;
@@ -17,6 +18,20 @@ impl Server {
             "keyspace" => format!("# Keyspace\r\ndb0:keys={},expires=0,avg_ttl=0\r\n", self.data.len()),
             _ => String::new(),
         }
+    }
+
+    /// Of a replica only the first word, because nodes read no more.
+    pub(super) fn role(&self) -> Reply {
+        if !self.is_primary() {
+            return Reply::Array(vec![Reply::text("slave")]);
+        }
+        let online = self.clients.values().filter_map(|client| client.replica.as_ref()).filter(|r| r.online);
+        let replicas = online.map(|r| {
+            Reply::Array(
+                [r.host.clone(), r.port.to_string(), r.acknowledged.to_string()].map(Reply::text).into(),
+            )
+        });
+        Reply::Array(vec![Reply::text("master"), Reply::Int(self.offset), Reply::Array(replicas.collect())])
     }
 
     fn info_server(&self) -> String {

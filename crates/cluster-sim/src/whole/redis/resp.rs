@@ -1,6 +1,7 @@
 //! The Redis protocol, as far as replicas, nodes and clients use it: commands in, replies out.
 
 use bytes::{Buf, Bytes, BytesMut};
+use std::fmt::{Display, Write};
 
 /// A reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,21 +36,26 @@ impl Reply {
             Reply::Ok => to.extend_from_slice(b"+OK\r\n"),
             Reply::Line(line) => to.extend_from_slice(format!("+{line}\r\n").as_bytes()),
             Reply::Error(line) => to.extend_from_slice(format!("-{line}\r\n").as_bytes()),
-            Reply::Int(n) => to.extend_from_slice(format!(":{n}\r\n").as_bytes()),
+            Reply::Int(n) => number_line(':', n, to),
             Reply::Bulk(bytes) => {
-                to.extend_from_slice(format!("${}\r\n", bytes.len()).as_bytes());
+                number_line('$', bytes.len(), to);
                 to.extend_from_slice(bytes);
                 to.extend_from_slice(b"\r\n");
             }
             Reply::Nil => to.extend_from_slice(b"$-1\r\n"),
             Reply::Array(items) => {
-                to.extend_from_slice(format!("*{}\r\n", items.len()).as_bytes());
+                number_line('*', items.len(), to);
                 for item in items {
                     item.write(to);
                 }
             }
         }
     }
+}
+
+fn number_line(kind: char, number: impl Display, to: &mut BytesMut) {
+    // The buffer grows as needed, so this cannot fail.
+    let _ = write!(to, "{kind}{number}\r\n");
 }
 
 /// A command in the format of the protocol.
