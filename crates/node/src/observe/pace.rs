@@ -30,6 +30,8 @@ pub(super) struct Pace {
     writes: Writes,
     /// Whether a replica of the primary may soon have to be closed.
     pub(super) has_overdue_replica: bool,
+    /// Whether the primary refuses connections. Then there is no silence to find.
+    pub(super) is_refused: bool,
 }
 
 impl Pace {
@@ -43,6 +45,7 @@ impl Pace {
             event_at: at,
             writes: if primary == self.primary { self.writes } else { Writes::default() },
             has_overdue_replica: self.has_overdue_replica && primary == self.primary,
+            is_refused: self.is_refused && primary == self.primary,
             primary,
         };
     }
@@ -75,6 +78,7 @@ impl Pace {
     pub(super) fn pause(&self, member: &MemberName, active: usize, at: Moment) -> Duration {
         let slowest = match self.is_primary(member) {
             _ if self.holds_for_site => PROBE_EVERY,
+            true if self.is_refused => IDLE_EVERY,
             // The estimate of a loss rests on these probes, and so does the passive bound.
             true if self.writes.go_on(at) || self.has_overdue_replica => PROBE_EVERY,
             true => PROBE_EVERY + self.primary_pause_max(),
@@ -135,6 +139,8 @@ mod tests {
         pace.note_offset(second(59), 1_000);
         pace.note_offset(second(59), 2_000);
         assert_eq!(of(&pace), [[100, 100], [100, 300], [100, 1_000]]);
+        pace.is_refused = true;
+        assert_eq!(of(&pace), [[100, 100], [300, 300], [1_000, 1_000]]);
         pace.holds_for_site = true;
         assert_eq!(of(&pace), [[100, 100]; 3]);
     }

@@ -5,7 +5,7 @@ use super::pace::Pace;
 use super::stale_replicas::Replicas;
 use super::{Observer, endpoint, kafka};
 use crate::serve::cluster_access;
-use primacy_core::view::{Observation, PROBE_EVERY, TURN_COVERED};
+use primacy_core::view::{ConnectFailure, Observation, PROBE_EVERY, Reach, TURN_COVERED};
 use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe};
 use primacy_redis::{Prober, ProberHandle, Sighting};
 use std::collections::BTreeMap;
@@ -108,6 +108,8 @@ impl Watched {
     ) -> bool {
         let is_written =
             seen.status().is_some_and(|status| self.pace.note_offset(seen.at, status.offset_bytes));
+        self.pace.is_refused =
+            matches!(seen.reach, Reach::Down { connect: Some(ConnectFailure::Refused), .. });
         let pause_max = self.pace.primary_pause_max();
         let is_overdue =
             self.replicas.as_mut().is_some_and(|replicas| replicas.take_in(observer, name, seen, pause_max));
