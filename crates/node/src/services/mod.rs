@@ -206,6 +206,7 @@ impl SiteServices {
             if found.is_none() {
                 has_other_tail |= witness_sessions.remove(name).is_some();
                 remote_copies.remove(name);
+                has_mirrors = true;
             }
             if !witness_sessions.contains_key(name) {
                 self.cluster_view.forget_witness(name);
@@ -229,7 +230,7 @@ impl SiteServices {
         if has_other_tail {
             self.tell_followers();
         }
-        if has_mirrors || !changed.is_empty() {
+        if has_mirrors {
             self.reconcile_mirrors(now());
         }
     }

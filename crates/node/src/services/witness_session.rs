@@ -68,7 +68,7 @@ impl WitnessSession {
 
     /// Whether it will not attach again.
     pub(super) fn is_over(&self) -> bool {
-        self.witness.status().closed_at.is_some()
+        self.witness.is_closed()
     }
 
     pub(super) fn status(&self) -> WitnessStatus {

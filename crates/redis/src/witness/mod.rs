@@ -79,6 +79,11 @@ impl Witness {
         status
     }
 
+    /// Whether it is closed for good.
+    pub fn is_closed(&self) -> bool {
+        self.shared.status.borrow().closed_at.is_some()
+    }
+
     /// Reports changes of the status: changes of offsets every 100 ms, all others at once.
     pub fn changes(&self) -> watch::Receiver<WitnessStatus> {
         self.shared.status.subscribe()
