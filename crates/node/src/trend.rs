@@ -1,4 +1,4 @@
-//! The mean of a delay that is measured once a second, and where it goes.
+//! The mean of a delay that is measured once a second (in an idle group less often), and where it goes.
 
 /// The means of about four seconds and of about ten minutes, in microseconds.
 #[derive(Clone, Copy, Debug, Default)]

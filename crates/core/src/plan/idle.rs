@@ -2,8 +2,8 @@
 //! reporting. The leader makes it due in both cases.
 
 use super::Context;
+use crate::Durability;
 use crate::view::of_group;
-use crate::{Durability, MemberSpec};
 use std::time::Duration;
 
 /// How often such a group is planned all the same.
@@ -12,17 +12,12 @@ pub(super) const PLAN_EVERY: Duration = Duration::from_secs(5);
 /// Whether every node has slowed its probes down, and finds every member as it should be.
 pub(super) fn is_idle(c: &Context<'_>) -> bool {
     let (group, view, name) = (c.group, c.view, &c.group.spec.name);
-    let answers_all = |m: &MemberSpec| {
-        let seen = view.current(name, &m.name, c.now);
-        seen.filter(|(_, _, seen)| seen.status().is_some() && !seen.pause.is_zero()).count()
-            == view.nodes.len()
-    };
     group.primary.is_some()
         && group.transition.is_none()
         && group.blocked.is_none()
         && group.spec.durability != Durability::Site
         && c.waits.borrow().is_none()
-        && group.spec.members.iter().all(answers_all)
+        && view.is_idle(group, c.now)
         && of_group(&view.unattached, name).next().is_none()
         && of_group(&view.failures, name).all(|(_, failure)| c.now.since(failure.at) > PLAN_EVERY)
         && of_group(&view.done, name).all(|(_, at)| c.now.since(*at) > PLAN_EVERY)

@@ -51,6 +51,15 @@ impl View {
         self.witness(group).is_some_and(|(node, r)| r.attached && self.counts(node, r.at, IDLE_EVERY, now))
     }
 
+    /// Whether every node has slowed its probes of the group down, and gets answers from every member.
+    pub fn is_idle(&self, group: &Group, now: Moment) -> bool {
+        group.spec.members.iter().all(|member| {
+            let seen = self.current(&group.spec.name, &member.name, now);
+            seen.filter(|(_, _, seen)| seen.status().is_some() && !seen.pause.is_zero()).count()
+                == self.nodes.len()
+        })
+    }
+
     fn counts(&self, node: NodeId, at: Moment, pause: Duration, now: Moment) -> bool {
         let age = now.since(at);
         age <= CURRENT_WITHIN || (age <= CURRENT_WITHIN + pause.min(IDLE_EVERY) && self.is_heard(node, now))

@@ -19,7 +19,7 @@ pub(crate) use service::RecoveryService;
 use super::super::Shared;
 use crate::trend::Trend;
 use parking_lot::Mutex;
-use primacy_core::{Moment, WallTime};
+use primacy_core::{GroupName, MemberName, Moment, WallTime};
 use primacy_runtime::{now, sleep, timeout, wall};
 use primacy_wire::Refusal;
 use recorder::Recorder;
@@ -42,7 +42,7 @@ pub(crate) struct Recovery {
     run_started: Notify,
     contact: Mutex<Contact>,
     /// By group and standby.
-    links: Mutex<BTreeMap<(String, String), Trend>>,
+    links: Mutex<BTreeMap<(GroupName, MemberName), Trend>>,
 }
 
 /// When this node was in contact with a leader.

@@ -6,7 +6,9 @@ use crate::config::Timings;
 use crate::forecast;
 use crate::trend::Trend;
 use primacy_core::view::{MemberRole, View};
-use primacy_core::{Durability, Group, GroupKind, MemberSpec, Moment, Rpo, SiteName, State, detect};
+use primacy_core::{
+    Durability, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName, State, detect,
+};
 use primacy_runtime::wall;
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ pub(crate) struct Surroundings {
     timings: Timings,
     site: SiteName,
     delays: Vec<v1::SiteDelay>,
-    trends: BTreeMap<(String, String), Trend>,
+    trends: BTreeMap<(GroupName, MemberName), Trend>,
     drilled: BTreeMap<String, v1::Drilled>,
 }
 
@@ -120,7 +122,7 @@ impl Surroundings {
                 ms,
             }
         });
-        let trend = self.trends.get(&(group.spec.name.to_string(), standby.name.to_string()));
+        let trend = self.trends.get(&(group.spec.name.clone(), standby.name.clone()));
         v1::LinkDelay {
             member: standby.name.to_string(),
             site: standby.site.to_string(),

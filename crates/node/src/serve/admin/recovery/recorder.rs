@@ -5,11 +5,12 @@ use super::draft::{self, Draft, key_of_epoch, key_of_number};
 use super::outlook::above_rpo;
 use super::{RECORD_EVERY, plans, runs, schedule};
 use crate::telemetry::Gauges;
+use crate::trend::Trend;
 use primacy_core::detect::{self, Health};
-use primacy_core::view::View;
+use primacy_core::view::{View, retain_in_group};
 use primacy_core::{
-    BlockReason, Cause, Group, GroupName, Hindrance, Moment, Revision, State, Transition, TransitionOutcome,
-    WallTime,
+    BlockReason, Cause, Group, GroupName, Hindrance, MemberName, Moment, Revision, State, Transition,
+    TransitionOutcome, WallTime,
 };
 use primacy_runtime::now;
 use primacy_wire::v1::{self, PeriodKind};
@@ -20,28 +21,43 @@ use std::time::Duration;
 const MARK_EVERY: Duration = Duration::from_secs(30);
 /// A risk begins and ends a period only when it lasts.
 const LASTS: Duration = Duration::from_secs(5);
+/// How often an idle group is looked at, while nothing is wrong with it.
+const IDLE_EVERY: Duration = Duration::from_secs(5);
 
 /// What the leader remembers between its rounds.
 #[derive(Default)]
 pub(super) struct Recorder {
     last_round: Moment,
-    /// The revision of each group up to which its transitions are in the journal.
-    copied: BTreeMap<GroupName, Revision>,
-    /// The delay of each group while it was last well.
-    at_risk_ms: BTreeMap<GroupName, u64>,
-    /// Since when the risk of a group differs from what is recorded.
-    differs_since: BTreeMap<GroupName, Moment>,
+    groups: BTreeMap<GroupName, Recorded>,
+}
+
+/// What the leader remembers of one group.
+#[derive(Default)]
+struct Recorded {
+    /// The revision up to which its transitions are in the journal.
+    copied: Option<Revision>,
+    /// Its delay while it was last well.
+    at_risk_ms: Option<u64>,
+    /// Since when its risk differs from what is recorded.
+    differs_since: Option<Moment>,
+    /// Until when it needs no look, if it stays idle.
+    rests_until: Moment,
     gauges: Gauges,
 }
 
+impl Drop for Recorded {
+    fn drop(&mut self) {
+        self.gauges.end();
+    }
+}
+
 /// The periods that hold now, each with its begin and its detail.
-type Holding = BTreeMap<(String, PeriodKind), (WallTime, String)>;
+type Holding = BTreeMap<(GroupName, PeriodKind), (WallTime, String)>;
 
 impl Recorder {
     /// Its last round was not committed, or another node leads.
     pub(super) fn forget(&mut self) {
-        self.gauges.end();
-        *self = Recorder { gauges: std::mem::take(&mut self.gauges), ..Recorder::default() };
+        *self = Recorder::default();
     }
 
     pub(super) fn record(&mut self, shared: &Shared, draft: &mut Draft<'_>) {
@@ -51,44 +67,36 @@ impl Recorder {
         }
         self.last_round = at;
         mark(shared, draft, at);
-        let (surroundings, open) = (shared.surroundings(), draft.progress.open.clone());
-        let open: BTreeSet<_> = open.iter().map(|period| (period.group.as_str(), period.kind())).collect();
-        let (mut holding, mut links) = (Holding::new(), BTreeMap::new());
-        let mut due = Vec::new();
+        let surroundings = shared.surroundings();
+        let troubled = draft.progress.open.iter().filter(|period| period.kind() != PeriodKind::Managed);
+        let open: BTreeSet<_> = troubled.map(|period| (period.group.clone(), period.kind())).collect();
+        let (mut holding, mut due) = (Holding::new(), Vec::new());
         let led = shared.cluster_view.read(|view| {
             shared.consensus.read(|state| {
+                let mut trends = shared.recovery.links.lock();
                 for (name, group) in &state.groups {
-                    self.copy(state, group, draft);
-                    let Some(outlook) = surroundings.outlook(state, group, view, at) else { continue };
-                    let is_open = |kind| open.contains(&(name.as_str(), kind));
-                    let periods = [
-                        (PeriodKind::Managed, Some((draft.at, String::new()))),
-                        (
-                            PeriodKind::Outage,
-                            outage(group, view, (at, draft.at), is_open(PeriodKind::Outage)),
-                        ),
-                        (
-                            PeriodKind::AboveRpo,
-                            self.risk(group, &outlook, (at, draft.at), is_open(PeriodKind::AboveRpo)),
-                        ),
-                        (
-                            PeriodKind::DrillOverdue,
-                            outlook.drill_overdue.then(|| (draft.at, "a drill is overdue".to_owned())),
-                        ),
-                    ];
-                    holding.extend(
-                        periods
-                            .into_iter()
-                            .filter_map(|(kind, period)| Some(((name.to_string(), kind), period?))),
-                    );
-                    self.measure(name, &outlook, &mut links);
+                    let recorded = self.groups.entry(name.clone()).or_default();
+                    recorded.copy(state, group, draft);
+                    if group.primary.is_some() {
+                        holding.insert((name.clone(), PeriodKind::Managed), (draft.at, String::new()));
+                    }
+                    if at < recorded.rests_until && view.is_idle(group, at) {
+                        continue;
+                    }
+                    let outlook = surroundings.outlook(state, group, view, at);
+                    recorded.measure(name, outlook.as_ref(), &mut trends);
+                    let Some(outlook) = outlook else { continue };
+                    let is_open = |kind| open.contains(&(name.to_string(), kind));
+                    let periods = recorded.periods(group, view, &outlook, (at, draft.at), is_open);
+                    holding.extend(periods.into_iter().map(|(kind, period)| ((name.clone(), kind), period)));
                     announce(state, name, &outlook, draft);
-                    due.extend(
-                        outlook
-                            .drill_planned_us
-                            .filter(|planned| *planned <= primacy_runtime::wall().0)
-                            .map(|_| name.clone()),
-                    );
+                    if outlook.drill_planned_us.is_some_and(|planned| planned <= primacy_runtime::wall().0) {
+                        due.push(name.clone());
+                    }
+                }
+                if self.groups.len() > state.groups.len() {
+                    self.groups.retain(|name, _| state.groups.contains_key(name));
+                    trends.retain(|(name, _), _| state.groups.contains_key(name));
                 }
                 let exists =
                     |group: &str| GroupName::new(group).is_ok_and(|group| state.groups.contains_key(&group));
@@ -96,25 +104,20 @@ impl Recorder {
                 draft.progress.evacuated.retain(|evacuated| exists(&evacuated.group));
             });
         });
-        if led.is_none() {
-            return;
+        if led.is_some() {
+            periods(holding, draft);
+            start_drill(shared, &due, draft);
         }
-        self.gauges.end();
-        let mut trends = shared.recovery.links.lock();
-        trends.retain(|link, _| links.contains_key(link));
-        for (link, us) in links {
-            trends.entry(link).or_default().add(us);
-        }
-        drop(trends);
-        periods(holding, draft);
-        start_drill(shared, &due, draft);
     }
+}
 
+impl Recorded {
     /// A transition is written again when its loss has been counted.
     fn copy(&mut self, state: &State, group: &Group, draft: &mut Draft<'_>) {
-        if self.copied.insert(group.spec.name.clone(), group.revision) == Some(group.revision) {
+        if self.copied.replace(group.revision) == Some(group.revision) {
             return;
         }
+        self.rests_until = Moment(0);
         for t in group.history.iter().filter(|t| t.started_at > state.overseen.journal.dropped_until) {
             let (key, transition) = (key_of_epoch(t.epoch.0), Some(t.into()));
             let record = draft::record(state, key).unwrap_or_else(|| {
@@ -124,8 +127,11 @@ impl Recorder {
                     rpo: group.spec.policy.rpo.map(|rpo| rpo.to_string()),
                     ..Default::default()
                 };
-                let at_risk_ms = self.at_risk_ms.get(&group.spec.name).copied();
-                v1::RecoveryRecord { objectives: Some(objectives), at_risk_ms, ..Default::default() }
+                v1::RecoveryRecord {
+                    objectives: Some(objectives),
+                    at_risk_ms: self.at_risk_ms,
+                    ..Default::default()
+                }
             });
             if record.transition != transition {
                 draft.put(
@@ -137,6 +143,31 @@ impl Recorder {
         }
     }
 
+    /// The periods of trouble that hold now. Without any, and without a planned drill, an idle group rests.
+    fn periods(
+        &mut self,
+        group: &Group,
+        view: &View,
+        outlook: &v1::Outlook,
+        (at, wall): (Moment, WallTime),
+        is_open: impl Fn(PeriodKind) -> bool,
+    ) -> Vec<(PeriodKind, (WallTime, String))> {
+        let periods = [
+            (PeriodKind::Outage, outage(group, view, (at, wall), is_open(PeriodKind::Outage))),
+            (PeriodKind::AboveRpo, self.risk(group, outlook, (at, wall), is_open(PeriodKind::AboveRpo))),
+            (
+                PeriodKind::DrillOverdue,
+                outlook.drill_overdue.then(|| (wall, "a drill is overdue".to_owned())),
+            ),
+        ];
+        let periods: Vec<_> =
+            periods.into_iter().filter_map(|(kind, period)| Some((kind, period?))).collect();
+        let is_well =
+            periods.is_empty() && self.differs_since.is_none() && outlook.drill_planned_us.is_none();
+        self.rests_until = if is_well && view.is_idle(group, at) { at.after(IDLE_EVERY) } else { at };
+        periods
+    }
+
     fn risk(
         &mut self,
         group: &Group,
@@ -144,24 +175,36 @@ impl Recorder {
         (at, wall): (Moment, WallTime),
         is_open: bool,
     ) -> Option<(WallTime, String)> {
-        let (name, above) = (&group.spec.name, above_rpo(group, outlook.at_risk));
+        let above = above_rpo(group, outlook.at_risk);
         if let Some(at_risk) = outlook.at_risk.filter(|_| group.transition.is_none()) {
-            self.at_risk_ms.insert(name.clone(), at_risk.ms);
+            self.at_risk_ms = Some(at_risk.ms);
         }
         if above.is_some() == is_open {
-            self.differs_since.remove(name);
-        } else if at.since(*self.differs_since.entry(name.clone()).or_insert(at)) < LASTS {
+            self.differs_since = None;
+        } else if at.since(*self.differs_since.get_or_insert(at)) < LASTS {
             return is_open.then(|| (wall, String::new()));
         }
         above.map(|detail| (wall.before(LASTS), detail))
     }
 
+    /// Sets the gauges of the group, and the trends of its links.
     fn measure(
         &mut self,
         group: &GroupName,
-        outlook: &v1::Outlook,
-        links: &mut BTreeMap<(String, String), u64>,
+        outlook: Option<&v1::Outlook>,
+        trends: &mut BTreeMap<(GroupName, MemberName), Trend>,
     ) {
+        let links = outlook.map(|outlook| self.set_gauges(group, outlook)).unwrap_or_default();
+        self.gauges.end();
+        retain_in_group(trends, group, |(_, member)| links.contains_key(member));
+        for (member, us) in links {
+            trends.entry((group.clone(), member)).or_default().add(us);
+        }
+    }
+
+    /// Returns the delay of each measured link, in microseconds.
+    fn set_gauges(&mut self, group: &GroupName, outlook: &v1::Outlook) -> BTreeMap<MemberName, u64> {
+        let mut links = BTreeMap::new();
         let of_group = [("group", group.to_string())];
         self.gauges.set(
             "primacy_objective_at_risk",
@@ -180,8 +223,9 @@ impl Recorder {
             if let Some(records) = at_risk.records {
                 self.gauges.set("primacy_link_at_risk_records", &labels, records as f64);
             }
-            links.insert((group.to_string(), link.member.clone()), us);
+            links.extend(MemberName::new(&link.member).map(|member| (member, us)));
         }
+        links
     }
 }
 
@@ -256,7 +300,8 @@ fn periods(mut holding: Holding, draft: &mut Draft<'_>) {
         draft.alert(name, &period.group, (severity, status), period.detail.clone());
     };
     for period in std::mem::take(&mut draft.progress.open) {
-        if holding.remove(&(period.group.clone(), period.kind())).is_some() {
+        if GroupName::new(&period.group).is_ok_and(|group| holding.remove(&(group, period.kind())).is_some())
+        {
             draft.progress.open.push(period);
         } else {
             alert(draft, &period, "resolved");
@@ -264,7 +309,13 @@ fn periods(mut holding: Holding, draft: &mut Draft<'_>) {
         }
     }
     for ((group, kind), (from, detail)) in holding {
-        let period = v1::RecordedPeriod { kind: kind.into(), group, from_us: from.0, to_us: None, detail };
+        let period = v1::RecordedPeriod {
+            kind: kind.into(),
+            group: group.to_string(),
+            from_us: from.0,
+            to_us: None,
+            detail,
+        };
         alert(draft, &period, "firing");
         draft.progress.open.push(period);
     }
