@@ -210,6 +210,8 @@ pub struct View {
     pub turns: BTreeMap<GroupName, Turns>,
     /// The actions that run now.
     pub running: BTreeSet<ActionKey>,
+    /// Since when the start of a group's transition waits for those of other groups.
+    pub queued: BTreeMap<GroupName, Moment>,
     /// The failures of actions, until the action works or its epoch is over.
     pub failures: BTreeMap<ActionKey, Failure>,
     /// The times on which the proofs of the fence rest.

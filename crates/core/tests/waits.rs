@@ -25,6 +25,15 @@ fn a_healthy_group_waits_for_nothing() {
 }
 
 #[test]
+fn a_failover_that_has_no_turn_yet_says_so() {
+    let mut scene = redis();
+    scene.dead("east", ago(900));
+    scene.view.queued.insert(scene.name(), ago(800));
+    let Wait { reason, since, .. } = wait(&scene.group, &scene.view, NOW, WALL).unwrap();
+    assert_eq!((reason.as_str(), since), ("the transitions of other groups come first", ago(800)));
+}
+
+#[test]
 fn a_primary_that_one_site_misses_is_left_to_a_quorum() {
     let mut scene = redis();
     let reports = scene.view.seen.get_mut(&(scene.group.spec.name.clone(), member("east"))).unwrap();

@@ -7,6 +7,11 @@ use primacy_core::{GroupName, Revision, State};
 pub(crate) struct Changes(Vec<(GroupName, Revision)>);
 
 impl Changes {
+    /// The revision of a group at the last look.
+    pub(crate) fn revision(&self, group: &GroupName) -> Option<Revision> {
+        self.0.binary_search_by(|(name, _)| name.cmp(group)).ok().map(|at| self.0[at].1)
+    }
+
     /// The groups that were added, changed or removed since the last call.
     pub(crate) fn since_last(&mut self, state: &State) -> Vec<GroupName> {
         let mut changed = Vec::new();

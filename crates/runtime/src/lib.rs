@@ -21,7 +21,7 @@ pub use backend::{Backend, Installed, Job, install};
 pub use inbox::Inbox;
 pub use names::addresses_of;
 pub use network::{Stream, Unsent, connect, connect_tcp, connect_with_inbox};
-pub use task::{Cancelled, Task, blocking, spawn};
+pub use task::{Cancelled, Task, blocking, spawn, yield_now};
 pub use time::{
     Elapsed, Interval, Sleep, Timeout, interval, now, sleep, sleep_until, timeout, timeout_at, wall,
 };

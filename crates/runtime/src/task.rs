@@ -60,6 +60,22 @@ where
     Task { run, aborts_on_drop: true }
 }
 
+/// Lets the other tasks that are ready run first.
+pub async fn yield_now() {
+    if backend::with(|installed| installed.is_none()) {
+        return tokio::task::yield_now().await;
+    }
+    let mut has_yielded = false;
+    std::future::poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 /// Runs blocking work on a thread where it delays no other task. In a simulation the work runs at once and
 /// takes no time.
 ///

@@ -5,7 +5,7 @@
 
 use super::switchover::{moves, nodes_report, reachable, target};
 use super::{Checked, Checklist, Request, no_transition};
-use crate::detect::{self};
+use crate::detect;
 use crate::plan::{Asked, Context, start_endpoint};
 use crate::{MemberName, MemberSpec, NodeId, Primary, lease};
 

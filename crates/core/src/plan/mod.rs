@@ -120,6 +120,9 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
 
 /// What a group waits for, as the leader sees it.
 pub fn wait(group: &Group, view: &View, now: Moment, wall: WallTime) -> Option<Wait> {
+    if let Some(since) = view.queued.get(&group.spec.name) {
+        return Some(Wait::for_turn(*since));
+    }
     let context = Context { group, view, now, wall, waits: RefCell::default() };
     context.steps();
     context.waits.into_inner()

@@ -18,6 +18,13 @@ pub struct Wait {
     pub until: Option<Moment>,
 }
 
+impl Wait {
+    /// The leader starts only a few transitions at a time.
+    pub fn for_turn(since: Moment) -> Wait {
+        Wait { reason: "the transitions of other groups come first".to_owned(), since, until: None }
+    }
+}
+
 impl Context<'_> {
     /// Notes what is waited for, unless an earlier rule waits already.
     pub(super) fn wait(&self, reason: impl Into<String>, since: Moment, until: Option<Moment>) {

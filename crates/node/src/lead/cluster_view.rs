@@ -361,6 +361,14 @@ impl ClusterView {
         }
     }
 
+    /// Notes since when a transition of the group waits for its turn; `None` when the turn has come.
+    pub(crate) fn set_queued(&self, group: &GroupName, since: Option<Moment>) {
+        if let Some(leader_state) = self.lock().leader_state.as_mut() {
+            leader_state.view.queued.remove(group);
+            leader_state.view.queued.extend(since.map(|since| (group.clone(), since)));
+        }
+    }
+
     /// Marks every group as due.
     pub(crate) fn set_all_due(&self) {
         if let Some(leader_state) = self.lock().leader_state.as_mut() {

@@ -8,6 +8,7 @@
 //! This module must not contain rules: those are in `primacy_core::plan`.
 
 mod actions;
+mod backlog;
 mod cluster_view;
 pub(crate) mod fault;
 mod journal;

@@ -4,6 +4,7 @@
 //! until it is committed. Actions of different groups run at the same time. Nothing waits for a timer tick.
 
 use super::actions::{self, Actions, Done};
+use super::backlog::Backlog;
 use super::cluster_view::ClusterView;
 use super::fault::{self, Place, command_word};
 use super::journal::Journal;
@@ -16,12 +17,11 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use metrics::{counter, gauge, histogram};
 use primacy_consensus::{Committed, Consensus, ProposeError};
-use primacy_core::plan::{self, Plan, Step, StepKind, Wait};
+use primacy_core::plan::{self, Plan, Step, StepKind};
 use primacy_core::view::GroupKey;
 use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, SiteName, Term};
 use primacy_redis::ActionExecutor;
-use primacy_runtime::{now, wall};
-use std::cmp::Reverse;
+use primacy_runtime::{now, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +37,8 @@ const NODES_EVERY: Duration = Duration::from_millis(200);
 /// [`SOON`].
 const PLANS_APART: Duration = Duration::from_micros(500);
 const SOON: Duration = Duration::from_millis(400);
+/// So many groups are planned before other tasks of the thread may run.
+const PLANS_AT_ONCE: usize = 16;
 
 /// The leader's part of a node.
 pub(crate) struct Lead {
@@ -115,6 +117,7 @@ struct Round<'a> {
     rest_until: Timers,
     /// Until when no group is planned.
     all_rest_until: Option<Moment>,
+    backlog: Backlog,
     starts: Starts,
     nodes_at: Moment,
     /// The nodes that reported at the last look.
@@ -137,6 +140,7 @@ impl<'a> Round<'a> {
             hurried: BTreeSet::new(),
             rest_until: Timers::default(),
             all_rest_until: None,
+            backlog: Backlog::default(),
             starts: Starts::default(),
             nodes_at: Moment(0),
             heard: BTreeSet::new(),
@@ -152,7 +156,10 @@ impl<'a> Round<'a> {
         loop {
             self.refresh_nodes();
             self.mark_due();
-            self.plan_due();
+            let has_more = self.plan_due();
+            if has_more {
+                yield_now().await;
+            }
             let wake_at = self.next_wake();
             tokio::select! {
                 biased;
@@ -165,6 +172,7 @@ impl<'a> Round<'a> {
                 Some(proposed) = self.proposals.next() => self.on_proposed(proposed),
                 done = self.actions.next() => self.on_done(done),
                 () = lead.cluster_view.woken() => {}
+                () = std::future::ready(()), if has_more => {}
                 () = until(wake_at) => {}
             }
         }
@@ -206,37 +214,49 @@ impl<'a> Round<'a> {
     fn mark_due(&mut self) {
         let at = now();
         self.all_rest_until = self.all_rest_until.filter(|until| at < *until);
-        let due = [self.wake_at.take_due(at), self.rest_until.take_due(at), self.starts.admit(at)];
+        let admitted = self.starts.admit(at);
+        for group in &admitted {
+            self.lead.cluster_view.set_queued(group, None);
+        }
+        let due = [self.wake_at.take_due(at), self.rest_until.take_due(at), admitted];
         due.iter().flatten().for_each(|group| self.lead.cluster_view.set_due(group));
     }
 
-    fn plan_due(&mut self) {
+    /// Plans some of the groups that are due. Returns whether others are left.
+    fn plan_due(&mut self) -> bool {
         if self.assuming || self.all_rest_until.is_some() {
-            return;
+            return false;
         }
         let (at, stamp) = (now(), wall());
         if !self.assumed() {
             self.assume(at, stamp);
-            return;
+            return false;
         }
         if self.uncertain {
             if let Some(command) = self.lead.consensus.read(|state| plan::propose_barrier(state, stamp)) {
                 self.declare(command);
             }
-            return;
+            return false;
         }
-        let mut due = self.lead.cluster_view.take_due();
-        // Such a group becomes due again when its proposal is done or its rest is over.
-        due.retain(|group| !self.proposing.contains_key(group) && !self.rest_until.has(group));
-        let mut due: Vec<(Reverse<u32>, GroupName)> = self.lead.consensus.read(|state| {
-            let priority =
-                |name: &GroupName| state.groups.get(name).map_or(0, |group| group.spec.policy.priority);
-            due.into_iter().map(|name| (Reverse(priority(&name)), name)).collect()
+        let due = self.lead.cluster_view.take_due();
+        self.lead.consensus.read(|state| {
+            for name in due {
+                let priority = state.groups.get(&name).map_or(0, |group| group.spec.policy.priority);
+                let has_turn = self.starts.has_turn(&name);
+                self.backlog.add(name, has_turn, priority);
+            }
         });
-        due.sort();
-        for (Reverse(priority), group) in due {
-            self.plan_group(group, priority);
+        for _ in 0..PLANS_AT_ONCE {
+            let Some((group, priority)) = self.backlog.take() else { break };
+            // Such a group becomes due again when its proposal is done, its rest is over, or its turn has come.
+            let waits = self.proposing.contains_key(&group)
+                || self.rest_until.has(&group)
+                || self.starts.is_waiting(&group, priority);
+            if !waits {
+                self.plan_group(group, priority);
+            }
         }
+        !self.backlog.is_empty()
     }
 
     fn assumed(&self) -> bool {
@@ -273,13 +293,8 @@ impl<'a> Round<'a> {
         let Some((mut plan, acts)) = planned else { return };
         let starts = |step: &Step| matches!(step.kind, StepKind::Propose(Command::StartTransition(_)));
         if plan.steps.first().is_some_and(starts) && !self.starts.ask(&group, priority, at) {
-            let reason = "the transitions of other groups come first".to_owned();
-            plan = Plan {
-                steps: vec![],
-                wake_at: None,
-                wait: Some(Wait { reason, since: at, until: None }),
-                ..plan
-            };
+            lead.cluster_view.set_queued(&group, Some(at));
+            plan = Plan { steps: vec![], wake_at: None, wait: Some(plan::Wait::for_turn(at)), ..plan };
         } else if plan.steps.is_empty() && !acts {
             self.starts.give_back(&group);
         }

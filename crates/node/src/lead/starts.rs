@@ -40,6 +40,14 @@ impl Starts {
         is_free
     }
 
+    pub(super) fn has_turn(&self, group: &GroupName) -> bool {
+        self.turns.has(group)
+    }
+
+    pub(super) fn is_waiting(&self, group: &GroupName, priority: u32) -> bool {
+        self.waiting.contains(&(Reverse(priority), group.clone()))
+    }
+
     /// Ends the turn of a group, if it has one.
     pub(super) fn give_back(&mut self, group: &GroupName) {
         if self.turns.has(group) {

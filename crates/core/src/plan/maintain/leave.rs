@@ -5,7 +5,7 @@
 //! disk is full, it stays.
 
 use super::super::Context;
-use crate::detect::{self};
+use crate::detect;
 use crate::{
     Cause, Evidence, FailoverMode, Finding, Hindrance, MemberName, MemberSpec, StartTransition,
     TransitionOutcome, WriteObstacle, check, hindered,

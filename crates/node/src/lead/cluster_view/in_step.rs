@@ -17,7 +17,7 @@ impl ClusterView {
     ) -> Option<R> {
         let (guard, mut result) = (self.lock(), None);
         let leader_state = guard.leader_state.as_ref()?;
-        let followed = leader_state.known.get(group).map(|known| known.revision);
+        let followed = leader_state.changes.revision(group);
         committed.lend(&mut |state| {
             if state.groups.get(group).map(|group| group.revision) == followed {
                 result = Some(read(state, &leader_state.view));

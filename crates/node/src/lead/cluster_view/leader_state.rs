@@ -3,9 +3,7 @@
 use super::{Committed, Seen, ViewState};
 use crate::changes::Changes;
 use primacy_core::view::{GateReport, Observation, SafetyTimes, View, WitnessReport, retain_in_group};
-use primacy_core::{
-    ActionKey, Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, Revision, State, Term,
-};
+use primacy_core::{ActionKey, Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, State, Term};
 use primacy_runtime::wall;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +12,12 @@ pub(super) struct LeaderState {
     /// Groups that need a plan now.
     pub(super) due: BTreeSet<GroupName>,
     pub(super) known: BTreeMap<GroupName, Known>,
-    changes: Changes,
+    pub(super) changes: Changes,
 }
 
 /// The last known state of a group, to tell since when it is so.
 #[derive(Default)]
 pub(super) struct Known {
-    pub(super) revision: Revision,
     primary: Option<Epoch>,
     phase: Option<(Epoch, Phase)>,
     pub(super) held: Option<(Epoch, Option<NodeId>, bool)>,
@@ -142,7 +139,6 @@ impl LeaderState {
                 continue;
             };
             let known = self.known.entry(name.clone()).or_default();
-            known.revision = group.revision;
             self.due.insert(name.clone());
             let primary = group.primary.as_ref().map(|p| p.epoch);
             if known.primary != primary {
