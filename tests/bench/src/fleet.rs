@@ -147,6 +147,11 @@ async fn start_light(workdir: &Workdir, configs: Vec<(&MemberPlan, Vec<String>)>
     try_join_all(processes.iter().map(|(name, servers)| light::start(name, workdir.path(), servers))).await
 }
 
+/// Every tenth group has a higher priority.
+pub(crate) fn is_urgent(group: &str) -> bool {
+    group.ends_with('9')
+}
+
 fn is_ready(group: &v1::GroupSummary) -> bool {
     group.state() == v1::GroupState::Serving && group.standbys_ready == Some(group.standbys_total)
 }
@@ -169,6 +174,9 @@ fn groups_toml(members: &[MemberPlan], settings: &[String]) -> String {
         // Writing to a string cannot fail.
         let name = group.first().map_or("", |member| &member.group);
         let _ = writeln!(text, "[[redis]]\nname = {name:?}");
+        if is_urgent(name) {
+            text.push_str("priority = 1\n");
+        }
         for line in settings {
             let _ = writeln!(text, "{line}");
         }

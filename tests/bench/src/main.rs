@@ -55,6 +55,9 @@ struct Args {
     /// A short run that only checks whether everything works. Its figures mean little.
     #[arg(long)]
     quick: bool,
+    /// The number of groups of the subject `many`. The default is 200 for each core, and 1,000 at most.
+    #[arg(long)]
+    groups: Option<usize>,
     /// Mirrors a topic between two clusters: source, target, topic. The benchmark starts
     /// itself with this option.
     #[arg(long, hide = true, num_args = 3)]
@@ -137,7 +140,7 @@ async fn run(args: Args) -> Result<bool> {
         return light::run(file).await.map(|()| true);
     }
     let binary = binary(&args)?;
-    let plan = if args.quick { Plan::quick() } else { Plan::full() };
+    let plan = Plan { many: args.groups, ..if args.quick { Plan::quick() } else { Plan::full() } };
     let machine = Machine::look()?;
     match args.output {
         Format::Table => show::write(&format!("{}\n", machine.text()))?,

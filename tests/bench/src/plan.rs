@@ -25,6 +25,8 @@ pub(crate) struct Plan {
     /// Switchovers for each side.
     pub(crate) switchover_rounds: usize,
     pub(crate) watch: WatchPlan,
+    /// The groups of the subject `many`, if the machine does not decide that.
+    pub(crate) many: Option<usize>,
     pub(crate) benchmark: BenchmarkPlan,
     pub(crate) kafka: KafkaPlan,
 }
@@ -81,6 +83,7 @@ impl Plan {
             cut_rounds: 3,
             cut_leader_rounds: 3,
             switchover_rounds: 9,
+            many: None,
             watch: WatchPlan {
                 groups: 100,
                 members: 3,
@@ -109,6 +112,7 @@ impl Plan {
             cut_rounds: 1,
             cut_leader_rounds: 0,
             switchover_rounds: 2,
+            many: None,
             watch: WatchPlan {
                 groups: 10,
                 members: 3,

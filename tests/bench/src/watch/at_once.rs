@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use futures::TryFutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_testbed::{Process, Signal};
 use primacy_wire::v1;
@@ -13,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::figure::{Figure, Goal};
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, is_urgent};
 
 const DEADLINE: Duration = Duration::from_mins(1);
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
@@ -32,8 +33,10 @@ pub(super) async fn figure(fleet: &Fleet) -> Result<Figure> {
     ensure!(all.elections == 0, "{} elections during the failovers", all.elections);
     let title = format!("{others} primaries killed at once: time to the last first write");
     let goal = Goal::MaxAtMost(single.last_ms + MORE_MAX_MS);
-    let note =
-        format!("one alone: {:.0} ms; half of them: {:.0} ms; no election", single.last_ms, all.half_ms);
+    let note = format!(
+        "one alone: {:.0} ms; the tenth with a higher priority: {:.0} ms; half of all: {:.0} ms; no election",
+        single.last_ms, all.urgent_ms, all.half_ms
+    );
     Ok(Figure {
         note: Some(note),
         ..Figure::of("many.last_first_write", title, "ms", vec![all.last_ms], goal)?
@@ -43,6 +46,8 @@ pub(super) async fn figure(fleet: &Fleet) -> Result<Figure> {
 /// Times count from the kill.
 #[derive(Default)]
 struct Outcome {
+    /// Of the last group with a higher priority.
+    urgent_ms: f64,
     half_ms: f64,
     last_ms: f64,
     elections: usize,
@@ -61,7 +66,9 @@ async fn fail_over(
         tokio::select! {
             biased;
             Some(written) = writes.next() => {
-                written?;
+                if written? {
+                    outcome.urgent_ms = ms();
+                }
                 left -= 1;
                 if left == primaries / 2 {
                     outcome.half_ms = ms();
@@ -70,7 +77,8 @@ async fn fail_over(
             message = events.message() => {
                 for event in message?.context("the watch has ended")?.events {
                     if let Some(v1::event::Kind::PrimaryChanged(changed)) = &event.kind {
-                        writes.push(first_write(changed.address.clone()));
+                        let is_urgent = is_urgent(&changed.group);
+                        writes.push(first_write(changed.address.clone()).map_ok(move |()| is_urgent));
                     }
                     outcome.elections += usize::from(matches!(event.kind, Some(v1::event::Kind::LeadershipAssumed(_))));
                 }

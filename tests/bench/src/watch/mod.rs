@@ -54,7 +54,7 @@ pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Fi
 /// Measures the nodes with many groups of light servers, and then kills all primaries.
 pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let carried = MANY_FOR_A_CORE * std::thread::available_parallelism()?.get();
-    let watch = WatchPlan { groups: carried.min(10 * plan.watch.groups), ..plan.watch };
+    let watch = WatchPlan { groups: plan.many.unwrap_or(carried.min(10 * plan.watch.groups)), ..plan.watch };
     let share = watch.groups as f64 / MANY_MAX as f64;
     let fleet = start(binary, watch, true).await?;
     let [leader, followers] = of_nodes(&fleet, watch).await?;
