@@ -20,6 +20,8 @@ const IDLE: [&str; 2] = ["hz 1", "dynamic-hz no"];
 /// The goals are those of a thousand groups. Three nodes and all servers share this machine, so it may carry fewer.
 const MANY_MAX: usize = 1_000;
 const MANY_FOR_A_CORE: usize = 200;
+/// With more groups than that, the servers themselves lack CPU time and answer late.
+const CROWDED: &str = "down_after = \"5s\"";
 
 /// Samples of some processes.
 #[derive(Default)]
@@ -31,7 +33,7 @@ struct Usage {
 /// Measures the leader and the followers with 100 groups, and then three Sentinels with as many.
 pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let watch = plan.watch;
-    let [leader, followers] = of_nodes(&start(binary, watch, false).await?, watch).await?;
+    let [leader, followers] = of_nodes(&start(binary, watch, false, Vec::new()).await?, watch).await?;
     let sentinels = Sentinels::start(watch, &IDLE).await?;
     let peer: Usage = measure(&sentinels.pids(), watch).await?.into_iter().collect();
     let cpu = |name, of: &str, ours| {
@@ -56,7 +58,11 @@ pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let carried = MANY_FOR_A_CORE * std::thread::available_parallelism()?.get();
     let watch = WatchPlan { groups: plan.many.unwrap_or(carried.min(10 * plan.watch.groups)), ..plan.watch };
     let share = watch.groups as f64 / MANY_MAX as f64;
-    let fleet = start(binary, watch, true).await?;
+    let settings = Vec::from_iter((watch.groups > carried).then(|| CROWDED.to_owned()));
+    if watch.groups > carried {
+        progress!("watch: more than {MANY_FOR_A_CORE} groups for a core, so they have {CROWDED}");
+    }
+    let fleet = start(binary, watch, true, settings).await?;
     let [leader, followers] = of_nodes(&fleet, watch).await?;
     let cpu =
         |name, title, ours| figure(watch, name, title, "% of a core", ours, Goal::MedianAtMost(15.0 * share));
@@ -70,13 +76,18 @@ pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-async fn start(binary: &Path, watch: WatchPlan, is_light: bool) -> Result<Fleet> {
+async fn start(
+    binary: &Path,
+    watch: WatchPlan,
+    is_light: bool,
+    group_settings: Vec<String>,
+) -> Result<Fleet> {
     progress!("watch: starting {} servers", watch.groups * watch.members);
     let fleet = Fleet::start(FleetOptions {
         cluster: cluster_options(binary),
         groups: watch.groups,
         members: watch.members,
-        group_settings: Vec::new(),
+        group_settings,
         redis_config: IDLE.map(str::to_owned).to_vec(),
         is_light,
     })
