@@ -98,7 +98,7 @@ async fn invalid_group_files_are_refused() {
         let (a, b) = (format!("127.0.0.2:{}", 10_000 + n), format!("127.0.0.3:{}", 10_000 + n));
         group(&format!("g{n}"), &[("a", "east", &a), ("b", "west", &b)])
     });
-    bad.refuse(&many.collect::<String>(), &["10001 groups", "the limit is 10000"]).await;
+    bad.refuse(&many.collect::<String>(), &["10001 groups", "the limit is 10000", "remedy: give some"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

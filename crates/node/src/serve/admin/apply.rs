@@ -9,7 +9,7 @@ use primacy_core::apply::check_groups;
 use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
-use primacy_wire::{WireError, v1};
+use primacy_wire::{Refusal, WireError, v1};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
@@ -96,14 +96,15 @@ impl Shared {
     }
 }
 
-fn within_limit(groups: usize) -> Result<(), WireError> {
+fn within_limit(groups: usize) -> Result<(), Refusal> {
     if groups <= GROUPS_MAX {
         return Ok(());
     }
-    let reason = format!(
-        "the cluster would have {groups} groups, and the limit is {GROUPS_MAX}; give some of them to another cluster"
-    );
-    Err(WireError::new("groups", reason))
+    Err(Refusal::Invalid {
+        field: "groups".to_owned(),
+        reason: format!("the cluster would have {groups} groups, and the limit is {GROUPS_MAX}"),
+        remedy: "give some of them to another cluster".to_owned(),
+    })
 }
 
 fn add_notes(changes: &mut [v1::Change], notes: impl IntoIterator<Item = (GroupName, String)>) {
