@@ -9,7 +9,7 @@ use primacy_core::{
 use primacy_redis::{ConfSecrets, Read, Tail, TailAccess, TailServer, redis_conf};
 use primacy_testbed::{RedisServer, Workdir};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
@@ -221,6 +221,27 @@ async fn a_replica_that_no_tail_continues_keeps_its_data() {
     follow(&standby, served.port).await;
     has_read(&standby, tail.end()).await;
     assert_eq!(keys(&standby).await, 2_100);
+}
+
+/// A replica that offers compression expects a compressed stream unless the source refuses.
+#[tokio::test(flavor = "multi_thread")]
+async fn options_that_would_change_the_stream_are_refused() {
+    let served = serve(TailServer::new()).await;
+    let mut replica = BufReader::new(TcpStream::connect(("127.0.0.1", served.port)).await.unwrap());
+    for (options, expected) in [
+        ("listening-port 6379", "+OK"),
+        ("IP-ADDRESS redis-b", "+OK"),
+        ("capa eof capa psync2 capa rdb-channel-repl capa lz4", "+OK"),
+        ("version 9.1.0", "+OK"),
+        ("compression 3", "-ERR"),
+        ("capa eof rdb-only 1", "-ERR"),
+        ("capa", "-ERR"),
+    ] {
+        replica.write_all(format!("REPLCONF {options}\r\n").as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        replica.read_line(&mut answer).await.unwrap();
+        assert!(answer.starts_with(expected), "{options}: {answer}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,9 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// After this refusal, and no other, a replica keeps its data and its offset, and asks again.
 const TRY_LATER: &[u8] = b"-NOMASTERLINK this source only continues streams that it has\r\n";
 
+/// Options of `REPLCONF` that oblige a source to nothing. A source uses a `capa` only if it announces so.
+const DESCRIPTIONS: [&str; 4] = ["listening-port", "ip-address", "capa", "version"];
+
 /// A replica whose stream continues after `from`.
 struct Accepted {
     source: Source,
@@ -107,7 +110,7 @@ async fn greet(
             ("AUTH", [password]) => authenticate(server, Login::new("default", password), &mut caller),
             ("AUTH", [user, password]) => authenticate(server, Login::new(user, password), &mut caller),
             ("REPLCONF", [what, ..]) if what.eq_ignore_ascii_case("ack") => continue,
-            ("REPLCONF", _) => b"+OK\r\n",
+            ("REPLCONF", options) => replconf(options),
             ("PSYNC", [replid, offset, ..]) => match find(server, replid, offset, &caller, writer).await? {
                 Some(accepted) => {
                     let answer = format!("+CONTINUE {}\r\n", accepted.source.tail.replid());
@@ -123,6 +126,16 @@ async fn greet(
         writer.write_all(answer).await?;
         writer.flush().await?;
     }
+}
+
+/// Accepts only the options by which a replica describes itself. Any other one may ask for another format of the
+/// stream, such as a compressed one. After a refusal the replica expects the plain stream.
+fn replconf(options: &[&str]) -> &'static [u8] {
+    let is_known = |option: &[&str]| match option {
+        [name, _] => DESCRIPTIONS.iter().any(|known| name.eq_ignore_ascii_case(known)),
+        _ => false,
+    };
+    if options.chunks(2).all(is_known) { b"+OK\r\n" } else { b"-ERR Unrecognized REPLCONF option\r\n" }
 }
 
 fn authenticate(server: &TailServer, said: Login, caller: &mut Caller) -> &'static [u8] {
