@@ -23,6 +23,7 @@ mod idle;
 mod kafka;
 mod kafka_gate;
 mod leader_faults;
+mod memory;
 mod names;
 mod nodes;
 mod power_cut;

@@ -82,6 +82,28 @@ async fn after_a_power_cut_the_primary_has_all_writes() {
     assert_eq!(restarted["lost"]["bytes"], 0, "{restarted}");
 }
 
+/// The standby that was away is then the only member with a mark.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_power_cut_right_after_function_flush_brings_no_old_data_back() {
+    let mut d = logging("everysec").await;
+    // The leader does not mark the data of a paused group.
+    ok(&d, &format!("pause {GROUP} --reason test")).await;
+    d.group.member("east-a").unwrap().kill().unwrap();
+    write(&d).await;
+    let mut primary = application(&d, "north-a").await;
+    redis::cmd("FUNCTION").arg("FLUSH").exec_async(&mut primary).await.unwrap();
+    cut_power(&mut d);
+    for member in ["east-a", "west-a", "north-a"] {
+        d.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
+    wait_for("a leader to resume the group", PATIENCE, async || d.cli(["resume", GROUP]).await?.success())
+        .await
+        .unwrap();
+    last_transition(&d, 3).await;
+    let primary = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
+    assert_eq!((primary.as_str(), found(&d, &primary).await), ("north-a", KEYS));
+}
+
 /// The append-only file may lack the last second, which another member may have.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_power_cut_a_primary_with_everysec_waits_for_all_members() {

@@ -192,17 +192,53 @@ fn an_empty_server_never_replaces_one_that_has_data() {
     assert_eq!(scene.steps(), GOES_ON, "there is nothing to lose");
 }
 
-#[test]
-fn data_of_unknown_origin_is_not_overwritten_unasked() {
+/// Who takes over when the append-only files hold these marks, and the primary had refused `away`.
+fn with_marks(marks: [Option<u64>; 3], away: &[&str], change: impl FnOnce(&mut Scene)) -> String {
     let mut scene = after_a_power_cut();
-    scene.all(Persistence::Log);
-    for (name, mark) in [("east", None), ("north", Some(EPOCH.0 - 1)), ("west", Some(EPOCH.0 - 1))] {
+    scene.group.primary.as_mut().unwrap().fence.replicas.retain(|m| !away.contains(&m.as_str()));
+    for (name, mark) in ["east", "north", "west"].into_iter().zip(marks) {
         scene.answers(name, NOW, |s| {
             restarted(Epoch(mark.unwrap_or(0)), Persistence::Log)(s);
             s.condition.mark = s.condition.mark.take().filter(|_| mark.is_some());
         });
     }
-    assert_eq!(scene.steps(), ["block: no member can be promoted: east holds data that no promotion marked"]);
+    change(&mut scene);
+    scene.steps().join("; ")
+}
+
+#[test]
+fn functions_that_were_flushed_or_restored_neither_block_nor_bring_old_data_back() {
+    let (present, old, foreign) = (Some(EPOCH.0), Some(EPOCH.0 - 1), Some(EPOCH.0 + 1));
+    for (marks, away) in [
+        ([None; 3], &[][..]),
+        ([foreign; 3], &[]),
+        ([None, old, old], &[]),
+        ([None, present, present], &[]),
+        ([old, old, present], &[]),
+        ([old, present, present], &["north", "west"]),
+    ] {
+        assert_eq!(with_marks(marks, away, |_| {}), GOES_ON[0], "{marks:?}");
+    }
+}
+
+#[test]
+fn a_primary_with_an_old_disk_is_replaced() {
+    let (present, old) = (Some(EPOCH.0), Some(EPOCH.0 - 1));
+    assert_eq!(with_marks([old, old, present], &["north"], |_| {}), "start east -> west (death)");
+}
+
+#[test]
+fn data_of_unknown_origin_is_not_overwritten_unasked() {
+    let lost_its_disk = |scene: &mut Scene| scene.answers("east", NOW, empty);
+    assert_eq!(
+        with_marks([None, None, Some(EPOCH.0 - 1)], &[], lost_its_disk),
+        "block: no member can be promoted: north holds data that no promotion marked"
+    );
+    assert_eq!(
+        with_marks([None, None, Some(EPOCH.0)], &["west"], lost_its_disk),
+        "block: no member can be promoted: west has the newest mark but was not replicating, so north may hold \
+         newer data"
+    );
 }
 
 #[test]
@@ -246,6 +282,9 @@ fn the_data_of_a_primary_that_accepts_writes_is_marked() {
     assert_eq!(scene.steps(), ["mark east"]);
     scene.answers("east", NOW, |s| s.condition = marked(Epoch(EPOCH.0 - 1), Persistence::Log));
     assert_eq!(scene.steps(), ["mark east"], "its mark is that of an earlier primary");
+    let colliding = Condition { mark_collides: true, ..marked(EPOCH, Persistence::Log) };
+    scene.answers("east", NOW, |s| s.condition = colliding);
+    assert_eq!(scene.steps(), ["mark east"], "a dump has its mark");
     scene.answers("east", NOW, |s| s.condition = marked(EPOCH, Persistence::Log));
     assert!(scene.steps().is_empty());
 }

@@ -81,9 +81,13 @@ const CONTROL_RIGHTS: &str = "resetkeys resetchannels ~primacy:fence-probe -@all
 /// The commands that a replica sends to its source.
 const REPLICATION_RIGHTS: &str = "resetkeys resetchannels -@all +auth +ping +psync +replconf";
 /// The commands that are taken from applications: each can undo a fence, or make a client a replica that
-/// counts.
-pub(crate) const DEFAULT_DENIED: &str =
-    "-psync -sync -replconf -replicaof -slaveof -failover -config -acl -debug -shutdown -cluster -module";
+/// counts. The rules only take rights away, so they are safe for any user.
+pub(crate) const DEFAULT_DENIED: &str = "-psync -sync -replconf -replicaof -slaveof -failover -debug -config|set \
+     -config|rewrite -acl|setuser -acl|deluser -acl|load -module|load -module|loadex -module|unload";
+/// The same before Redis 7.0, which cannot deny a subcommand. Only for a user that has all rights.
+pub(crate) const DEFAULT_DENIED_6: &str = "-psync -sync -replconf -replicaof -slaveof -failover -debug -config -acl \
+     -module +config|get +config|resetstat +acl|whoami +acl|cat +acl|users +acl|list +acl|getuser +acl|log \
+     +acl|genpass +acl|save +module|list";
 
 /// The lines for the configuration of one member, each with the reason for it.
 ///
@@ -159,11 +163,8 @@ fn fence(lines: &mut Lines) {
         "A replica that is silent for longer than this many seconds does not count.",
         "min-replicas-max-lag 1",
     );
-    lines.line(
-        "Checks its replicas once a second. With a higher hz the check comes later under load.",
-        "hz 10\ndynamic-hz no",
-    );
     lines.line("A standby never accepts writes of clients.", "replica-read-only yes");
+    lines.add("# Primacy sets hz 10 and dynamic-hz no at run time: with a higher hz a fence closes later under load.");
 }
 
 fn replication(lines: &mut Lines, this: &MemberSpec) {
@@ -173,16 +174,10 @@ fn replication(lines: &mut Lines, this: &MemberSpec) {
         "repl-timeout 2",
     );
     lines.line("Must be shorter than repl-timeout.", "repl-ping-replica-period 1");
-    lines.line(
-        "A full copy goes through a file, so that a stall of the network does not end it. If the disk has no \
-         room for a dump, change this to yes.",
-        "repl-diskless-sync no\nrepl-diskless-sync-delay 0",
-    );
-    lines.line("A standby that missed less than this needs no full copy.", "repl-backlog-size 64mb");
-    lines.line(
-        "Memory for what is written while a standby takes a full copy.",
-        "client-output-buffer-limit replica 1gb 0 0",
-    );
+    lines.line("A full copy begins at once.", "repl-diskless-sync-delay 0");
+    lines.add("# The backlog counts against maxmemory. So Primacy fits repl-backlog-size at run time: up to 64 MiB, and");
+    lines.add("# about a quarter of the free memory at most, but never below your own size. It also fits the buffer of");
+    lines.add("# replicas to the memory, and repl-diskless-sync to the disk.");
     lines.line(
         "Keeps the backlog, and with it the id of the history, while no standby is attached.",
         "repl-backlog-ttl 0",
@@ -202,7 +197,8 @@ fn announce(this: &MemberSpec) -> String {
 }
 
 fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfSecrets) {
-    lines.section("Users. With an aclfile, put the `user` lines there instead.");
+    lines
+        .section("Users. With an aclfile, Redis refuses `user` lines here: see `primacy redis-conf --only`.");
     let hashes_or = |name: &str, of: &dyn Fn(&str) -> String| match &secrets.password {
         Some(passwords) => {
             let hashes: Vec<_> = passwords.all().map(|p| format!("#{}", hex(of(p).as_bytes()))).collect();
@@ -231,6 +227,7 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
     lines.add("# Applications keep the user `default` with its password. When the leader promotes or re-points this");
     lines.add("# server, it takes away the commands that undo a fence or let a client count as a replica:");
     lines.add(&format!("# ACL SETUSER default {DEFAULT_DENIED}"));
+    lines.add(&format!("# Before Redis 7.0 instead: ACL SETUSER default {DEFAULT_DENIED_6}"));
 }
 
 #[cfg(test)]

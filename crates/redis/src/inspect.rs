@@ -10,8 +10,9 @@ use crate::boot;
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, Controller, DialError};
 use crate::reply::{RENAMED, Refusal};
-use crate::{Access, TailAccess, info, reply};
+use crate::{Access, TailAccess, info, reply, resources};
 use primacy_core::Address;
+use primacy_core::tuning::Resources;
 use primacy_core::view::{BootFence, MemberRole};
 use redis::{Pipeline, Value};
 use std::collections::BTreeSet;
@@ -41,6 +42,12 @@ pub struct Inspection {
     pub config_file: Option<String>,
     /// `maxmemory` in bytes, 0 for no limit.
     pub maxmemory_bytes: u64,
+    /// Its memory and its disk, if it reports them.
+    pub resources: Option<Resources>,
+    /// The present `hz`.
+    pub hz: u64,
+    /// The present `notify-keyspace-events`.
+    pub keyspace_events: String,
     /// The present `min-replicas-to-write`.
     pub min_replicas: u64,
     /// Whether the server is fenced after a restart, as far as that can be seen from this host.
@@ -143,8 +150,8 @@ async fn look_over(
     Ok(inspection)
 }
 
-const SECTIONS: [&str; 3] = ["server", "replication", "keyspace"];
-const SETTINGS: [&str; 9] = [
+const SECTIONS: [&str; 5] = ["server", "replication", "keyspace", "memory", "persistence"];
+const SETTINGS: [&str; 13] = [
     "min-replicas-to-write",
     "min-replicas-max-lag",
     "replica-read-only",
@@ -154,6 +161,10 @@ const SETTINGS: [&str; 9] = [
     "masteruser",
     "masterauth",
     "requirepass",
+    "hz",
+    "notify-keyspace-events",
+    resources::REPL_SETTINGS,
+    resources::BUFFER_LIMIT,
 ];
 
 fn questions() -> Pipeline {
@@ -177,9 +188,13 @@ fn section<'a>(answers: &'a [Value], name: &str) -> Result<&'a str, Finding> {
     }
 }
 
+fn answer_for<'a>(answers: &'a [Value], setting: &str) -> &'a Value {
+    let index = SETTINGS.iter().position(|s| *s == setting).map(|i| SECTIONS.len() + i);
+    index.and_then(|i| answers.get(i)).unwrap_or(&Value::Nil)
+}
+
 fn setting<'a>(answers: &'a [Value], name: &str) -> Result<&'a str, Finding> {
-    let index = SETTINGS.iter().position(|s| *s == name).map(|i| SECTIONS.len() + i);
-    let answer = index.and_then(|i| answers.get(i)).unwrap_or(&Value::Nil);
+    let answer = answer_for(answers, name);
     match reply::refusal(answer) {
         Some(refused) => Err(denied("CONFIG GET", &refused)),
         None => reply::setting(answer).ok_or_else(|| found(format!("it has no setting {name}"), NOT_REDIS)),
@@ -259,6 +274,16 @@ fn what_it_does(
         keys: info::of_databases(section(answers, "keyspace")?, "keys"),
         config_file,
         maxmemory_bytes: number("maxmemory")?,
+        resources: resources::read(
+            section(answers, "memory")?,
+            section(answers, "persistence")?,
+            answer_for(answers, resources::REPL_SETTINGS),
+            answer_for(answers, resources::BUFFER_LIMIT),
+        ),
+        hz: reply::setting_number(answer_for(answers, "hz")).unwrap_or_default(),
+        keyspace_events: reply::setting(answer_for(answers, "notify-keyspace-events"))
+            .unwrap_or_default()
+            .to_owned(),
         min_replicas: number("min-replicas-to-write")?,
         boot,
         unknown_as: unknown_as(answers, tails)?,

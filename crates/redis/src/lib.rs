@@ -25,6 +25,7 @@ mod offset;
 mod pace;
 mod probe;
 mod reply;
+mod resources;
 mod stale_replicas;
 mod trial;
 mod witness;

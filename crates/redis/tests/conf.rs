@@ -5,6 +5,7 @@
 mod common;
 
 use common::{DEADLINE, LIFT, OPEN, Watch, action, address, fence, group, linked, name, perform, promote};
+use primacy_core::tuning::Resources;
 use primacy_core::view::BootFence;
 use primacy_core::{
     ActionKind, Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, LossBudget, MemberSpec,
@@ -79,6 +80,16 @@ async fn ask(server: &RedisServer, words: &[&str]) -> Result<String, String> {
     answer.map(|v| format!("{v:?}")).map_err(|e| e.code().unwrap_or_default().to_owned())
 }
 
+/// Fits the settings as the leader does, once the server reports such resources.
+async fn tune(links: &Links, server: &RedisServer, reported: impl Fn(&Resources) -> bool) {
+    let mut watch = Watch::new(links, server);
+    let status =
+        watch.status("its resources", |s| s.condition.resources.as_ref().is_some_and(&reported)).await;
+    let resources = status.condition.resources.unwrap();
+    let tune = ActionKind::Tune { from: resources.tuning, to: resources.fitted() };
+    perform(&ActionExecutor::new(links.clone()), server, tune).await.unwrap();
+}
+
 #[tokio::test]
 async fn the_control_user_has_the_rights_for_a_switchover() {
     let Group { spec, servers, access, _dir } = start().await;
@@ -129,13 +140,20 @@ async fn applications_cannot_undo_a_fence_or_count_as_replicas() {
         (a, &["REPLICAOF", "NO", "ONE"]),
         (a, &["PSYNC", "?", "-1"]),
         (a, &["REPLCONF", "ACK", "0"]),
-        (a, &["ACL", "LIST"]),
+        (a, &["CONFIG", "REWRITE"]),
+        (a, &["ACL", "SETUSER", "default", "+@all"]),
+        (a, &["ACL", "DELUSER", "primacy"]),
+        (a, &["ACL", "LOAD"]),
         (b, &["REPLICAOF", "NO", "ONE"]),
     ] {
         assert_eq!(ask(server, denied).await.unwrap_err(), "NOPERM", "{denied:?}");
     }
     ask(a, &["GET", "k"]).await.unwrap();
-    ask(a, &["INFO", "replication"]).await.unwrap();
+    for at_start in ["INFO replication", "CONFIG GET maxmemory-policy", "ACL WHOAMI", "MODULE LIST"] {
+        ask(a, &at_start.split(' ').collect::<Vec<_>>()).await.expect(at_start);
+    }
+    // Clients tell a cluster from a single server by this error.
+    assert_eq!(ask(a, &["CLUSTER", "SLOTS"]).await.unwrap_err(), "ERR");
 }
 
 /// This holds also after a promotion has limited the rights of applications.
@@ -157,7 +175,7 @@ async fn the_password_of_requirepass_stays_in_force() {
     perform(&executor, a, OPEN).await.unwrap();
     assert_eq!(ask(a, &["GET", "k"]).await.unwrap_err(), "NOAUTH");
     with_password(&["SET", "k", "v"]).await.unwrap();
-    assert_eq!(with_password(&["CONFIG", "GET", "port"]).await.unwrap_err(), "NOPERM");
+    assert_eq!(with_password(&["CONFIG", "SET", "hz", "10"]).await.unwrap_err(), "NOPERM");
 }
 
 /// The copy is taken with `redis-cli --rdb`. Applications may not do that.
@@ -285,7 +303,9 @@ async fn a_full_copy_outlives_a_stall_of_the_primary_and_of_the_standby() {
     let Group { servers, access, _dir, .. } =
         start_with(&["rdb-key-save-delay 50000", "rdbcompression no"]).await;
     let [a, b] = &servers[..] else { unreachable!() };
-    let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
+    let links = Links::new(move |_| access.clone());
+    tune(&links, a, |_| true).await;
+    let executor = ActionExecutor::new(links);
     perform(&executor, a, promote(None)).await.unwrap();
     perform(&executor, a, OPEN).await.unwrap();
     for key in 0..40 {
@@ -324,4 +344,82 @@ async fn a_primary_that_restarts_is_fenced() {
     a.restart().await.unwrap();
     assert_eq!(ask(a, &["SET", "k", "v"]).await.unwrap_err(), "READONLY");
     assert_eq!(name("a").as_str(), a.name());
+}
+
+#[tokio::test]
+async fn the_operators_own_buffers_and_diskless_copies_stay() {
+    let own = [
+        ("repl-backlog-size", "134217728"),
+        ("client-output-buffer-limit", "slave 4294967296 0 0"),
+        ("repl-diskless-sync", "yes"),
+        ("repl-diskless-load", "swapdb"),
+    ];
+    let lines = own.map(|(name, value)| format!("{name} {value}"));
+    let Group { servers, access, _dir, .. } = start_with(&lines.each_ref().map(String::as_str)).await;
+    tune(&Links::new(move |_| access.clone()), &servers[0], |_| true).await;
+    for (name, value) in own {
+        let found = ask(&servers[0], &["CONFIG", "GET", name]).await.unwrap();
+        assert!(found.contains(value), "{found}");
+    }
+}
+
+/// The servers have the sizes and the `repl-diskless-sync` that version 0.3.0 printed.
+#[tokio::test]
+async fn a_small_server_without_a_writable_disk_gets_small_buffers_and_serves_a_copy() {
+    let printed =
+        ["repl-backlog-size 64mb", "client-output-buffer-limit replica 1gb 0 0", "repl-diskless-sync no"];
+    let Group { servers, access, _dir: dir, .. } =
+        start_with(&[&printed[..], &["maxmemory 50mb", "enable-protected-configs yes"]].concat()).await;
+    let [a, b] = &servers[..] else { unreachable!() };
+    let gone = dir.subdir("gone").unwrap();
+    ask(a, &["CONFIG", "SET", "dir", gone.to_str().unwrap()]).await.unwrap();
+    std::fs::remove_dir(gone).unwrap();
+    let links = Links::new(move |_| access.clone());
+    let executor = ActionExecutor::new(links.clone());
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    perform(&executor, b, ActionKind::Follow { primary: address(a), evict: false }).await.unwrap();
+    tune(&links, a, |resources| resources.save_failed).await;
+    linked(b).await;
+    assert_eq!(a.info_field("repl_backlog_size").await.unwrap().parse::<u64>().unwrap() >> 20, 8);
+    let buffers = ask(a, &["CONFIG", "GET", "client-output-buffer-limit"]).await.unwrap();
+    assert!(buffers.contains(" 268435456 67108864 60 "), "{buffers}");
+}
+
+#[tokio::test]
+async fn applications_restore_dumps_of_their_functions_beside_the_mark() {
+    const SHOP: &str = "#!lua name=primacy_shop\nredis.register_function('price', function() return 7 end)";
+    let Group { servers, access, _dir, .. } = start().await;
+    let a = &servers[0];
+    let links = Links::new(move |_| access.clone());
+    let (mut watch, executor) = (Watch::new(&links, a), ActionExecutor::new(links));
+    perform(&executor, a, promote(None)).await.unwrap();
+    perform(&executor, a, OPEN).await.unwrap();
+    let mark = async || perform(&executor, a, ActionKind::Mark { replid: "ab12".into() }).await.unwrap();
+    let function = async |words: &[&[u8]]| {
+        let mut application = a.connection().await.unwrap();
+        redis::cmd("FUNCTION").arg(words).query_async::<redis::Value>(&mut application).await.unwrap()
+    };
+    mark().await;
+    assert!(ask(a, &["FCALL_RO", "primacy_epoch", "0"]).await.unwrap().contains("7 ab12"));
+    function(&[b"LOAD", SHOP.as_bytes()]).await;
+    // The first dump has the mark under its plain name, the second under another one.
+    for _ in 0..2 {
+        let redis::Value::BulkString(dump) = function(&[b"DUMP"]).await else { panic!("no dump") };
+        watch.status("a mark that is in a dump", |s| s.condition.mark_collides).await;
+        mark().await;
+        for (clear, policy) in
+            [("DELETE primacy_shop", "APPEND"), ("FLUSH", "APPEND"), ("", "REPLACE"), ("", "FLUSH")]
+        {
+            if !clear.is_empty() {
+                function(&clear.split(' ').map(str::as_bytes).collect::<Vec<_>>()).await;
+            }
+            mark().await;
+            function(&[b"RESTORE", &dump, policy.as_bytes()]).await;
+            mark().await;
+            ask(a, &["FCALL", "price", "0"]).await.unwrap();
+        }
+        assert_eq!(a.info_field("number_of_libraries").await.unwrap(), "2");
+        watch.status("one mark", |s| s.condition.mark.is_some() && !s.condition.mark_collides).await;
+    }
 }

@@ -284,8 +284,8 @@ async fn an_old_server_is_refused() {
         let mut greeted = false;
         while tokio::io::AsyncReadExt::read(&mut reader, &mut bytes).await.is_ok_and(|n| n > 0) {
             let info = "redis_version:6.2.6\r\nredis_mode:standalone\r\nrun_id:r\r\nprocess_id:1\r\n";
-            let setting = "*2\r\n$1\r\nx\r\n$1\r\n0\r\n".repeat(9);
-            let info = format!("${}\r\n{info}\r\n$0\r\n\r\n$0\r\n\r\n{setting}", info.len());
+            let setting = "*2\r\n$1\r\nx\r\n$1\r\n0\r\n".repeat(13);
+            let info = format!("${}\r\n{info}\r\n{}{setting}", info.len(), "$0\r\n\r\n".repeat(4));
             let answer = if greeted { info } else { "+OK\r\n+PONG\r\n".to_owned() };
             greeted = true;
             tokio::io::AsyncWriteExt::write_all(&mut writer, answer.as_bytes()).await.unwrap();

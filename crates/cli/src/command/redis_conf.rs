@@ -1,6 +1,6 @@
 use super::{Ask, failure_of, invalid_file, understood};
 use crate::exit::Failure;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use primacy_core::{GroupName, GroupSpec, MemberName};
 use primacy_node::config::{GroupsFile, NodeConfig, Secret};
 use primacy_redis::{ConfSecrets, backup_user};
@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
                                                                          with the ACL user of node.toml
   primacy redis-conf --group features --member east-a --backup-password-file backup.password
                                                                          with a user for redis-cli --rdb
+  primacy redis-conf --group features --member east-a --only users       the lines for an aclfile
   primacy redis-conf --group features --member east-a --systemd          the drop-in for the server's unit")]
 pub(crate) struct RedisConfArgs {
     /// The group
@@ -41,10 +42,20 @@ pub(crate) struct RedisConfArgs {
     #[arg(long, value_name = "FILE")]
     backup_password_file: Option<PathBuf>,
 
+    /// For a server with an aclfile: print only the lines for redis.conf, or only those for the aclfile
+    #[arg(long, value_name = "PART")]
+    only: Option<Part>,
+
     /// Print a drop-in for the systemd unit of the server instead; it moves the primary away before the
     /// server stops
-    #[arg(long, conflicts_with_all = ["config", "backup_password_file"])]
+    #[arg(long, conflicts_with_all = ["config", "backup_password_file", "only"])]
     systemd: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Settings,
+    Users,
 }
 
 /// The user that Primacy logs in as, if no configuration names another.
@@ -70,6 +81,11 @@ pub(crate) async fn run(args: RedisConfArgs, ask: &Ask) -> Result<(), Failure> {
     if let Some(path) = &args.backup_password_file {
         let password = Secret::load(path).map_err(|problems| invalid_file(path, &problems))?;
         lines.push_str(&backup_user(password.expose()));
+    }
+    if let Some(part) = args.only {
+        // An aclfile takes no comments.
+        let belongs = |line: &&str| line.starts_with("user ") == (part == Part::Users);
+        lines = lines.split_inclusive('\n').filter(belongs).collect();
     }
     ask.screen.write(&lines)?;
     Ok(())

@@ -83,6 +83,7 @@ fn single(
             | Outcome::TailRecovered { .. }
             | Outcome::FenceSet { .. }
             | Outcome::Marked
+            | Outcome::Tuned
             | Outcome::Following,
             _,
         ) => None,

@@ -6,7 +6,7 @@
 mod leave;
 
 use super::write_access::{may_reopen, others};
-use super::{Context, Step, StepKind, fence_quorum, mark};
+use super::{Context, Step, StepKind, fence_quorum, mark, tune};
 use crate::detect::{self, Health};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus};
 use crate::{ActionKind, Command, MemberSpec, Primary};
@@ -26,6 +26,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     steps.extend(reopened);
     if steps.is_empty() {
         steps.extend(mark::step(c));
+        steps.extend(tune::steps(c));
     }
     steps
 }

@@ -2,8 +2,8 @@
 //!
 //! The problem: a server that loads an append-only file has lost its replication id. Then nothing shows under
 //! which primary its data was written. The idea: the leader leaves a mark in the data once the primary
-//! accepts writes, and again if the mark is missing or old. The members that have the mark hold data that was
-//! written under this epoch.
+//! accepts writes, and again if the mark is missing, old, or in the way of an application. The members that
+//! have the mark hold data that was written under this epoch.
 
 use super::{Context, Step};
 use crate::ActionKind;
@@ -20,12 +20,9 @@ pub(super) fn step(c: &Context<'_>) -> Option<Step> {
     let (_, status) = c.view.answer(&c.group.spec.name, &member.name, c.now)?;
     let accepts = status.is_primary() && status.accepts_writes() && status.condition.obstacle.is_none();
     let mark = DataMark::of(primary);
-    if !accepts || !status.condition.markable || status.condition.mark.as_ref() == Some(&mark) {
+    let is_marked = status.condition.mark.as_ref() == Some(&mark) && !status.condition.mark_collides;
+    if !accepts || !status.condition.markable || is_marked {
         return None;
     }
-    let step = c.perform(RULE, primary.epoch, member, ActionKind::Mark { replid: mark.replid })?;
-    let key = step.action()?.key();
-    let never = c.view.failures.get(&key).is_some_and(|failure| failure.permanent);
-    let just_done = c.view.done.get(&key).is_some_and(|done| c.now.since(*done) < SHOWS_WITHIN);
-    (!never && !just_done).then_some(step)
+    c.perform_seldom(RULE, primary.epoch, member, ActionKind::Mark { replid: mark.replid }, SHOWS_WITHIN)
 }

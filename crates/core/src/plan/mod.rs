@@ -17,6 +17,7 @@ mod proceed;
 mod remote_copy;
 mod restart;
 mod take_leadership;
+mod tune;
 mod wait;
 mod write_access;
 
@@ -219,6 +220,23 @@ impl Context<'_> {
             return None;
         }
         Some(Step { rule, kind: StepKind::Perform(action) })
+    }
+
+    /// As [`Self::perform`], for an action whose effect only every few probes read. It is not repeated
+    /// before `shows_within`, nor after it failed for good.
+    fn perform_seldom(
+        &self,
+        rule: &'static str,
+        epoch: crate::Epoch,
+        member: &MemberSpec,
+        kind: ActionKind,
+        shows_within: Duration,
+    ) -> Option<Step> {
+        let step = self.perform(rule, epoch, member, kind)?;
+        let key = step.action()?.key();
+        let never = self.view.failures.get(&key).is_some_and(|failure| failure.permanent);
+        let just_done = self.view.done.get(&key).is_some_and(|done| self.now.since(*done) < shows_within);
+        (!never && !just_done).then_some(step)
     }
 
     fn is_backing_off(&self, key: &ActionKey) -> bool {

@@ -13,9 +13,12 @@
 //! Step 3 waits until every member has answered and loaded its data. Data that no member holds is then lost
 //! in any case. That loss is reported, and it blocks only a group that may lose nothing. An empty server
 //! never replaces one that has data.
+//!
+//! Applications can delete the mark, or restore an old one. So step 3 does not take the lack of the present
+//! mark as proof of old data.
 
 use super::fail_over::{Asked, block, start};
-use super::{Context, Step, StepKind};
+use super::{Context, Step, StepKind, fence_quorum};
 use crate::detect::{self, CURRENT_WITHIN, Candidate, Health, Tail, Until, Verdict};
 use crate::view::{DataMark, MemberStatus, Persistence};
 use crate::{BlockReason, Cause, Command, Epoch, Loss, LossBudget, MemberName, MemberSpec, NodeId, Primary};
@@ -58,7 +61,12 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
         c.wait_for_reports();
         return failover;
     }
+    let mut members = members.clone();
+    trust_the_primary(c, primary, &mut members);
     match newest(c, primary, &members) {
+        Ok(best) if best.is_primary && best.holds_each_write(c, primary) => {
+            begin(c, primary, &verdict, best, Loss::Exact(0))
+        }
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
             let budget = c.group.spec.max_loss;
@@ -85,6 +93,7 @@ fn is_old_dump(c: &Context<'_>, to: &MemberName) -> bool {
 }
 
 /// A member that answers, and where its data comes from.
+#[derive(Clone)]
 struct MemberData<'a> {
     spec: &'a MemberSpec,
     status: &'a MemberStatus,
@@ -109,6 +118,11 @@ impl MemberData<'_> {
             // Clients may have deleted all its keys. So the other members are compared first.
             && self.status.keys > 0
             && self.spec.priority > 0
+    }
+
+    /// Whether it holds keys from an append-only file.
+    fn has_logged_keys(&self) -> bool {
+        self.status.keys > 0 && self.status.condition.persistence >= Persistence::Log
     }
 
     /// Whether it lacks only the last moments, if anything.
@@ -145,6 +159,23 @@ fn look<'a>(c: &Context<'a>) -> Vec<Option<MemberData<'a>>> {
     c.group.spec.members.iter().map(look).collect()
 }
 
+/// Counts the append-only file of the old primary as written under its epoch, although the file lacks that
+/// mark: an application has flushed or restored the functions.
+///
+/// Another mark may also mean an older disk. That is assumed if a standby that was replicating has the present
+/// mark, and none of them has the primary's. Such a standby lacks little, whatever the cause was.
+fn trust_the_primary(c: &Context<'_>, primary: &Primary, members: &mut [Option<MemberData<'_>>]) {
+    let replicating = |m: &&MemberData<'_>| !m.is_primary && fence_quorum::admitted(c.group, &m.spec.name);
+    let marks: Vec<_> =
+        members.iter().flatten().filter(replicating).map(|m| &m.status.condition.mark).collect();
+    let Some(back) = members.iter_mut().flatten().find(|m| m.is_primary) else { return };
+    let (own, present) = (&back.status.condition.mark, Some(DataMark::of(primary)));
+    let is_old_disk = own.is_some() && marks.contains(&&present) && !marks.contains(&own);
+    if back.has_logged_keys() && !is_old_disk {
+        back.epoch = Some(primary.epoch);
+    }
+}
+
 /// The member with the newest data, or why it is not known.
 fn newest<'m, 'a>(
     c: &Context<'a>,
@@ -165,6 +196,9 @@ fn newest<'m, 'a>(
     let of_unknown = of_unknown.map(|m| format!("{} holds data that no promotion marked", m.spec.name));
     let with_keys = members.iter().find(|m| m.status.keys > 0).map(|m| m.spec.name.clone());
     let last = members.iter().map(|m| m.epoch).max().flatten();
+    let replicated = |m: &MemberData<'_>| m.is_primary || fence_quorum::admitted(c.group, &m.spec.name);
+    let in_doubt = members.iter().find(|m| m.epoch != last && m.has_logged_keys() && replicated(m));
+    let in_doubt = in_doubt.map(|m| m.spec.name.clone());
     let all_empty = !members.iter().any(|m| m.has_data());
     members.retain(|m| m.epoch == last && (m.spec.priority > 0 || !all_empty));
     let comparable = members.iter().all(|m| m.reach_bytes.is_some());
@@ -174,6 +208,11 @@ fn newest<'m, 'a>(
     });
     let best = best.ok_or("every member has priority 0")?;
     let name = &best.spec.name;
+    if let Some(other) = in_doubt.filter(|_| !replicated(best)) {
+        return Err(format!(
+            "{name} has the newest mark but was not replicating, so {other} may hold newer data"
+        ));
+    }
     match (of_unknown, with_keys) {
         (Some(unknown), _) if last != Some(primary.epoch) => Err(unknown),
         (_, Some(other)) if best.status.keys == 0 => Err(format!("{name} is empty, and {other} has data")),

@@ -2,6 +2,7 @@
 //! epoch.
 
 use super::{Address, Epoch, GroupName, Lineage, Loss, MemberName, NodeId, Position};
+use crate::tuning::Tuning;
 use std::time::Duration;
 
 /// One action on one member.
@@ -91,6 +92,13 @@ pub enum ActionKind {
         /// The replication id that began with the promotion of this epoch.
         replid: String,
     },
+    /// Changes its replication settings, unless they were changed since they were read.
+    Tune {
+        /// The settings that were read.
+        from: Tuning,
+        /// The settings that fit.
+        to: Tuning,
+    },
     /// Fences it, points it at the primary, and undoes what an earlier fence left behind.
     Follow {
         /// The address of the primary.
@@ -137,6 +145,7 @@ impl ActionKind {
             ActionKind::Promote(_) => "promote",
             ActionKind::Open { .. } => "open",
             ActionKind::Mark { .. } => "mark",
+            ActionKind::Tune { .. } => "tune",
             ActionKind::Follow { .. } => "follow",
         }
     }
@@ -214,6 +223,8 @@ pub enum Outcome {
     Opened,
     /// Its data has the mark.
     Marked,
+    /// Its settings are no longer those that did not fit.
+    Tuned,
     /// It is fenced and follows the primary.
     Following,
 }

@@ -4,6 +4,7 @@
 //! lost its data or hold all of it. The idea: each server reports what decides these two questions, and the
 //! rules compare members by it.
 
+use crate::tuning::Resources;
 use crate::{Epoch, Primary, WriteObstacle};
 
 /// The condition of one Redis server. The default is that of a server about which nothing is known.
@@ -23,6 +24,10 @@ pub struct Condition {
     /// Whether a replica holds only what it loaded from its own disk: its process never completed a link to a
     /// source.
     pub from_disk: bool,
+    /// Whether a dump of its functions may hold the mark under its present name. Restoring that dump would fail.
+    pub mark_collides: bool,
+    /// Its memory and its disk; none if its node does not report them.
+    pub resources: Option<Resources>,
 }
 
 /// How much of a server's data survives its process, in rising order.

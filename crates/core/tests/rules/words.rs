@@ -31,6 +31,7 @@ fn perform(action: &Action) -> String {
         | ActionKind::Kill { .. }
         | ActionKind::Promote(_)
         | ActionKind::Mark { .. }
+        | ActionKind::Tune { .. }
         | ActionKind::Follow { .. } => what,
     }
 }

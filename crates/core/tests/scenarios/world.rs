@@ -406,6 +406,7 @@ impl World {
                 Ok(Outcome::Opened)
             }
             ActionKind::Mark { .. } => Ok(Outcome::Marked),
+            ActionKind::Tune { .. } => Ok(Outcome::Tuned),
             ActionKind::Follow { primary, .. } => {
                 server.min_replicas = 1_000_000;
                 server.read_only = true;

@@ -60,6 +60,7 @@ impl Actions {
                 | ActionKind::Promote(_)
                 | ActionKind::Open { .. }
                 | ActionKind::Mark { .. }
+                | ActionKind::Tune { .. }
                 | ActionKind::Follow { .. } => executor.perform(&action, within).await,
             };
             let done = match &result {
@@ -106,6 +107,7 @@ fn within(kind: &ActionKind) -> Duration {
         | ActionKind::Promote(_)
         | ActionKind::Open { .. }
         | ActionKind::Mark { .. }
+        | ActionKind::Tune { .. }
         | ActionKind::Follow { .. } => WITHIN,
     }
 }

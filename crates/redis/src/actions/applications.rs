@@ -1,6 +1,6 @@
 //! The rights of the user `default`, which applications log in as.
 //!
-//! The problem: an application that may run `CONFIG` or `PSYNC` can undo a fence, or become a replica that
+//! The problem: an application that may run `CONFIG SET` or `PSYNC` can undo a fence, or become a replica that
 //! counts. `redis.conf` cannot limit its rights: a line `user default` there also replaces the password that
 //! `requirepass` gives. The idea: Primacy removes the rights at run time, which leaves the password as it is.
 //!
@@ -9,7 +9,7 @@
 
 use super::Attempt;
 use super::settings::{Answers, Commands};
-use crate::conf::{DEFAULT_DENIED, replication_user};
+use crate::conf::{DEFAULT_DENIED, DEFAULT_DENIED_6, replication_user};
 use crate::reply;
 
 const MASTER_USER: &str = "masteruser";
@@ -25,12 +25,16 @@ pub(super) fn ask(commands: &mut Commands) {
 pub(super) fn limit(attempt: &Attempt<'_>, commands: &mut Commands, found: &Answers) -> bool {
     let replicates_as = reply::setting(found.raw(&format!("CONFIG GET {MASTER_USER}")));
     let own = replication_user(&attempt.action.member);
-    let rights = reply::field(found.raw(&GET_DEFAULT.join(" ")), "commands").and_then(reply::text);
+    let user = found.raw(&GET_DEFAULT.join(" "));
+    let rights = reply::field(user, "commands").and_then(reply::text);
     let wanted = attempt.link.access().own_user().is_some()
         && replicates_as == Some(own.as_str())
         && rights == Some("+@all");
     if wanted {
-        let words: Vec<&str> = SET_DEFAULT.into_iter().chain(DEFAULT_DENIED.split(' ')).collect();
+        // Users have selectors from Redis 7.0 on.
+        let denied =
+            if reply::field(user, "selectors").is_some() { DEFAULT_DENIED } else { DEFAULT_DENIED_6 };
+        let words: Vec<&str> = SET_DEFAULT.into_iter().chain(denied.split(' ')).collect();
         commands.add(&words);
     }
     wanted

@@ -33,6 +33,7 @@ mod promote;
 mod quorum;
 mod read_tail;
 mod settings;
+mod tune;
 
 pub use read_tail::Reached;
 
@@ -104,6 +105,7 @@ impl ActionExecutor {
             | ActionKind::Promote(_)
             | ActionKind::Open { .. }
             | ActionKind::Mark { .. }
+            | ActionKind::Tune { .. }
             | ActionKind::Follow { .. } => within,
         };
         let attempt = self.attempt(action, within);
@@ -119,6 +121,7 @@ impl ActionExecutor {
             }
             ActionKind::Open { min_replicas } => open::perform(&attempt, *min_replicas).await,
             ActionKind::Mark { replid } => mark::perform(&attempt, replid).await,
+            ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
             ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
                 "it is not done over the control connection",
                 "this is a mistake in Primacy: please report it",

@@ -21,11 +21,18 @@ const SENTINELS: &str = "__sentinel__:hello";
 static ROLE: LazyLock<Packed> = LazyLock::new(|| Packed::from(&*redis::pipe().cmd("ROLE")));
 static BRIEF: LazyLock<Packed> = LazyLock::new(|| Packed::from(&brief()));
 static FULL: LazyLock<Packed> = LazyLock::new(|| Packed::from(&full()));
-static FULL_AND_MARK: LazyLock<Packed> = LazyLock::new(|| {
-    let mut pipeline = full();
-    condition::ask_mark(&mut pipeline);
+static FULL_AND_MARK: LazyLock<Packed> = LazyLock::new(|| Packed::from(&full_and_mark()));
+static FULL_MARK_AND_DUMPS: LazyLock<Packed> = LazyLock::new(|| {
+    let mut pipeline = full_and_mark();
+    condition::ask_dumps(&mut pipeline);
     Packed::from(&pipeline)
 });
+
+fn full_and_mark() -> Pipeline {
+    let mut pipeline = full();
+    condition::ask_mark(&mut pipeline);
+    pipeline
+}
 
 fn full() -> Pipeline {
     let mut pipeline = brief();
@@ -61,11 +68,14 @@ pub(super) enum Scope {
 }
 
 /// The questions.
-pub(super) fn questions(scope: Scope) -> Packed {
+pub(super) fn questions(scope: Scope, known: Option<&Known>) -> Packed {
     match scope {
         Scope::Role => ROLE.clone(),
         Scope::Brief => BRIEF.clone(),
         Scope::Full => FULL.clone(),
+        Scope::FullAndMark if known.is_some_and(|known| known.shares_functions) => {
+            FULL_MARK_AND_DUMPS.clone()
+        }
         Scope::FullAndMark => FULL_AND_MARK.clone(),
     }
 }
@@ -85,6 +95,8 @@ pub(super) struct Known {
     pub(super) condition: Condition,
     /// Whether the server refused to return the mark in its data.
     pub(super) refuses_mark: bool,
+    /// Whether applications use functions, whose dumps include the mark.
+    shares_functions: bool,
 }
 
 /// Answers that give no status.
@@ -127,6 +139,7 @@ pub(super) fn status(
             sentinels: reply::listeners(sentinels).unwrap_or_default(),
             condition: condition::read(condition, info::of_databases(keyspace, "expires")),
             refuses_mark: condition::refuses_mark(condition),
+            shares_functions: condition::shares_functions(condition),
         });
     }
     let known = known.as_ref().ok_or_else(|| not_redis("INFO server is missing"))?;

@@ -4,14 +4,16 @@
 //! for the promotion mark comes last, because a server before Redis 7.0 has none. If the server refuses a
 //! question, that part of the condition stays unknown. Nothing else depends on it.
 
-use crate::actions::mark;
-use crate::{info, reply};
+use crate::actions::mark::{self, Marks};
+use crate::{info, reply, resources};
 use primacy_core::WriteObstacle;
 use primacy_core::view::{Condition, Persistence};
 use redis::{Pipeline, Value};
 
+/// The position of the answer to `INFO memory`.
+const MEMORY_AT: usize = 1;
 /// The position of the answer about the mark.
-const MARK_AT: usize = 5;
+const MARK_AT: usize = 7;
 
 /// Adds the questions.
 pub(super) fn ask(pipeline: &mut Pipeline) {
@@ -20,12 +22,25 @@ pub(super) fn ask(pipeline: &mut Pipeline) {
     pipeline.cmd("CONFIG").arg("GET").arg("save");
     pipeline.cmd("CONFIG").arg("GET").arg("stop-writes-on-bgsave-error");
     pipeline.cmd("CONFIG").arg("GET").arg("*appendfsync*");
+    pipeline.cmd("CONFIG").arg("GET").arg(resources::REPL_SETTINGS);
+    pipeline.cmd("CONFIG").arg("GET").arg(resources::BUFFER_LIMIT);
 }
 
 /// Adds the question for the mark that a promotion left in the data.
 pub(super) fn ask_mark(pipeline: &mut Pipeline) {
     let [command, words @ ..] = mark::QUESTION;
     pipeline.cmd(command).arg(&words);
+}
+
+/// Adds the question that shows whether an application has dumped the functions. It follows [`ask_mark`].
+pub(super) fn ask_dumps(pipeline: &mut Pipeline) {
+    pipeline.cmd("INFO").arg("commandstats");
+}
+
+/// Whether applications use functions on this server.
+pub(super) fn shares_functions(replies: &[Value]) -> bool {
+    let memory = replies.get(MEMORY_AT).and_then(reply::text).unwrap_or_default();
+    replies.get(MARK_AT).is_some_and(|answer| Marks::read(answer, memory).is_shared())
 }
 
 /// Whether the server refused the question for the mark for good, and not only because it is loading.
@@ -37,7 +52,7 @@ pub(super) fn refuses_mark(replies: &[Value]) -> bool {
 /// Reads the answers of a server on which `expiring` keys have a time to live. `syncing` and `from_disk` come
 /// from `INFO replication`, which every probe asks for.
 pub(super) fn read(replies: &[Value], expiring: u64) -> Condition {
-    let [persistence, memory, save, stops, appendfsync, marked @ ..] = replies else {
+    let [persistence, memory, save, stops, appendfsync, repl, buffers, marked @ ..] = replies else {
         return Condition::default();
     };
     let persistence = reply::text(persistence).unwrap_or_default();
@@ -52,6 +67,7 @@ pub(super) fn read(replies: &[Value], expiring: u64) -> Condition {
     } else {
         is_full(memory, expiring).then_some(WriteObstacle::MemoryFull)
     };
+    let resources = resources::read(memory, persistence, repl, buffers);
     let persistence = match (logs(persistence), saves) {
         (true, _) if syncs_each_write(appendfsync) => Persistence::EveryWrite,
         (true, _) => Persistence::Log,
@@ -59,9 +75,18 @@ pub(super) fn read(replies: &[Value], expiring: u64) -> Condition {
         (false, Some(false)) if !persistence.is_empty() => Persistence::Nothing,
         (false, _) => Persistence::Unknown,
     };
-    let marked = marked.first().filter(|answer| reply::refusal(answer).is_none());
-    let (markable, mark) = (marked.is_some(), marked.and_then(mark::read));
-    Condition { obstacle, persistence, mark, markable, ..Condition::default() }
+    let commands = marked.get(1).and_then(reply::text);
+    let marks = marked.first().filter(|answer| reply::refusal(answer).is_none());
+    let marks = marks.map(|answer| Marks::read(answer, memory));
+    Condition {
+        obstacle,
+        persistence,
+        mark: marks.as_ref().and_then(Marks::latest),
+        markable: marks.is_some(),
+        mark_collides: marks.is_some_and(|marks| marks.collide(commands)),
+        resources,
+        ..Condition::default()
+    }
 }
 
 fn is(text: &str, name: &str, value: &str) -> bool {
@@ -109,7 +134,7 @@ mod tests {
     }
 
     fn condition(persistence: &str, memory: &str, save: &str, appendfsync: &str) -> Condition {
-        let settings = [setting(save), setting("yes"), syncs(appendfsync, "no")];
+        let settings = [setting(save), setting("yes"), syncs(appendfsync, "no"), Value::Nil, Value::Nil];
         read(&[&[bulk(persistence), bulk(memory)][..], &settings].concat(), 0)
     }
 
@@ -130,7 +155,15 @@ mod tests {
             "aof_enabled:1\r\naof_last_write_status:err\r\n",
         );
         assert_eq!(condition(sound, "", "", "always").persistence, Persistence::EveryWrite);
-        let suspended = [bulk(sound), bulk(""), setting(""), setting("yes"), syncs("always", "yes")];
+        let suspended = [
+            bulk(sound),
+            bulk(""),
+            setting(""),
+            setting("yes"),
+            syncs("always", "yes"),
+            Value::Nil,
+            Value::Nil,
+        ];
         assert_eq!(read(&suspended, 0).persistence, Persistence::Log);
         let failed = condition(failed, "", "", "everysec");
         assert_eq!((failed.persistence, failed.obstacle), (Persistence::Log, Some(WriteObstacle::LogFailed)));
@@ -156,7 +189,8 @@ mod tests {
         let function = list(&[bulk("name"), bulk("primacy_epoch"), bulk("description"), bulk("42 ab12")]);
         let library = list(&[bulk("library_name"), bulk("primacy"), bulk("functions"), list(&[function])]);
         let asked = |answer: Value| {
-            let others = [bulk(""), bulk(""), setting(""), setting("yes"), setting("no")];
+            let others =
+                [bulk(""), bulk(""), setting(""), setting("yes"), setting("no"), Value::Nil, Value::Nil];
             let replies = [&others[..], &[answer]].concat();
             let condition = read(&replies, 0);
             (condition.markable, condition.mark.map(|m| (m.epoch.0, m.replid)), refuses_mark(&replies))

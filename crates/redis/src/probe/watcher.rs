@@ -428,7 +428,7 @@ impl Watcher {
         if matches!(scope, Scope::Full | Scope::FullAndMark) {
             self.known_at = at;
         }
-        let answer = session.send(ask::questions(scope));
+        let answer = session.send(ask::questions(scope, self.known.as_ref()));
         self.again = false;
         self.question = Some(Question { asked_at: at, given_up: false, scope, answer });
     }

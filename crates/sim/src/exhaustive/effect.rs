@@ -133,6 +133,7 @@ impl World {
                 self.promote(m, epoch, expected.as_deref(), admit, refuse)
             }
             ActionKind::Mark { .. } => Ok(Outcome::Marked),
+            ActionKind::Tune { .. } => Ok(Outcome::Tuned),
             ActionKind::RecoverTail { .. } => self.rescue(m),
             ActionKind::Kill { .. } => Err("no node is on its host"),
         }

@@ -107,8 +107,8 @@ impl World {
             ActionKind::Follow { primary, evict } => {
                 Control::Follow { primary: number_of(&primary.host), evict: *evict }
             }
-            // The modelled servers have no functions, so the mark is not written.
-            ActionKind::Mark { .. } => Control::Reach,
+            // The modelled servers have no functions and no limit of memory.
+            ActionKind::Mark { .. } | ActionKind::Tune { .. } => Control::Reach,
             ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => return None,
         })
     }
@@ -295,6 +295,7 @@ impl World {
             }
             (ActionKind::Open { .. }, _) => Outcome::Opened,
             (ActionKind::Mark { .. }, _) => Outcome::Marked,
+            (ActionKind::Tune { .. }, _) => Outcome::Tuned,
             (ActionKind::Follow { .. }, _) => Outcome::Following,
             _ => return Err(("an answer to another question".to_owned(), false)),
         })

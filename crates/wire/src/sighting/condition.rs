@@ -4,6 +4,7 @@
 use crate::convert::hindrance::obstacle;
 use crate::v1;
 use primacy_core::Epoch;
+use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{Condition, DataMark, Persistence};
 
 fn persistence(value: i32) -> Persistence {
@@ -38,6 +39,8 @@ impl From<&Condition> for v1::Condition {
             mark: condition.mark.as_ref().map(mark),
             markable: condition.markable,
             from_disk: condition.from_disk,
+            mark_collides: condition.mark_collides,
+            resources: condition.resources.map(Into::into),
         }
     }
 }
@@ -51,6 +54,33 @@ impl From<v1::Condition> for Condition {
             mark: condition.mark.map(|mark| DataMark { epoch: Epoch(mark.epoch), replid: mark.replid }),
             markable: condition.markable,
             from_disk: condition.from_disk,
+            mark_collides: condition.mark_collides,
+            resources: condition.resources.map(Into::into),
         }
+    }
+}
+
+impl From<Resources> for v1::ServerResources {
+    fn from(resources: Resources) -> Self {
+        let Resources { limit_bytes, free_bytes, save_failed, diskless_load, tuning } = resources;
+        let Tuning { backlog_bytes, large_buffer, diskless_sync } = tuning;
+        Self {
+            limit_bytes,
+            free_bytes,
+            save_failed,
+            diskless_load,
+            backlog_bytes,
+            large_buffer,
+            diskless_sync,
+        }
+    }
+}
+
+impl From<v1::ServerResources> for Resources {
+    fn from(sent: v1::ServerResources) -> Self {
+        let v1::ServerResources { limit_bytes, free_bytes, save_failed, diskless_load, .. } = sent;
+        let v1::ServerResources { backlog_bytes, large_buffer, diskless_sync, .. } = sent;
+        let tuning = Tuning { backlog_bytes, large_buffer, diskless_sync };
+        Self { limit_bytes, free_bytes, save_failed, diskless_load, tuning }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{access, epoch, number, obstacle, text};
 use primacy_core::Moment;
+use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{
     AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport, LinkEnd, MemberRole,
     MemberStatus, Observation, Persistence, Reach, WitnessReport,
@@ -46,8 +47,16 @@ fn condition() -> impl Strategy<Value = Condition> {
         Persistence::EveryWrite,
     ]);
     let mark = option::of((epoch(), text()).prop_map(|(epoch, replid)| DataMark { epoch, replid }));
-    (any::<[bool; 3]>(), option::of(obstacle()), persistence, mark).prop_map(
-        |([syncing, markable, from_disk], obstacle, persistence, mark)| Condition {
+    let resources = any::<([u64; 3], [bool; 3], Option<bool>)>().prop_map(|(sizes, flags, large_buffer)| {
+        let ([limit_bytes, free_bytes, backlog_bytes], [save_failed, diskless_load, diskless_sync]) =
+            (sizes, flags);
+        let tuning = Tuning { backlog_bytes, large_buffer, diskless_sync };
+        Resources { limit_bytes, free_bytes, save_failed, diskless_load, tuning }
+    });
+    (any::<[bool; 4]>(), option::of(obstacle()), persistence, mark, option::of(resources)).prop_map(
+        |([syncing, markable, from_disk, mark_collides], obstacle, persistence, mark, resources)| Condition {
+            mark_collides,
+            resources,
             syncing,
             obstacle,
             persistence,

@@ -2,6 +2,7 @@
 //! servers of a group that changes to `fence = "witness"`.
 
 mod kafka;
+mod settings;
 
 use super::super::Shared;
 use super::super::access::{access_for, tail_access};
@@ -66,6 +67,9 @@ pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known:
     looked.problems.extend(shared.config.unusable_gates(groups));
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let mut servers: BTreeMap<String, String> = running(shared, groups, known);
+    let inspected =
+        found.iter().filter_map(|(group, member, found)| Some((*group, *member, found.as_ref().ok()?)));
+    looked.notes.extend(settings::notes(&inspected.collect::<Vec<_>>()));
     for (group, member, found) in found {
         let key = format!("redis.{}.member.{}.address", group.name, member.name);
         match found {

@@ -194,7 +194,7 @@ impl Seen<'_> {
         }
         notes.extend(self.sentinel_notes());
         notes.extend(self.boot_notes());
-        notes.extend(self.refusal_notes());
+        notes.extend(self.refusal_notes().into_iter().chain(self.backlog_note()));
         match spec.fence {
             FencePolicy::Witness => notes.extend(self.fence_notes().into_iter().chain(self.gate_note())),
             FencePolicy::None => {

@@ -22,6 +22,13 @@ impl Seen<'_> {
             .collect()
     }
 
+    /// Says so if little free memory keeps the backlog of the primary small. The standbys hold the same data.
+    pub(super) fn backlog_note(&self) -> Option<String> {
+        let primary = self.group.spec.member(&self.group.primary.as_ref()?.member)?;
+        let note = self.current(primary)?.condition.resources?.backlog_note()?;
+        Some(format!("{}: {note}", primary.name))
+    }
+
     fn current(&self, m: &MemberSpec) -> Option<&MemberStatus> {
         self.view.answer(&self.group.spec.name, &m.name, self.at).map(|(_, status)| status)
     }

@@ -1,0 +1,38 @@
+//! The backlog takes no memory that the data needs.
+
+use crate::harness::{GROUP, PATIENCE, at_rest, ok, options};
+use primacy_testbed::{Deployment, RedisAddress, wait_for};
+use std::ops::RangeInclusive;
+
+async fn backlogs_become(d: &Deployment, mib: RangeInclusive<u64>) {
+    for member in ["east-a", "north-a", "west-a"] {
+        wait_for(&format!("a backlog of {mib:?} MiB at {member}"), PATIENCE, async || {
+            let bytes: u64 = d.group.member(member)?.info_field("repl_backlog_size").await?.parse()?;
+            anyhow::ensure!(mib.contains(&(bytes >> 20)), "{bytes} bytes");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backlog_gives_way_to_data_that_grows() {
+    let mut options = options();
+    options.member_lines = vec!["maxmemory 40mb".to_owned(), "repl-backlog-size 1mb".to_owned()];
+    let d = Deployment::start_serving(options).await.unwrap();
+    at_rest(&d).await;
+    backlogs_become(&d, 8..=8).await;
+    let primary = d.group.member(&d.primary().await.unwrap().member.unwrap()).unwrap();
+    let mut application = RedisAddress::new(primary.address()).connect().await.unwrap();
+    // Each value takes 16 KiB. The last ones would not fit beside a backlog of 8 MiB.
+    let value = "x".repeat(16_000);
+    for (keys, backlog_mib) in [(0..1_300, 4..=4), (1_300..2_000, 1..=2), (2_000..2_200, 1..=1)] {
+        for key in keys {
+            redis::cmd("SET").arg(key).arg(&value).exec_async(&mut application).await.unwrap();
+        }
+        backlogs_become(&d, backlog_mib).await;
+    }
+    let status = ok(&d, &format!("status {GROUP}")).await;
+    assert!(status.contains("its backlog is fitted to") && status.contains("maxmemory"), "{status}");
+}
