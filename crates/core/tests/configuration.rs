@@ -111,6 +111,29 @@ fn redis_groups_refuse_settings_that_a_witness_cannot_serve() {
 }
 
 #[test]
+fn a_name_for_clients_of_sentinel_leads_to_one_group() {
+    let named = |name: &str| {
+        let mut other = GroupSpec { name: GroupName::new("other").unwrap(), ..redis() };
+        other.members.iter_mut().for_each(|m| m.address.port += 10);
+        other.policy.sentinel_name = Some(name.to_owned());
+        other
+    };
+    let mut state = State::default();
+    let groups = vec![redis(), endpoint()];
+    state
+        .apply(1, &Command::ConfigureGroups { groups, prune: true, by: "t".into(), at: WallTime(1) })
+        .unwrap();
+    for name in ["shop:cache/ü 1", "Features", "model", "other"] {
+        assert_eq!(check_groups(&state, &[named(name)], false), Ok(()), "{name}");
+    }
+    for (name, words) in [("features", "get group features as well"), ("", "empty"), ("a\r\nb", "control")] {
+        let said = refusal(&state, &[named(name)]);
+        assert!(said.starts_with("redis.other.sentinel_name: ") && said.contains(words), "{said}");
+    }
+    assert_eq!(check_groups(&state, &[named("features")], true), Ok(()));
+}
+
+#[test]
 fn endpoint_groups_refuse_bad_probes_and_redis_settings() {
     let probe = |probe: Probe| move |g: &mut GroupSpec| g.members[0].probe = probe;
     let http = |path: &str| probe(Probe::Http { path: path.to_owned() });

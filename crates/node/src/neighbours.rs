@@ -77,6 +77,8 @@ impl Shared {
             certificate_ends_us: tls.map(|tls| tls.present.ends_at().0),
             tls_problem: self.neighbours.0.lock().tls_problem.clone(),
             sentinel: self.config.sentinel.as_ref().map(|sentinel| sentinel.announce.to_string()),
+            knows_sentinel_name: true,
+            hooks: Vec::new(),
         }
     }
 

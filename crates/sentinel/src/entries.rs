@@ -32,12 +32,12 @@ impl<'a> Served<'a> {
     }
 
     pub(crate) fn name(self) -> &'a str {
-        self.group.spec.name.as_str()
+        self.group.spec.sentinel_name()
     }
 
     /// Where clients reach a member.
     pub(crate) fn address(self, member: &'a MemberSpec) -> &'a Address {
-        self.group.spec.policy.announced.get(&member.name).unwrap_or(&member.address)
+        self.group.spec.announced(member)
     }
 
     /// Whether no member accepts writes because of a transition.

@@ -51,9 +51,8 @@ impl Events {
             };
             let mut changes = cluster.state(|state| {
                 let gone = told.extract_if(.., |name, _| !state.groups.contains_key(name));
-                let mut changes: Vec<_> = gone
-                    .map(|(name, told)| (name.clone(), vec![("-monitor", told.primary(name.as_str()))]))
-                    .collect();
+                let mut changes: Vec<_> =
+                    gone.map(|(name, told)| (name, vec![("-monitor", told.primary())])).collect();
                 for served in state
                     .groups
                     .values()
@@ -113,10 +112,7 @@ fn standbys(cluster: &impl Cluster, told: &mut BTreeMap<GroupName, Told>) -> Vec
         let told = told.get_mut(&name)?;
         let lost = told.usable.difference(&usable).map(|address| ("+sdown", address));
         let back = usable.difference(&told.usable).map(|address| ("-sdown", address));
-        let messages = lost
-            .chain(back)
-            .map(|(channel, address)| (channel, told.replica(name.as_str(), address)))
-            .collect();
+        let messages = lost.chain(back).map(|(channel, address)| (channel, told.replica(address))).collect();
         told.usable = usable;
         Some((name, messages))
     };
@@ -125,6 +121,8 @@ fn standbys(cluster: &impl Cluster, told: &mut BTreeMap<GroupName, Told>) -> Vec
 
 /// What subscribers know of a group.
 struct Told {
+    /// The name that they ask for.
+    name: String,
     address: Address,
     epoch: u64,
     is_down: bool,
@@ -133,35 +131,36 @@ struct Told {
 
 impl Told {
     fn is_behind(&self, served: Served<'_>) -> bool {
-        (&self.address, self.epoch, self.is_down)
-            != (served.address(served.primary), served.epoch, served.is_down())
+        (&*self.name, &self.address, self.epoch, self.is_down)
+            != (served.name(), served.address(served.primary), served.epoch, served.is_down())
     }
 
     fn catch_up(all: &mut BTreeMap<GroupName, Told>, served: Served<'_>, nodes: &Nodes) -> Vec<Message> {
-        let (name, address) = (served.name(), served.address(served.primary).clone());
+        let (name, address) = (served.name().to_owned(), served.address(served.primary).clone());
         let usable = served.standbys().map(|member| served.address(member).clone()).collect();
-        let mut next = Told { address, epoch: served.epoch, is_down: served.is_down(), usable };
+        let mut next = Told { name, address, epoch: served.epoch, is_down: served.is_down(), usable };
         let down = |told: &Told| {
-            let primary = told.primary(name);
+            let primary = told.primary();
             vec![("+sdown", primary.clone()), ("+odown", format!("{primary} #quorum {0}/{0}", nodes.quorum))]
         };
-        let replicas = next.usable.iter().map(|address| ("+slave", next.replica(name, address))).collect();
+        let replicas = next.usable.iter().map(|address| ("+slave", next.replica(address))).collect();
+        let monitor = ("+monitor", format!("{} quorum {}", next.primary(), nodes.quorum));
         let messages = match all.remove(&served.group.spec.name) {
-            None => [vec![("+monitor", format!("{} quorum {}", next.primary(name), nodes.quorum))], replicas]
-                .concat(),
+            None => [vec![monitor], replicas].concat(),
+            Some(before) if before.name != next.name => {
+                [vec![("-monitor", before.primary()), monitor], replicas].concat()
+            }
             Some(before) if before.address != next.address => {
                 let was_lost =
                     served.group.promotion().is_some_and(|t| !t.planned && t.epoch.0 != before.epoch);
                 let down = if was_lost && !before.is_down { down(&before) } else { vec![] };
-                [down, before.switch_to(&next, name, nodes), replicas].concat()
+                [down, before.switch_to(&next, nodes), replicas].concat()
             }
             Some(before) => {
                 next.usable = before.usable;
                 match (before.is_down, next.is_down) {
                     (false, true) => down(&next),
-                    (true, false) => {
-                        ["-sdown", "-odown"].map(|channel| (channel, next.primary(name))).to_vec()
-                    }
+                    (true, false) => ["-sdown", "-odown"].map(|channel| (channel, next.primary())).to_vec(),
                     (true, true) | (false, false) => vec![("+new-epoch", next.epoch.to_string())],
                 }
             }
@@ -170,9 +169,9 @@ impl Told {
         messages
     }
 
-    fn switch_to(&self, next: &Told, name: &str, nodes: &Nodes) -> Vec<Message> {
+    fn switch_to(&self, next: &Told, nodes: &Nodes) -> Vec<Message> {
         let (old, chosen) =
-            (|channel| (channel, self.primary(name)), |channel| (channel, self.replica(name, &next.address)));
+            (|channel| (channel, self.primary()), |channel| (channel, self.replica(&next.address)));
         vec![
             ("+new-epoch", next.epoch.to_string()),
             old("+try-failover"),
@@ -185,16 +184,16 @@ impl Told {
             chosen("+promoted-slave"),
             old("+failover-state-reconf-slaves"),
             old("+failover-end"),
-            ("+switch-master", format!("{name} {} {}", words(&self.address), words(&next.address))),
+            ("+switch-master", format!("{} {} {}", self.name, words(&self.address), words(&next.address))),
         ]
     }
 
-    fn primary(&self, name: &str) -> String {
-        format!("master {name} {}", words(&self.address))
+    fn primary(&self) -> String {
+        format!("master {} {}", self.name, words(&self.address))
     }
 
-    fn replica(&self, name: &str, address: &Address) -> String {
-        format!("slave {} {} @ {name} {}", address.authority(), words(address), words(&self.address))
+    fn replica(&self, address: &Address) -> String {
+        format!("slave {} {} @ {} {}", address.authority(), words(address), self.name, words(&self.address))
     }
 }
 

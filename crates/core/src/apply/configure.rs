@@ -6,6 +6,7 @@
 //! node.
 
 mod kafka;
+mod sentinel_name;
 
 use super::{Rejected, State};
 use crate::{
@@ -74,6 +75,7 @@ fn count_new_members(group: &mut Group, before: &GroupSpec) -> Option<Event> {
 /// [`Rejected::InvalidGroup`] with key, reason and remedy, or [`Rejected::TransitionInProgress`].
 pub fn check(state: &State, groups: &[GroupSpec], prune: bool) -> Result<(), Rejected> {
     check_sound(state, groups, prune)?;
+    sentinel_name::check(state, groups, prune)?;
     groups.iter().try_for_each(|spec| match spec.kind {
         GroupKind::Redis => {
             check_redis(spec)?;

@@ -13,6 +13,8 @@ pub struct Policy {
     pub needs_approval: bool,
     /// The addresses that clients of Sentinel are told, where those differ from the members' own.
     pub announced: BTreeMap<MemberName, Address>,
+    /// The name that clients of Sentinel ask for, where it is not the name of the group.
+    pub sentinel_name: Option<String>,
     /// The recovery time objective.
     pub rto_ms: Option<u64>,
     /// The recovery point objective.
@@ -24,6 +26,16 @@ pub struct Policy {
 }
 
 impl GroupSpec {
+    /// The name that clients of Sentinel ask for.
+    pub fn sentinel_name(&self) -> &str {
+        self.policy.sentinel_name.as_deref().unwrap_or(self.name.as_str())
+    }
+
+    /// The address at which clients reach a member.
+    pub fn announced<'a>(&'a self, member: &'a super::MemberSpec) -> &'a Address {
+        self.policy.announced.get(&member.name).unwrap_or(&member.address)
+    }
+
     /// The keys by which `next` protects the data less than this configuration.
     pub fn weakened_by(&self, next: &GroupSpec) -> Vec<&'static str> {
         let loss = |budget| if let LossBudget::Bytes(bytes) = budget { bytes } else { u64::MAX };
@@ -49,6 +61,7 @@ impl GroupSpec {
             ("durability", reach(next.durability) < reach(self.durability)),
             ("on_no_site", (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade)),
             ("announce", self.policy.announced != next.policy.announced),
+            ("sentinel_name", self.sentinel_name() != next.sentinel_name()),
             ("member", !self.members.iter().all(stays)),
         ];
         let of_mirror =

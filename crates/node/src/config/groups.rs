@@ -99,6 +99,7 @@ fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMod
     let policy = Policy {
         needs_approval: section.optional("approvals", |v| integer(v, 1, 2)) == Some(2),
         announced: Announced::new(),
+        sentinel_name: None,
         rto_ms: section.optional("rto", |v| duration(v, "\"5s\"")).map(|rto| rto.as_millis() as u64),
         rpo: section.optional("rpo", |v| rpo(v, kind)),
         after: section.optional("after", names).unwrap_or_default(),
@@ -158,6 +159,8 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     });
     let answers = [("refuse", OnNoSite::Refuse), ("degrade", OnNoSite::Degrade)];
     let on_no_site = section.optional("on_no_site", |v| word(v, &answers)).unwrap_or(OnNoSite::Refuse);
+    common.policy.sentinel_name =
+        section.optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned));
     let shape = Shape { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
     let members = read_members(&section, &shape, Some(&mut common.policy.announced));
     section.finish();

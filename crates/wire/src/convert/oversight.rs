@@ -20,6 +20,7 @@ impl From<&Policy> for v1::Policy {
         Self {
             needs_approval: policy.needs_approval,
             announced: announced.collect(),
+            sentinel_name: policy.sentinel_name.clone(),
             rto_ms: policy.rto_ms,
             rpo: policy.rpo.map(|rpo| rpo.to_string()),
             after: texts(&policy.after),
@@ -38,6 +39,7 @@ impl TryFrom<v1::Policy> for Policy {
         Ok(Self {
             needs_approval: policy.needs_approval,
             announced,
+            sentinel_name: policy.sentinel_name,
             rto_ms: policy.rto_ms,
             rpo: policy.rpo.map(|rpo| parsed(&rpo, "rpo")).transpose()?,
             after: each_parsed(&policy.after, "after")?,

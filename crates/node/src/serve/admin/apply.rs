@@ -40,6 +40,7 @@ impl Shared {
         // Before the inspection, which sends the passwords of this node to the addresses in the request.
         self.permit_all(&requester.caller, AccessRole::Admin, &named, operation.action)?;
         problems.extend(self.check_versions_for_keys(&groups, requester.within).await);
+        problems.extend(self.check_nodes_for_sentinel_name(&groups).await);
         problems.extend(self.unknown_sites(&groups));
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.check_versions_for_groups(&groups));

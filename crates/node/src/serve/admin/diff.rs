@@ -36,7 +36,8 @@ fn removed(group: &Group) -> v1::Change {
 fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
     let Some(known) = known else {
         let lines = wanted.members.iter().map(|m| format!("member {}: {}", m.name, describe(m)));
-        return change(wanted, v1::ChangeKind::Created, lines.collect());
+        let alias = wanted.policy.sentinel_name.iter().map(|name| format!("sentinel_name: {name:?}"));
+        return change(wanted, v1::ChangeKind::Created, alias.chain(lines).collect());
     };
     if known.spec == *wanted {
         return change(wanted, v1::ChangeKind::Unchanged, vec![]);
@@ -54,6 +55,7 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
         ("on_no_site", answer(known.spec.on_no_site).to_owned(), answer(wanted.on_no_site).to_owned()),
         ("approvals", approvals(&known.spec), approvals(wanted)),
         ("announce", announced(&known.spec), announced(wanted)),
+        ("sentinel_name", sentinel_name(&known.spec), sentinel_name(wanted)),
     ];
     lines.extend(changed(pairs));
     let objectives = |spec: &GroupSpec| {
@@ -167,6 +169,10 @@ fn announced(spec: &GroupSpec) -> String {
     let all: Vec<String> =
         spec.policy.announced.iter().map(|(member, at)| format!("{member} as {at}")).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
+}
+
+fn sentinel_name(spec: &GroupSpec) -> String {
+    spec.policy.sentinel_name.as_ref().map_or_else(|| "none".to_owned(), |name| format!("{name:?}"))
 }
 
 fn size(bytes: u64) -> String {

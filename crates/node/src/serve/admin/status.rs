@@ -89,6 +89,7 @@ impl Seen<'_> {
             fence: group.primary.as_ref().map(|primary| self.fence(primary)),
             wait: None,
             outlook: None,
+            hooks: Vec::new(),
         }
     }
 

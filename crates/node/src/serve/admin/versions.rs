@@ -64,6 +64,30 @@ impl Shared {
         })
     }
 
+    /// Refuses a new `sentinel_name` until every node has said that it knows the key. A node that drops the key
+    /// would answer under another name than the others.
+    pub(super) async fn check_nodes_for_sentinel_name(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        let is_new = |group: &&GroupSpec| {
+            let name = &group.policy.sentinel_name;
+            name.is_some() && !self.kept(&group.name, |kept| kept.policy.sentinel_name == *name)
+        };
+        let group = groups.iter().find(is_new)?;
+        // Nodes ask each other once a second, so those of a new cluster may not have answered yet.
+        let until = now().after(3 * REPORTED_WITHIN);
+        loop {
+            let (facts, nodes) = (self.facts(), self.consensus.membership().nodes);
+            let node = nodes.into_keys().find(|id| facts.get(id).is_none_or(|f| !f.knows_sentinel_name))?;
+            if now() >= until {
+                return Some(Problem {
+                    key: format!("{}.{}.sentinel_name", group.kind, group.name),
+                    reason: format!("n{node} has not reported a version that knows this key"),
+                    remedy: "start, upgrade or remove that node first".to_owned(),
+                });
+            }
+            sleep(REPORTED_WITHIN / 50).await;
+        }
+    }
+
     /// Refuses a transition of a Kafka group while a node is known to be too old for it.
     pub(super) fn check_versions_for_transition(&self, group: &GroupName) -> Result<(), check::Refusal> {
         let is_kafka = self.kept(group, |spec| spec.kind == GroupKind::Kafka);
