@@ -6,7 +6,7 @@ mod common;
 use common::{DEADLINE, Watch, address, open_access, pair, server};
 use primacy_core::view::{BootFence, ConnectFailure, LinkEnd, MemberRole, MemberStatus, Reach};
 use primacy_core::{AccessFailure, Address};
-use primacy_redis::{Access, Links, Sighting};
+use primacy_redis::{Access, Links, ServerProcess, Sighting, end_process};
 use primacy_runtime::now;
 use primacy_testbed::{Credentials, RedisOptions, RedisServer, Workdir, wait_for};
 use redis::RedisResult;
@@ -454,4 +454,46 @@ impl Proxy {
         .unwrap();
         self.reset.send_modify(|n| *n += 1);
     }
+}
+
+/// Starts a server in a PID namespace of its own.
+fn contained(dir: &Workdir, port: &str, options: &[&str]) -> tokio::process::Child {
+    let mut container = tokio::process::Command::new("unshare");
+    container.args(["-rpf", "--kill-child", "redis-server", "--bind", "127.0.0.1", "--port", port]);
+    container
+        .args(["--logfile", "log"])
+        .args(options)
+        .current_dir(dir.path())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap()
+}
+
+/// Each process has the id 1, also the next one.
+#[tokio::test]
+async fn a_server_in_a_container_with_the_network_of_the_host_is_watched_and_can_be_ended() {
+    let dir = Workdir::create().unwrap();
+    let port = primacy_testbed::ports::free().unwrap().to_string();
+    let address: Address = format!("127.0.0.1:{port}").parse().unwrap();
+    let mut watch = Watch::at(&open_access(), "a", &address);
+    for _ in 0..2 {
+        let mut container = contained(&dir, &port, &[]);
+        let first = watch.up().await;
+        let status = watch.status("a later answer", |s| s.uptime_s > first.uptime_s).await;
+        assert_eq!((status.pid, status.condition.process_unseen), (1, false));
+        let process = ServerProcess { address: address.clone(), pid: 1, uptime_s: status.uptime_s };
+        end_process(process).await.unwrap();
+        watch.until("its exit", |s| exited(s, 1)).await;
+        container.wait().await.unwrap();
+    }
+}
+
+/// The process id that the server reports is that of no server here.
+#[tokio::test]
+async fn a_server_whose_process_cannot_be_found_is_reported_as_unseen() {
+    let dir = Workdir::create().unwrap();
+    let port = primacy_testbed::ports::free().unwrap().to_string();
+    let _container = contained(&dir, &port, &["--set-proc-title", "no"]);
+    let mut watch = Watch::at(&open_access(), "a", &format!("127.0.0.1:{port}").parse().unwrap());
+    watch.status("an unseen process", |s| s.condition.process_unseen).await;
 }

@@ -26,6 +26,8 @@ pub struct Condition {
     pub from_disk: bool,
     /// Whether a dump of its functions may hold the mark under its present name. Restoring that dump would fail.
     pub mark_collides: bool,
+    /// Whether the node that reports cannot see its process, and so cannot tell a long command from a hang.
+    pub process_unseen: bool,
     /// Its memory and its disk; none if its node does not report them.
     pub resources: Option<Resources>,
 }

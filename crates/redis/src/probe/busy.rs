@@ -98,7 +98,7 @@ impl BusyWatch {
         let task = spawn(async move {
             let sought = address.clone();
             // The uptime in a claim is wrong once the clock of the host was stepped.
-            let claimed = move || claim.filter(exit::runs_here).map(|claim| claim.pid);
+            let claimed = move || claim.as_ref().and_then(exit::locate);
             let find = move || claimed().or_else(|| exit::find(&sought));
             let Ok(Some(pid)) = primacy_runtime::blocking(find).await else { return };
             // One check is enough: if this connection succeeds, no firewall hides the server.

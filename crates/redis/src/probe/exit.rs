@@ -5,7 +5,8 @@
 //! becomes readable when the process has exited, even if another process still has its sockets.
 //!
 //! The process must first be proved to be that server: its name and start time must agree with what the
-//! server reports. The same process id may exist on another host or in another container.
+//! server reports. The same process id may exist on another host or in another container. A server in a container
+//! reports its id in there. A node outside finds it if both share the network, so that the port identifies it.
 
 use parking_lot::Mutex;
 use primacy_core::{Address, Moment};
@@ -13,6 +14,7 @@ use primacy_runtime::{Task, now};
 use rustix::fd::OwnedFd;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use std::net::UdpSocket;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,16 +53,21 @@ pub async fn end_process(process: ServerProcess) -> Result<(), String> {
     let ServerProcess { address, pid, uptime_s } = process;
     let claim = Claim { address, pid, uptime_s, executable: String::new() };
     let killed = primacy_runtime::blocking(move || {
-        let pidfd = open(&claim).ok_or_else(|| "it is not on this host".to_owned())?;
+        let (_, pidfd) = open(&claim).ok_or_else(|| "it is not on this host".to_owned())?;
         let sent = rustix::process::pidfd_send_signal(pidfd, rustix::process::Signal::KILL);
         sent.map_err(|error| format!("it may not be killed ({error}): this node needs CAP_KILL"))
     });
     killed.await.unwrap_or_else(|cancelled| Err(cancelled.to_string()))
 }
 
-/// Whether the process runs on this host and is that server.
+/// Whether the process is that server, and runs on this host outside any container: its paths are this node's.
 pub(crate) fn runs_here(claim: &Claim) -> bool {
-    open(claim).is_some()
+    claim.pid != 0 && is_here(&claim.address) && open_as(claim, claim.pid).is_some()
+}
+
+/// The id that the server's process has for this node.
+pub(super) fn locate(claim: &Claim) -> Option<u32> {
+    open(claim).map(|(pid, _)| pid)
 }
 
 /// The process of a local server, found without an answer of it. Redis titles its process
@@ -70,7 +77,7 @@ pub(super) fn find(address: &Address) -> Option<u32> {
         return None;
     }
     let titles = titles();
-    let servers = titles.iter().filter(|(pid, title)| is_title(title, address.port) && !is_contained(*pid));
+    let servers = titles.iter().filter(|(pid, title)| is_title(title, address.port) && has_our_ports(*pid));
     let mut servers = servers.map(|(pid, _)| *pid);
     servers.next().filter(|_| servers.next().is_none())
 }
@@ -93,11 +100,18 @@ fn titles() -> Titles {
     last.insert((began, pids.map(|pid| (pid, title(pid))).collect())).1.clone()
 }
 
-/// Whether the process runs in a container, whose ports may be others on this host.
-fn is_contained(pid: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
-    ids.is_some_and(|ids| ids.split_whitespace().count() > 1)
+/// The id of a process in its container; none if it runs in none.
+fn contained_as(pid: u32) -> Option<u32> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
+    ids.split_whitespace().skip(1).last()?.parse().ok()
+}
+
+/// False for a container with a network of its own: its ports may be others on this host. Each network has its
+/// own files in /proc, which every user may look at.
+fn has_our_ports(pid: u32) -> bool {
+    let network = |of: &str| std::fs::metadata(format!("/proc/{of}/net/dev")).map(|file| file.ino()).ok();
+    contained_as(pid).is_none() || network(&pid.to_string()).is_some_and(|its| Some(its) == network("self"))
 }
 
 fn title(pid: u32) -> String {
@@ -116,7 +130,7 @@ fn is_title(title: &str, port: u16) -> bool {
 pub(super) fn watch(claim: Claim) -> Task<bool> {
     primacy_runtime::spawn(async move {
         let opened = primacy_runtime::blocking(move || open(&claim)).await;
-        let Ok(Some(pidfd)) = opened else { return false };
+        let Ok(Some((_, pidfd))) = opened else { return false };
         // A simulation has no tokio reactor, and no processes either.
         if tokio::runtime::Handle::try_current().is_err() {
             return false;
@@ -130,15 +144,20 @@ pub(super) fn watch(claim: Claim) -> Task<bool> {
     })
 }
 
-fn open(claim: &Claim) -> Option<OwnedFd> {
+/// The process, and its id for this node.
+fn open(claim: &Claim) -> Option<(u32, OwnedFd)> {
     if claim.pid == 0 || !is_here(&claim.address) {
         return None;
     }
-    let pid = Pid::from_raw(i32::try_from(claim.pid).ok()?)?;
+    let contained = || find(&claim.address).filter(|pid| contained_as(*pid) == Some(claim.pid));
+    open_as(claim, claim.pid).or_else(|| open_as(claim, contained()?))
+}
+
+fn open_as(claim: &Claim, pid: u32) -> Option<(u32, OwnedFd)> {
+    let id = Pid::from_raw(i32::try_from(pid).ok()?)?;
     // Opened before the check, so that the watched process is the checked one.
-    let pidfd =
-        pidfd_open(pid, PidfdFlags::NONBLOCK).or_else(|_| pidfd_open(pid, PidfdFlags::empty())).ok()?;
-    is_that_server(claim).then_some(pidfd)
+    let pidfd = pidfd_open(id, PidfdFlags::NONBLOCK).or_else(|_| pidfd_open(id, PidfdFlags::empty())).ok()?;
+    is_that_server(claim, pid).then_some((pid, pidfd))
 }
 
 /// Whether the address belongs to this host: only local addresses can be bound.
@@ -147,9 +166,9 @@ fn is_here(address: &Address) -> bool {
     !ips.is_empty() && ips.into_iter().all(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }
 
-fn is_that_server(claim: &Claim) -> bool {
-    let stat = stat(claim.pid);
-    let (Some(age), Some(names)) = (age(&stat, &since_boot()), names(claim.pid, &stat)) else {
+fn is_that_server(claim: &Claim, pid: u32) -> bool {
+    let stat = stat(pid);
+    let (Some(age), Some(names)) = (age(&stat, &since_boot()), names(pid, &stat)) else {
         return false;
     };
     age.as_secs().abs_diff(claim.uptime_s) <= START_TOLERANCE_S

@@ -508,13 +508,15 @@ impl Watcher {
         !self.pause.is_zero() && self.orders.may_skip()
     }
 
-    /// Adds the verdict on the configuration. Each process may have been started with another one.
-    fn with_boot(&mut self, status: MemberStatus) -> MemberStatus {
+    /// Adds the verdict on the configuration, and whether the process is watched. Both are found out anew for
+    /// each process: in a container it has the id of the last one.
+    fn with_boot(&mut self, mut status: MemberStatus) -> MemberStatus {
         let Some(known) = &self.known else { return status };
         if self.boot.as_ref().is_none_or(|(run_id, _)| *run_id != status.run_id) {
             let watch = BootWatch::start(known.server.clone(), self.link.address().clone());
-            self.boot = Some((status.run_id.clone(), watch));
+            (self.boot, self.pid) = (Some((status.run_id.clone(), watch)), None);
         }
+        status.condition.process_unseen = self.pid.is_some() && !self.waits.has(Wait::ProcessWatched);
         let verdict = self.boot.as_ref().map(|(_, watch)| watch.verdict());
         MemberStatus { boot: verdict.unwrap_or_else(boot::unread), ..status }
     }

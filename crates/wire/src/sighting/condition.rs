@@ -40,6 +40,7 @@ impl From<&Condition> for v1::Condition {
             markable: condition.markable,
             from_disk: condition.from_disk,
             mark_collides: condition.mark_collides,
+            process_unseen: condition.process_unseen,
             resources: condition.resources.map(Into::into),
         }
     }
@@ -55,6 +56,7 @@ impl From<v1::Condition> for Condition {
             markable: condition.markable,
             from_disk: condition.from_disk,
             mark_collides: condition.mark_collides,
+            process_unseen: condition.process_unseen,
             resources: condition.resources.map(Into::into),
         }
     }

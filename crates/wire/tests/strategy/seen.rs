@@ -53,9 +53,16 @@ fn condition() -> impl Strategy<Value = Condition> {
         let tuning = Tuning { backlog_bytes, large_buffer, diskless_sync };
         Resources { limit_bytes, free_bytes, save_failed, diskless_load, tuning }
     });
-    (any::<[bool; 4]>(), option::of(obstacle()), persistence, mark, option::of(resources)).prop_map(
-        |([syncing, markable, from_disk, mark_collides], obstacle, persistence, mark, resources)| Condition {
+    (any::<[bool; 5]>(), option::of(obstacle()), persistence, mark, option::of(resources)).prop_map(
+        |(
+            [syncing, markable, from_disk, mark_collides, process_unseen],
+            obstacle,
+            persistence,
+            mark,
+            resources,
+        )| Condition {
             mark_collides,
+            process_unseen,
             resources,
             syncing,
             obstacle,

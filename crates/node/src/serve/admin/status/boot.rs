@@ -50,7 +50,26 @@ impl Seen<'_> {
                 lines(m)
             )),
         };
-        spec.members.iter().filter_map(note).collect()
+        spec.members.iter().filter_map(note).chain(self.unseen_note()).collect()
+    }
+
+    /// Names the members whose process no node sees.
+    fn unseen_note(&self) -> Option<String> {
+        let is_unseen = |m: &&MemberSpec| {
+            let seen = self.view.of(&self.group.spec.name, &m.name);
+            let mut answers = seen.filter_map(|(_, _, o)| o.status()).peekable();
+            answers.peek().is_some() && answers.all(|status| status.condition.process_unseen)
+        };
+        let unseen: Vec<_> =
+            self.group.spec.members.iter().filter(is_unseen).map(|m| m.name.as_str()).collect();
+        (!unseen.is_empty()).then(|| {
+            format!(
+                "no node can see the process of {}, so a command that outlasts down_after causes a failover, and a \
+                 client without a gate loses what that command writes; run a node on the same host, in the server's \
+                 PID namespace or, if the server uses the network of the host, outside any container",
+                unseen.join(", ")
+            )
+        })
     }
 }
 
