@@ -15,6 +15,7 @@ pub mod lease;
 pub mod placement;
 pub mod plan;
 pub mod stale_replicas;
+pub mod stray_writers;
 pub mod tuning;
 pub mod types;
 pub mod view;
