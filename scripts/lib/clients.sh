@@ -106,7 +106,7 @@ build_clients_go() {
     go build -C "$CLIENTS_TESTS/go" -o "$PWD/clients" || return 1
     "$CLIENTS_EXAMPLES/go/generate" || return 1
     go build -C "$CLIENTS_EXAMPLES/go" -o "$PWD/follow" || return 1
-    write_launchers 'kafka-franz-go kafka-sarama redis-go-failover redis-go-cluster' "$PWD/clients" NAME &&
+    write_launchers 'kafka-franz-go kafka-sarama redis-go-failover redis-go-cluster redis-valkey-go' "$PWD/clients" NAME &&
         write_launchers grpc-go "$PWD/follow"
 }
 

@@ -1,8 +1,10 @@
 //! One client: its login, its protocol, its subscriptions, and its limits.
 
+use crate::commands;
 use crate::events::{Events, News};
-use crate::queries::{Queries, VERSION};
+use crate::queries::{Queries, VERSION, instead};
 use crate::resp::{self, Reply};
+use crate::settings::Settings;
 use crate::subscriptions::Subscriptions;
 use crate::{Cluster, Login};
 use primacy_runtime::{now, timeout, timeout_at};
@@ -20,24 +22,6 @@ const WRITE_WITHIN: Duration = Duration::from_secs(5);
 /// Replies are sent when there are so many, also in the middle of a pipeline.
 const UNSENT_BYTES_MAX: usize = 64 << 10;
 
-/// With the number of their words; a negative one is the least number.
-const COMMANDS: [(&str, i64); 14] = [
-    ("auth", -2),
-    ("client", -2),
-    ("command", -1),
-    ("config", -2),
-    ("hello", -1),
-    ("info", -1),
-    ("ping", -1),
-    ("psubscribe", -2),
-    ("punsubscribe", -1),
-    ("quit", -1),
-    ("role", 1),
-    ("sentinel", -2),
-    ("subscribe", -2),
-    ("unsubscribe", -1),
-];
-
 /// Serves a connection until it ends. `id` is its number among the connections of this node.
 ///
 /// # Errors
@@ -53,9 +37,7 @@ pub async fn serve(
         cluster,
         login,
         events,
-        id,
-        name: None,
-        is_resp3: false,
+        settings: Settings::new(id),
         wrong_logins: 0,
         subscriptions: Subscriptions::default(),
         news: None,
@@ -112,9 +94,7 @@ struct Client<'a, C, L> {
     cluster: &'a C,
     login: L,
     events: &'a Events,
-    id: i64,
-    name: Option<String>,
-    is_resp3: bool,
+    settings: Settings,
     wrong_logins: u32,
     subscriptions: Subscriptions,
     /// Set while it has a subscription.
@@ -125,7 +105,7 @@ struct Client<'a, C, L> {
 
 impl<C: Cluster, L: Login> Client<'_, C, L> {
     fn say(&mut self, reply: Reply) {
-        reply.write(self.is_resp3, &mut self.out);
+        reply.write(self.settings.is_resp3, &mut self.out);
     }
 
     fn end(&mut self, reply: Reply) {
@@ -139,7 +119,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
         for (group, messages) in changes.iter() {
             if self.cluster.state(|state| self.login.sees(state, group)) {
                 let replies = messages.iter().flat_map(|message| self.subscriptions.deliver(message));
-                replies.for_each(|reply| reply.write(self.is_resp3, &mut self.out));
+                replies.for_each(|reply| reply.write(self.settings.is_resp3, &mut self.out));
             }
         }
     }
@@ -148,8 +128,8 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
         let Some((first, words)) = words.split_first() else { return };
         let (command, count) = (first.to_lowercase(), i64::try_from(words.len() + 1).unwrap_or(i64::MAX));
         let is_pattern = command.starts_with('p');
-        let only_listens = !self.is_resp3 && self.news.is_some();
-        let arity = COMMANDS.iter().find(|(name, _)| *name == command).map(|(_, arity)| *arity);
+        let only_listens = !self.settings.is_resp3 && self.news.is_some();
+        let arity = commands::arity(&command);
         let queries = Queries { cluster: self.cluster, login: &self.login };
         let reply = match (command.as_str(), words) {
             // A web page can make a browser send this.
@@ -165,6 +145,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
             ("quit", _) => return self.end(Reply::OK),
             ("auth", [password]) => self.log_in("default", password).err().unwrap_or(Reply::OK),
             ("auth", [user, password]) => self.log_in(user, password).err().unwrap_or(Reply::OK),
+            ("auth", _) => Reply::syntax_error(),
             ("hello", _) => self.hello(words).unwrap_or_else(|error| error),
             _ if !self.login.is_logged_in() => Reply::error("NOAUTH Authentication required."),
             ("subscribe" | "psubscribe", names) => return self.subscribe(is_pattern, names),
@@ -176,43 +157,29 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
             _ if only_listens => Reply::error(&format!(
                 "ERR Can't execute '{command}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed in this context"
             )),
-            ("ping", _) => words.first().map_or(Reply::Status("PONG"), |word| Reply::text(*word)),
+            ("ping", _) => words.first().map_or(Reply::Status("PONG".into()), |word| Reply::text(*word)),
             ("role", _) => queries.role(),
             ("info", sections) => queries.info(sections),
             ("sentinel", [subcommand, words @ ..]) => {
                 queries.sentinel(&subcommand.to_lowercase(), words).await
             }
-            ("command", []) => Reply::List(COMMANDS.map(described).to_vec()),
-            (_, [subcommand, words @ ..]) => self.minor(&command, &subcommand.to_lowercase(), words),
-            (_, []) => syntax_error(),
+            ("command", _) => commands::answer(words),
+            ("client", [subcommand, words @ ..]) => self.settings.answer(&subcommand.to_lowercase(), words),
+            ("config", [get, _, ..]) if get.eq_ignore_ascii_case("get") => Reply::Map(vec![]),
+            ("acl", [word]) if word.eq_ignore_ascii_case("whoami") => Reply::text(&self.settings.user),
+            ("acl" | "config", _) => instead("edit [sentinel] in node.toml, or run: primacy access grant"),
+            ("publish", _) => Reply::error("ERR only the node publishes on this port"),
+            ("shutdown", _) => instead("stop the node on its host: systemctl stop primacy"),
+            _ => Reply::syntax_error(),
         };
-        self.say(reply);
-    }
-
-    fn minor(&mut self, command: &str, subcommand: &str, words: &[&str]) -> Reply {
-        match (command, subcommand, words) {
-            ("client", "id", []) => Reply::Number(self.id),
-            ("client", "setname", [name]) => {
-                self.name = Some((*name).to_owned());
-                Reply::OK
-            }
-            ("client", "getname", []) => self.name.clone().map_or(Reply::Nil, Reply::Text),
-            ("client", "setinfo", [_, _]) => Reply::OK,
-            ("command", "count", []) => Reply::count(COMMANDS.len()),
-            ("command", "list", []) => Reply::texts(COMMANDS.map(|(name, _)| name)),
-            ("command", "info", names) => {
-                let one =
-                    |name: &&str| COMMANDS.into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known));
-                Reply::List(names.iter().map(|name| one(name).map_or(Reply::Nil, described)).collect())
-            }
-            ("command", "docs", _) | ("config", "get", [_, ..]) => Reply::Map(vec![]),
-            ("auth", ..) => syntax_error(),
-            _ => Reply::error(&format!("ERR unknown subcommand '{subcommand:.40}'")),
+        if self.settings.takes_reply() {
+            self.say(reply);
         }
     }
 
     fn log_in(&mut self, user: &str, password: &str) -> Result<(), Reply> {
         if self.login.log_in(user, password) {
+            user.clone_into(&mut self.settings.user);
             return Ok(());
         }
         self.wrong_logins += 1;
@@ -222,7 +189,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
 
     fn hello(&mut self, words: &[&str]) -> Result<Reply, Reply> {
         let (is_resp3, mut options) = match words {
-            [] => (self.is_resp3, words),
+            [] => (self.settings.is_resp3, words),
             [version @ ("2" | "3"), options @ ..] => (*version == "3", options),
             _ => return Err(Reply::error("NOPROTO unsupported protocol version")),
         };
@@ -232,10 +199,10 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
                     self.log_in(user, password).map(|()| rest)?
                 }
                 [option, name, rest @ ..] if option.eq_ignore_ascii_case("setname") => {
-                    self.name = Some((*name).to_owned());
+                    self.settings.name = Some((*name).to_owned());
                     rest
                 }
-                _ => return Err(syntax_error()),
+                _ => return Err(Reply::syntax_error()),
             };
         }
         if !self.login.is_logged_in() {
@@ -243,12 +210,12 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
                 "NOAUTH HELLO must be called with the client already authenticated, or with the option AUTH",
             ));
         }
-        self.is_resp3 = is_resp3;
+        self.settings.is_resp3 = is_resp3;
         Ok(Reply::Map(vec![
             ("server", Reply::text("redis")),
             ("version", Reply::text(VERSION)),
             ("proto", Reply::Number(2 + i64::from(is_resp3))),
-            ("id", Reply::Number(self.id)),
+            ("id", Reply::Number(self.settings.id)),
             ("mode", Reply::text("sentinel")),
             ("modules", Reply::List(vec![])),
         ]))
@@ -266,14 +233,4 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
             self.news = Some(self.events.0.subscribe());
         }
     }
-}
-
-/// A command without flags and keys.
-fn described((name, arity): (&str, i64)) -> Reply {
-    let (none, zero) = (Reply::List(vec![]), Reply::Number(0));
-    Reply::List(vec![Reply::text(name), Reply::Number(arity), none, zero.clone(), zero.clone(), zero])
-}
-
-fn syntax_error() -> Reply {
-    Reply::error("ERR syntax error")
 }

@@ -2,7 +2,7 @@
 
 use crate::resp::Reply;
 use crate::{Node, Nodes, reversed};
-use primacy_core::view::{MemberRole, Observation, View};
+use primacy_core::view::{MemberRole, MemberStatus, View};
 use primacy_core::{Address, BlockReason, Group, GroupKind, MemberSpec, Moment, NodeId, WallTime};
 use std::time::Duration;
 
@@ -58,21 +58,20 @@ impl<'a> Served<'a> {
     }
 
     /// The standbys that answer, and have their link to the present primary.
-    pub(crate) fn usable(self, view: &View, at: Moment) -> Vec<&'a MemberSpec> {
-        let is_usable = |member: &&MemberSpec| {
-            let newest = view
-                .of(&self.group.spec.name, &member.name)
-                .map(|(_, _, seen)| seen)
-                .max_by_key(|seen| seen.at);
-            newest.filter(|seen| at.since(seen.at) <= DOWN_AFTER).and_then(Observation::status).is_some_and(
-                |status| {
-                    !status.loading
-                        && status.role.follows(&self.primary.address)
-                        && matches!(status.role, MemberRole::Replica { link_up: true, .. })
-                },
-            )
-        };
-        self.standbys().filter(is_usable).collect()
+    pub(crate) fn usable(self, view: &View, at: Moment) -> impl Iterator<Item = &'a MemberSpec> {
+        self.standbys().filter(move |member| self.answer(member, view, at).is_some_and(|s| self.follows(s)))
+    }
+
+    /// What the member has just answered.
+    fn answer<'v>(self, member: &MemberSpec, view: &'v View, at: Moment) -> Option<&'v MemberStatus> {
+        let all = view.of(&self.group.spec.name, &member.name).map(|(_, _, seen)| seen);
+        all.max_by_key(|seen| seen.at).filter(|seen| at.since(seen.at) <= DOWN_AFTER)?.status()
+    }
+
+    fn follows(self, status: &MemberStatus) -> bool {
+        !status.loading
+            && status.role.follows(&self.primary.address)
+            && matches!(status.role, MemberRole::Replica { link_up: true, .. })
     }
 
     pub(crate) fn primary_entry(self, view: &View, at: Moment, nodes: &Nodes) -> Reply {
@@ -85,7 +84,7 @@ impl<'a> Served<'a> {
         let mut fields = self.server(self.primary, self.name(), (&flags, "master"), view, at);
         fields.extend([
             ("config-epoch", self.epoch.to_string()),
-            ("num-slaves", self.usable(view, at).len().to_string()),
+            ("num-slaves", self.standbys().count().to_string()),
             ("num-other-sentinels", nodes.others.len().to_string()),
             ("quorum", nodes.quorum.to_string()),
             // A transition is never given up for its age, and all standbys follow at once.
@@ -95,13 +94,19 @@ impl<'a> Served<'a> {
         entry(fields)
     }
 
+    /// A standby that answers without its link has old data or none. It is `s_down` too, because most clients read
+    /// only the flags.
     pub(crate) fn replica_entry(self, member: &'a MemberSpec, view: &View, at: Moment) -> Reply {
-        let offset =
-            view.freshest(&self.group.spec.name, &member.name).map_or(0, |(_, status)| status.offset_bytes);
-        let mut fields = self.server(member, &self.address(member).authority(), ("slave", "slave"), view, at);
+        let offset = self.last_answer(member, view).map_or(0, |(_, status)| status.offset_bytes);
+        let (flags, link) = match self.answer(member, view, at) {
+            Some(status) if self.follows(status) => ("slave", "ok"),
+            Some(_) => ("s_down,slave", "err"),
+            None => ("s_down,slave,disconnected", "err"),
+        };
+        let mut fields = self.server(member, &self.address(member).authority(), (flags, "slave"), view, at);
         fields.extend([
             ("master-link-down-time", "0".to_owned()),
-            ("master-link-status", "ok".to_owned()),
+            ("master-link-status", link.to_owned()),
             ("master-host", self.address(self.primary).host.clone()),
             ("master-port", self.address(self.primary).port.to_string()),
             ("slave-priority", reversed(member.priority).to_string()),
@@ -131,7 +136,7 @@ impl<'a> Served<'a> {
         view: &View,
         at: Moment,
     ) -> Fields {
-        let seen = view.freshest(&self.group.spec.name, &member.name);
+        let seen = self.last_answer(member, view);
         let in_role = primacy_runtime::wall().since(self.since);
         let (silence, run_id) =
             seen.map_or((in_role, ""), |(seen_at, status)| (at.since(seen_at), &status.run_id));
@@ -144,8 +149,14 @@ impl<'a> Served<'a> {
         fields
     }
 
+    /// The last answer of a member, however old.
+    fn last_answer<'v>(self, member: &MemberSpec, view: &'v View) -> Option<(Moment, &'v MemberStatus)> {
+        let answers = view.of(&self.group.spec.name, &member.name).filter_map(|(_, _, o)| o.last_answer());
+        answers.max_by_key(|(at, _)| *at).map(|(at, status)| (at, &**status))
+    }
+
     fn common(self, name: &str, address: &Address, run_id: &str, flags: &str, silence: Duration) -> Fields {
-        vec![
+        let mut fields = vec![
             ("name", name.to_owned()),
             ("ip", address.host.clone()),
             ("port", address.port.to_string()),
@@ -156,8 +167,13 @@ impl<'a> Served<'a> {
             ("last-ping-sent", "0".to_owned()),
             ("last-ok-ping-reply", silence.as_millis().to_string()),
             ("last-ping-reply", silence.as_millis().to_string()),
-            ("down-after-milliseconds", self.group.spec.down_after_ms.to_string()),
-        ]
+        ];
+        // valkey-go and rueidis read these fields instead of the flags.
+        let down = [("s_down", "s-down-time"), ("o_down", "o-down-time")].into_iter();
+        let down = down.filter(|(flag, _)| flags.contains(flag));
+        fields.extend(down.map(|(_, field)| (field, silence.as_millis().to_string())));
+        fields.push(("down-after-milliseconds", self.group.spec.down_after_ms.to_string()));
+        fields
     }
 }
 

@@ -103,7 +103,7 @@ fn standbys(cluster: &impl Cluster, told: &mut BTreeMap<GroupName, Told>) -> Vec
         let of_group = |served: Served<'_>| {
             (
                 served.group.spec.name.clone(),
-                served.usable(view, at).into_iter().map(|m| served.address(m).clone()).collect(),
+                served.usable(view, at).map(|m| served.address(m).clone()).collect(),
             )
         };
         state.groups.values().filter_map(Served::of).filter(is_calm).map(of_group).collect()

@@ -5,12 +5,14 @@
 //!
 //! This crate decides nothing, and must not know how nodes talk to each other.
 
+mod commands;
 mod connection;
 mod entries;
 mod events;
 pub mod import;
 mod queries;
 mod resp;
+mod settings;
 mod subscriptions;
 
 pub use connection::serve;

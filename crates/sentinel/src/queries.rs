@@ -13,12 +13,13 @@ const HOLD_MAX: Duration = Duration::from_millis(80);
 /// The version of Redis whose Sentinel gives these answers.
 pub(crate) const VERSION: &str = "7.0.0";
 
-const HELP: [&str; 6] = [
+const HELP: [&str; 7] = [
     "This is Primacy. SENTINEL <subcommand> reads its Redis groups:",
-    "MASTERS, MYID, PENDING-SCRIPTS, CONFIG GET <pattern>, INFO-CACHE [<group> ...]",
+    "MASTERS, MYID, PENDING-SCRIPTS, CONFIG GET <pattern> ..., INFO-CACHE [<group> ...]",
     "MASTER, REPLICAS, SENTINELS, CKQUORUM, GET-MASTER-ADDR-BY-NAME <group>",
     "IS-MASTER-DOWN-BY-ADDR <ip> <port> <epoch> <runid>",
-    "FAILOVER <group> starts a switchover that loses nothing.",
+    "PRIMARY and PRIMARIES may stand for MASTER and MASTERS.",
+    "FAILOVER <group> [COORDINATED] starts a switchover that loses nothing.",
     "`primacy apply` changes groups.",
 ];
 
@@ -34,7 +35,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             ("help", []) => Reply::texts(HELP),
             ("myid", []) => Reply::Text(run_id(self.cluster.nodes().me)),
             ("pending-scripts", []) => Reply::List(vec![]),
-            ("config", [get, pattern]) if get.eq_ignore_ascii_case("get") => self.config(pattern),
+            ("config", [get, patterns @ ..]) if get.eq_ignore_ascii_case("get") => self.config(patterns),
             ("config", _) => instead("edit [sentinel] in node.toml, and restart the node"),
             ("monitor" | "set", _) => instead("edit groups.toml, and run: primacy apply -f groups.toml"),
             ("remove", _) => {
@@ -43,17 +44,21 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             ("reset" | "flushconfig", _) => {
                 instead("nothing needs it, because Raft stores every change; see: primacy status")
             }
+            ("debug" | "simulate-failure", _) => instead("to try a failover, run: primacy drill GROUP"),
             ("failover", [name]) => self.switch_over(name).await,
+            // Every switchover is coordinated.
+            ("failover", [name, option]) if option.eq_ignore_ascii_case("coordinated") => {
+                self.switch_over(name).await
+            }
+            ("failover", [_, _]) => Reply::error("ERR Unknown failover option specified"),
             _ => {
                 self.hold(words.first().copied()).await;
-                self.if_sure(|| self.read(subcommand, words))
+                // An old answer could send a client back to an old primary. An error sends it to the next node.
+                let kind = if subcommand == "ckquorum" { "NOQUORUM" } else { "ERR" };
+                let doubt = self.cluster.doubt().map(|doubt| Reply::error(&format!("{kind} {doubt}")));
+                doubt.unwrap_or_else(|| self.read(subcommand, words))
             }
         }
-    }
-
-    /// An old answer could send a client back to an old primary. An error sends it to the next node.
-    fn if_sure(&self, answer: impl FnOnce() -> Reply) -> Reply {
-        self.cluster.doubt().map_or_else(answer, |doubt| Reply::error(&format!("ERR {doubt}")))
     }
 
     /// Waits a moment while the group, or any group, is between two primaries.
@@ -89,29 +94,31 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
     fn read(&self, subcommand: &str, words: &[&str]) -> Reply {
         let (cluster, at) = (self.cluster, now());
         match (subcommand, words) {
-            ("get-master-addr-by-name", [name]) => cluster.state(|state| {
+            ("get-master-addr-by-name" | "get-primary-addr-by-name", [name]) => cluster.state(|state| {
                 let address = self.one(state, name).map(|served| served.address(served.primary));
-                address.map_or(Reply::Nil, |address| Reply::texts([address.host.clone(), address.port.to_string()]))
+                address.map_or(Reply::NilList, |address| Reply::texts([address.host.clone(), address.port.to_string()]))
             }),
-            ("masters", []) => {
+            ("masters" | "primaries", []) => {
                 let nodes = cluster.nodes();
                 cluster.view(at, |state, view| Reply::List(self.all(state).map(|s| s.primary_entry(view, at, &nodes)).collect()))
             }
-            ("master", [name]) => {
+            ("master" | "primary", [name]) => {
                 let nodes = cluster.nodes();
                 cluster.view(at, |state, view| self.about(state, name, |served| served.primary_entry(view, at, &nodes)))
             }
             ("replicas" | "slaves", [name]) => cluster.view(at, |state, view| {
-                self.about(state, name, |s| Reply::List(s.usable(view, at).into_iter().map(|m| s.replica_entry(m, view, at)).collect()))
+                self.about(state, name, |s| Reply::List(s.standbys().map(|m| s.replica_entry(m, view, at)).collect()))
             }),
             ("sentinels", [name]) => {
                 let others = cluster.nodes().others;
                 cluster.state(|state| self.about(state, name, |s| Reply::List(others.iter().map(|node| s.node_entry(node)).collect())))
             }
-            ("ckquorum", [name]) => cluster.state(|state| {
-                self.about(state, name, |_| Reply::Status("OK a leader is in office, so a failover can be authorized"))
-            }),
-            ("is-master-down-by-addr", [host, port, _, _]) => cluster.state(|state| {
+            ("ckquorum", [name]) => {
+                let usable = 1 + cluster.nodes().others.iter().filter(|node| !node.is_down()).count();
+                let text = format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached");
+                cluster.state(|state| self.about(state, name, |_| Reply::Status(text.into())))
+            }
+            ("is-master-down-by-addr" | "is-primary-down-by-addr", [host, port, _, _]) => cluster.state(|state| {
                 let is_meant = |s: &Served<'_>| s.address(s.primary).host == *host && s.address(s.primary).port.to_string() == *port;
                 // A node never votes for a Sentinel.
                 Reply::List(vec![Reply::Number(self.all(state).filter(is_meant).any(Served::is_down).into()), Reply::text("*"), Reply::Number(0)])
@@ -131,7 +138,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
                 };
                 Reply::List(self.all(state).filter(|s| names.is_empty() || names.contains(&s.name())).flat_map(of_group).collect())
             }),
-            _ => Reply::error(&format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try SENTINEL HELP.")),
+            _ => Reply::unknown_subcommand("SENTINEL", subcommand),
         }
     }
 
@@ -154,19 +161,23 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
         Reply::error(&format!("{kind} {message}"))
     }
 
-    fn config(&self, pattern: &str) -> Reply {
-        let (address, pattern) =
-            (self.cluster.nodes().address, glob::Pattern::escape(pattern).replace("[*]", "*"));
+    fn config(&self, patterns: &[&str]) -> Reply {
+        let address = self.cluster.nodes().address;
         let all = [
             ("resolve-hostnames", "yes".to_owned()),
             ("announce-hostnames", "yes".to_owned()),
             ("announce-ip", address.host),
             ("announce-port", address.port.to_string()),
         ];
-        let pattern = glob::Pattern::new(&pattern).ok().filter(|_| pattern.len() < 32).unwrap_or_default();
+        let patterns =
+            patterns.iter().map(|text| glob::Pattern::escape(&text.to_lowercase()).replace("[*]", "*"));
+        let patterns: Vec<_> = patterns
+            .filter(|text| text.len() < 32)
+            .filter_map(|text| glob::Pattern::new(&text).ok())
+            .collect();
         Reply::Map(
             all.into_iter()
-                .filter(|(key, _)| pattern.matches(key))
+                .filter(|(key, _)| patterns.iter().any(|pattern| pattern.matches(key)))
                 .map(|(key, value)| (key, Reply::Text(value)))
                 .collect(),
         )
@@ -187,10 +198,10 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
                     .iter()
                     .any(|word| [section, "all", "default", "everything"].contains(&&*word.to_lowercase()))
         };
-        let (nodes, at, mut parts) = (self.cluster.nodes(), now(), Vec::new());
+        let (nodes, mut parts) = (self.cluster.nodes(), Vec::new());
         if is_wanted("server") {
             parts.push(format!(
-                "# Server\r\nredis_version:{VERSION}\r\nprimacy_version:{}\r\nredis_mode:sentinel\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n",
+                "# Server\r\nredis_version:{VERSION}\r\nprimacy_version:{}\r\nredis_mode:sentinel\r\nserver_mode:sentinel\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n",
                 env!("CARGO_PKG_VERSION"),
                 std::process::id(),
                 run_id(nodes.me),
@@ -198,14 +209,14 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             ));
         }
         if is_wanted("sentinel") && self.cluster.doubt().is_none() {
-            parts.push(self.cluster.view(at, |state, view| {
+            parts.push(self.cluster.state(|state| {
                 let mut text = format!(
-                    "# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\nsentinel_running_scripts:0\r\nsentinel_scripts_queue_length:0\r\n",
+                    "# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\nsentinel_tilt_since_seconds:-1\r\nsentinel_running_scripts:0\r\nsentinel_scripts_queue_length:0\r\nsentinel_simulate_failure_flags:0\r\n",
                     self.all(state).count()
                 );
                 for (n, s) in self.all(state).enumerate() {
                     let (name, status) = (s.name(), if s.is_down() { "odown" } else { "ok" });
-                    let (address, replicas) = (s.address(s.primary).authority(), s.usable(view, at).len());
+                    let (address, replicas) = (s.address(s.primary).authority(), s.standbys().count());
                     // Writing to a string cannot fail.
                     let _ = write!(text, "master{n}:name={name},status={status},address={address},slaves={replicas},sentinels={}\r\n", nodes.others.len() + 1);
                 }
@@ -220,6 +231,6 @@ fn unknown_group() -> Reply {
     Reply::error("ERR No such master with that name")
 }
 
-fn instead(remedy: &str) -> Reply {
+pub(crate) fn instead(remedy: &str) -> Reply {
     Reply::error(&format!("ERR Primacy is not configured through this port; {remedy}"))
 }

@@ -3,6 +3,7 @@
 use redis_protocol::resp2::types::{OwnedFrame as Two, RangeFrame, Resp2Frame};
 use redis_protocol::resp3::types::{OwnedFrame as Three, Resp3Frame};
 use redis_protocol::{resp2, resp3};
+use std::borrow::Cow;
 
 /// The longest request.
 pub(crate) const REQUEST_BYTES_MAX: usize = 16 << 10;
@@ -10,11 +11,13 @@ pub(crate) const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// An answer, or a message for a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    Status(&'static str),
+    Status(Cow<'static, str>),
     Error(String),
     Text(String),
     Number(i64),
     Nil,
+    /// A missing list. Only a whole reply differs from `Nil`, and only in RESP2.
+    NilList,
     List(Vec<Reply>),
     /// A list of keys and values in RESP2.
     Map(Vec<(&'static str, Reply)>),
@@ -23,7 +26,7 @@ pub(crate) enum Reply {
 }
 
 impl Reply {
-    pub(crate) const OK: Reply = Reply::Status("OK");
+    pub(crate) const OK: Reply = Reply::Status(Cow::Borrowed("OK"));
 
     pub(crate) fn text(text: impl Into<String>) -> Reply {
         Reply::Text(text.into())
@@ -38,11 +41,24 @@ impl Reply {
         Reply::Error(text.replace(['\r', '\n'], " "))
     }
 
+    pub(crate) fn syntax_error() -> Reply {
+        Reply::error("ERR syntax error")
+    }
+
+    pub(crate) fn unknown_subcommand(command: &str, subcommand: &str) -> Reply {
+        Reply::error(&format!(
+            "ERR unknown subcommand or wrong number of arguments for '{subcommand:.40}'. Try {command} HELP."
+        ))
+    }
+
     pub(crate) fn texts<T: Into<String>>(texts: impl IntoIterator<Item = T>) -> Reply {
         Reply::List(texts.into_iter().map(Reply::text).collect())
     }
 
     pub(crate) fn write(self, is_resp3: bool, out: &mut Vec<u8>) {
+        if !is_resp3 && self == Reply::NilList {
+            return out.extend(b"*-1\r\n");
+        }
         let at = out.len();
         let written = if is_resp3 {
             let frame = self.three();
@@ -59,11 +75,11 @@ impl Reply {
 
     fn two(self) -> Two {
         match self {
-            Reply::Status(text) => Two::SimpleString(text.into()),
+            Reply::Status(text) => Two::SimpleString(text.as_bytes().into()),
             Reply::Error(text) => Two::Error(text),
             Reply::Text(text) => Two::BulkString(text.into()),
             Reply::Number(number) => Two::Integer(number),
-            Reply::Nil => Two::Null,
+            Reply::Nil | Reply::NilList => Two::Null,
             Reply::List(items) | Reply::Push(items) => {
                 Two::Array(items.into_iter().map(Reply::two).collect())
             }
@@ -76,11 +92,11 @@ impl Reply {
     fn three(self) -> Three {
         let (attributes, all) = (None, |items: Vec<Reply>| items.into_iter().map(Reply::three).collect());
         match self {
-            Reply::Status(text) => Three::SimpleString { data: text.into(), attributes },
+            Reply::Status(text) => Three::SimpleString { data: text.as_bytes().into(), attributes },
             Reply::Error(data) => Three::SimpleError { data, attributes },
             Reply::Text(text) => Three::BlobString { data: text.into(), attributes },
             Reply::Number(data) => Three::Number { data, attributes },
-            Reply::Nil => Three::Null,
+            Reply::Nil | Reply::NilList => Three::Null,
             Reply::List(items) => Three::Array { data: all(items), attributes },
             Reply::Push(items) => Three::Push { data: all(items), attributes },
             Reply::Map(pairs) => {

@@ -15,7 +15,7 @@ use crate::programs::{self, now_ms};
 use crate::{Process, RedisAddress, wait_for};
 
 /// The clients of Sentinel.
-pub const LIBRARIES: [&str; 13] = [
+pub const LIBRARIES: [&str; 14] = [
     "redis-py",
     "redis-py-asyncio",
     "redis-ioredis",
@@ -23,6 +23,7 @@ pub const LIBRARIES: [&str; 13] = [
     "redis-node-redis",
     "redis-go-failover",
     "redis-go-cluster",
+    "redis-valkey-go",
     "redis-jedis",
     "redis-jedis-pool",
     "redis-lettuce",

@@ -31,7 +31,9 @@ async fn clients_of_sentinel_follow_a_switchover_a_kill_a_freeze_and_the_loss_of
     // By closed connections in RESP3, by events in RESP3, by events in RESP2, and with a check of the roles.
     let start =
         |library| RedisApplication::start(library, &d.cluster.sentinels(), GROUP, d.cluster.dir()).unwrap();
-    let applications = ["redis-py", "redis-node-redis", "redis-jedis", "redis-rs"].map(start);
+    let mut applications = Vec::from(["redis-py", "redis-node-redis", "redis-jedis", "redis-rs"].map(start));
+    // It switches client-side caching on at a Sentinel too. Not every machine has Go.
+    applications.extend(Some("redis-valkey-go").filter(|name| programs::is_installed(name)).map(start));
     go_on(&applications).await;
     harness::ok(&d, "switchover features").await;
     nothing_is_lost(&d, &applications).await;

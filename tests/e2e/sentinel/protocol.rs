@@ -4,6 +4,7 @@ use super::{Entry, ask, deployment};
 use crate::harness::{self, BINARY, GROUP, PATIENCE};
 use anyhow::ensure;
 use futures::StreamExt;
+use futures::future::join_all;
 use primacy_node::config::GroupsFile;
 use primacy_testbed::{Cli, Deployment, RedisGroup, RedisSentinel, SentinelOptions, Workdir, wait_for};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -38,7 +39,10 @@ async fn a_node_answers_as_a_real_sentinel_does_and_imports_its_groups() {
         assert_eq!(ours[0]["flags"], real[0]["flags"].replace(",disconnected", ""));
     }
     let lines = "ping; ROLE; GET x; SENTINEL; sentinel master nobody; CLIENT GETNAME; CLIENT SETNAME a; CLIENT GETNAME; \
-                 HELLO 4; SUBSCRIBE a b; PSUBSCRIBE *; PING; UNSUBSCRIBE b a; PUNSUBSCRIBE; UNSUBSCRIBE; PING";
+                 SENTINEL get-master-addr-by-name nobody; CLIENT TRACKING ON OPTIN; CLIENT GETREDIR; CLIENT TRACKINGINFO; \
+                 CLIENT CACHING YES; CLIENT TRACKING OFF; CLIENT TRACKINGINFO; CLIENT NO-EVICT ON; CLIENT UNPAUSE; \
+                 CLIENT REPLY SKIP; PING a; PING b; CLIENT REPLY OFF; PING c; CLIENT REPLY ON; ACL WHOAMI; \
+                 COMMAND GETKEYS ping; HELLO 4; SUBSCRIBE a b; PSUBSCRIBE *; PING; UNSUBSCRIBE b a; PUNSUBSCRIBE; UNSUBSCRIBE; PING";
     assert_eq!(dialogue(ours, lines).await, dialogue(real.address(), lines).await);
     let lines = "HELLO 3; SENTINEL get-master-addr-by-name nobody; SUBSCRIBE a; PING";
     let (three, of_real) = (dialogue(ours, lines).await, dialogue(real.address(), lines).await);
@@ -46,6 +50,21 @@ async fn a_node_answers_as_a_real_sentinel_does_and_imports_its_groups() {
         (&three[..4], three.split_once("modules").unwrap().1),
         (&of_real[..4], of_real.split_once("modules").unwrap().1)
     );
+    for command in ask::<Vec<String>>(real.address(), "COMMAND LIST").await.unwrap() {
+        let lines = [0, 1, 2, 4].map(|count| command.replace('|', " ") + &" features".repeat(count));
+        if !["client", "command", "sentinel", "sentinel|failover"].contains(&&*command) {
+            let answers = join_all(lines.iter().map(|line| dialogue(ours, line))).await;
+            assert!(
+                answers.iter().any(|answer| !answer.starts_with("-ERR unknown")),
+                "{command}: {answers:?}"
+            );
+        }
+    }
+    for (valkey, redis) in [("PRIMARY features", "MASTER features"), ("PRIMARIES", "MASTERS")] {
+        let [valkey, redis] = [valkey, redis].map(|words| format!("SENTINEL {words}"));
+        assert_eq!(dialogue(ours, &valkey).await[..80], dialogue(ours, &redis).await[..80]);
+    }
+    assert!(dialogue(ours, "SENTINEL CKQUORUM features").await.starts_with("+OK 3 usable Sentinels."));
     assert!(dialogue(ours, "SENTINEL MONITOR a b 1 2").await.contains("primacy apply -f groups.toml"));
 
     let cli = Cli { binary: BINARY.into(), endpoints: d.cluster.endpoints(), login: vec![] };
@@ -59,12 +78,15 @@ async fn a_node_answers_as_a_real_sentinel_does_and_imports_its_groups() {
     assert!(cli.run(["import-sentinel", east]).await.unwrap().stderr.contains("name the port of a Sentinel"));
 }
 
+/// Gives the group another name for clients, and a member another address.
 async fn announce(d: &Deployment, member: &str, address: &str) {
     let (file, name) = (d.groups_toml().unwrap(), format!("\"{member}\"\n"));
     let text =
         std::fs::read_to_string(&file).unwrap().replace(&name, &format!("{name}announce = \"{address}\"\n"));
-    std::fs::write(&file, text).unwrap();
-    assert!(harness::ok(d, &format!("apply -f {}", file.display())).await.contains("announce"));
+    std::fs::write(&file, text.replace("[[redis]]\n", "[[redis]]\nsentinel_name = \"shop:cache\"\n"))
+        .unwrap();
+    let diff = harness::ok(d, &format!("apply -f {}", file.display())).await;
+    assert!(diff.contains("announce") && diff.contains("sentinel_name: none -> \"shop:cache\""), "{diff}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +95,7 @@ async fn every_node_publishes_a_switch_when_it_is_over_and_a_node_out_of_touch_s
     announce(&d, "east-a", "[2001:db8::1]:6379").await;
     let (nodes, mut subscribers) = (d.cluster.sentinels(), vec![]);
     let primary = async |node: &str| {
-        ask::<Vec<String>>(node, "SENTINEL GET-MASTER-ADDR-BY-NAME features")
+        ask::<Vec<String>>(node, "SENTINEL GET-PRIMARY-ADDR-BY-NAME shop:cache")
             .await
             .map(|words| words.join(" "))
     };
@@ -91,13 +113,13 @@ async fn every_node_publishes_a_switch_when_it_is_over_and_a_node_out_of_touch_s
     }
 
     let follower = d.cluster.leader().await.unwrap() as usize % 3;
-    ask::<()>(&nodes[follower], "SENTINEL FAILOVER features").await.unwrap();
+    ask::<()>(&nodes[follower], "SENTINEL FAILOVER shop:cache COORDINATED").await.unwrap();
     for (node, subscriber) in nodes.iter().zip(&mut subscribers) {
         let (mut channels, mut first_answer) = (vec![], None);
         let payload: String = loop {
             let message = timeout(PATIENCE, subscriber.next()).await.unwrap().unwrap();
             if first_answer.is_none() {
-                first_answer = Some(ask::<Entry>(node, "SENTINEL MASTER features").await.unwrap());
+                first_answer = Some(ask::<Entry>(node, "SENTINEL MASTER shop:cache").await.unwrap());
             }
             channels.push(message.get_channel_name().to_owned());
             if message.get_channel_name() == "+switch-master" {
@@ -107,7 +129,7 @@ async fn every_node_publishes_a_switch_when_it_is_over_and_a_node_out_of_touch_s
         let new = first_answer.unwrap();
         assert_eq!(
             (payload, &*new["flags"]),
-            (format!("features 2001:db8::1 6379 {} {}", new["ip"], new["port"]), "master")
+            (format!("shop:cache 2001:db8::1 6379 {} {}", new["ip"], new["port"]), "master")
         );
         assert_eq!(channels[..4], ["+new-epoch", "+try-failover", "+vote-for-leader", "+elected-leader"]);
         ask::<()>(&format!("{}:{}", new["ip"], new["port"]), "SET a 1").await.unwrap();
@@ -119,12 +141,17 @@ async fn every_node_publishes_a_switch_when_it_is_over_and_a_node_out_of_touch_s
     );
 
     d.group.member("east-a").unwrap().kill().unwrap();
-    wait_for("the dead standby to leave the list", PATIENCE, async || {
-        ensure!(ask::<Vec<Entry>>(&nodes[0], "SENTINEL REPLICAS features").await?.len() == 1, "it is listed");
+    wait_for("the dead standby to be listed as down", PATIENCE, async || {
+        let replicas: Vec<Entry> = ask(&nodes[0], "SENTINEL REPLICAS shop:cache").await?;
+        let seen: Vec<_> = replicas.iter().map(|r| (&*r["flags"], r.contains_key("s-down-time"))).collect();
+        ensure!(seen == [("s_down,slave,disconnected", true), ("slave", false)], "{replicas:?}");
         Ok(())
     })
     .await
     .unwrap();
+    let info: String = ask(&nodes[0], "INFO sentinel").await.unwrap();
+    assert!(info.contains("name=shop:cache,status=ok") && info.contains(",slaves=2,"), "{info}");
+    assert!(dialogue(&nodes[0], "SENTINEL MASTER features").await.contains("No such master"));
 
     [2, 3].into_iter().try_for_each(|id| d.cluster.node(id)?.kill()).unwrap();
     timeout(PATIENCE, subscribers.remove(0).count()).await.expect("the subscriber is cut off");

@@ -25,6 +25,8 @@ func main() {
 		runRedis(openFailover, args)
 	case "redis-go-cluster":
 		runRedis(openCluster, args)
+	case "redis-valkey-go":
+		runRedis(openValkey, args)
 	default:
 		log.Fatalf("there is no client %s", name)
 	}

@@ -8,13 +8,16 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/valkey-io/valkey-go"
 )
 
-func runRedis(open func(*redis.FailoverOptions) redis.Cmdable, args []string) {
-	sentinels, group, prefix := strings.Split(args[0], ","), args[1], args[2]
-	client := open(&redis.FailoverOptions{MasterName: group, SentinelAddrs: sentinels})
+// A setter writes one key.
+type setter func(key string) error
+
+func runRedis(open func(sentinels []string, group string) setter, args []string) {
+	set, prefix := open(strings.Split(args[0], ","), args[1]), args[2]
 	for n := 0; ; n++ {
-		if err := client.Set(context.Background(), fmt.Sprintf("%s:%d", prefix, n), "1", 0).Err(); err != nil {
+		if err := set(fmt.Sprintf("%s:%d", prefix, n)); err != nil {
 			log.Print(err)
 		} else {
 			emit(map[string]any{"n": n, "at_ms": time.Now().UnixMilli()})
@@ -23,10 +26,27 @@ func runRedis(open func(*redis.FailoverOptions) redis.Cmdable, args []string) {
 	}
 }
 
-func openFailover(options *redis.FailoverOptions) redis.Cmdable {
-	return redis.NewFailoverClient(options)
+func openFailover(sentinels []string, group string) setter {
+	return setterOf(redis.NewFailoverClient(&redis.FailoverOptions{MasterName: group, SentinelAddrs: sentinels}))
 }
 
-func openCluster(options *redis.FailoverOptions) redis.Cmdable {
-	return redis.NewFailoverClusterClient(options)
+func openCluster(sentinels []string, group string) setter {
+	return setterOf(redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: group, SentinelAddrs: sentinels}))
+}
+
+func setterOf(client redis.Cmdable) setter {
+	return func(key string) error { return client.Set(context.Background(), key, "1", 0).Err() }
+}
+
+func openValkey(sentinels []string, group string) setter {
+	client, err := valkey.NewClient(valkey.ClientOption{
+		InitAddress: sentinels,
+		Sentinel:    valkey.SentinelOption{MasterSet: group},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	return func(key string) error {
+		return client.Do(context.Background(), client.B().Set().Key(key).Value("1").Build()).Error()
+	}
 }

@@ -1,0 +1,58 @@
+//! The table of commands, and `COMMAND`.
+
+use crate::resp::Reply;
+
+/// With the number of their words; a negative one is the least number.
+const COMMANDS: [(&str, i64); 17] = [
+    ("acl", -2),
+    ("auth", -2),
+    ("client", -2),
+    ("command", -1),
+    ("config", -2),
+    ("hello", -1),
+    ("info", -1),
+    ("ping", -1),
+    ("psubscribe", -2),
+    ("publish", 3),
+    ("punsubscribe", -1),
+    ("quit", -1),
+    ("role", 1),
+    ("sentinel", -2),
+    ("shutdown", -1),
+    ("subscribe", -2),
+    ("unsubscribe", -1),
+];
+
+/// The number of words of a command, if the port has it.
+pub(crate) fn arity(command: &str) -> Option<i64> {
+    find(command).map(|(_, arity)| arity)
+}
+
+/// Answers `COMMAND` with these words.
+pub(crate) fn answer(words: &[&str]) -> Reply {
+    let subcommand = words.first().map_or_else(|| "info".to_owned(), |word| word.to_lowercase());
+    match (subcommand.as_str(), words.get(1..).unwrap_or_default()) {
+        ("count", []) => Reply::count(COMMANDS.len()),
+        ("list", []) => Reply::texts(COMMANDS.map(|(name, _)| name)),
+        ("info", []) => Reply::List(COMMANDS.map(described).to_vec()),
+        ("info", names) => {
+            Reply::List(names.iter().map(|name| find(name).map_or(Reply::Nil, described)).collect())
+        }
+        ("docs", _) => Reply::Map(vec![]),
+        ("getkeys" | "getkeysandflags", [_, ..]) => Reply::error("ERR The command has no key arguments"),
+        ("help", []) => {
+            Reply::texts(["COMMAND [COUNT | LIST | INFO [<command> ...]] describes the commands."])
+        }
+        _ => Reply::unknown_subcommand("COMMAND", &subcommand),
+    }
+}
+
+fn find(command: &str) -> Option<(&'static str, i64)> {
+    COMMANDS.into_iter().find(|(name, _)| command.eq_ignore_ascii_case(name))
+}
+
+/// A command without flags and keys.
+fn described((name, arity): (&str, i64)) -> Reply {
+    let (none, zero) = (Reply::List(vec![]), Reply::Number(0));
+    Reply::List(vec![Reply::text(name), Reply::Number(arity), none, zero.clone(), zero.clone(), zero])
+}
