@@ -7,6 +7,7 @@
 
 use crate::held_replies::HeldReplies;
 use crate::relay::poll_read;
+use crate::scanner::Scanner;
 use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, BytesMut};
@@ -45,6 +46,8 @@ struct Content {
 struct Part {
     generation: u64,
     bytes: usize,
+    /// Where in these bytes the first refusal begins.
+    refusal: Option<usize>,
 }
 
 impl Queue {
@@ -83,6 +86,16 @@ impl Content {
         self.parts.clear();
     }
 
+    /// Where in `bytes` the first held refusal begins.
+    fn first_refusal(&self) -> Option<usize> {
+        let mut start = self.released;
+        self.parts.iter().find_map(|part| {
+            let found = part.refusal.map(|at| start + at);
+            start += part.bytes;
+            found
+        })
+    }
+
     /// Drops the held bytes from `at` on. Returns how many.
     fn truncate(&mut self, at: usize) -> usize {
         let dropped = self.bytes.len() - at;
@@ -92,6 +105,7 @@ impl Content {
         {
             let of_last = last.bytes.min(left);
             last.bytes -= of_last;
+            last.refusal = last.refusal.filter(|at| *at < last.bytes);
             left -= of_last;
             if last.bytes == 0 {
                 self.parts.pop_back();
@@ -131,6 +145,7 @@ pub(crate) struct Replies {
     queue: Arc<Queue>,
     hold: Arc<HeldReplies>,
     session: Arc<UpstreamSession>,
+    scanner: Scanner,
     /// How the stream from the target ended: `Ok` when the target closed it.
     target_end: Option<io::Result<()>>,
     /// Whether the held replies were searched for refusals of a target that is being replaced.
@@ -141,7 +156,7 @@ impl Replies {
     pub(crate) fn new(to: OwnedWriteHalf, hold: Arc<HeldReplies>, session: Arc<UpstreamSession>) -> Self {
         let content = Content { to: Some(to), ..Content::default() };
         let queue = Arc::new(Queue { content: Mutex::new(content) });
-        Self { queue, hold, session, target_end: None, searched: false }
+        Self { queue, hold, scanner: session.scanner(), session, target_end: None, searched: false }
     }
 
     /// Reads available bytes into the queue while there is room. Ready when the target's end of stream has
@@ -173,19 +188,20 @@ impl Replies {
         }
     }
 
-    fn take_in(&self, read: &[u8], stage: Stage) -> Read {
+    fn take_in(&mut self, read: &[u8], stage: Stage) -> Read {
         if read.is_empty() {
             return Read::End;
         }
-        let refused = if stage == Stage::Draining { self.hold.protocol().refusal(read) } else { None };
-        let said = &read[..refused.unwrap_or(read.len())];
+        let found = self.scanner.scan(read);
+        let end = found.refusal.filter(|_| stage == Stage::Draining).into_iter().chain(found.redirect).min();
+        let said = &read[..end.unwrap_or(read.len())];
         if !said.is_empty() {
-            self.append(said, stage);
+            self.append(said, found.refusal.filter(|at| *at < said.len()), stage);
         }
-        if refused.is_some() { Read::End } else { Read::Some }
+        if end.is_some() { Read::End } else { Read::Some }
     }
 
-    fn append(&self, said: &[u8], stage: Stage) {
+    fn append(&self, said: &[u8], refusal: Option<usize>, stage: Stage) {
         let mut content = self.queue.content();
         content.bytes.extend_from_slice(said);
         self.hold.remember(said.len());
@@ -199,8 +215,11 @@ impl Replies {
         let generation = self.hold.enlist(&self.queue, content.enlisted);
         content.enlisted = Some(generation);
         match content.parts.back_mut() {
-            Some(part) if part.generation == generation => part.bytes += said.len(),
-            _ => content.parts.push_back(Part { generation, bytes: said.len() }),
+            Some(part) if part.generation == generation => {
+                part.refusal = part.refusal.or(refusal.map(|at| part.bytes + at));
+                part.bytes += said.len();
+            }
+            _ => content.parts.push_back(Part { generation, bytes: said.len(), refusal }),
         }
     }
 
@@ -209,9 +228,8 @@ impl Replies {
     fn drop_refusals(&mut self) {
         self.searched = true;
         let mut content = self.queue.content();
-        let released = content.released;
-        if let Some(at) = self.hold.protocol().refusal(&content.bytes[released..]) {
-            self.hold.forget(content.truncate(released + at));
+        if let Some(at) = content.first_refusal() {
+            self.hold.forget(content.truncate(at));
             self.target_end = Some(Ok(()));
         }
     }

@@ -8,6 +8,7 @@
 //! If replies are held, a replaced or lost target does not end its connections at once: see [`Stage`].
 
 use crate::queue::Replies;
+use crate::scanner::Scanner;
 use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, Bytes};
@@ -125,7 +126,7 @@ enum Client {
 impl Client {
     fn new(stream: TcpStream, session: &Arc<UpstreamSession>) -> Client {
         let Some(hold) = session.hold() else {
-            return Client::Plain { stream, replies: Pump::default() };
+            return Client::Plain { stream, replies: Pump { scanner: session.scanner(), ..Pump::default() } };
         };
         let (from, to) = stream.into_split();
         Client::Held { from, replies: Replies::new(to, hold.clone(), session.clone()) }
@@ -194,6 +195,7 @@ fn takes_no_more(error: io::Error) -> io::Error {
 struct Pump {
     /// Bytes that were read and that the other side has not taken yet.
     rest: Bytes,
+    scanner: Scanner,
     at_end: bool,
     done: bool,
 }
@@ -246,8 +248,9 @@ impl Pump {
                 break;
             }
             self.rest = ready!(poll_read(cx, from, READ_BYTES_MAX, |cx, read| {
-                self.at_end = read.is_empty();
-                write_now(cx, read, to, session, counter)
+                let redirect = self.scanner.scan(read).redirect;
+                self.at_end = read.is_empty() || redirect.is_some();
+                write_now(cx, &read[..redirect.unwrap_or(read.len())], to, session, counter)
             }))??;
         }
         Poll::Ready(Ok(()))

@@ -1,6 +1,7 @@
 //! A period in which a gate leads to one target under one epoch, and the connections that live in it.
 
 use crate::held_replies::HeldReplies;
+use crate::scanner::{NewScanner, Scanner};
 use crate::stats::{Counters, add};
 use crate::upstream::{Passing, Upstream};
 use parking_lot::{Mutex, MutexGuard};
@@ -50,6 +51,7 @@ impl Stage {
 pub(crate) struct UpstreamSession {
     epoch: Epoch,
     target: Address,
+    scanner: Option<NewScanner>,
     until_us: AtomicU64,
     stage: AtomicU8,
     /// Another target is the primary now.
@@ -81,6 +83,7 @@ impl UpstreamSession {
         let session = Arc::new(UpstreamSession {
             epoch: upstream.epoch,
             target: upstream.target,
+            scanner: upstream.scanner,
             until_us: AtomicU64::new(in_us(upstream.until)),
             stage: AtomicU8::new(Stage::Serving as u8),
             replaced: AtomicBool::new(false),
@@ -102,6 +105,11 @@ impl UpstreamSession {
 
     pub(crate) fn target(&self) -> &Address {
         &self.target
+    }
+
+    /// The scanner for a new connection.
+    pub(crate) fn scanner(&self) -> Scanner {
+        Scanner::new(self.scanner)
     }
 
     pub(crate) fn hold(&self) -> Option<&Arc<HeldReplies>> {

@@ -5,6 +5,7 @@
 //! task alone begins, extends and ends sessions. The relays check the session itself before each write, not
 //! this task, so they pass nothing on even when a timer fires late.
 
+use crate::scanner::NewScanner;
 use crate::session::{Stage, UpstreamSession};
 use crate::stats::Counters;
 use futures::future::BoxFuture;
@@ -32,6 +33,8 @@ pub struct Upstream {
     pub hold: Option<Arc<dyn DurabilityTracker>>,
     /// What passes. Everything, if `hold` is `None`.
     pub passing: Passing,
+    /// Finds the replies that must not pass; `None`: there are no such replies.
+    pub scanner: Option<NewScanner>,
 }
 
 /// What passes through a gate that holds replies.
@@ -77,10 +80,6 @@ pub trait DurabilityTracker: Send + Sync {
 
     /// Whether these bytes of the target need not be held, because they say nothing of its data.
     fn needs_none(&self, said: &[u8]) -> bool;
-
-    /// Where in these bytes the target begins to refuse requests because it is being replaced. The gate ends
-    /// the connection there, so that the client asks the next target.
-    fn refusal(&self, said: &[u8]) -> Option<usize>;
 
     /// Says that replies wait until the stream is durable up to `offset`. The node that copies the stream may
     /// otherwise delay its reads.

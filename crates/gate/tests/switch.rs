@@ -6,7 +6,7 @@
 mod common;
 
 use common::tracker::{Asked, Steered};
-use common::{Stand, eventually, held_upstream_to, in_time, read_to_the_end, server, soon};
+use common::{Stand, Words, eventually, held_upstream_to, in_time, read_to_the_end, server, soon};
 use primacy_core::Epoch;
 use primacy_gate::{EVERYTHING, Passing, StreamEnd, Upstream};
 use std::io;
@@ -30,7 +30,8 @@ impl Scene {
     async fn new() -> Scene {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (tracker, questions) = Steered::new();
-        let upstream = held_upstream_to(listener.local_addr().unwrap(), tracker.clone());
+        let mut upstream = held_upstream_to(listener.local_addr().unwrap(), tracker.clone());
+        upstream.scanner = Some(|| Box::new(Words));
         let stand = Stand::new(Some(upstream.clone())).await;
         let client = stand.client().await;
         let (target, _) = soon("the gate", listener.accept()).await.unwrap();
@@ -112,6 +113,24 @@ async fn a_refusal_of_a_fenced_target_ends_the_connection_and_is_not_relayed() {
     scene.tracker.cover_up_to(EVERYTHING);
     scene.replace().await;
     assert_eq!(read_to_the_end(&mut scene.client).await, b"done ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redirect_is_not_relayed_while_the_gate_serves_nor_among_the_last_replies() {
+    let mut scene = Scene::new().await;
+    scene.target.write_all(b"done moved").await.unwrap();
+    scene.answer(Ok(StreamEnd::At(0))).await;
+    assert_eq!(read_to_the_end(&mut scene.client).await, b"done ");
+
+    let mut scene = Scene::new().await;
+    scene.target.write_all(b"popped ").await.unwrap();
+    scene.holds(7).await;
+    scene.turn_to(Passing::Replies);
+    scene.tracker.cover_up_to(EVERYTHING);
+    scene.replace().await;
+    scene.client_hears(b"popped ").await;
+    scene.target.write_all(b"moved").await.unwrap();
+    assert_eq!(read_to_the_end(&mut scene.client).await, b"");
 }
 
 #[tokio::test(flavor = "multi_thread")]

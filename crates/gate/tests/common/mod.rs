@@ -6,7 +6,7 @@ pub mod resp;
 pub mod tracker;
 
 use primacy_core::{Address, Epoch, Moment};
-use primacy_gate::{DurabilityTracker, Gate, GateOptions, Passing, Upstream};
+use primacy_gate::{DurabilityTracker, Findings, Gate, GateOptions, Passing, ReplyScanner, Upstream};
 use primacy_runtime::{now, watch};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +39,18 @@ pub fn address_of(target: SocketAddr) -> Address {
 }
 
 pub fn upstream_to(target: SocketAddr) -> Upstream {
-    Upstream { epoch: Epoch(7), target: address_of(target), until: None, hold: None, passing: Passing::All }
+    let (target, passing) = (address_of(target), Passing::All);
+    Upstream { epoch: Epoch(7), target, until: None, hold: None, passing, scanner: None }
+}
+
+/// A protocol in which a target refuses and redirects with these words.
+pub struct Words;
+
+impl ReplyScanner for Words {
+    fn scan(&mut self, said: &[u8]) -> Findings {
+        let find = |word: &[u8]| said.windows(word.len()).position(|at| at == word);
+        Findings { refusal: find(b"refused"), redirect: find(b"moved") }
+    }
 }
 
 pub fn held_upstream_to(target: SocketAddr, tracker: Arc<dyn DurabilityTracker>) -> Upstream {

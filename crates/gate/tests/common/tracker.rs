@@ -67,10 +67,6 @@ impl DurabilityTracker for Steered {
         said.starts_with(b"free")
     }
 
-    fn refusal(&self, said: &[u8]) -> Option<usize> {
-        said.windows(7).position(|at| at == b"refused")
-    }
-
     fn want(&self, _: u64) {}
 
     fn patience(&self) -> Duration {
@@ -128,10 +124,6 @@ impl DurabilityTracker for Asking {
 
     fn needs_none(&self, said: &[u8]) -> bool {
         said.starts_with(b"free")
-    }
-
-    fn refusal(&self, said: &[u8]) -> Option<usize> {
-        said.windows(7).position(|at| at == b"refused")
     }
 
     fn want(&self, _: u64) {}

@@ -25,7 +25,7 @@ use primacy_core::{
     Durability, Epoch, Group, GroupKind, GroupName, Moment, Phase, Proof, RepliesOn, Transition,
 };
 use primacy_gate::{
-    DurabilityTracker, EVERYTHING, Gate, GateOptions, GateStats, Passing, StreamEnd, Upstream,
+    DurabilityTracker, EVERYTHING, Gate, GateOptions, GateStats, NewScanner, Passing, StreamEnd, Upstream,
 };
 use primacy_kafka_gate::KafkaGate;
 use primacy_redis::StreamOffset;
@@ -308,7 +308,9 @@ impl Gates {
             (None, None)
         };
         let (epoch, target) = (primary.epoch, target.address.clone());
-        Some(Upstream { epoch, target, until, hold, passing: Passing::All })
+        let is_readable = group.spec.kind == GroupKind::Redis && !target.tls;
+        let scanner = is_readable.then_some(replies::scanner as NewScanner);
+        Some(Upstream { epoch, target, until, hold, passing: Passing::All, scanner })
     }
 
     /// Once another primary has taken over, decides which replies of the old one are durable.
@@ -409,10 +411,6 @@ impl DurabilityTracker for Held {
 
     fn needs_none(&self, said: &[u8]) -> bool {
         replies::says_nothing_of_data(said)
-    }
-
-    fn refusal(&self, said: &[u8]) -> Option<usize> {
-        replies::refusal_at(said)
     }
 
     fn want(&self, offset: u64) {

@@ -1,8 +1,12 @@
 //! Recognizes the few replies of Redis that matter to a gate, which otherwise knows nothing of the protocol.
 //!
-//! Only replies at the beginning of a read are recognized: a gate does not parse the stream, so it does not
-//! know where later replies begin.
+//! A value may contain any text, and a read may end anywhere. So a scanner follows the frames of each connection, and
+//! skips values by their lengths. It finds nothing more once the bytes are no RESP, as after `SYNC`.
 
+use primacy_gate::{Findings, ReplyScanner};
+
+/// Of a line, the scanner keeps enough for a redirect to the longest host name.
+const LINE_BYTES_MAX: usize = 300;
 /// Errors of a server that is fenced, or has just become a replica. The client must ask the next primary.
 const REFUSALS: [&[u8]; 4] = [b"-NOREPLICAS ", b"-READONLY ", b"-UNBLOCKED ", b"-EXECABORT "];
 
@@ -22,27 +26,89 @@ fn is_idle_line(line: &[u8]) -> bool {
     line.starts_with(b"-BUSY ") || (line.starts_with(b"+") && line.ends_with(b"] \"ROLE\""))
 }
 
-/// The position of the first error by which a server that is being replaced refuses a request. A value may contain
-/// such a line, so values are skipped by their lengths. Bytes that do not begin with a reply have no refusal: they
-/// may be the rest of a value.
-pub(super) fn refusal_at(said: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    loop {
-        let rest = said.get(at..)?;
-        if REFUSALS.iter().any(|refusal| rest.starts_with(refusal)) {
-            return Some(at);
-        }
-        let line = &rest[..rest.windows(2).position(|pair| pair == b"\r\n")?];
-        at += line.len() + 2;
-        match line.split_first()? {
-            (b'$', b"-1") => {}
-            (b'$' | b'=' | b'!', length) => {
-                at = at.checked_add(str::from_utf8(length).ok()?.parse::<usize>().ok()?)?.checked_add(2)?;
+/// The scanner for a new connection.
+pub(super) fn scanner() -> Box<dyn ReplyScanner> {
+    Box::new(Frames::default())
+}
+
+/// Where in its replies a connection is.
+#[derive(Default)]
+struct Frames {
+    /// The beginning of a line that an earlier read has left open.
+    line: Vec<u8>,
+    /// The bytes that are left of a value, with its line break.
+    value_bytes: usize,
+    /// The frames that are left of the present reply.
+    frames: usize,
+    /// Whether the bytes were no RESP.
+    is_lost: bool,
+}
+
+impl ReplyScanner for Frames {
+    fn scan(&mut self, said: &[u8]) -> Findings {
+        let (mut found, mut at) = (Findings::default(), 0);
+        while at < said.len() && !self.is_lost {
+            let rest = &said[at..];
+            if self.value_bytes > 0 {
+                let skipped = self.value_bytes.min(rest.len());
+                self.value_bytes -= skipped;
+                self.is_lost = self.value_bytes == 0 && rest[skipped - 1] != b'\n';
+                at += skipped;
+                continue;
             }
-            (kind, _) if b"+-:*%~>|_#,(".contains(kind) => {}
-            _ => return None,
+            // A line counts from its `\r` on, because some clients need no more than that.
+            let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {
+                self.keep(rest);
+                break;
+            };
+            let mut begun = Vec::new();
+            if !self.line.is_empty() {
+                self.keep(&rest[..end]);
+                begun = std::mem::take(&mut self.line);
+            }
+            let line = if begun.is_empty() { &rest[..end] } else { &begun[..] };
+            // An error inside a reply belongs to a transaction or a script that has run.
+            if self.frames == 0 && line.starts_with(b"-") {
+                found.refusal = found.refusal.or(REFUSALS.iter().any(|r| line.starts_with(r)).then_some(at));
+                found.redirect = found.redirect.or(is_redirect(line).then_some(at));
+            }
+            self.is_lost = self.enter(line).is_none();
+            at += end + 1;
         }
+        found
     }
+}
+
+impl Frames {
+    fn keep(&mut self, bytes: &[u8]) {
+        self.line.extend(bytes.iter().take(LINE_BYTES_MAX - self.line.len()));
+    }
+
+    /// Takes the first line of a frame, whose `\n` is still to come. None if it is no RESP.
+    fn enter(&mut self, line: &[u8]) -> Option<()> {
+        let (kind, text) = line.split_first()?;
+        let length = || str::from_utf8(text).ok()?.parse::<u32>().ok().map(|length| length as usize);
+        let (frames, value_bytes) = match kind {
+            b'$' | b'*' if text == b"-1" => (0, 0),
+            b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => (0, 0),
+            b'$' | b'=' | b'!' => (0, length()? + 2),
+            b'*' | b'~' | b'>' => (length()?, 0),
+            b'%' => (2 * length()?, 0),
+            // An attribute, and the frame that it describes.
+            b'|' => (2 * length()? + 1, 0),
+            _ => return None,
+        };
+        self.frames = self.frames.saturating_sub(1).checked_add(frames)?;
+        self.value_bytes = 1 + value_bytes;
+        Some(())
+    }
+}
+
+/// `-REDIRECT HOST:PORT`: a replica of Valkey names its primary to a client that has sent `CLIENT CAPA redirect`.
+fn is_redirect(line: &[u8]) -> bool {
+    let address = line.strip_prefix(b"-REDIRECT ").and_then(|address| str::from_utf8(address).ok());
+    let address = address.and_then(|address| address.rsplit_once(':'));
+    address.is_some_and(|(host, port)| !host.contains(' ') && port.parse::<u16>().is_ok())
 }
 
 #[cfg(test)]
@@ -67,22 +133,51 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_refusal_behind_other_replies_is_found() {
-        let refused = "-NOREPLICAS Not enough good replicas to write.\r\n";
-        assert_eq!(refusal_at(refused.as_bytes()), Some(0));
-        assert_eq!(refusal_at(format!("+OK\r\n:1\r\n{refused}").as_bytes()), Some(9));
-        assert_eq!(refusal_at(b"-UNBLOCKED force unblock\r\n"), Some(0));
-        assert_eq!(refusal_at(b"+OK\r\n-ERR unknown command\r\n"), None);
+    const REDIRECT: &str = "-REDIRECT 10.0.0.2:6379\r\n";
+    const REFUSAL: &str = "-NOREPLICAS Not enough good replicas to write.\r\n";
+
+    /// Replies of every kind that contain both errors, and are neither.
+    fn harmless() -> String {
+        let value = format!("{REDIRECT}{REFUSAL}");
+        let length = value.len();
+        format!(
+            "+OK\r\n:1\r\n$-1\r\n*-1\r\n*0\r\n$0\r\n\r\n_\r\n${length}\r\n{value}\r\n*2\r\n*1\r\n{REDIRECT}{REFUSAL}\
+             %1\r\n+a\r\n{REDIRECT}|1\r\n+a\r\n#t\r\n{REDIRECT}>2\r\n,1.5\r\n={length}\r\n{value}\r\n\
+             +{REDIRECT}-REDIRECT to the login page\r\n-ERR {}\r\n",
+            "x".repeat(2 * LINE_BYTES_MAX)
+        )
     }
 
     #[test]
-    fn a_value_that_looks_like_a_refusal_is_none() {
-        let value = "-READONLY job\r\n-EXECABORT job";
-        let popped = format!("*2\r\n$4\r\njobs\r\n${}\r\n{value}\r\n$-1\r\n", value.len());
-        assert_eq!(refusal_at(popped.as_bytes()), None);
-        assert_eq!(refusal_at(format!("{popped}-READONLY no\r\n").as_bytes()), Some(popped.len()));
-        assert_eq!(refusal_at(&popped.as_bytes()[..30]), None);
-        assert_eq!(refusal_at(b"rest of a value\r\n-READONLY job\r\n"), None);
+    fn errors_are_found_behind_other_replies_and_never_inside_them() {
+        let (before, said) = (harmless().len(), harmless() + REFUSAL + REDIRECT + REFUSAL);
+        let found = Findings { refusal: Some(before), redirect: Some(before + REFUSAL.len()) };
+        assert_eq!(scanner().scan(said.as_bytes()), found);
+    }
+
+    #[test]
+    fn no_whole_redirect_passes_wherever_the_reads_end() {
+        let (before, said) = (harmless().len(), harmless() + REDIRECT);
+        for size in 1..said.len() {
+            let mut scanner = scanner();
+            let mut reads = said.as_bytes().chunks(size).enumerate();
+            let passed = reads.find_map(|(n, read)| {
+                let found = scanner.scan(read);
+                assert_eq!(found.refusal, None);
+                Some(n * size + found.redirect?)
+            });
+            assert!(passed.is_some_and(|at| (before..said.len() - 1).contains(&at)), "{size}: {passed:?}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_found_behind_bytes_that_are_no_resp() {
+        for begin in ["\x16\x03\x03\r\n", "$EOF:abc\r\n", "$3\r\nabc*1\r\n", "\n\n$1\r\n"] {
+            assert_eq!(
+                scanner().scan(format!("{begin}{REDIRECT}").as_bytes()),
+                Findings::default(),
+                "{begin:?}"
+            );
+        }
     }
 }
