@@ -219,6 +219,14 @@ groups:
           summary: "Webhook {{ $labels.webhook }} does not accept alerts."
           runbook_url: deploy/manual/alerts.md#primacywebhookfailing
 
+      - alert: PrimacyHookFailing
+        expr: primacy_hook_failing > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Hook {{ $labels.hook }} fails on {{ $labels.instance }}."
+          runbook_url: deploy/manual/alerts.md#primacyhookfailing
+
   - name: primacy-security
     rules:
       # One alert for the cluster, because all nodes share the authority.

@@ -404,6 +404,20 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyWebhookFailing", alertstate="firing", severity="warning", job="primacy-a", webhook="pager"}'
             value: 1
 
+  - name: a hook keeps failing; one whose retry succeeded does not count
+    interval: 1m
+    input_series:
+      - series: 'primacy_hook_failing{job="primacy-a", instance="n1", hook="address"}'
+        values: 0 1 1 1
+      - series: 'primacy_hook_failing{job="primacy-a", instance="n2", hook="address"}'
+        values: 0 1 0 0
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyHookFailing", alertstate="firing", severity="warning", job="primacy-a", instance="n1", hook="address"}'
+            value: 1
+
   - name: a certificate ends in 20 days, another in 90
     interval: 1m
     input_series:

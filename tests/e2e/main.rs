@@ -18,6 +18,7 @@ mod endpoint;
 mod failover;
 mod faults;
 mod harness;
+mod hooks;
 mod hostile;
 mod idle;
 mod kafka;

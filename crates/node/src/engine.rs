@@ -99,6 +99,7 @@ impl Engine {
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
             stopping,
             neighbours: Arc::default(),
+            hooks: crate::hooks::HookResults::default(),
             refused: serve::Refused::default(),
             recovery: crate::serve::Recovery::default(),
         });

@@ -78,8 +78,17 @@ impl Shared {
             tls_problem: self.neighbours.0.lock().tls_problem.clone(),
             sentinel: self.config.sentinel.as_ref().map(|sentinel| sentinel.announce.to_string()),
             knows_sentinel_name: true,
-            hooks: Vec::new(),
+            hooks: self.hooks.get(),
         }
+    }
+
+    /// The runs of all nodes' hooks, by group.
+    pub(crate) fn hook_runs(&self) -> BTreeMap<String, Vec<v1::HookStatus>> {
+        let mut runs = BTreeMap::<_, Vec<_>>::new();
+        for run in self.facts().into_values().flat_map(|facts| facts.hooks) {
+            runs.entry(run.group.clone()).or_default().push(run);
+        }
+        runs
     }
 
     /// What each node has last said about itself, this one included.

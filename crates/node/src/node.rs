@@ -9,7 +9,7 @@ use crate::engine::{Engine, consensus_config};
 use crate::peers::Peers;
 use crate::serve::For;
 use crate::services::Gates;
-use crate::{certificates, neighbours, open_files, serve, telemetry};
+use crate::{certificates, hooks, neighbours, open_files, serve, stray_writers, telemetry};
 use futures::future::{self, FutureExt};
 use primacy_consensus::{Consensus, Grpc};
 use primacy_core::NodeId;
@@ -111,6 +111,8 @@ impl Node {
         engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
         engine.tasks.add("certificates", spawn(certificates::follow(shared.clone())));
         engine.tasks.add("neighbours", spawn(neighbours::run(shared.clone())));
+        engine.tasks.add("stray writers", spawn(stray_writers::run(shared.clone())));
+        engine.tasks.add("hooks", spawn(hooks::run(shared.clone())));
         engine.tasks.add("audit", spawn(serve::keep_trail(shared.clone())));
         if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
             engine.tasks.add("sentinel", spawn(serve::serve_sentinel(shared.clone(), section, listener)));

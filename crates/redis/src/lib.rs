@@ -27,6 +27,7 @@ mod probe;
 mod reply;
 mod resources;
 mod stale_replicas;
+mod stray_writers;
 mod trial;
 mod witness;
 

@@ -1,6 +1,7 @@
 //! Clients that find the primary without a change: by the protocol of Sentinel, by gRPC, or through a load balancer.
 
 mod clients;
+mod former_primary;
 mod protocol;
 
 use crate::harness::{self, GROUP, PATIENCE};
@@ -20,7 +21,12 @@ async fn deployment(change: impl FnOnce(&mut DeploymentOptions)) -> Deployment {
     for node in d.cluster.sentinels() {
         wait_for("a node to know all", PATIENCE, async || {
             let primary: Entry = ask(&node, &format!("SENTINEL MASTER {GROUP}")).await?;
-            ensure!(primary["num-slaves"] == "2" && primary["num-other-sentinels"] == "2", "{primary:?}");
+            ensure!(primary["num-other-sentinels"] == "2", "{primary:?}");
+            let replicas: Vec<Entry> = ask(&node, &format!("SENTINEL REPLICAS {GROUP}")).await?;
+            ensure!(
+                replicas.iter().filter(|replica| replica["flags"] == "slave").count() == 2,
+                "{replicas:?}"
+            );
             Ok(())
         })
         .await

@@ -2,7 +2,7 @@ use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use crate::show::apply::{FileReport, ProblemReport, problems_text};
 use clap::Args;
-use primacy_node::config::{GroupsFile, NodeConfig, Problem, Problems};
+use primacy_node::config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
 use std::path::{Path, PathBuf};
 
 /// Validates configuration files, and lists every problem with its key, reason and remedy
@@ -38,9 +38,18 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
             *loaded = Err(Problems(unusable));
         }
     }
-    let (gates, sites) = match (&node, &groups) {
+    // A node starts without the program of a hook, but that is no file to deploy.
+    if let Some((_, loaded)) = &mut node {
+        let missing: Vec<Problem> =
+            loaded.iter().flat_map(|node| &node.hooks).filter_map(Hook::unusable).collect();
+        if !missing.is_empty() {
+            *loaded = Err(Problems(missing));
+        }
+    }
+    let (unused, sites) = match (&node, &groups) {
         (Some((_, Ok(node))), Some((_, Ok(groups)))) => {
-            (gates_without_group(node, groups), sites_without_node(groups, node))
+            let hooks = node.hooks.iter().filter_map(|hook| hook.misses(groups)).collect();
+            ([gates_without_group(node, groups), hooks].concat(), sites_without_node(groups, node))
         }
         _ => (vec![], vec![]),
     };
@@ -48,7 +57,7 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
     if let Some((path, loaded)) = node {
         let (warnings, notes) = match &loaded {
             Ok(node) => (
-                [node.warnings.clone(), gates, Vec::from_iter(node.openness())].concat(),
+                [node.warnings.clone(), unused, Vec::from_iter(node.openness())].concat(),
                 vec![node.cluster.timings.arithmetic()],
             ),
             Err(_) => (vec![], vec![]),

@@ -13,6 +13,7 @@ pub(crate) mod event;
 pub(crate) mod export;
 pub(crate) mod fence;
 pub(crate) mod group;
+pub(crate) mod hook;
 pub(crate) mod member;
 pub(crate) mod mirror;
 pub(crate) mod outlook;

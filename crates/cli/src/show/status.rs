@@ -4,6 +4,7 @@ use super::Stamp;
 use super::cluster::ClusterReport;
 use super::fence::FenceReport;
 use super::group::{GroupReport, REASON_WIDTH};
+use super::hook::HookReport;
 use super::member::MemberReport;
 use super::mirror::MirrorLinkReport;
 use super::outlook::OutlookReport;
@@ -57,6 +58,7 @@ pub(crate) struct GroupStatusReport {
     pub(crate) wait: Option<WaitReport>,
     /// What else is worth knowing, such as weaker settings and missing sites.
     pub(crate) notes: Vec<String>,
+    pub(crate) hooks: Vec<HookReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outlook: Option<OutlookReport>,
 }
@@ -172,6 +174,7 @@ impl GroupStatusReport {
             .into_iter()
             .chain(lost)
             .chain(self.mirror_words())
+            .chain(self.hooks.iter().filter_map(HookReport::notice))
             .chain(self.outlook.iter().flat_map(OutlookReport::notices))
             .collect::<Vec<_>>()
             .join("\n")
@@ -291,6 +294,7 @@ impl GroupStatusReport {
             .chain(waits)
             .chain(blocked)
             .chain(paused)
+            .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
             .chain(self.outlook.iter().flat_map(OutlookReport::lines))
             .chain(notes)
             .collect();
@@ -326,6 +330,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
                 left_ms: wait.left_ms,
             }),
             notes: status.notes,
+            hooks: HookReport::all(status.hooks),
             outlook: status.outlook.map(Into::into),
         })
     }
@@ -426,6 +431,7 @@ mod tests {
             paused: None,
             blocked: None,
             notes: Vec::new(),
+            hooks: Vec::new(),
             outlook: None,
         };
         let members = vec![member("east-a", "east"), member("north-a", "north"), dead()];

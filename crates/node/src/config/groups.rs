@@ -117,7 +117,7 @@ fn rpo(value: &Value, kind: GroupKind) -> Result<primacy_core::Rpo, Wrong> {
     }
 }
 
-fn names(value: &Value) -> Result<Vec<GroupName>, Wrong> {
+pub(super) fn names(value: &Value) -> Result<Vec<GroupName>, Wrong> {
     let texts = texts(value, "groups", "[\"features\"]")?;
     texts.into_iter().map(|text| parsed(&Value::from(text), "a group's name", "\"features\"")).collect()
 }

@@ -8,6 +8,7 @@
 mod credentials;
 mod gate;
 mod groups;
+mod hook;
 mod kafka;
 mod node;
 mod problem;
@@ -25,6 +26,7 @@ pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
 pub use gate::{GateConfig, KafkaGateConfig};
 pub use groups::GroupsFile;
 pub(crate) use groups::problem_of;
+pub use hook::Hook;
 pub use kafka::KafkaAccess;
 pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer};
 pub use problem::{Problem, Problems};

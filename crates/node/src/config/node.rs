@@ -40,6 +40,8 @@ pub struct NodeConfig {
     pub gates: Vec<GateConfig>,
     /// `[[webhook]]`.
     pub webhooks: Vec<super::Webhook>,
+    /// `[[hook]]`.
+    pub hooks: Vec<super::Hook>,
     /// Problems that do not stop the node but should be corrected.
     pub warnings: Vec<Problem>,
 }
@@ -139,6 +141,7 @@ impl NodeConfig {
         let gates: Vec<Option<GateConfig>> =
             root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
         let webhooks = super::webhook::read_all(&root, base, &warned);
+        let hooks = super::hook::read_all(&root, base, &warned);
         root.finish();
         if let (Some(node), Some(cluster)) = (&node, &cluster) {
             check_self(&findings, node, cluster);
@@ -157,6 +160,7 @@ impl NodeConfig {
             kafka,
             gates,
             webhooks,
+            hooks,
             warnings: warned.into_vec(),
         })
     }

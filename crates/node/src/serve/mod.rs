@@ -32,6 +32,7 @@ pub(crate) use sentinel::serve as serve_sentinel;
 pub(crate) use trail::{Refused, keep as keep_trail};
 
 use crate::config::NodeConfig;
+use crate::hooks::HookResults;
 use crate::lead::{ClusterView, voters};
 use crate::neighbours::Neighbours;
 use crate::peers::Peers;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     /// Becomes true when the node stops, which ends the streams.
     pub(crate) stopping: Receiver<bool>,
     pub(crate) neighbours: Arc<Neighbours>,
+    pub(crate) hooks: HookResults,
     pub(crate) refused: Refused,
     pub(crate) recovery: Recovery,
 }

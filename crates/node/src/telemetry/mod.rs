@@ -94,6 +94,7 @@ fn describe() {
     describe_gauge!("primacy_member_refuses_nodes", "How many nodes a member refuses although it runs.");
     describe_gauge!("primacy_watchers", "Open Watch streams.");
     describe_gauge!("primacy_sentinel_clients", "Connections of clients of Redis Sentinel.");
+    describe_counter!("primacy_stray_writers_closed_total", "Connections closed at a former primary.");
     describe_counter!(
         "primacy_connections_refused_total",
         "Connections refused by a port that has too many."
@@ -152,6 +153,8 @@ fn describe_recovery() {
     describe_gauge!("primacy_link_at_risk_records", "What a Kafka standby lacks.");
     describe_gauge!("primacy_webhook_pending", "Alerts that a webhook has yet to take.");
     describe_counter!("primacy_webhook_failures_total", "Requests to a webhook that failed.");
+    describe_counter!("primacy_hook_runs_total", "Runs of the program of a hook, by result.");
+    describe_gauge!("primacy_hook_failing", "Groups for which the last run of a hook failed.");
 }
 
 fn describe_security() {

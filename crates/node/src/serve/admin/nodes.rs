@@ -38,7 +38,8 @@ impl Shared {
                 last_heard_ms: age.map(|age| age.as_millis() as u64),
                 matched_index: node.matched_index,
                 version: versions.remove(&id).filter(|version| !version.is_empty()),
-                facts: facts.remove(&id),
+                // A caller may not know of every group.
+                facts: facts.remove(&id).map(|facts| v1::NodeFacts { hooks: Vec::new(), ..facts }),
             }
         });
         let nodes: Vec<v1::NodeStatus> = nodes.collect();

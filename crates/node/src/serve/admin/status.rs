@@ -25,7 +25,7 @@ impl Shared {
         let fresh = Fresh { consistency: v1::Consistency::Local, age_ms };
         let (leads, wall) = (self.cluster_view.read(|_| ()).is_some(), wall());
         let surroundings = self.surroundings();
-        let groups = self.with_view(at, |view| {
+        let mut groups = self.with_view(at, |view| {
             self.consensus.read(|state| {
                 let wanted = state.groups.values().filter(|g| group.is_none_or(|name| g.spec.name == *name));
                 let status = |group| {
@@ -37,6 +37,10 @@ impl Shared {
                 wanted.map(status).collect::<Vec<_>>()
             })
         });
+        let mut hooks = self.hook_runs();
+        for status in &mut groups {
+            status.hooks = status.spec.as_ref().and_then(|spec| hooks.remove(&spec.name)).unwrap_or_default();
+        }
         match group {
             Some(name) if groups.is_empty() => Err(refuse::unknown_group(name)),
             _ => Ok(v1::StatusResponse { cluster: Some(self.cluster_status()), groups }),
