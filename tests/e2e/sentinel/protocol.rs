@@ -42,7 +42,7 @@ async fn a_node_answers_as_a_real_sentinel_does_and_imports_its_groups() {
                  SENTINEL get-master-addr-by-name nobody; CLIENT TRACKING ON OPTIN; CLIENT GETREDIR; CLIENT TRACKINGINFO; \
                  CLIENT CACHING YES; CLIENT TRACKING OFF; CLIENT TRACKINGINFO; CLIENT NO-EVICT ON; CLIENT UNPAUSE; \
                  CLIENT REPLY SKIP; PING a; PING b; CLIENT REPLY OFF; PING c; CLIENT REPLY ON; ACL WHOAMI; \
-                 COMMAND GETKEYS ping; HELLO 4; SUBSCRIBE a b; PSUBSCRIBE *; PING; UNSUBSCRIBE b a; PUNSUBSCRIBE; UNSUBSCRIBE; PING";
+                 COMMAND GETKEYS ping a; HELLO 4; SUBSCRIBE a b; PSUBSCRIBE *; PING; UNSUBSCRIBE b a; PUNSUBSCRIBE; UNSUBSCRIBE; PING";
     assert_eq!(dialogue(ours, lines).await, dialogue(real.address(), lines).await);
     let lines = "HELLO 3; SENTINEL get-master-addr-by-name nobody; SUBSCRIBE a; PING";
     let (three, of_real) = (dialogue(ours, lines).await, dialogue(real.address(), lines).await);

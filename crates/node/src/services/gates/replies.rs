@@ -39,7 +39,7 @@ struct Frames {
     /// The bytes that are left of a value, with its line break.
     value_bytes: usize,
     /// The frames that are left of the present reply.
-    frames: usize,
+    nested: usize,
     /// Whether the bytes were no RESP.
     is_lost: bool,
 }
@@ -68,7 +68,7 @@ impl ReplyScanner for Frames {
             }
             let line = if begun.is_empty() { &rest[..end] } else { &begun[..] };
             // An error inside a reply belongs to a transaction or a script that has run.
-            if self.frames == 0 && line.starts_with(b"-") {
+            if self.nested == 0 && line.starts_with(b"-") {
                 found.refusal = found.refusal.or(REFUSALS.iter().any(|r| line.starts_with(r)).then_some(at));
                 found.redirect = found.redirect.or(is_redirect(line).then_some(at));
             }
@@ -98,7 +98,7 @@ impl Frames {
             b'|' => (2 * length()? + 1, 0),
             _ => return None,
         };
-        self.frames = self.frames.saturating_sub(1).checked_add(frames)?;
+        self.nested = self.nested.saturating_sub(1).checked_add(frames)?;
         self.value_bytes = 1 + value_bytes;
         Some(())
     }
