@@ -1,4 +1,9 @@
-//! Reads the groups of a running Sentinel.
+//! Reads all that a running Sentinel knows. What a group of Primacy cannot hold becomes a note.
+//!
+//! The port does not tell everything: it hides passwords, renamed commands, and replicas that are not
+//! announced. The rest is in sentinel.conf.
+
+mod notes;
 
 use crate::resp::Reply;
 use crate::reversed;
@@ -6,10 +11,24 @@ use primacy_core::Address;
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Enough for ten thousand groups.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
+
+/// What a Sentinel knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sentinel {
+    /// Its id.
+    pub id: String,
+    /// The path of its sentinel.conf, on its host.
+    pub config_file: PathBuf,
+    /// Its groups, by name.
+    pub groups: Vec<Watched>,
+    /// What becomes of its own settings. No note has a password.
+    pub notes: Vec<String>,
+}
 
 /// A group that Sentinel watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +37,12 @@ pub struct Watched {
     pub name: String,
     /// How long a silent primary is waited for.
     pub down_after_ms: u64,
-    /// The primary first.
+    /// The primary first, and the replicas that are down last.
     pub servers: Vec<Server>,
+    /// The program that it runs after a failover.
+    pub reconfig_script: Option<String>,
+    /// What becomes of the other settings of the group.
+    pub notes: Vec<String>,
 }
 
 /// A server of such a group.
@@ -31,6 +54,8 @@ pub struct Server {
     pub priority: u32,
     /// Whether Sentinel does not reach it.
     pub is_down: bool,
+    /// Whether Sentinel hides it from clients. Its priority is not known then.
+    pub is_hidden: bool,
 }
 
 /// Why the groups cannot be read.
@@ -56,7 +81,7 @@ type Fields = BTreeMap<String, String>;
 pub async fn read(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     login: &[&str],
-) -> Result<Vec<Watched>, ImportError> {
+) -> Result<Sentinel, ImportError> {
     if !login.is_empty() {
         ask(&mut stream, &[&["AUTH"], login].concat()).await?;
     }
@@ -66,12 +91,72 @@ pub async fn read(
         let replicas = entries(&ask(&mut stream, &["SENTINEL", "SLAVES", &name]).await?)?;
         let mut servers =
             [&primary].into_iter().chain(&replicas).map(server).collect::<Result<Vec<_>, _>>()?;
-        servers[1..].sort_by(|a, b| a.address.cmp(&b.address));
+        servers[1..].sort_by_key(|server| (server.is_down, server.address.clone()));
         servers[0].priority = servers.iter().map(|server| server.priority).max().unwrap_or_default();
-        groups.push(Watched { name, down_after_ms: field(&primary, "down-after-milliseconds")?, servers });
+        let mut group = Watched {
+            down_after_ms: field(&primary, "down-after-milliseconds")?,
+            reconfig_script: primary.get("client-reconfig-script").cloned(),
+            notes: notes::of_group(&primary),
+            name,
+            servers,
+        };
+        let unlisted = field(&primary, "num-slaves").unwrap_or(0_usize).saturating_sub(replicas.len());
+        if unlisted > 0 {
+            let cached = texts(&mut stream, &["SENTINEL", "INFO-CACHE", &group.name]).await?;
+            cached
+                .iter()
+                .flat_map(|info| attached(info))
+                .for_each(|address| group.add_hidden(address, false));
+            group.notes.push(format!(
+                "Sentinel hides {unlisted} of its replicas from clients (replica-announced no). The nodes hide no member."
+            ));
+        }
+        groups.push(group);
     }
     groups.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(groups)
+    let info = texts(&mut stream, &["INFO", "server"]).await?.concat();
+    let about =
+        |key: &str| info.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().to_owned();
+    let id = texts(&mut stream, &["SENTINEL", "MYID"]).await?.concat();
+    let settings = texts(&mut stream, &["SENTINEL", "CONFIG", "GET", "*"]).await?;
+    let users = texts(&mut stream, &["ACL", "LIST"]).await?;
+    let notes = notes::of_sentinel(&settings, &users);
+    Ok(Sentinel { id, config_file: about("config_file:").into(), groups, notes })
+}
+
+impl Watched {
+    /// Adds a replica that Sentinel does not list, unless it is known.
+    fn add_hidden(&mut self, address: Address, is_down: bool) {
+        if self.servers.iter().all(|server| server.address != address) {
+            self.servers.push(Server { address, priority: 0, is_down, is_hidden: true });
+            self.servers[1..].sort_by_key(|server| server.is_down);
+        }
+    }
+}
+
+/// The replicas in the `INFO` of a server: `slave0:ip=10.0.0.2,port=6379,...`.
+fn attached(info: &str) -> impl Iterator<Item = Address> {
+    info.lines().filter_map(|line| {
+        let (host, rest) = line.strip_prefix("slave")?.split_once(":ip=")?.1.split_once(",port=")?;
+        Some(Address { host: host.to_owned(), port: rest.split(',').next()?.parse().ok()?, tls: false })
+    })
+}
+
+/// All texts in the answer. A refusal gives none: old Sentinels lack some commands, and a user may lack rights.
+async fn texts(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    words: &[&str],
+) -> Result<Vec<String>, ImportError> {
+    fn flat(frame: &OwnedFrame) -> Vec<String> {
+        match frame {
+            OwnedFrame::Array(items) => items.iter().flat_map(flat).collect(),
+            other => vec![other.to_string().unwrap_or_default()],
+        }
+    }
+    match ask(stream, words).await {
+        Err(ImportError::Refused(_)) => Ok(vec![]),
+        answer => Ok(flat(&answer?)),
+    }
 }
 
 fn server(fields: &Fields) -> Result<Server, ImportError> {
@@ -79,6 +164,7 @@ fn server(fields: &Fields) -> Result<Server, ImportError> {
         address: Address { host: field(fields, "ip")?, port: field(fields, "port")?, tls: false },
         priority: reversed(field(fields, "slave-priority").unwrap_or(100)),
         is_down: field::<String>(fields, "flags")?.contains("_down"),
+        is_hidden: false,
     })
 }
 
