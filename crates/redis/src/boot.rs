@@ -1,4 +1,5 @@
-//! Whether a server accepts writes after a restart, according to its configuration on disk.
+//! Whether a server would start, be fenced and accept the present passwords, according to its configuration on
+//! disk.
 //!
 //! The problem: a fence at run time does not survive a restart; the restarted server is what its file makes
 //! of it. The idea: read that file as the server will, and check the settings that decide. This is possible
@@ -7,19 +8,26 @@
 //!
 //! This module changes no file, and must not know what follows from its verdict.
 
-use crate::info;
+pub(crate) mod faults;
+pub(crate) mod files;
+
 use crate::probe::{Claim, age_of, runs_here};
+use crate::users::{User, hash};
+use crate::{Link, info, sentinels};
+use faults::{Logins, is_nowhere};
+use files::Files;
 use primacy_core::Address;
 use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, MemberRole};
 use primacy_runtime::{Task, now, sleep, spawn, watch};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-/// A larger file is not a redis.conf.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// An operator may edit the file, and `CONFIG REWRITE` overwrites it with the settings in force.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
+/// How long the verdict waits for the users of the running server.
+const ASK_WITHIN: Duration = Duration::from_secs(1);
 
 /// The verdict before the file was read.
 pub(crate) fn unread() -> BootFence {
@@ -33,9 +41,9 @@ pub(crate) struct BootWatch {
 }
 
 impl BootWatch {
-    /// Starts to read the configuration of the server at `address`. A file system that hangs delays nothing
+    /// Starts to read the configuration of the server behind `link`. A file system that hangs delays nothing
     /// else.
-    pub(crate) fn start(server: info::Server, address: Address) -> Self {
+    pub(crate) fn start(server: info::Server, link: Arc<Link>) -> Self {
         let (tell, verdict) = watch::channel(unread());
         let started = now();
         let task = spawn(async move {
@@ -43,7 +51,7 @@ impl BootWatch {
             let uptime_s = server.uptime_s;
             loop {
                 server.uptime_s = uptime_s + now().since(started).as_secs();
-                tell.send(look(&server, &address).await);
+                tell.send(look(&server, &link).await);
                 sleep(LOOK_EVERY).await;
             }
         });
@@ -56,16 +64,40 @@ impl BootWatch {
     }
 }
 
-/// Whether the server at `address` is fenced after a restart.
-pub(crate) async fn look(server: &info::Server, address: &Address) -> BootFence {
-    look_and_date(server, address).await.0
+/// The verdict on the files of a member, which must also have the passwords that work now.
+async fn look(server: &info::Server, link: &Link) -> BootFence {
+    let files = match load(server, link.address()).await {
+        Ok((files, _)) => files,
+        Err(verdict) => return verdict,
+    };
+    let access = link.access();
+    let hashes = access.password.iter().flat_map(|passwords| passwords.all().map(hash)).collect();
+    let default = async { sentinels::ask(&*link.live()?, &["ACL", "GETUSER", "default"]).await };
+    let default = primacy_runtime::timeout(ASK_WITHIN, default).await.ok().flatten();
+    let logins = Logins {
+        control: access.own_user().map(|name| (name.to_owned(), hashes)),
+        default: default.as_ref().and_then(User::of_reply),
+    };
+    faults::verdict(&files, &logins)
 }
 
-/// [`look`], and whether the server was started with the files as they are now.
+/// The verdict on the files of the server at `address`, and whether it was started with them as they are now.
 pub(crate) async fn look_and_date(server: &info::Server, address: &Address) -> (BootFence, bool) {
+    match load(server, address).await {
+        Ok((files, older)) => (faults::verdict(&files, &Logins::default()), older),
+        Err(verdict) => (verdict, false),
+    }
+}
+
+/// The files of the server at `address`, and whether all are older than its process.
+///
+/// # Errors
+/// The verdict, if it has no file or its files cannot be read here.
+pub(crate) async fn load(server: &info::Server, address: &Address) -> Result<(Files, bool), BootFence> {
     if server.config_file.is_empty() {
-        let why = "it was started without a configuration file, so nothing fences it after a restart";
-        return (open(why), false);
+        return Err(open(
+            "it was started without a configuration file, so nothing fences it after a restart",
+        ));
     }
     let claim = Claim {
         address: address.clone(),
@@ -74,22 +106,21 @@ pub(crate) async fn look_and_date(server: &info::Server, address: &Address) -> (
         executable: server.executable.clone(),
     };
     let path = PathBuf::from(&server.config_file);
-    let looked = primacy_runtime::blocking(move || {
+    let loaded = primacy_runtime::blocking(move || {
         if !runs_here(&claim) {
-            let why = format!("its configuration {} is on another host", path.display());
-            return (BootFence::Unproven { why }, false);
+            return Err(format!("its configuration {} is on another host", path.display()));
         }
         let runs_for = age_of(claim.pid).unwrap_or(Duration::MAX);
         let older = Cell::new(true);
         let read_and_date = |path: &Path| {
             let age = std::fs::metadata(path).and_then(|about| about.modified()).map(|at| at.elapsed());
             older.set(older.get() && age.is_ok_and(|age| age.is_ok_and(|age| age >= runs_for)));
-            read(path)
+            files::read(path)
         };
-        (of_file(&path, &read_and_date), older.get())
+        Files::load(&path, &read_and_date).map(|files| (files, older.get()))
     });
-    let failed = || BootFence::Unproven { why: "reading its configuration failed".to_owned() };
-    looked.await.unwrap_or_else(|_| (failed(), false))
+    let loaded = loaded.await.unwrap_or_else(|_| Err("reading its configuration failed".to_owned()));
+    loaded.map_err(|why| BootFence::Unproven { why })
 }
 
 /// Whether a command changed a setting since the server started. `commands` is its `INFO commandstats`.
@@ -133,142 +164,6 @@ fn open(why: impl Into<String>) -> BootFence {
     BootFence::Open { why: why.into() }
 }
 
-fn read(path: &Path) -> Result<String, String> {
-    let cannot = |e: std::io::Error| format!("{} cannot be read: {e}", path.display());
-    let about = std::fs::metadata(path).map_err(cannot)?;
-    if !about.is_file() || about.len() > FILE_BYTES_MAX {
-        return Err(format!("{} is no configuration file", path.display()));
-    }
-    std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(cannot)
-}
-
-/// The settings that decide. The last line that gives a setting is in force.
-#[derive(Default)]
-struct Settings {
-    source: Option<(String, String)>,
-    min_replicas: Option<String>,
-    max_lag: Option<String>,
-    read_only: Option<String>,
-}
-
-fn of_file(path: &Path, read: &dyn Fn(&Path) -> Result<String, String>) -> BootFence {
-    let mut settings = Settings::default();
-    match settings.take_file(path, read, true) {
-        Ok(()) => settings.verdict(path),
-        Err(why) => BootFence::Unproven { why },
-    }
-}
-
-impl Settings {
-    /// Reads the lines of a file in order. The lines of an included file count at the place of the `include`.
-    fn take_file(
-        &mut self,
-        path: &Path,
-        read: &dyn Fn(&Path) -> Result<String, String>,
-        follow: bool,
-    ) -> Result<(), String> {
-        for line in read(path)?.lines() {
-            let words = words(line);
-            match words.split_first() {
-                Some((directive, [included])) if directive.eq_ignore_ascii_case("include") => {
-                    let included = included_by(path, included, follow)?;
-                    self.take_file(&included, read, false)?;
-                }
-                Some((directive, values)) => self.take(&directive.to_lowercase(), values),
-                None => {}
-            }
-        }
-        Ok(())
-    }
-
-    fn take(&mut self, directive: &str, values: &[String]) {
-        let value = || values.first().cloned();
-        match directive {
-            "replicaof" | "slaveof" => {
-                let source = values.first().zip(values.get(1)).map(|(h, p)| (h.clone(), p.clone()));
-                self.source = source.filter(|(host, port)| {
-                    !(host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one"))
-                });
-            }
-            "min-replicas-to-write" | "min-slaves-to-write" => self.min_replicas = value(),
-            "min-replicas-max-lag" | "min-slaves-max-lag" => self.max_lag = value(),
-            "replica-read-only" | "slave-read-only" => self.read_only = value(),
-            _ => {}
-        }
-    }
-
-    fn verdict(&self, path: &Path) -> BootFence {
-        let file = path.display();
-        match &self.source {
-            None => {
-                return open(format!(
-                    "{file} has no replicaof in force: it starts as a primary, and an empty one wipes its replicas"
-                ));
-            }
-            Some((host, port)) if !is_nowhere(host, port) => {
-                return open(format!("{file} has replicaof {host} {port}: it then follows that server"));
-            }
-            Some(_) => {}
-        }
-        let shut = self.min_replicas.as_ref().and_then(|n| n.parse::<u64>().ok());
-        if shut.is_none_or(|n| n < FENCED_MIN_REPLICAS) {
-            let given = self.min_replicas.as_deref().unwrap_or("none");
-            return open(format!(
-                "{file} has {given} for min-replicas-to-write, where {FENCED_MIN_REPLICAS} keeps it fenced"
-            ));
-        }
-        if self.max_lag.as_deref() == Some("0") {
-            return open(format!(
-                "{file} has min-replicas-max-lag 0, which switches min-replicas-to-write off"
-            ));
-        }
-        if self.read_only.as_ref().is_some_and(|value| value.eq_ignore_ascii_case("no")) {
-            return open(format!("{file} has replica-read-only no: it accepts writes as a replica"));
-        }
-        BootFence::Fenced
-    }
-}
-
-/// The address in the lines of `redis_conf`, where no server listens.
-fn is_nowhere(host: &str, port: &str) -> bool {
-    matches!(host, "127.0.0.1" | "::1" | "localhost") && port == "1"
-}
-
-fn included_by(path: &Path, included: &str, follow: bool) -> Result<PathBuf, String> {
-    let file = path.display();
-    if !follow {
-        return Err(format!("{file} is included and includes {included}, which is not followed"));
-    }
-    if !Path::new(included).is_absolute() {
-        return Err(format!("{file} includes {included}, which is relative to where the server was started"));
-    }
-    if included.contains(['*', '?', '[']) {
-        return Err(format!("{file} includes {included}, which is a pattern"));
-    }
-    Ok(PathBuf::from(included))
-}
-
-/// The words of a line, without quotes; none for a comment.
-fn words(line: &str) -> Vec<String> {
-    let line = line.trim();
-    if line.starts_with('#') {
-        return vec![];
-    }
-    let mut words = Vec::new();
-    let mut rest = line;
-    while let Some(first) = rest.chars().next() {
-        let end = |from: usize, at: fn(char) -> bool| rest[from..].find(at).map_or(rest.len(), |n| from + n);
-        let (word, next) = match first {
-            '"' => (1, end(1, |c| c == '"')),
-            '\'' => (1, end(1, |c| c == '\'')),
-            _ => (0, end(0, char::is_whitespace)),
-        };
-        words.push(rest[word..next].to_owned());
-        rest = rest[next..].trim_start_matches(|c: char| word == 1 && (c == '"' || c == '\'')).trim_start();
-    }
-    words
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
@@ -279,12 +174,19 @@ mod tests {
     const FENCED: &str = "replicaof 127.0.0.1 1\nmin-replicas-to-write 1000000\n";
 
     fn verdict(files: &[(&str, &str)]) -> BootFence {
-        let files: BTreeMap<PathBuf, String> =
-            files.iter().map(|(path, text)| (PathBuf::from(path), (*text).to_owned())).collect();
-        let read = move |path: &Path| {
-            files.get(path).cloned().ok_or_else(|| format!("{} cannot be read: gone", path.display()))
+        verdict_with(files, &Logins::default())
+    }
+
+    fn verdict_with(files: &[(&str, &str)], logins: &Logins) -> BootFence {
+        let files: BTreeMap<&Path, &str> =
+            files.iter().map(|(path, text)| (Path::new(*path), *text)).collect();
+        let read = |path: &Path| match files.get(path) {
+            Some(text) => Ok((*text).to_owned()),
+            None if path.ends_with("gone") => Err(std::io::ErrorKind::NotFound.into()),
+            None => Err(std::io::ErrorKind::PermissionDenied.into()),
         };
-        of_file(Path::new("/etc/redis.conf"), &read)
+        let files = Files::load(Path::new("/etc/redis.conf"), &read);
+        files.map_or_else(|why| BootFence::Unproven { why }, |files| faults::verdict(&files, logins))
     }
 
     fn alone(text: &str) -> String {
@@ -303,9 +205,11 @@ mod tests {
                 "((include|replicaof|min-replicas-to-write|user) ?[\"' a-z0-9/.]{0,20}\n){0,12}",
             ],
         ) {
-            // The last lines are in force, whatever comes before them. An included file may not exist.
+            // The last lines are in force, whatever comes before them. An included file may not exist, and a
+            // user may be defined twice.
             let found = alone(&format!("{before}\n{FENCED}min-replicas-max-lag 1\nreplica-read-only yes"));
-            prop_assert!(found == "fenced" || found.starts_with("unproven"), "{found}");
+            let known = ["fenced", "unproven", "open: it would not start"];
+            prop_assert!(known.iter().any(|start| found.starts_with(start)), "{found}");
         }
     }
 
@@ -382,7 +286,7 @@ mod tests {
             ("include /etc/conf.d/*.conf", "pattern"),
             ("include /etc/deep.conf", "not followed"),
         ] {
-            let files = [("/etc/redis.conf", main), ("/etc/deep.conf", "include /etc/deeper.conf")];
+            let files = [("/etc/redis.conf", main), ("/etc/deep.conf", "include /etc/deep.conf")];
             let found = verdict(&files);
             let BootFence::Unproven { why: found } = found else { panic!("{main}: {found:?}") };
             assert!(found.contains(why), "{main}: {found}");
@@ -390,8 +294,39 @@ mod tests {
     }
 
     #[test]
-    fn words_are_split_as_redis_splits_them() {
-        assert_eq!(words("  user \"a b\" 'c'  d "), ["user", "a b", "c", "d"]);
-        assert!(words("# user a").is_empty() && words("").is_empty());
+    fn a_fault_names_the_lines_to_change() {
+        let ours = format!(
+            "{FENCED}user primacy on >node\nuser primacy-repl-a on >r\nmasteruser primacy-repl-a\nmasterauth r"
+        );
+        let logins = Logins {
+            control: Some(("primacy".to_owned(), [hash("node")].into())),
+            default: Some(User::of_rules(&["on".to_owned(), ">app".to_owned()])),
+        };
+        let told = |ours: &str, after: &str| {
+            let main = format!("requirepass app\ninclude /etc/primacy.conf\n{after}");
+            let files = [("/etc/redis.conf", &*main), ("/etc/primacy.conf", ours), ("/etc/users.acl", "")];
+            let BootFence::Open { why } = verdict_with(&files, &logins) else { return None };
+            crate::BootFault::read(&why).map(|fault| (fault.text.to_owned(), fault.starts_fenced))
+        };
+        assert_eq!(told(&ours, "user default on >app >next +@all\nmasterauth \"r\""), None);
+        for (after, says, starts_fenced) in [
+            (
+                "user primacy on\nuser a\nuser a",
+                "a, primacy twice; remove lines 3, 4 of /etc/redis.conf",
+                false,
+            ),
+            ("aclfile /etc/users.acl", "move lines 3, 4 of /etc/primacy.conf to /etc/users.acl", false),
+            ("include /etc/gone", "would not start: line 3 of /etc/redis.conf names /etc/gone", false),
+            ("slaveof 10.0.0.1 6379", "end that file with `replicaof 127.0.0.1 1`", false),
+            ("primaryauth old", "replication user; remove line 3 of /etc/redis.conf", true),
+            ("user default on >old +@all", "line 3 of /etc/redis.conf does not have the password", true),
+            ("user default on nopass +@all", "requirepass has no effect beside it", true),
+            ("requirepass old", "line 3 of /etc/redis.conf does not have the password", true),
+        ] {
+            let found = told(&ours, after).unwrap();
+            assert!(found.0.contains(says) && found.1 == starts_fenced, "{after}: {found:?}");
+        }
+        let (stale, _) = told(&ours.replace(">node", ">old"), "").unwrap();
+        assert!(stale.contains("the password of the nodes; give /etc/primacy.conf"), "{stale}");
     }
 }

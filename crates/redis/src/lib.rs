@@ -16,6 +16,7 @@
 
 mod access;
 mod actions;
+pub mod adoption;
 mod boot;
 mod conf;
 mod info;
@@ -26,19 +27,23 @@ mod pace;
 mod probe;
 mod reply;
 mod resources;
+mod sentinels;
 mod stale_replicas;
 mod stray_writers;
 mod trial;
+mod users;
 mod witness;
 
 pub use access::{Access, Passwords};
 pub use actions::{ActionError, ActionExecutor, Reached};
+pub use boot::faults::BootFault;
 pub use conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use inspect::{InspectError, Inspection, inspect};
 pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::Writes;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
+pub use sentinels::inspect_beside_sentinel;
 pub use witness::{
     Offered, Read, Tail, TailAccess, TailGap, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

@@ -513,7 +513,7 @@ impl Watcher {
     fn with_boot(&mut self, mut status: MemberStatus) -> MemberStatus {
         let Some(known) = &self.known else { return status };
         if self.boot.as_ref().is_none_or(|(run_id, _)| *run_id != status.run_id) {
-            let watch = BootWatch::start(known.server.clone(), self.link.address().clone());
+            let watch = BootWatch::start(known.server.clone(), self.link.clone());
             (self.boot, self.pid) = (Some((status.run_id.clone(), watch)), None);
         }
         status.condition.process_unseen = self.pid.is_some() && !self.waits.has(Wait::ProcessWatched);

@@ -6,7 +6,7 @@ use super::super::{Shared, refuse};
 use super::{diff, members};
 use crate::config::{Problem, problem_of};
 use primacy_core::apply::check_groups;
-use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State};
+use primacy_core::{AccessRole, Command, GroupKind, GroupName, GroupSpec, SiteName, State};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, WireError, v1};
@@ -49,6 +49,7 @@ impl Shared {
             let looked = members::look_over(self, &groups, &known).await;
             problems.extend(looked.problems);
             add_notes(&mut changes, looked.notes);
+            add_notes(&mut changes, self.consensus.read(|state| unreleased(state, &groups, prune)));
         }
         let weakened = self.consensus.read(|state| weakened(state, &groups, prune));
         if !problems.is_empty() || dry_run {
@@ -115,6 +116,21 @@ fn add_notes(changes: &mut [v1::Change], notes: impl IntoIterator<Item = (GroupN
             lines.push(note);
         }
     }
+}
+
+/// A note for each Redis group that the request removes. No node reads the files of its servers afterwards.
+fn unreleased(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupName, String)> {
+    let kept = diff::by_name(groups);
+    let specs = state.groups.values().map(|group| &group.spec);
+    let removed =
+        specs.filter(|spec| prune && spec.kind == GroupKind::Redis && !kept.contains_key(&spec.name));
+    let note = |name: &GroupName| {
+        format!(
+            "note: its servers keep the settings of Primacy, and would restart fenced, or by an old replicaof in their \
+             files; `primacy release {name}` with the earlier groups.toml resets them, and lists the lines to change"
+        )
+    };
+    removed.map(|spec| (spec.name.clone(), note(&spec.name))).collect()
 }
 
 /// Names in `after` that no group has. An evacuation would not wait for them.

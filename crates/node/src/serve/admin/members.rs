@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::stream;
 use primacy_core::view::BootFence;
 use primacy_core::{Address, FencePolicy, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec, State};
-use primacy_redis::{Access, InspectError, Inspection, TailAccess, inspect};
+use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect_beside_sentinel};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,12 +68,13 @@ pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known:
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let mut servers: BTreeMap<String, String> = running(shared, groups, known);
     let inspected =
-        found.iter().filter_map(|(group, member, found)| Some((*group, *member, found.as_ref().ok()?)));
+        found.iter().filter_map(|(group, member, found)| Some((*group, *member, &found.as_ref().ok()?.0)));
     looked.notes.extend(settings::notes(&inspected.collect::<Vec<_>>()));
     for (group, member, found) in found {
         let key = format!("redis.{}.member.{}.address", group.name, member.name);
         match found {
-            Ok(inspection) => {
+            Ok((inspection, sentinel)) => {
+                looked.notes.extend(sentinel.map(|from| (group.name.clone(), last_sentinel(member, &from))));
                 looked.problems.extend(shared_server(
                     &mut servers,
                     &group.name,
@@ -133,6 +134,14 @@ fn other_cluster(group: &GroupSpec, member: &MemberSpec, address: &str) -> Probl
     }
 }
 
+fn last_sentinel(member: &MemberSpec, from: &str) -> String {
+    format!(
+        "note: {}: the Sentinel at {from} cannot change it, and will not learn of a new primary; stop it as soon as \
+         nodes answer its clients",
+        member.name
+    )
+}
+
 /// The tail of a lost primary is lost if the new primary may not read it.
 fn unknown(group: &GroupSpec, member: &MemberSpec, user: &str) -> Problem {
     Problem {
@@ -142,9 +151,10 @@ fn unknown(group: &GroupSpec, member: &MemberSpec, user: &str) -> Problem {
              tail of a lost primary from them"
         ),
         remedy: format!(
-            "give all servers of the group the lines that `{}` prints for them, the primary first; step 4 of \
-             deploy/manual/adopt.md does that without a restart",
-            lines_for(group, member)
+            "give all servers of the group the lines that `{}` prints for them, the primary first; `primacy \
+             adopt {}` does that without a restart",
+            lines_for(group, member),
+            group.name
         ),
     }
 }
@@ -163,6 +173,18 @@ enum Boot {
 
 /// A primary that restarts writable is a second primary, or an empty one whose replicas drop their data.
 fn boot(group: &GroupSpec, member: &MemberSpec, fence: BootFence) -> Option<Boot> {
+    if let BootFence::Open { why } = &fence
+        && let Some(fault) = BootFault::read(why)
+    {
+        let reason = format!("it {}", fault.text);
+        if fault.starts_fenced || group.fence == FencePolicy::None {
+            return Some(Boot::Noted(reason));
+        }
+        let key = format!("redis.{}.member.{}", group.name, member.name);
+        let remedy =
+            format!("change these lines; `primacy adopt {} --dry-run` on its host lists them", group.name);
+        return Some(Boot::Refused(Problem { key, reason, remedy }));
+    }
     let lines = lines_for(group, member);
     match (fence, group.fence) {
         (BootFence::Fenced, _) | (BootFence::Unproven { .. }, FencePolicy::None) => None,
@@ -189,8 +211,8 @@ async fn look<'a>(
     access: Access,
     tails: TailAccess,
     addresses: Vec<Address>,
-) -> (&'a GroupSpec, &'a MemberSpec, Result<Inspection, InspectError>) {
-    let found = inspect(&member.address, &access, &addresses, &tails, WITHIN).await;
+) -> (&'a GroupSpec, &'a MemberSpec, Result<(Inspection, Option<String>), InspectError>) {
+    let found = inspect_beside_sentinel(&member.address, &access, &addresses, &tails, WITHIN).await;
     (group, member, found)
 }
 

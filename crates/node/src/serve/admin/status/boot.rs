@@ -6,6 +6,7 @@
 use super::Seen;
 use primacy_core::view::BootFence;
 use primacy_core::{FencePolicy, GroupKind, MemberSpec, Moment};
+use primacy_redis::BootFault;
 
 /// The verdict that counts. Each entry says whether its node is at the member's site, when it was reported,
 /// and what the node found.
@@ -30,14 +31,18 @@ impl Seen<'_> {
         verdict(told)
     }
 
-    /// One line for each member that may not restart fenced.
+    /// One line for each member that may not restart as it should.
     pub(super) fn boot_notes(&self) -> Vec<String> {
         let spec = &self.group.spec;
-        if spec.kind != GroupKind::Redis || spec.fence == FencePolicy::None {
+        if spec.kind != GroupKind::Redis {
             return Vec::new();
         }
         let lines = |m: &MemberSpec| format!("primacy redis-conf --group {} --member {}", spec.name, m.name);
-        let note = |m: &MemberSpec| match self.boot(m)? {
+        let fault = |m: &MemberSpec| match self.boot(m)? {
+            BootFence::Open { why } => BootFault::read(why).map(|fault| format!("{} {}", m.name, fault.text)),
+            BootFence::Fenced | BootFence::Unproven { .. } => None,
+        };
+        let note = |m: &MemberSpec| match self.boot(m).filter(|_| spec.fence != FencePolicy::None)? {
             BootFence::Fenced => None,
             BootFence::Open { why } => Some(format!(
                 "{} would not restart fenced: {why}; append the lines that `{}` prints to its configuration",
@@ -50,7 +55,7 @@ impl Seen<'_> {
                 lines(m)
             )),
         };
-        spec.members.iter().filter_map(note).chain(self.unseen_note()).collect()
+        spec.members.iter().filter_map(|m| fault(m).or_else(|| note(m))).chain(self.unseen_note()).collect()
     }
 
     /// Names the members whose process no node sees.

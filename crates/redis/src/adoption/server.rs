@@ -1,0 +1,271 @@
+//! Reads one server, and sends it commands. Each step logs in anew, because a step can take away the rights or
+//! the connection of the one before.
+
+use super::lines::{self, MASTER_USER, MIN_REPLICAS, Printed, SETTINGS};
+use super::{Servers, Words, Work, problem, words};
+use crate::boot::{self, files::Files};
+use crate::conf::REPLICATION_USER_PREFIX;
+use crate::link::{self, DialError, Session};
+use crate::reply::{self, RENAMED};
+use crate::users::User;
+use crate::{Access, ConfSecrets, InspectError, info, redis_conf, sentinels};
+use futures::future::join_all;
+use primacy_core::view::{BootFence, MemberRole};
+use primacy_core::{MemberName, MemberSpec};
+use primacy_runtime::{now, sleep};
+use redis::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+pub(super) const NAME: &str = "primacy-adoption";
+pub(super) const ADMIN: &str = "admin";
+pub(super) const DEFAULT: &str = "default";
+/// A replica tries to connect once a second.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+pub(super) const LOG_IN: &str = "name a user with all rights by --user and --password-file; without them the user is \
+     default, and REDISCLI_AUTH has its password";
+
+/// The present state of a server.
+pub(super) struct Survey {
+    pub(super) member: MemberSpec,
+    pub(super) printed: Printed,
+    /// The login that has the rights to change it.
+    pub(super) access: Access,
+    pub(super) server: info::Server,
+    pub(super) replication: info::Replication,
+    /// Those of [`SETTINGS`] that it has.
+    pub(super) settings: BTreeMap<&'static str, String>,
+    pub(super) requirepass: String,
+    /// `CLIENT LIST` of its clients, and of its replicas.
+    pub(super) clients: String,
+    pub(super) replicas: String,
+    /// Its files, or why there are none to read.
+    pub(super) files: Result<Files, BootFence>,
+    session: Session,
+    within: Duration,
+}
+
+impl Survey {
+    pub(super) fn setting(&self, name: &str) -> &str {
+        self.settings.get(name).map_or("", String::as_str)
+    }
+
+    /// Whether it replicates as a user of Primacy.
+    pub(super) fn is_adopted(&self) -> bool {
+        self.setting(MASTER_USER).starts_with(REPLICATION_USER_PREFIX)
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        matches!(self.replication.role, MemberRole::Replica { link_up: true, .. })
+    }
+
+    /// A user of the server, if it exists.
+    pub(super) async fn user(&self, name: &str) -> Result<Option<User>, InspectError> {
+        let answers = send(&self.session, &[words(["ACL", "GETUSER", name])], self.within).await;
+        Ok(answers.map_err(|why| problem(&self.member, why, LOG_IN))?.first().and_then(User::of_reply))
+    }
+}
+
+/// The commands that give a server these settings.
+pub(super) fn config_set<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Work {
+    Work::Send(settings.into_iter().map(|(name, value)| words(["CONFIG", "SET", name, value])).collect())
+}
+
+impl Servers {
+    /// Checks that `primary` is the only primary among the servers, and that all of them answer.
+    ///
+    /// # Errors
+    /// What is different.
+    pub async fn check_primary(&self, primary: &MemberName) -> Result<(), String> {
+        let check = async |member: &MemberSpec| {
+            let (session, _) = self.connect(member).await.map_err(|error| error.to_string())?;
+            let role = self.replication(&session).await?;
+            let as_before = role.is_primary() == (member.name == *primary);
+            as_before.then_some(()).ok_or_else(|| format!("{} is {} now", member.name, role.describe()))
+        };
+        join_all(self.spec.members.iter().map(check)).await.into_iter().collect()
+    }
+
+    /// Reads all servers, the primaries first.
+    pub(super) async fn survey(&self) -> Result<Vec<Survey>, Vec<InspectError>> {
+        let (mut all, mut problems) = (Vec::new(), Vec::new());
+        for found in join_all(self.spec.members.iter().map(|member| self.survey_one(member))).await {
+            match found {
+                Ok(survey) => all.push(survey),
+                Err(problem) => problems.push(problem),
+            }
+        }
+        all.sort_by_key(|survey| !survey.replication.is_primary());
+        if problems.is_empty() { Ok(all) } else { Err(problems) }
+    }
+
+    /// Nodes that log in as `default` have no user, and `redis_conf` then prints this one.
+    pub(super) fn control_user(&self) -> &str {
+        self.control.own_user().unwrap_or("primacy")
+    }
+
+    pub(super) async fn work(&self, member: &MemberSpec, work: &Work) -> Result<(), String> {
+        if matches!(work, Work::Send(commands) if commands.is_empty()) {
+            return Ok(());
+        }
+        let (session, _) = self.connect(member).await.map_err(|error| error.reason)?;
+        match work {
+            Work::Send(commands) => send(&session, commands, self.within).await.map(drop),
+            Work::Reconnect => self.reconnect(&session).await,
+            Work::Unmark => self.unmark(&session).await,
+            Work::DeleteUsers => self.delete_users(&session).await,
+        }
+    }
+
+    async fn survey_one(&self, member: &MemberSpec) -> Result<Survey, InspectError> {
+        let secrets =
+            ConfSecrets { username: self.control_user().to_owned(), password: self.control.password.clone() };
+        let printed = redis_conf(&self.spec, &member.name, &secrets)
+            .map_err(|error| problem(member, error.to_string(), "correct groups.toml or node.toml"))?;
+        let (session, access) = self.connect(member).await?;
+        let mut questions = vec![words(["INFO", "server"]), words(["CONFIG", "GET", "requirepass"])];
+        questions.extend(["normal", "replica"].map(|kind| words(["CLIENT", "LIST", "TYPE", kind])));
+        questions.extend(SETTINGS.map(|(name, _)| words(["CONFIG", "GET", name])));
+        let failed = |why: String| {
+            let remedy = if why.contains("unknown command") { RENAMED } else { LOG_IN };
+            problem(member, why, remedy)
+        };
+        let answers = send(&session, &questions, self.within).await.map_err(failed)?;
+        let text = |at: usize| answers.get(at).and_then(|a| reply::text(a).or_else(|| reply::setting(a)));
+        let setting = |(at, (name, _))| Some((name, lines::normal(name, text(at)?)?));
+        let [server, requirepass, clients, replicas] =
+            [0, 1, 2, 3].map(|at| text(at).unwrap_or_default().to_owned());
+        let server = info::Server::parse(&server);
+        Ok(Survey {
+            member: member.clone(),
+            printed: Printed::new(printed),
+            access: access.clone(),
+            replication: self.replication(&session).await.map_err(failed)?,
+            settings: (4..).zip(SETTINGS).filter_map(setting).collect(),
+            requirepass,
+            clients,
+            replicas,
+            files: boot::load(&server, &member.address).await.map(|(files, _)| files),
+            server,
+            session,
+            within: self.within,
+        })
+    }
+
+    /// Logs in as the operator, or else as the nodes do. The error is that of the operator.
+    async fn connect(&self, member: &MemberSpec) -> Result<(Session, &Access), InspectError> {
+        match self.connect_as(member, &self.operator).await {
+            Ok(session) => Ok((session, &self.operator)),
+            Err(error) if error.remedy == LOG_IN => self
+                .connect_as(member, &self.control)
+                .await
+                .map(|session| (session, &self.control))
+                .or(Err(error)),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn connect_as(&self, member: &MemberSpec, access: &Access) -> Result<Session, InspectError> {
+        let user = access.username.as_deref().unwrap_or(DEFAULT);
+        let session =
+            link::log_in(&member.address, access, NAME, self.within).await.map_err(|error| match error {
+                DialError::NoPassword | DialError::WrongPassword(_) | DialError::NoPermission(_) => {
+                    problem(member, format!("the user {user} cannot log in: {error}"), LOG_IN)
+                }
+                DialError::Refused => {
+                    problem(member, error.to_string(), "start the server, or take it out of the group")
+                }
+                _ => problem(member, error.to_string(), error.remedy()),
+            })?;
+        // Redis checks the rights first, and then refuses these arguments.
+        for command in [["CONFIG", "SET", MIN_REPLICAS, NAME], ["ACL", "SETUSER", NAME, NAME]] {
+            let answer = primacy_runtime::timeout(self.within, sentinels::ask(&session, &command)).await;
+            match answer.ok().flatten().as_ref().and_then(reply::refusal) {
+                Some(refused) if refused.code == "NOPERM" => {
+                    return Err(problem(
+                        member,
+                        format!("the user {user} lacks a right: {}", refused.line),
+                        LOG_IN,
+                    ));
+                }
+                Some(refused) if refused.is_unknown_command() => {
+                    let remedy = format!("correct the address if that is a Sentinel; otherwise {RENAMED}");
+                    return Err(problem(member, format!("it has no command {}", command[0]), remedy));
+                }
+                _ => {}
+            }
+        }
+        Ok(session)
+    }
+
+    async fn replication(&self, session: &Session) -> Result<info::Replication, String> {
+        let answers = send(session, &[words(["INFO", "replication"])], self.within).await?;
+        let parsed = answers.first().and_then(reply::text).and_then(info::Replication::parse);
+        parsed.ok_or_else(|| "INFO replication has no role or no history".to_owned())
+    }
+
+    /// A link keeps the user with which it began. The new link continues the stream from the backlog.
+    async fn reconnect(&self, session: &Session) -> Result<(), String> {
+        send(session, &[words(["CLIENT", "KILL", "TYPE", "master"])], self.within).await?;
+        let deadline = now().after(RECONNECT_WITHIN);
+        while now() < deadline {
+            let replication = self.replication(session).await?;
+            if replication.syncing || matches!(replication.role, MemberRole::Replica { link_up: true, .. }) {
+                return Ok(());
+            }
+            sleep(POLL_PAUSE).await;
+        }
+        Err(format!("it did not connect to its primary again within {RECONNECT_WITHIN:?}; its log says why"))
+    }
+
+    async fn unmark(&self, session: &Session) -> Result<(), String> {
+        // A server before Redis 7.0 has no functions, and so no mark.
+        let listed =
+            send(session, &[words(["FUNCTION", "LIST", "LIBRARYNAME", "primacy*"])], self.within).await;
+        let listed = listed.unwrap_or_default();
+        let delete = |library: &Value| {
+            let function = reply::items(reply::field(library, "functions")?)?.first()?;
+            reply::setting_named(function, "name").filter(|name| name.starts_with("primacy_epoch"))?;
+            Some(words(["FUNCTION", "DELETE", reply::setting_named(library, "library_name")?]))
+        };
+        let libraries = listed.first().and_then(reply::items).unwrap_or_default();
+        send(session, &libraries.iter().filter_map(delete).collect::<Vec<_>>(), self.within).await.map(drop)
+    }
+
+    /// The control user gives itself the right first, so that a release needs no other password.
+    async fn delete_users(&self, session: &Session) -> Result<(), String> {
+        let control = self.control_user();
+        let list = [words(["ACL", "SETUSER", control, "+acl"]), words(["ACL", "USERS"])];
+        let answers = send(session, &list, self.within).await?;
+        let names = answers.last().and_then(reply::items).unwrap_or_default().iter().filter_map(reply::text);
+        let delete = words(["ACL", "DELUSER"].into_iter().chain(names.filter(|name| is_own(name, control))));
+        match send(session, &[delete], self.within).await {
+            Ok(_) => Ok(()),
+            // Some servers close the connection of a deleted user before they answer.
+            Err(_) if session.ended().is_some() => Ok(()),
+            Err(why) => Err(why),
+        }
+    }
+}
+
+/// Whether `primacy redis-conf` prints that user.
+pub(super) fn is_own(user: &str, control: &str) -> bool {
+    user == control || user == "primacy-backup" || user.starts_with(REPLICATION_USER_PREFIX)
+}
+
+/// The error names the first command that is refused, without its values.
+async fn send(session: &Session, commands: &[Words], within: Duration) -> Result<Vec<Value>, String> {
+    let mut pipeline = redis::pipe();
+    for (name, arguments) in commands.iter().filter_map(|command| command.split_first()) {
+        pipeline.cmd(name).arg(arguments);
+    }
+    let answers =
+        session.ask_until(&pipeline, now().after(within)).await.map_err(|error| error.to_string())?;
+    let refused = commands.iter().zip(&answers).find_map(|(command, answer)| {
+        let refused = reply::refusal(answer)?;
+        let why = if refused.is_unknown_command() { "unknown command" } else { &refused.line };
+        Some(format!("{} is refused: {why}", command[..command.len().min(3)].join(" ")))
+    });
+    refused.map_or(Ok(answers), Err)
+}
