@@ -11,6 +11,7 @@
     missing_docs
 )]
 
+mod adoption;
 mod bad_input;
 mod busy;
 mod by_hand;

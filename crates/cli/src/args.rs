@@ -1,9 +1,9 @@
 //! The command line: the global options, and the list of commands.
 
 use crate::command::{
-    access, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover, groups,
-    history, import_sentinel, init, kafka, pause, primary, redis_conf, report, resume, runs, serve, status,
-    switchover, watch,
+    access, adopt, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover,
+    groups, history, import_sentinel, init, kafka, pause, primary, redis_conf, release, report, resume, runs,
+    serve, status, switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -107,6 +107,8 @@ pub(crate) enum Command {
     Pause(pause::PauseArgs),
     Resume(resume::ResumeArgs),
     Apply(apply::ApplyArgs),
+    Adopt(adopt::AdoptArgs),
+    Release(release::ReleaseArgs),
     Report(report::ReportArgs),
     Drill(runs::DrillArgs),
     Evacuate(runs::EvacuateArgs),

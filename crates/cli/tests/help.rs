@@ -26,6 +26,8 @@ fn every_documented_command_exists() {
         "serve",
         "check",
         "apply",
+        "adopt",
+        "release",
         "groups",
         "status",
         "primary",

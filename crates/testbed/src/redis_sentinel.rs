@@ -1,4 +1,4 @@
-//! A real Redis Sentinel, for comparison in benchmarks.
+//! A real Redis Sentinel, for comparison in benchmarks and for tests of a move.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -33,6 +33,8 @@ pub struct SentinelOptions {
     pub failover_timeout: Duration,
     /// The host on which it runs; 127.0.0.1 of this machine when `None`.
     pub host: Option<Host>,
+    /// Further lines of sentinel.conf.
+    pub lines: Vec<String>,
 }
 
 impl SentinelOptions {
@@ -52,6 +54,7 @@ impl SentinelOptions {
             down_after: Duration::from_secs(1),
             failover_timeout: Duration::from_secs(10),
             host: None,
+            lines: Vec::new(),
         }
     }
 }
@@ -135,7 +138,8 @@ fn conf_text(options: &SentinelOptions, ip: Ipv4Addr, port: u16) -> Result<Strin
          sentinel monitor {group} {host} {primary_port} {quorum}\n\
          sentinel down-after-milliseconds {group} {down_after}\n\
          sentinel failover-timeout {group} {failover_timeout}\n\
-         sentinel parallel-syncs {group} 1\n",
+         sentinel parallel-syncs {group} 1\n{lines}\n",
+        lines = options.lines.join("\n"),
         dir = options.dir.display(),
         down_after = down_after.as_millis(),
         failover_timeout = failover_timeout.as_millis(),

@@ -1,6 +1,8 @@
 //! One file for each command: its arguments, its help, and what it does.
 
 pub(crate) mod access;
+pub(crate) mod adopt;
+mod adoption;
 pub(crate) mod apply;
 pub(crate) mod approve;
 mod ask;
@@ -20,6 +22,7 @@ pub(crate) mod kafka;
 pub(crate) mod pause;
 pub(crate) mod primary;
 pub(crate) mod redis_conf;
+pub(crate) mod release;
 pub(crate) mod report;
 pub(crate) mod resume;
 pub(crate) mod runs;
@@ -90,6 +93,8 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Pause(args) => pause::run(args, &ask()?).await,
         Command::Resume(args) => resume::run(args, &ask()?).await,
         Command::Apply(args) => apply::run(args, &ask()?).await,
+        Command::Adopt(args) => adopt::run(args, &ask()?).await,
+        Command::Release(args) => release::run(args, &ask()?).await,
         Command::Report(args) => report::run(args, &ask()?).await,
         Command::Drill(args) => runs::drill(args, &ask()?).await,
         Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,

@@ -6,6 +6,7 @@
 //! This module must not ask the cluster or the clock. It computes ages from a given time.
 
 pub(crate) mod access;
+pub(crate) mod adoption;
 pub(crate) mod apply;
 pub(crate) mod audit;
 pub(crate) mod cluster;

@@ -1,0 +1,192 @@
+use super::Ask;
+use super::adoption::{self, GroupArgs, Journal};
+use crate::exit::{Exit, Failure};
+use crate::show::adoption::AdoptionReport;
+use crate::show::apply::ProblemReport;
+use clap::Args;
+use primacy_core::{GroupName, GroupSpec};
+use primacy_node::config::Secret;
+use primacy_redis::adoption::{Adoption, Plan, Servers};
+use primacy_wire::v1;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const DONE: &str = "adopted";
+const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// A node reads the files of a new member at once, and reports within a second.
+const VERDICTS_WITHIN: Duration = Duration::from_secs(2);
+
+/// Brings running Redis servers under Primacy, while they serve
+///
+/// This command checks the servers and their files first, and prints the lines that you must change. It edits
+/// no file of a server. Then it gives the servers their users and settings, and creates the group. If a step
+/// fails or you interrupt it, it undoes its work. Run it again to check the files, or after a change of the
+/// nodes' password. One Redis Sentinel may run on meanwhile.
+#[derive(Debug, Args)]
+#[command(after_long_help = "Examples:
+  primacy adopt features --dry-run    the lines to change, and the steps
+  primacy adopt features --password-file app.password --admin-password-file admin.password
+
+Exits with 3 when a server or a file must change first.")]
+pub(crate) struct AdoptArgs {
+    #[command(flatten)]
+    of: GroupArgs,
+
+    /// Create a user `admin` with all rights, and with the password in this file
+    #[arg(long, value_name = "FILE")]
+    admin_password_file: Option<PathBuf>,
+}
+
+pub(crate) async fn run(args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
+    let (of, admin_password) = (&args.of, adoption::secret(args.admin_password_file.as_deref())?);
+    let servers = of.servers(of.spec_in_file()?, ask)?;
+    if servers.control.username.as_deref().is_none_or(|name| name == "default") {
+        return Err(Failure::usage(format!(
+            "{} gives the nodes no user of their own",
+            of.node_path().display()
+        ))
+        .remedy("set username = \"primacy\" and password_file under [redis.default], on every node"));
+    }
+    let checked = adoption::apply(ask, vec![(&servers.spec).into()], false, true).await?;
+    let known = of.spec_in_cluster(ask).await?;
+    let whole =
+        |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
+    let adoption = Adoption {
+        known: known.as_ref(),
+        admin_password: admin_password.as_ref().map(Secret::expose),
+        file_options: &format!("-f {} -c {}", whole(&of.groups_path()), whole(&of.node_path())),
+    };
+    let before = of.read_record()?;
+    let mut record = before.clone();
+    let plan = servers.plan_adoption(&adoption, &mut record).await;
+    let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run, &plan);
+    report.steps.extend(plan.steps.iter().filter_map(|step| step.what.clone()));
+    if known.as_ref() != Some(&servers.spec) {
+        report.steps.push(format!(
+            "{} the group {}",
+            if known.is_some() { "change" } else { "create" },
+            of.group
+        ));
+    }
+    // The leader cannot log in to a new member yet. The plan has the checks of its inspection.
+    report
+        .problems
+        .extend(checked.problems.into_iter().filter(|problem| !is_of_inspection(problem, &servers.spec)));
+    let mut result = Ok(());
+    if !report.problems.is_empty() || report.files_wrong() > 0 {
+        result = Err(adoption::refusal(&mut report, DONE));
+    } else if !of.dry_run {
+        let mut journal = Journal::start(&servers)?;
+        if record != before
+            && let Err(error) = of.write_record(&record)
+        {
+            let file = of.record_path();
+            report.notes.push(format!(
+                "{} cannot be written: {error}; a release will lack these settings",
+                file.display()
+            ));
+        }
+        result = carry_out(&servers, &plan, known.is_none(), &mut journal, &mut report, ask).await;
+        if report.outcome == "undone" {
+            // A record that stays is replaced by the next adoption.
+            let _ = of.write_record(&before);
+        }
+    }
+    adoption::show(&report, DONE, ask)?;
+    result
+}
+
+fn is_of_inspection(problem: &ProblemReport, spec: &GroupSpec) -> bool {
+    spec.members.iter().any(|member| {
+        let key = format!("redis.{}.member.{}", spec.name, member.name);
+        let is_at_address = problem.reason.starts_with(&format!("{}: ", member.address));
+        problem.key == key || problem.key == key + ".address" && is_at_address
+    })
+}
+
+async fn carry_out<'a>(
+    servers: &Servers,
+    plan: &'a Plan,
+    is_new: bool,
+    journal: &mut Journal<'a>,
+    report: &mut AdoptionReport,
+    ask: &Ask,
+) -> Result<(), Failure> {
+    let group = &servers.spec.name;
+    let mut may_exist = false;
+    let tried = async {
+        journal.perform(&plan.steps).await?;
+        let applied = adoption::apply(ask, vec![(&servers.spec).into()], false, false).await;
+        may_exist =
+            applied.as_ref().map_or_else(|failure| failure.exit == Exit::Unknown, |a| a.problems.is_empty());
+        let lines = adoption::accepted(applied?)?.changes.into_iter().flat_map(|change| change.lines);
+        // The report has its own words for Sentinels and for files.
+        let notes = lines.filter(|line| !line.contains("Sentinel at") && !line.contains("unproven"));
+        report.notes.extend(notes.filter_map(|line| line.strip_prefix("note: ").map(str::to_owned)));
+        if is_new { serving(group, journal, ask).await } else { Ok(()) }
+    };
+    let Err(cause) = tried.await else {
+        report.outcome = "done";
+        return check_files(group, report, ask).await;
+    };
+    let errors = if is_new && may_exist { take_back(servers, plan, ask).await.err() } else { None };
+    let errors = if let Some(error) = errors { vec![error] } else { journal.undo().await };
+    Err(adoption::after_undo(report, "adopt", cause, &errors))
+}
+
+/// Waits until the group serves with all its standbys.
+async fn serving(group: &GroupName, journal: &mut Journal<'_>, ask: &Ask) -> Result<(), Failure> {
+    let deadline = Instant::now() + ask.timeout;
+    loop {
+        journal.check_signals()?;
+        // The nodes may be electing a leader.
+        let status = adoption::status(ask, group).await.ok().flatten().unwrap_or_default();
+        let primary = status.summary.and_then(|summary| summary.primary).unwrap_or_default();
+        if primary.state() == v1::GroupState::Serving && status.transition.is_none() {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let why = primary.reason.or(status.wait.map(|wait| wait.reason)).map(|why| format!(": {why}"));
+            return Err(Failure::failed(format!(
+                "{group} did not serve within --timeout{}",
+                why.unwrap_or_default()
+            )));
+        }
+        sleep(POLL_PAUSE).await;
+    }
+}
+
+/// Removes the new group. The undo opens the server that was the primary, so no other may be one by now.
+async fn take_back(servers: &Servers, plan: &Plan, ask: &Ask) -> Result<(), String> {
+    let primary =
+        plan.primary.as_ref().ok_or("the group stays, because the servers had no primary before")?;
+    let stays = |why: &str| format!("the group stays in the cluster: {}", why.trim_end());
+    servers.check_primary(primary).await.map_err(|why| stays(&why))?;
+    adoption::remove_group(ask, &servers.spec.name, false)
+        .await
+        .map_err(|failure| stays(&failure.message))?;
+    servers.check_primary(primary).await.map_err(|why| format!("the group is removed, and {why}"))
+}
+
+/// Asks the nodes about the files that cannot be read here.
+async fn check_files(group: &GroupName, report: &mut AdoptionReport, ask: &Ask) -> Result<(), Failure> {
+    let deadline = Instant::now() + VERDICTS_WITHIN;
+    while report.files_unseen() > 0 && Instant::now() < deadline {
+        let status = adoption::status(ask, group).await.ok().flatten().unwrap_or_default();
+        for (member, boot) in status.members.iter().filter_map(|m| Some((&m.name, m.boot.as_ref()?))) {
+            match boot.verdict() {
+                v1::boot_fence::Verdict::Fenced => report.seen_by_node(member, None),
+                v1::boot_fence::Verdict::Open => report.seen_by_node(member, Some(&boot.why)),
+                v1::boot_fence::Verdict::Unproven | v1::boot_fence::Verdict::Unspecified => {}
+            }
+        }
+        sleep(POLL_PAUSE).await;
+    }
+    if report.files_wrong() == 0 {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("{group} is adopted, but a server would not restart as it should")).remedy(
+        "change its files as listed; the nodes read them every 30 s, and `primacy status` shows what is left",
+    ))
+}

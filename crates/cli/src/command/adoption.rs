@@ -1,0 +1,270 @@
+//! What `adopt` and `release` share: their files and logins, and steps that are undone after a failure.
+
+use super::{Ask, failure_of, invalid_file, requested_by, understood};
+use crate::exit::Failure;
+use crate::show::adoption::AdoptionReport;
+use crate::show::apply::{ApplyReport, problems_text};
+use clap::Args;
+use futures::FutureExt;
+use primacy_client::ClientError;
+use primacy_core::{GroupKind, GroupName, GroupSpec};
+use primacy_node::config::{GroupsFile, NodeConfig, Secret};
+use primacy_redis::Access;
+use primacy_redis::adoption::{Record, Servers, Step};
+use primacy_wire::v1;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Where the files are if the present directory has none.
+const INSTALLED: &str = "/etc/primacy";
+
+/// The arguments of both commands.
+#[derive(Debug, Args)]
+pub(super) struct GroupArgs {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    pub(super) group: GroupName,
+
+    /// The groups file; without it groups.toml, here or in /etc/primacy
+    #[arg(short, long, value_name = "FILE")]
+    file: Option<PathBuf>,
+
+    /// A node's configuration, for its login to the servers; without it node.toml, here or in /etc/primacy
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// A user of the servers that has all rights; without it the user default
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+
+    /// A file with the password of that user; without it the variable REDISCLI_AUTH
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+
+    /// Check everything, print the steps and the lines, and change nothing
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
+impl GroupArgs {
+    pub(super) fn groups_path(&self) -> PathBuf {
+        self.file.clone().unwrap_or_else(|| usual("groups.toml"))
+    }
+
+    pub(super) fn node_path(&self) -> PathBuf {
+        self.config.clone().unwrap_or_else(|| usual("node.toml"))
+    }
+
+    /// The group as the groups file has it.
+    pub(super) fn spec_in_file(&self) -> Result<GroupSpec, Failure> {
+        let path = self.groups_path();
+        let groups = GroupsFile::load(&path).map_err(|problems| invalid_file(&path, &problems))?;
+        groups.into_iter().find(|spec| spec.name == self.group).ok_or_else(|| {
+            Failure::usage(format!("{} has no group {}", path.display(), self.group))
+                .remedy("correct the name, or name a file that has the group by --file")
+        })
+    }
+
+    /// The group as the cluster has it.
+    pub(super) async fn spec_in_cluster(&self, ask: &Ask) -> Result<Option<GroupSpec>, Failure> {
+        let Some(spec) = status(ask, &self.group).await?.and_then(|status| status.spec) else {
+            return Ok(None);
+        };
+        understood(GroupSpec::try_from(spec)).map(Some)
+    }
+
+    pub(super) fn servers(&self, spec: GroupSpec, ask: &Ask) -> Result<Servers, Failure> {
+        if spec.kind != GroupKind::Redis {
+            return Err(Failure::usage(format!(
+                "group {} is of kind {}, and has no Redis servers",
+                spec.name, spec.kind
+            ))
+            .remedy("`primacy apply` creates it, and removes it with --prune"));
+        }
+        let path = self.node_path();
+        let config = NodeConfig::load(&path).map_err(|problems| invalid_file(&path, &problems))?;
+        let of_nodes = config.redis.of(&spec.name);
+        let tls = of_nodes.tls.as_ref().map(|tls| tls.client.clone());
+        let control =
+            Access { username: of_nodes.username.clone(), password: of_nodes.passwords(), tls: tls.clone() };
+        let password = secret(self.password_file.as_deref())?.map(|secret| secret.expose().to_owned());
+        let password =
+            password.or_else(|| std::env::var("REDISCLI_AUTH").ok().filter(|text| !text.is_empty()));
+        // A user without a password takes any.
+        let password = password.or_else(|| self.user.as_ref().map(|_| String::new()));
+        let operator = Access { username: self.user.clone(), password: password.map(Into::into), tls };
+        Ok(Servers { spec, control, operator, within: ask.timeout })
+    }
+
+    /// The file with the settings from before Primacy. It lies beside the groups file.
+    pub(super) fn record_path(&self) -> PathBuf {
+        self.groups_path().with_file_name(format!("{}.before-primacy", self.group))
+    }
+
+    pub(super) fn read_record(&self) -> Result<Record, Failure> {
+        match std::fs::read_to_string(self.record_path()) {
+            Ok(text) => Ok(Record::parse(&text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Record::default()),
+            Err(error) => {
+                Err(Failure::usage(format!("{} cannot be read: {error}", self.record_path().display()))
+                    .remedy("run this command as the user who owns that file"))
+            }
+        }
+    }
+
+    /// An empty record has no file.
+    pub(super) fn write_record(&self, record: &Record) -> io::Result<()> {
+        let path = self.record_path();
+        if *record == Record::default() {
+            return if path.exists() { std::fs::remove_file(path) } else { Ok(()) };
+        }
+        let mut file =
+            std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        file.write_all(record.text().as_bytes())?;
+        file.sync_all()
+    }
+}
+
+fn usual(name: &str) -> PathBuf {
+    if Path::new(name).exists() { name.into() } else { Path::new(INSTALLED).join(name) }
+}
+
+pub(super) fn secret(file: Option<&Path>) -> Result<Option<Secret>, Failure> {
+    file.map(|file| Secret::load(file).map_err(|problems| invalid_file(file, &problems))).transpose()
+}
+
+/// None if the cluster has no such group.
+pub(super) async fn status(ask: &Ask, group: &GroupName) -> Result<Option<v1::GroupStatus>, Failure> {
+    match ask.client.admin().status(v1::StatusRequest { group: Some(group.to_string()) }).await {
+        Ok(answer) => Ok(answer.groups.into_iter().next()),
+        Err(ClientError::NotFound { .. }) => Ok(None),
+        Err(error) => Err(failure_of(&error)),
+    }
+}
+
+pub(super) async fn apply(
+    ask: &Ask,
+    groups: Vec<v1::GroupSpec>,
+    prune: bool,
+    dry_run: bool,
+) -> Result<ApplyReport, Failure> {
+    let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
+    let answer = ask.client.admin().apply_groups(request).await.map_err(|error| failure_of(&error))?;
+    Ok(ApplyReport::new(answer, dry_run))
+}
+
+/// Fails if the leader found a problem.
+pub(super) fn accepted(report: ApplyReport) -> Result<ApplyReport, Failure> {
+    if report.problems.is_empty() {
+        return Ok(report);
+    }
+    Err(Failure::failed(format!(
+        "the leader refuses the change of the group\n{}",
+        problems_text(&report.problems)
+    )))
+}
+
+/// Removes one group from the cluster, by applying all others as they are. Returns whether it was there.
+pub(super) async fn remove_group(ask: &Ask, group: &GroupName, dry_run: bool) -> Result<bool, Failure> {
+    let all = ask
+        .client
+        .admin()
+        .status(v1::StatusRequest { group: None })
+        .await
+        .map_err(|error| failure_of(&error))?;
+    let others =
+        all.groups.into_iter().filter_map(|status| status.spec).filter(|spec| spec.name != group.as_str());
+    let others: Vec<v1::GroupSpec> = others.collect();
+    let changes = accepted(apply(ask, others.clone(), true, true).await?)?.changes;
+    let (own, foreign): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.group == group.as_str());
+    if let Some(other) = foreign.iter().find(|change| change.kind != "unchanged") {
+        return Err(Failure::failed(format!("removing {group} would change the group {} too", other.group))
+            .remedy("try again, with the version of the nodes and the role admin for all groups"));
+    }
+    if !own.is_empty() && !dry_run {
+        accepted(apply(ask, others, true, false).await?)?;
+    }
+    Ok(!own.is_empty())
+}
+
+/// The steps that have begun. From its start on, a signal no longer ends the process: it fails the next check.
+pub(super) struct Journal<'a> {
+    servers: &'a Servers,
+    begun: Vec<&'a Step>,
+    signals: Vec<Signal>,
+}
+
+impl<'a> Journal<'a> {
+    pub(super) fn start(servers: &'a Servers) -> Result<Self, Failure> {
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        let signals = kinds.into_iter().map(signal).collect::<io::Result<_>>();
+        let signals =
+            signals.map_err(|error| Failure::failed(format!("cannot listen for signals: {error}")))?;
+        Ok(Journal { servers, begun: Vec::new(), signals })
+    }
+
+    pub(super) fn check_signals(&mut self) -> Result<(), Failure> {
+        let arrived = self.signals.iter_mut().any(|signal| signal.recv().now_or_never().is_some());
+        if arrived { Err(Failure::failed("interrupted")) } else { Ok(()) }
+    }
+
+    pub(super) async fn perform(&mut self, steps: &'a [Step]) -> Result<(), Failure> {
+        for step in steps {
+            self.begun.push(step);
+            self.servers.perform(step).await.map_err(Failure::failed)?;
+            self.check_signals()?;
+        }
+        Ok(())
+    }
+
+    /// Undoes all steps, the last one first. Goes on after an error, and returns the errors.
+    pub(super) async fn undo(&self) -> Vec<String> {
+        let mut errors = Vec::new();
+        for step in self.begun.iter().rev() {
+            errors.extend(self.servers.undo(step).await.err().filter(|error| !errors.contains(error)));
+        }
+        errors
+    }
+}
+
+/// The failure of `command`, after an undo that left these errors.
+pub(super) fn after_undo(
+    report: &mut AdoptionReport,
+    command: &str,
+    cause: Failure,
+    errors: &[String],
+) -> Failure {
+    let why = cause.message.trim_end();
+    if errors.is_empty() {
+        report.outcome = "undone";
+        let remedy =
+            cause.remedy.unwrap_or_else(|| format!("remove the cause, and run `primacy {command}` again"));
+        return Failure::failed(format!("{command} failed, and has undone its work: {why}")).remedy(remedy);
+    }
+    report.outcome = "failed";
+    let (group, errors) = (&report.group, errors.join("\n  "));
+    Failure::failed(format!("{command} failed: {why}\nits work is not undone in full:\n  {errors}")).remedy(format!(
+        "when all servers and the nodes answer, run `primacy adopt {group}` or `primacy release {group}`: either goes on from here"
+    ))
+}
+
+/// The refusal of a plan that has problems, or files that must change first.
+pub(super) fn refusal(report: &mut AdoptionReport, done: &str) -> Failure {
+    report.outcome = "refused";
+    let head = format!("{} cannot be {done} yet; nothing was changed", report.group);
+    if report.problems.is_empty() {
+        return Failure::refused("files", head)
+            .remedy("change the files as listed, and run this command again");
+    }
+    Failure::refused("servers", format!("{head}\n{}", problems_text(&report.problems)))
+}
+
+pub(super) fn show(report: &AdoptionReport, done: &str, ask: &Ask) -> io::Result<()> {
+    if ask.screen.json() {
+        ask.screen.object(report)
+    } else {
+        ask.screen.write(&report.text(ask.screen, done))
+    }
+}

@@ -1,0 +1,147 @@
+//! What `adopt` and `release` do to the servers, and what the operator must do to their files.
+
+use super::apply::ProblemReport;
+use super::printable;
+use crate::screen::Screen;
+use crate::screen::table::Tone;
+use crate::screen::units::plural;
+use primacy_redis::adoption::{FileCheck, FileState, Plan};
+use serde::Serialize;
+
+const RIGHT: &str = "right";
+const WRONG: &str = "wrong";
+const UNSEEN: &str = "unseen";
+
+/// `adopt -o json` and `release -o json`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct AdoptionReport {
+    pub(crate) group: String,
+    pub(crate) dry_run: bool,
+    /// `planned`, `done`, `refused`, `undone` or `failed`.
+    pub(crate) outcome: &'static str,
+    pub(crate) steps: Vec<String>,
+    pub(crate) files: Vec<FileEditReport>,
+    pub(crate) problems: Vec<ProblemReport>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// A file of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct FileEditReport {
+    pub(crate) member: String,
+    pub(crate) file: String,
+    /// `right`, `wrong` or `unseen`.
+    pub(crate) state: &'static str,
+    pub(crate) remark: Option<String>,
+    pub(crate) run: Vec<String>,
+    pub(crate) remove: Vec<FileLineReport>,
+    pub(crate) add: Vec<String>,
+}
+
+/// A line of a file, without its password.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct FileLineReport {
+    pub(crate) number: usize,
+    pub(crate) text: String,
+}
+
+impl AdoptionReport {
+    /// The report of a plan that has not begun. The caller adds the steps.
+    pub(crate) fn new(group: &str, dry_run: bool, plan: &Plan) -> Self {
+        let problems = plan.problems.iter().cloned();
+        AdoptionReport {
+            group: group.to_owned(),
+            dry_run,
+            outcome: "planned",
+            steps: Vec::new(),
+            files: plan.files.iter().cloned().map(FileEditReport::from).collect(),
+            problems: problems
+                .map(|p| ProblemReport { key: p.key, reason: p.reason, remedy: p.remedy })
+                .collect(),
+            notes: plan.notes.clone(),
+        }
+    }
+
+    /// How many files are known to need a change.
+    pub(crate) fn files_wrong(&self) -> u64 {
+        self.files.iter().filter(|file| file.state == WRONG).count() as u64
+    }
+
+    /// How many files cannot be read here.
+    pub(crate) fn files_unseen(&self) -> u64 {
+        self.files.iter().filter(|file| file.state == UNSEEN).count() as u64
+    }
+
+    /// Takes what a node found in the files of a member that cannot be read here. `fault` is none if they are
+    /// right.
+    pub(crate) fn seen_by_node(&mut self, member: &str, fault: Option<&str>) {
+        for file in self.files.iter_mut().filter(|file| file.member == member && file.state == UNSEEN) {
+            if let Some(why) = fault {
+                (file.state, file.remark) = (WRONG, Some(format!("the node on its host finds: {why}")));
+            } else {
+                (file.state, file.remark) = (RIGHT, Some("the node on its host finds no fault".to_owned()));
+                (file.run, file.remove, file.add) = Default::default();
+            }
+        }
+    }
+
+    /// `done` is the word for a group that the command is done with.
+    pub(crate) fn text(&self, screen: Screen, done: &str) -> String {
+        let mut lines = Vec::new();
+        if !self.steps.is_empty() && matches!(self.outcome, "planned" | "done") {
+            lines.push(if self.dry_run { "would do:" } else { "done:" }.to_owned());
+            lines.extend(self.steps.iter().map(|step| format!("  {}", printable(step))));
+        }
+        lines.extend(self.files.iter().flat_map(|file| file.lines(screen)));
+        lines.extend(self.notes.iter().map(|note| format!("note: {}", printable(note))));
+        let left = [
+            (self.files_wrong(), "must change before a server restarts"),
+            (self.files_unseen(), "could not be checked"),
+        ];
+        let left = left
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(n, what)| format!("; {} {what}", plural(*n, "file")));
+        let left = left.collect::<Vec<_>>().concat();
+        match self.outcome {
+            "planned" => lines.push(format!("nothing was changed (dry run){left}")),
+            "done" => lines.push(format!("{} is {done}{left}", self.group)),
+            _ => {}
+        }
+        lines.iter().flat_map(|line| [line, "\n"]).collect()
+    }
+}
+
+impl FileEditReport {
+    fn lines(&self, screen: Screen) -> Vec<String> {
+        let (tone, state) = match self.state {
+            RIGHT => (Tone::Good, "is right"),
+            WRONG => (Tone::Bad, "must change"),
+            _ => (Tone::Busy, "cannot be checked here"),
+        };
+        let head = screen.tone(tone, &printable(&format!("{}: {} {state}", self.member, self.file)));
+        let remove = self.remove.iter().map(|line| format!("remove line {}: {}", line.number, line.text));
+        let add = self.add.iter().map(|line| format!("add at the end: {line}"));
+        let run = self.run.iter().map(|command| format!("run: {command}"));
+        let below = self.remark.iter().cloned().chain(run).chain(remove).chain(add);
+        [head].into_iter().chain(below.map(|line| format!("  {}", printable(&line)))).collect()
+    }
+}
+
+impl From<FileCheck> for FileEditReport {
+    fn from(check: FileCheck) -> Self {
+        FileEditReport {
+            member: check.member.to_string(),
+            file: check.file.display().to_string(),
+            state: match check.state {
+                FileState::Right => RIGHT,
+                FileState::Wrong => WRONG,
+                FileState::Unseen => UNSEEN,
+            },
+            remark: check.remark,
+            run: check.run,
+            remove: check.remove.into_iter().map(|(number, text)| FileLineReport { number, text }).collect(),
+            add: check.add,
+        }
+    }
+}
