@@ -55,7 +55,8 @@ impl Seen<'_> {
                 lines(m)
             )),
         };
-        spec.members.iter().filter_map(|m| fault(m).or_else(|| note(m))).chain(self.unseen_note()).collect()
+        let unseen = self.unseen_note().filter(|_| spec.fence != FencePolicy::None);
+        spec.members.iter().filter_map(|m| fault(m).or_else(|| note(m))).chain(unseen).collect()
     }
 
     /// Names the members whose process no node sees.
