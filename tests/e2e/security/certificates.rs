@@ -149,5 +149,5 @@ async fn a_cluster_changes_to_tls_and_renews_its_certificates_without_a_refused_
     while !format!("{:?}", events.message().await.unwrap().unwrap()).contains("Paused") {}
     assert_eq!(term(&admin).await, before);
     harness::writes_go_on(&load, 100).await;
-    assert_eq!(load.progress().last_failure, None);
+    assert_eq!(load.progress().first_failure, None);
 }

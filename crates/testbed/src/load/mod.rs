@@ -89,6 +89,8 @@ pub struct Progress {
     pub failures: u64,
     /// The last acknowledgement: when, and by which member.
     pub last_ack: Option<(Instant, String)>,
+    /// The first failure of an attempt, and how long after the start of the load. Later ones may only follow from it.
+    pub first_failure: Option<(Duration, String)>,
     /// The last failure of an attempt.
     pub last_failure: Option<String>,
 }

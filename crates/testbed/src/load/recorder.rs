@@ -1,6 +1,7 @@
 //! Records what the clients of a load see while it runs.
 
 use parking_lot::Mutex;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ pub(super) struct LoadRecorder {
     names: Mutex<Names>,
     writers: Vec<Mutex<Page>>,
     strays: Vec<Mutex<Page>>,
+    first_failure: OnceLock<(Duration, String)>,
     closed: AtomicBool,
     writers_open: AtomicUsize,
 }
@@ -40,6 +42,7 @@ impl LoadRecorder {
             names: Mutex::default(),
             writers: pages(writers),
             strays: pages(strays),
+            first_failure: OnceLock::new(),
             closed: AtomicBool::new(false),
             writers_open: AtomicUsize::new(writers),
         }
@@ -79,6 +82,7 @@ impl LoadRecorder {
     }
 
     pub(super) fn failed(&self, writer: usize, reason: String) {
+        self.first_failure.get_or_init(|| (self.origin.elapsed(), reason.clone()));
         let mut page = self.writers[writer].lock();
         page.failures += 1;
         page.last_failure = Some(reason);
@@ -102,7 +106,9 @@ impl LoadRecorder {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let mut progress = Progress { acked: 0, failures: 0, last_ack: None, last_failure: None };
+        let first_failure = self.first_failure.get().cloned();
+        let mut progress =
+            Progress { acked: 0, failures: 0, last_ack: None, first_failure, last_failure: None };
         let mut last: Option<Entry> = None;
         for page in &self.writers {
             let page = page.lock();

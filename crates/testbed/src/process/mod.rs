@@ -9,7 +9,7 @@ mod spawner;
 use parking_lot::{Mutex, MutexGuard};
 use std::ffi::OsString;
 use std::fs::OpenOptions;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -27,6 +27,7 @@ use crate::binary;
 use crate::wan::Host;
 
 const LOG_TAIL_BYTES_MAX: u64 = 64 * 1024;
+const LINES_AFTER_A_PANIC: usize = 60;
 const FREEZE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// What to start.
@@ -196,6 +197,11 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            // The directory with the log is removed next, and the output of a failed test is all that stays.
+            let tail = self.log_tail(LINES_AFTER_A_PANIC);
+            drop(writeln!(std::io::stderr(), "\n--- the log of {} ends with:\n{tail}", self.name));
+        }
         let mut child = self.child();
         // After the child is reaped its id may belong to another process. So the group is killed only before
         // that.
