@@ -193,6 +193,14 @@ groups:
 
   - name: primacy-recovery
     rules:
+      - alert: PrimacyFailoverWouldBlock
+        expr: max by (job, group) (primacy_failover_would_block) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} would not fail over by itself if the host of its primary died now."
+          runbook_url: deploy/manual/alerts.md#primacyfailoverwouldblock
+
       - alert: PrimacyObjectiveAtRisk
         expr: max by (job, group) (primacy_objective_at_risk) == 1
         for: 5m

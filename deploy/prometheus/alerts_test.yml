@@ -352,6 +352,22 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyMirrorUnaligned", alertstate="firing", severity="warning", job="primacy-a", group="events", member="west"}'
             value: 1
 
+  - name: a lost host would block a group
+    interval: 1m
+    input_series:
+      - series: 'primacy_failover_would_block{job="primacy-a", instance="n1", group="features"}'
+        values: 1x10
+      - series: 'primacy_failover_would_block{job="primacy-a", instance="n2", group="features"}'
+        values: 0x10
+      - series: 'primacy_failover_would_block{job="primacy-b", instance="n1", group="features"}'
+        values: 0x7 1x3
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyFailoverWouldBlock", alertstate="firing", severity="warning", job="primacy-a", group="features"}'
+            value: 1
+
   - name: the leader reports an objective at risk
     interval: 1m
     input_series:

@@ -9,7 +9,8 @@
 use crate::detect::{self, Candidate, Tail};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, Reach, View};
 use crate::{
-    AccessFailure, Group, Hindrance, Loss, MemberName, MemberSpec, Moment, NodeId, SiteName, WriteObstacle,
+    AccessFailure, Estimate, Group, Hindrance, Loss, MemberName, MemberSpec, Moment, NodeId, SiteName,
+    WriteObstacle,
 };
 use std::collections::BTreeSet;
 
@@ -32,8 +33,12 @@ pub(crate) fn writable_first(group: &Group, view: &View, found: &mut [Candidate<
     let Some(best) = found.first() else { return };
     let (in_lineage, reach_bytes) = (best.in_lineage, best.reach_bytes);
     let keeps_enough = |c: &Candidate<'_>| {
-        let lacks = Loss::Exact(reach_bytes.saturating_sub(c.reach_bytes));
-        group.spec.max_loss.allows(lacks) || detect::tail(group, view, &c.member.name, now) != Tail::None
+        let lost = Loss::Exact(reach_bytes.saturating_sub(c.reach_bytes));
+        let heard_at = view.last_of_primary(group).map_or(now, |(at, _)| at);
+        let lacks = || Estimate { lost, ..detect::estimate(group, view, c.reach_bytes, heard_at) };
+        lost == Loss::Exact(0)
+            || group.spec.max_loss.allows(lacks())
+            || detect::tail(group, view, &c.member.name, now) != Tail::None
     };
     found.sort_by_key(|c| {
         let accepts = would_refuse(group, &c.member.name, view).is_none();

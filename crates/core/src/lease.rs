@@ -193,9 +193,9 @@ mod tests {
     use super::*;
     use crate::view::{ClusterStatus, MemberStatus, MirrorMode, MirrorReport, Observation, Reach};
     use crate::{
-        Durability, FailoverMode, FenceQuorum, GapPolicy, GroupKind, GroupSpec, LagBudget, Lineage,
-        LossBudget, MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, Position, Primary, Probe, Revision,
-        SiteName, WallTime,
+        Durability, FailoverMode, FenceQuorum, GapPolicy, GroupKind, GroupSpec, LagBudget, Lineage, MaxLoss,
+        MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, Position, Primary, Probe, Revision, SiteName,
+        WallTime,
     };
     use std::collections::VecDeque;
     use std::sync::Arc;
@@ -228,7 +228,7 @@ mod tests {
                 kind: GroupKind::Kafka,
                 failover: FailoverMode::Manual,
                 down_after_ms: 1_000,
-                max_loss: LossBudget::Any,
+                max_loss: MaxLoss::Any,
                 fence: FencePolicy::Witness,
                 tail_max_bytes: 0,
                 may_kill: false,
@@ -296,13 +296,7 @@ mod tests {
         view.heard.insert(NodeId(3), over);
         assert_eq!(may(&view, 1, over), Err(NoLease::NotMirror), "one is back");
         let status = MemberStatus::cluster("A".to_owned(), String::new(), ClusterStatus::default(), 0);
-        let sees = |reach| Observation {
-            at: over,
-            reach,
-            last_up: None,
-            rate_peak_bytes: None,
-            pause: Duration::ZERO,
-        };
+        let sees = |reach| Observation::new(over, reach);
         let since = LATER;
         let down = Reach::Down {
             since,

@@ -4,6 +4,7 @@ mod busy;
 mod cluster;
 mod condition;
 mod current;
+mod growth;
 mod member;
 mod mirror;
 mod news;
@@ -12,18 +13,21 @@ mod period;
 mod rate;
 mod reports;
 mod turns;
+mod unlinked;
 
 pub use busy::BusyReport;
 pub use cluster::{ClusterStatus, PartitionList};
 pub use condition::{Condition, DataMark, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
+pub use growth::Growth;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
 pub use mirror::{Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport};
 pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
-pub use rate::{LastSecond, StreamRate};
+pub use rate::StreamRate;
 pub use reports::{GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use turns::{TURN_COVERED, Turns};
+pub use unlinked::Unlinked;
 
 use crate::{
     AccessFailure, ActionKey, Group, GroupKind, GroupName, Lineage, MemberName, Moment, NodeId, SiteName,
@@ -98,9 +102,24 @@ pub struct Observation {
     pub rate_peak_bytes: Option<u64>,
     /// How much later than at the full pace the node makes the next one.
     pub pause: Duration,
+    /// While the member is down: the offsets that the node saw of the process that gave the last answer, the oldest
+    /// first. A new leader has not seen them itself.
+    pub offsets: Vec<(Moment, u64)>,
 }
 
 impl Observation {
+    /// An observation at the full pace, of a member that the node has not watched before.
+    pub fn new(at: Moment, reach: Reach) -> Observation {
+        Observation {
+            at,
+            reach,
+            last_up: None,
+            rate_peak_bytes: None,
+            pause: Duration::ZERO,
+            offsets: Vec::new(),
+        }
+    }
+
     /// The last answer and its time.
     pub fn last_answer(&self) -> Option<(Moment, &Arc<MemberStatus>)> {
         match &self.reach {
@@ -204,8 +223,10 @@ pub struct View {
     pub last_of_primary: BTreeMap<GroupName, (Moment, Arc<MemberStatus>)>,
     /// How fast each node saw the streams of the group's present and earlier primaries grow.
     pub rates: BTreeMap<(GroupName, NodeId), Vec<StreamRate>>,
-    /// How the stream of a group's primary grew in the second before its last answer.
-    pub last_second: BTreeMap<GroupName, LastSecond>,
+    /// How the stream of a group's primary grew until its last answer.
+    pub growth: BTreeMap<GroupName, Growth>,
+    /// The standbys that have no link to a source.
+    pub unlinked: BTreeMap<(GroupName, MemberName), Unlinked>,
     /// How long the event loop of a group's primary takes for a turn.
     pub turns: BTreeMap<GroupName, Turns>,
     /// The actions that run now.
@@ -284,7 +305,9 @@ impl View {
         if counts && group.primary.as_ref().is_some_and(|p| p.member == *member) {
             self.note_attached(group, &observation);
         }
-        self.seen.entry((name.clone(), member.clone())).or_default().insert(node, observation);
+        let key = (name.clone(), member.clone());
+        self.note_link(&key, &observation);
+        self.seen.entry(key).or_default().insert(node, observation);
     }
 
     /// Remembers since when members have been missing from the primary's list of replicas.

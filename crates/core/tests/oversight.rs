@@ -4,7 +4,7 @@
 mod common;
 
 use primacy_core::{
-    AccessRole, Act, ActOutcome, AuditTrail, Command, Durability, Grant, GroupKind, LossBudget, Oversight,
+    AccessRole, Act, ActOutcome, AuditTrail, Command, Durability, Grant, GroupKind, MaxLoss, Oversight,
     Retention, Scope, Settings, State, Token, WallTime,
 };
 
@@ -95,10 +95,9 @@ fn a_role_includes_the_weaker_ones_for_its_groups_alone() {
 fn only_a_change_towards_less_safety_is_named() {
     let mut safe = common::group("features".parse().unwrap(), GroupKind::Redis, vec![]);
     (safe.policy.needs_approval, safe.max_loss, safe.durability) =
-        (true, LossBudget::Bytes(0), Durability::Site);
+        (true, MaxLoss::Bytes(0), Durability::Site);
     let mut weak = safe.clone();
-    (weak.policy.needs_approval, weak.max_loss, weak.durability) =
-        (false, LossBudget::Any, Durability::Local);
+    (weak.policy.needs_approval, weak.max_loss, weak.durability) = (false, MaxLoss::Any, Durability::Local);
     assert_eq!(safe.weakened_by(&weak), ["approvals", "max_loss", "durability"]);
     assert_eq!(weak.weakened_by(&safe), [""; 0]);
 }

@@ -68,8 +68,7 @@ fn add(
     for member in &group.spec.members {
         for node in 1..=3 {
             let reach = Reach::Up(Arc::new(MemberStatus::endpoint(100)));
-            let seen =
-                Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
+            let seen = Observation::new(NOW, reach);
             view.record(&group, &member.name, NodeId(node), seen);
         }
     }
@@ -105,10 +104,7 @@ fn a_leader_that_misses_a_redis_primary_moves_to_a_node_that_reaches_it() -> Res
             busy_since: None,
             detail,
         };
-        seen.insert(
-            NodeId(node),
-            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO },
-        );
+        seen.insert(NodeId(node), Observation::new(NOW, reach));
         Ok(())
     };
     miss(&mut view, 1, &a, "north")?;
@@ -142,8 +138,7 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
         detail: String::new(),
     };
     let mut sees = |node, reach| {
-        let seen =
-            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
+        let seen = Observation::new(NOW, reach);
         view.record(group, &group.spec.members[1].name, NodeId(node), seen);
     };
     sees(1, down.clone());
@@ -166,8 +161,7 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
             busy_since: None,
             detail: String::new(),
         };
-        let seen =
-            Observation { at: NOW, reach: down, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
+        let seen = Observation::new(NOW, down);
         view.record(group, &group.spec.members[0].name, NodeId(node), seen);
     }
     assert_eq!(
@@ -227,8 +221,7 @@ fn a_leader_moves_only_to_a_node_that_reaches_each_member() -> Result {
             detail: String::new(),
         };
         let reach = if up { Reach::Up(Arc::new(MemberStatus::endpoint(100))) } else { down };
-        let seen =
-            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
+        let seen = Observation::new(NOW, reach);
         view.record(&group, &group.spec.members[1].name, NodeId(node), seen);
         better_leader(&state, &view, NOW)
     };

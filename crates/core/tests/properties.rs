@@ -84,6 +84,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
             end: None,
             rescue: (d.member == 2).then_some(NodeId(2)),
             lost: Loss::Unknown,
+            lost_time: None,
             loss_accepted: true,
             detected_at: at,
             at,
@@ -93,6 +94,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
             let drained_us = d.flag.then_some(5);
             let rescue = (d.member == 1).then_some(NodeId(1));
             Command::ConfirmFence {
+                lost_time: None,
                 group,
                 epoch,
                 proof,
@@ -123,6 +125,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
         11 if d.flag => Command::Pause { group, by: "ops".into(), reason: None, at },
         11 => Command::Resume { group, by: "ops".into(), at },
         13 => Command::ConfirmRescue {
+            lost_time: None,
             group,
             epoch,
             end: Some(position),

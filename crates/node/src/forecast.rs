@@ -21,6 +21,11 @@ pub fn switchover(kind: GroupKind, rtt: Duration) -> Duration {
     WORK + ROUND_TRIPS * rtt + if kind == GroupKind::Kafka { NOTICED_WITHIN } else { Duration::ZERO }
 }
 
+/// The time without a leader after the loss of the primary's site. `loses_leader` says that the leader is there.
+pub(crate) fn election(timings: &Timings, loses_leader: bool) -> Duration {
+    if loses_leader { 2 * timings.election_max } else { Duration::ZERO }
+}
+
 /// `loses_leader` says that the leader is at the site of the primary.
 pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: bool) -> Vec<v1::Forecast> {
     let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
@@ -53,7 +58,7 @@ pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: 
         }
     };
     let lost = if loses_leader {
-        (lost + 2 * timings.election_max, format!("{remedy}; let a node at another site lead"))
+        (lost + election(timings, true), format!("{remedy}; let a node at another site lead"))
     } else {
         (lost, remedy.to_owned())
     };

@@ -234,7 +234,7 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use primacy_core::{Durability, FailoverMode, FencePolicy, LossBudget, OnNoSite, Probe, SiteName};
+    use primacy_core::{Durability, FailoverMode, FencePolicy, MaxLoss, OnNoSite, Probe, SiteName};
 
     fn spec() -> GroupSpec {
         let member = |name: &str, port: u16| MemberSpec {
@@ -249,7 +249,7 @@ mod tests {
             kind: GroupKind::Redis,
             failover: FailoverMode::Automatic,
             down_after_ms: 1_000,
-            max_loss: LossBudget::Bytes(0),
+            max_loss: MaxLoss::Bytes(0),
             fence: FencePolicy::Witness,
             tail_max_bytes: 1 << 20,
             may_kill: false,

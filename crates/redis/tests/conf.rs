@@ -8,7 +8,7 @@ use common::{DEADLINE, LIFT, OPEN, Watch, action, address, fence, group, linked,
 use primacy_core::tuning::Resources;
 use primacy_core::view::BootFence;
 use primacy_core::{
-    ActionKind, Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, LossBudget, MemberSpec,
+    ActionKind, Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec,
     OnNoSite, Outcome, Position, Probe, Promoted, SiteName,
 };
 use primacy_redis::{
@@ -48,7 +48,7 @@ async fn start_with(lines: &[&str]) -> Group {
         kind: GroupKind::Redis,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: LossBudget::Bytes(0),
+        max_loss: MaxLoss::Bytes(0),
         fence: FencePolicy::Witness,
         tail_max_bytes: 1 << 20,
         may_kill: false,

@@ -7,7 +7,7 @@
 use crate::setup::{group, member, member_number, node_number};
 use crate::world::World;
 use primacy_core::view::{MemberRole, Observation, Reach, SafetyTimes};
-use primacy_core::{Command, Group, GroupName, Loss, LossBudget, Moment, Outcome, State};
+use primacy_core::{Command, Group, GroupName, Loss, LossTime, MaxLoss, Moment, Outcome, State};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +79,8 @@ defects! {
     RescueNotRead,
     /// A loss is reported as zero.
     LossHidden,
+    /// The window of a loss is reported as empty.
+    WindowHidden,
     /// A group may lose any amount of data, whatever its budget is.
     BudgetIgnored,
     /// A connection reset counts as the death of the process.
@@ -181,34 +183,28 @@ pub(crate) fn bend_state(defect: Option<Defect>, state: &State, name: &GroupName
     let group = bent.groups.get_mut(name)?;
     match defect {
         Some(Defect::PausedMoves) => drop(group.paused.take()?),
-        Some(Defect::BudgetIgnored) => group.spec.max_loss = LossBudget::Any,
+        Some(Defect::BudgetIgnored) => group.spec.max_loss = MaxLoss::Any,
         _ => return None,
     }
     Some(bent)
 }
 
-pub(crate) fn bend_command(world: &World, n: usize, command: Command) -> Command {
-    match (world.defect, command) {
-        (Some(Defect::LossHidden), Command::StartTransition(mut start)) => {
-            start.lost = Loss::Exact(0);
-            Command::StartTransition(start)
+pub(crate) fn bend_command(world: &World, mut command: Command) -> Command {
+    let (lost, time) = match &mut command {
+        Command::StartTransition(start) => (&mut start.lost, &mut start.lost_time),
+        Command::ConfirmFence { lost, lost_time, .. } if world.has(Defect::LossHidden) || lost.is_some() => {
+            (lost.get_or_insert(Loss::Unknown), lost_time)
         }
-        (
-            Some(Defect::LossHidden),
-            Command::ConfirmFence { group, epoch, proof, end, drained_us, closed_at, rescue, at, .. },
-        ) => {
-            let lost = Some(Loss::Exact(0));
-            Command::ConfirmFence { group, epoch, proof, end, drained_us, closed_at, rescue, lost, at }
-        }
-        (
-            Some(Defect::LossHidden),
-            Command::ConfirmRescue { group, epoch, end, fetched_bytes, note, at, .. },
-        ) => Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost: Loss::Exact(0), note, at },
-        (_, command) => {
-            let _ = n;
-            command
-        }
+        Command::ConfirmRescue { lost, lost_time, .. } => (lost, lost_time),
+        _ => return command,
+    };
+    if world.has(Defect::LossHidden) {
+        *lost = Loss::Exact(0);
     }
+    if world.has(Defect::WindowHidden) {
+        *time = time.map(|time| LossTime { window_ms: 0, ..time });
+    }
+    command
 }
 
 pub(crate) fn bend_outcome(_: Option<Defect>, outcome: Outcome) -> Outcome {

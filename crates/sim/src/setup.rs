@@ -6,8 +6,7 @@ use crate::dice::Dice;
 use crate::fault::{self, Fault};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupName, GroupSpec,
-    LagBudget, LossBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe,
-    SiteName,
+    LagBudget, MaxLoss, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe, SiteName,
 };
 
 /// The timings of a cluster in microseconds, those of the two profiles that ship.
@@ -279,9 +278,10 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
         failover: if dice.chance(94) { FailoverMode::Automatic } else { FailoverMode::Manual },
         down_after_ms: dice.pick(&[500, 1_000, 1_000, 2_000]),
         max_loss: match dice.below(4) {
-            0 => LossBudget::Any,
-            1 => LossBudget::Bytes(0),
-            _ => LossBudget::Bytes(1 << 20),
+            0 => MaxLoss::Any,
+            1 => MaxLoss::Bytes(0),
+            2 => MaxLoss::Bytes(1 << 20),
+            _ => MaxLoss::Auto,
         },
         fence,
         tail_max_bytes: 64 << 20,

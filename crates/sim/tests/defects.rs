@@ -26,6 +26,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::RescueCutShort, 2699),
     (Defect::RescueNotRead, 69),
     (Defect::LossHidden, 20),
+    (Defect::WindowHidden, 37),
     (Defect::BudgetIgnored, 18),
     (Defect::ResetIsDeath, 96),
     (Defect::GateIgnoresIntent, 1),

@@ -9,7 +9,7 @@ mod condition;
 use crate::convert::{chosen, each, hindrance, mirror, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::view::{
-    AttachedReplica, BootFence, ConnectFailure, LinkEnd, MemberRole, MemberStatus, Observation, Reach,
+    AttachedReplica, BootFence, ConnectFailure, Growth, LinkEnd, MemberRole, MemberStatus, Observation, Reach,
 };
 use primacy_core::{GroupName, MemberName, Moment};
 use std::sync::Arc;
@@ -42,6 +42,7 @@ pub fn to_wire(group: &GroupName, member: &MemberName, seen: &Observation, now: 
         age_us: age_us(*at),
         status: Some((&**status).into()),
     };
+    let past = |&(at, offset_bytes): &(Moment, u64)| v1::PastOffset { age_us: age_us(at), offset_bytes };
     v1::Sighting {
         group: group.as_str().to_owned(),
         member: member.as_str().to_owned(),
@@ -50,6 +51,7 @@ pub fn to_wire(group: &GroupName, member: &MemberName, seen: &Observation, now: 
         last_up: seen.last_up.as_ref().map(last_answer),
         rate_peak_bytes: seen.rate_peak_bytes,
         pause_us: seen.pause.as_micros() as u64,
+        offsets: seen.offsets.iter().map(past).collect(),
     }
 }
 
@@ -85,12 +87,17 @@ pub fn from_wire(
         None => None,
         Some(last) => Some((at(last.age_us), Arc::new(required(last.status, "last_up.status")?))),
     };
+    let offsets: Vec<_> = sighting.offsets.iter().map(|past| (at(past.age_us), past.offset_bytes)).collect();
+    if offsets.len() > Growth::OFFSETS_MAX || !offsets.is_sorted_by(|a, b| a.0 <= b.0 && a.1 <= b.1) {
+        return Err(WireError::new("offsets", "they are too many, or they do not rise"));
+    }
     let observation = Observation {
         at: at(sighting.age_us),
         reach,
         last_up,
         rate_peak_bytes: sighting.rate_peak_bytes,
         pause: Duration::from_micros(sighting.pause_us),
+        offsets,
     };
     Ok((parsed(&sighting.group, "group")?, parsed(&sighting.member, "member")?, observation))
 }

@@ -2,6 +2,9 @@ use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use crate::show::apply::{FileReport, ProblemReport, problems_text};
 use clap::Args;
+use primacy_core::GroupSpec;
+use primacy_core::check::blocks_under_load;
+use primacy_core::view::SafetyTimes;
 use primacy_node::config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
 use std::path::{Path, PathBuf};
 
@@ -53,6 +56,8 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
         }
         _ => (vec![], vec![]),
     };
+    let timings = node.as_ref().and_then(|(_, node)| Some(node.as_ref().ok()?.cluster.timings));
+    let times = timings.map_or_else(SafetyTimes::default, |timings| SafetyTimes::of(timings.lease_ttl));
     let mut wrong = Vec::new();
     if let Some((path, loaded)) = node {
         let (warnings, notes) = match &loaded {
@@ -65,7 +70,9 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
         wrong.extend(report(path, loaded.err(), &warnings, notes, screen)?);
     }
     if let Some((path, loaded)) = groups {
-        wrong.extend(report(path, loaded.err(), &sites, vec![], screen)?);
+        let note = |spec: &GroupSpec| Some(format!("{}: {}", spec.name, blocks_under_load(spec, &times)?));
+        let notes = loaded.iter().flatten().filter_map(note).collect();
+        wrong.extend(report(path, loaded.err(), &sites, notes, screen)?);
     }
     match wrong.as_slice() {
         [] => Ok(()),
@@ -102,7 +109,7 @@ fn report(
 }
 
 /// A gate never opens if its group is not applied.
-fn gates_without_group(node: &NodeConfig, groups: &[primacy_core::GroupSpec]) -> Vec<Problem> {
+fn gates_without_group(node: &NodeConfig, groups: &[GroupSpec]) -> Vec<Problem> {
     let gates = node.gates.iter().enumerate();
     gates
         .filter(|(_, gate)| groups.iter().all(|group| group.name != gate.group))
@@ -115,7 +122,7 @@ fn gates_without_group(node: &NodeConfig, groups: &[primacy_core::GroupSpec]) ->
 }
 
 /// A group can be observed only from sites that have a node.
-fn sites_without_node(groups: &[primacy_core::GroupSpec], node: &NodeConfig) -> Vec<Problem> {
+fn sites_without_node(groups: &[GroupSpec], node: &NodeConfig) -> Vec<Problem> {
     let sites: Vec<_> = node.founding_sites().into_values().collect();
     let members = groups.iter().flat_map(|group| group.members.iter().map(move |member| (group, member)));
     members

@@ -60,7 +60,10 @@ impl ApplyReport {
                 "removed" => ("-", Tone::Bad),
                 _ => {
                     same += 1;
-                    continue;
+                    if change.lines.is_empty() {
+                        continue;
+                    }
+                    ("=", Tone::Plain)
                 }
             };
             text += &screen.tone(tone, &format!("{sign} {} {}", change.group, change.kind));

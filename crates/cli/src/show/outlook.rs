@@ -22,6 +22,10 @@ pub(crate) struct OutlookReport {
     pub(crate) drill_planned_at: Option<Stamp>,
     /// Whether that drill has missed its window.
     pub(crate) drill_overdue: bool,
+    /// Why the loss of the primary's host would leave the group waiting for an operator now, with the remedy.
+    pub(crate) would_block: Option<String>,
+    /// For how much longer an automatic failover would pause, because the last ones followed each other closely.
+    pub(crate) failover_pause_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -90,7 +94,11 @@ impl OutlookReport {
     pub(crate) fn notices(&self) -> Vec<String> {
         let late = if self.drill_overdue { "a drill is overdue; the next" } else { "a drill" };
         let drill = self.drill_planned_at.map(|at| format!("{late} may start from {at}"));
-        self.problems.iter().map(|problem| wrapped(problem, 60)).chain(drill).collect()
+        let pause = self.failover_pause_ms.map(|ms| {
+            format!("after repeated failovers, the next automatic one pauses for up to {}", millis(ms as f64))
+        });
+        let problems = self.would_block.iter().chain(&self.problems).chain(&pause);
+        problems.map(|problem| wrapped(problem, 60)).chain(drill).collect()
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {
@@ -110,7 +118,13 @@ impl OutlookReport {
     /// Removes the numbers that change all the time.
     pub(crate) fn rest(&mut self) {
         let problems = vec![String::new(); self.problems.len()];
-        *self = OutlookReport { problems, drill_overdue: self.drill_overdue, ..OutlookReport::default() };
+        let would_block = self.would_block.as_ref().map(|_| String::new());
+        *self = OutlookReport {
+            problems,
+            would_block,
+            drill_overdue: self.drill_overdue,
+            ..OutlookReport::default()
+        };
     }
 }
 
@@ -138,6 +152,8 @@ impl From<v1::Outlook> for OutlookReport {
             drill_passed_at: outlook.drill_passed_us.map(Stamp),
             drill_planned_at: outlook.drill_planned_us.map(Stamp),
             drill_overdue: outlook.drill_overdue,
+            would_block: outlook.would_block,
+            failover_pause_ms: outlook.failover_pause_ms,
         }
     }
 }

@@ -102,6 +102,11 @@ pub(crate) struct TransitionReport {
     /// How long no primary accepted writes. None while the transition is under way.
     pub(crate) outage_ms: Option<f64>,
     pub(crate) lost: LostReport,
+    /// How far the new primary was behind when the old one was last heard. None if that is unknown, or if nothing
+    /// can be lost.
+    pub(crate) lag_ms: Option<u64>,
+    /// From then until the old primary must have refused writes. The lost writes are of these two times.
+    pub(crate) window_ms: Option<u64>,
 }
 
 impl TransitionReport {
@@ -278,6 +283,10 @@ fn why(transition: &TransitionReport) -> String {
     if let Some(node) = transition.rescued_from_node.filter(|_| transition.rescued_bytes > 0) {
         lines.push(format!("{} rescued from n{node}", bytes(transition.rescued_bytes)));
     }
+    if let Some((lag_ms, window_ms)) = transition.lag_ms.zip(transition.window_ms) {
+        let lag = if lag_ms > 0 { format!(" and a lag of {}", millis(lag_ms as f64)) } else { String::new() };
+        lines.push(format!("only writes of a window of {}{lag} can be lost", millis(window_ms as f64)));
+    }
     if let (Some(orphaned), Some(from)) = (transition.orphaned_bytes, &transition.from) {
         let done = if transition.lost.records.is_some() { "exported" } else { "dropped" };
         let told = format!("{} that only {from} had were {done} when it returned", bytes(orphaned));
@@ -350,6 +359,8 @@ impl From<&Transition> for TransitionReport {
             detected_ms: to_the_us(transition.detected_ms()),
             outage_ms: transition.outage_ms().map(to_the_us),
             lost: transition.lost.into(),
+            lag_ms: transition.lost_time.map(|time| time.lag_ms),
+            window_ms: transition.lost_time.map(|time| time.window_ms),
         }
     }
 }

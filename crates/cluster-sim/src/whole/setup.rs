@@ -3,8 +3,8 @@
 use crate::defect::Defect;
 use crate::setup::Setup;
 use primacy_core::{
-    Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MemberName,
-    MemberSpec, OnNoSite, Probe, SiteName,
+    Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, MaxLoss, MemberName, MemberSpec,
+    OnNoSite, Probe, SiteName,
 };
 use primacy_node::config::{Credentials, NodeConfig, Secret};
 use primacy_redis::{ConfSecrets, redis_conf};
@@ -79,7 +79,7 @@ pub(super) fn spec(setup: &Setup) -> Option<GroupSpec> {
         kind: GroupKind::Redis,
         failover: FailoverMode::Automatic,
         down_after_ms: dice.pick(&[500, 1_000, 1_000, 2_000]),
-        max_loss: dice.pick(&[LossBudget::Any, LossBudget::Bytes(0), LossBudget::Bytes(1 << 20)]),
+        max_loss: dice.pick(&[MaxLoss::Any, MaxLoss::Bytes(0), MaxLoss::Auto]),
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,

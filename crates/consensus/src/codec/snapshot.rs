@@ -62,8 +62,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use primacy_core::{
-        Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, LossBudget, MemberSpec,
-        OnNoSite, Policy, Probe, Term, WallTime,
+        Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec, OnNoSite,
+        Policy, Probe, Term, WallTime,
     };
     use primacy_storage::{Membership, NodeInfo, log_id};
     use std::collections::BTreeSet;
@@ -98,7 +98,7 @@ mod tests {
                 kind: GroupKind::Redis,
                 failover: FailoverMode::Automatic,
                 down_after_ms: 1_000,
-                max_loss: LossBudget::Any,
+                max_loss: MaxLoss::Any,
                 fence: FencePolicy::Witness,
                 tail_max_bytes: 64 << 20,
                 may_kill: false,

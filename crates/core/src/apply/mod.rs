@@ -15,8 +15,8 @@ pub use oversee::Overseen;
 pub use rejected::Rejected;
 
 use crate::{
-    BlockReason, Blocked, Command, Epoch, Event, EventBatch, Group, GroupName, NodeId, Pause, Revision, Term,
-    WallTime,
+    BlockReason, Blocked, Command, Epoch, Estimate, Event, EventBatch, Group, GroupName, NodeId, Pause,
+    Revision, Term, WallTime,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -83,22 +83,33 @@ impl State {
                 (self.assume_leadership(leadership, *longer_are_over)?, *at)
             }
             Command::StartTransition(start) => (transition::start(self, revision, start)?, start.at),
-            Command::ConfirmFence { group, epoch, proof, end, drained_us, closed_at, rescue, lost, at } => {
+            Command::ConfirmFence {
+                group,
+                epoch,
+                proof,
+                end,
+                drained_us,
+                closed_at,
+                rescue,
+                lost,
+                lost_time,
+                at,
+            } => {
                 let fence = transition::Fence {
                     proof: proof.clone(),
                     end: end.clone(),
                     drained_us: *drained_us,
                     closed_at: *closed_at,
                     rescue: *rescue,
-                    lost: *lost,
+                    lost: lost.map(|lost| Estimate { lost, time: *lost_time }),
                 };
                 (transition::confirm_fence(self, revision, group, *epoch, &fence, *at)?, *at)
             }
-            Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, note, at } => {
+            Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, lost_time, note, at } => {
                 let rescue = transition::Rescue {
                     end: end.clone(),
                     fetched_bytes: *fetched_bytes,
-                    lost: *lost,
+                    lost: Estimate { lost: *lost, time: *lost_time },
                     note: note.clone(),
                 };
                 (transition::confirm_rescue(self, revision, group, *epoch, rescue, *at)?, *at)

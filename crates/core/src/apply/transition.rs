@@ -5,7 +5,7 @@
 
 use super::{Rejected, State};
 use crate::{
-    Epoch, Event, FenceQuorum, Group, GroupKind, GroupName, Lineage, Loss, MemberName, NodeId,
+    Epoch, Estimate, Event, FenceQuorum, Group, GroupKind, GroupName, Lineage, Loss, MemberName, NodeId,
     OrphanedPartition, Phase, PhaseRecord, Position, Primary, Proof, Revision, StartTransition, Transition,
     TransitionOutcome, WallTime,
 };
@@ -17,14 +17,14 @@ pub(super) struct Fence {
     pub(super) drained_us: Option<u64>,
     pub(super) closed_at: WallTime,
     pub(super) rescue: Option<NodeId>,
-    pub(super) lost: Option<Loss>,
+    pub(super) lost: Option<Estimate>,
 }
 
 /// What ends the rescue phase.
 pub(super) struct Rescue {
     pub(super) end: Option<Position>,
     pub(super) fetched_bytes: u64,
-    pub(super) lost: Loss,
+    pub(super) lost: Estimate,
     pub(super) note: String,
 }
 
@@ -82,6 +82,7 @@ pub(super) fn start(
         closed_at: None,
         opened_at: None,
         lost: start.lost,
+        lost_time: start.lost_time,
         loss_accepted: start.loss_accepted,
         outcome: None,
         failure: None,
@@ -153,7 +154,7 @@ fn supersede(group: &mut Group, mut previous: Transition, at: WallTime) -> Vec<E
     }
     let failure = match group.blocked.as_ref().filter(|_| previous.phase != Phase::Redirect) {
         Some(blocked) => {
-            previous.lost = Loss::Exact(0);
+            (previous.lost, previous.lost_time) = (Loss::Exact(0), None);
             blocked.reason.to_string()
         }
         None => format!("{} failed before it was open", previous.to),
@@ -190,7 +191,9 @@ fn pass_fence(transition: &mut Transition, fence: &Fence, kind: GroupKind, at: W
     if fence.end.is_some() {
         transition.end.clone_from(&fence.end);
     }
-    transition.lost = fence.lost.unwrap_or(transition.lost);
+    if let Some(estimate) = fence.lost {
+        (transition.lost, transition.lost_time) = (estimate.lost, estimate.time);
+    }
     let drained_us = fence.drained_us.unwrap_or(0);
     let fenced_at = at.before(std::time::Duration::from_micros(drained_us));
     let mut events = vec![pass(transition, Phase::Rescue, fence.proof.word().to_owned(), fenced_at)];
@@ -200,7 +203,7 @@ fn pass_fence(transition: &mut Transition, fence: &Fence, kind: GroupKind, at: W
     }
     let note = match (fence.drained_us, &transition.end, transition.cause) {
         (Some(_), Some(end), _) => {
-            transition.lost = Loss::Exact(0);
+            (transition.lost, transition.lost_time) = (Loss::Exact(0), None);
             format!("{} at offset {}, like the old primary", transition.to, end.offset_bytes)
         }
         (_, _, crate::Cause::Initial) => "nothing to fetch".to_owned(),
@@ -224,7 +227,7 @@ pub(super) fn confirm_rescue(
     if end.is_some() {
         transition.end = end;
     }
-    (transition.rescued_bytes, transition.lost) = (fetched_bytes, lost);
+    (transition.rescued_bytes, transition.lost, transition.lost_time) = (fetched_bytes, lost.lost, lost.time);
     let mut events = vec![pass(&mut transition, Phase::Promote, note, at)];
     group.transition = Some(transition);
     events.extend(goes_on(group));
@@ -362,7 +365,7 @@ pub(super) fn confirm_roll_back(
 ) -> Result<Vec<Event>, Rejected> {
     let (group, mut transition) = take(state, revision, name, epoch, Phase::RollBack)?;
     transition.opened_at = Some(at);
-    transition.lost = Loss::Exact(0);
+    (transition.lost, transition.lost_time) = (Loss::Exact(0), None);
     let passed = record(&mut transition, "the old primary stays".to_owned(), at);
     let failure = transition.failure.clone();
     Ok(vec![passed, finish(group, transition, TransitionOutcome::RolledBack, failure)])

@@ -5,8 +5,8 @@ use crate::detect::{self, Candidate, Health, Until, Verdict};
 use crate::plan::{Asked, never_fenced, start};
 use crate::view::View;
 use crate::{
-    FencePolicy, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, Primary, Proof, StartTransition,
-    State, WallTime,
+    Estimate, FencePolicy, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, Primary, Proof,
+    StartTransition, State, WallTime,
 };
 
 /// The checks of a failover by an operator.
@@ -41,14 +41,11 @@ pub fn failover(
     let verdict = detect::verdict(group, &primary.member, view, now);
     let proof = fence(&mut list, group, primary, &verdict, view, now);
     let chosen = choose(&mut list, group, primary, request, view, now);
-    let ended = verdict.since.unwrap_or(now);
     let lost = match &chosen {
         Some(Chosen { candidate: c, certain: true }) => {
-            let silent = verdict.health == Health::Silent;
-            let until = if silent { Until::Notices } else { Until::Gone(ended) };
-            detect::expected_loss(group, view, c, until, now)
+            detect::expected_loss(group, view, c, Until::of(&verdict, now), now)
         }
-        Some(_) | None => Loss::Unknown,
+        Some(_) | None => Estimate::UNKNOWN,
     };
     if chosen.is_some() {
         loss(&mut list, group, request, lost);
@@ -178,7 +175,7 @@ fn answers(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> bool
     view.answer(&group.spec.name, &member.name, now).is_some()
 }
 
-fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Loss) {
+fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Estimate) {
     let budget = group.spec.max_loss;
     let within = budget.allows(lost);
     let detail = if within {
@@ -191,14 +188,15 @@ fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Loss) {
     list.check("loss_over_budget", within || request.allow_data_loss, detail);
 }
 
-pub(super) fn amount(lost: Loss) -> String {
-    match lost {
+pub(super) fn amount(Estimate { lost, time }: Estimate) -> String {
+    let amount = match lost {
         Loss::Exact(n) => format!("{n} bytes"),
         Loss::AtMost(n) => format!("up to {n} bytes"),
         Loss::Records(n) => format!("{n} records"),
         Loss::AboutRecords(n) => format!("about {n} records"),
         Loss::Unknown => "an unknown amount".to_owned(),
-    }
+    };
+    time.map_or_else(|| amount.clone(), |time| format!("{amount} from {time}"))
 }
 
 fn may_be_open(members: &str) -> String {

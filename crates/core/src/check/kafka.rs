@@ -8,7 +8,7 @@ use super::{Checked, Checklist, Refusal, Request};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
 use crate::view::{MirrorItem, MirrorMode, MirrorReport};
-use crate::{Loss, MemberName, MirrorEngine, Primary, Rejoin, StartTransition};
+use crate::{Estimate, Loss, MemberName, MirrorEngine, Primary, Rejoin, StartTransition};
 
 /// The largest lag at the start of a switchover. The mirror must catch up while the gates are closed.
 const LAG_MAX_MS: u64 = 500;
@@ -47,24 +47,22 @@ pub(super) fn failover(
     let chosen = failover_to(&mut list, c, Some(primary), request);
     let estimate = chosen.map(|to| kafka::estimate(c.group, &to.name, c.view, c.now));
     if let Some((estimate, mirror)) = estimate.zip(c.group.spec.mirror.as_ref()) {
-        let within = estimate.is_within(mirror.max_lag);
+        let within = mirror.max_lag.allows(estimate);
         let verdict = match (within, request.allow_data_loss) {
             (true, _) => String::new(),
             (false, true) => ", accepted".to_owned(),
             (false, false) => format!("; accept that with: primacy failover {name} --allow-data-loss"),
         };
         let left_out = chosen.map(|to| kafka::left_out(c.group, &to.name, c.view)).unwrap_or_default();
-        let detail = format!(
-            "it would lose {} (max_lag {}){left_out}{verdict}",
-            amount(estimate.lost),
-            mirror.max_lag
-        );
+        let detail =
+            format!("it would lose {} (max_lag {}){left_out}{verdict}", amount(estimate), mirror.max_lag);
         list.check("loss_over_budget", within || request.allow_data_loss, detail);
         list.check("rejoin", true, cost_of_rejoin(c, &primary.member, mirror.rejoin));
     }
     Ok(list.finish(|| {
         let start = start_endpoint(c, Some(primary), chosen?, asked(request, false));
-        Some(StartTransition { lost: estimate?.lost, loss_accepted: request.allow_data_loss, ..start })
+        let Estimate { lost, time: lost_time } = estimate?;
+        Some(StartTransition { lost, lost_time, loss_accepted: request.allow_data_loss, ..start })
     }))
 }
 

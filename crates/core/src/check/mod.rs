@@ -3,9 +3,11 @@
 mod endpoint;
 mod failover;
 mod kafka;
+mod lost_host;
 mod switchover;
 
 pub use failover::failover;
+pub use lost_host::{WouldBlock, blocks_under_load, lost_host};
 pub(crate) use switchover::redis as redis_switchover;
 pub use switchover::switchover;
 

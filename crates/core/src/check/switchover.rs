@@ -5,7 +5,7 @@ use crate::detect::{self, Candidate, Health};
 use crate::plan::{Asked, Context, start};
 use crate::view::{MemberRole, View};
 use crate::{
-    Cause, Group, GroupKind, Loss, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName, State,
+    Cause, Estimate, Group, GroupKind, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName, State,
     WallTime, hindered,
 };
 use std::cmp::Reverse;
@@ -65,7 +65,7 @@ pub(crate) fn redis(c: &Context<'_>, primary: &Primary, request: &Request) -> Ch
             loss_accepted: false,
         };
         let verdict = detect::verdict(group, &primary.member, view, now);
-        chosen.map(|best| start(c, primary, best, &verdict, None, Loss::Exact(0), asked))
+        chosen.map(|best| start(c, primary, best, &verdict, None, Estimate::NOTHING, asked))
     })
 }
 

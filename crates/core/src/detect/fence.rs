@@ -8,10 +8,10 @@
 //! detached, and the replicas that are not members.
 
 use super::busy;
-use crate::view::{AttachedReplica, MemberStatus, View, of_group};
+use crate::view::{AttachedReplica, MemberStatus, SafetyTimes, View, of_group};
 use crate::{
-    ActionKey, Evidence, FencePolicy, Finding, Group, MemberName, MemberSpec, Moment, Primary, Proof,
-    Transition, lease,
+    ActionKey, Evidence, FencePolicy, Finding, Group, GroupSpec, MemberName, MemberSpec, Moment, Primary,
+    Proof, Transition, lease,
 };
 use std::time::Duration;
 
@@ -33,12 +33,52 @@ pub fn can_be_waited_out(group: &Group, view: &View, now: Moment) -> bool {
 /// that they are gone, and its witness too if the witness alone would keep it open.
 pub(super) fn shut_by(group: &Group, view: &View, now: Moment) -> Moment {
     let soon = now.after(TAKING_AWAY);
-    let Some(primary) = guarded(group) else { return soon.after(view.passive_bound(group)) };
-    let answering =
-        in_quorum(group, primary, view).filter(|m| answers(group, &m.name, view, now)).count() as u64;
-    let standbys_suffice = all(group, primary, view).saturating_sub(answering) < primary.fence.min_replicas;
-    let last = if standbys_suffice { soon } else { soon.max(lease::witness_over_at(group, view)) };
-    last.after(view.passive_bound(group))
+    let detached = |m: &MemberName| answers(group, m, view, now).then_some(soon);
+    let short_at = short_at(group, view, now, detached, lease::witness_over_at(group, view));
+    noticed_by(group, view, short_at.unwrap_or(soon))
+}
+
+/// When the old primary of a transition refused writes at the latest, once its passive bound has expired. The proof
+/// may come later, because it also waits for the leases of gates.
+pub(crate) fn shut_at(group: &Group, t: &Transition, view: &View, now: Moment) -> Moment {
+    let short_at =
+        short_at(group, view, now, |m| taken_away(t, m, view), lease::witness_over_at(group, view));
+    short_at.map_or(now, |at| noticed_by(group, view, at).min(now))
+}
+
+/// When a primary would refuse writes at the latest if its host, with its witness, were lost now.
+pub(super) fn shut_if_lost(group: &Group, view: &View, now: Moment) -> Moment {
+    let detached_at = now.after(Duration::from_millis(group.spec.down_after_ms) + TAKING_AWAY);
+    let detached = |m: &MemberName| answers(group, m, view, now).then_some(detached_at);
+    let short_at = short_at(group, view, now, detached, view.times.lease_over(now));
+    short_at.unwrap_or(detached_at).after(view.passive_bound(group))
+}
+
+/// The longest time from the last answer of a primary until it refuses writes, if the failover starts at once.
+pub fn window_max(spec: &GroupSpec, times: &SafetyTimes) -> Duration {
+    let lease = times.lease_over(Moment(0)).since(Moment(0));
+    lease.max(Duration::from_millis(spec.down_after_ms) + TAKING_AWAY) + times.passive_bound
+}
+
+/// From when fewer than `min_replicas` replicas can be attached, if the members and the witness are gone at these
+/// times. A standby that has no link is gone since it lost it. None if too many may stay.
+fn short_at(
+    group: &Group,
+    view: &View,
+    now: Moment,
+    detached_at: impl Fn(&MemberName) -> Option<Moment>,
+    witness_gone_at: Moment,
+) -> Option<Moment> {
+    let primary = guarded(group)?;
+    let gone_at = |m: &MemberSpec| {
+        detached_at(&m.name).into_iter().chain(view.unlinked_since(&group.spec.name, &m.name, now)).min()
+    };
+    let members = in_quorum(group, primary, view).filter_map(gone_at);
+    let mut gone: Vec<Moment> = members.chain(witnessed(group, view).then_some(witness_gone_at)).collect();
+    gone.sort_unstable();
+    let spare = all(group, primary, view).checked_sub(primary.fence.min_replicas)?;
+    let heard_at = view.last_of_primary(group).map(|(at, _)| at).unwrap_or_default();
+    gone.get(spare as usize).map(|at| heard_at.max(*at))
 }
 
 /// The members of the fence quorum that answer and are not detached yet.

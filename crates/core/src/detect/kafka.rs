@@ -4,7 +4,8 @@
 use super::{Health, candidates, current, verdict};
 use crate::view::{ConnectFailure, MirrorEnding, MirrorReport, Reach, View, of_group};
 use crate::{
-    Entrance, Epoch, Group, LagBudget, Loss, MemberName, MemberSpec, MirrorEngine, Moment, NodeId, Transition,
+    Entrance, Epoch, Estimate, Group, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, Moment, NodeId,
+    Transition,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,27 +22,6 @@ const SAMPLE_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// A cluster may serve its clients for this long after its last answer to a node.
 const PROBED_EVERY: Duration = Duration::from_millis(200);
-
-/// What a failover to one standby would lose.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Estimate {
-    /// The records.
-    pub lost: Loss,
-    /// In how many milliseconds they were written.
-    ms: u64,
-}
-
-impl Estimate {
-    /// Whether `max_lag` allows the loss. An unknown loss is within `Any` only.
-    pub fn is_within(self, budget: LagBudget) -> bool {
-        match (budget, self.lost.records()) {
-            (LagBudget::Any, _) => true,
-            (LagBudget::Records(max), Some(records)) => records <= max,
-            (LagBudget::Ms(max), Some(records)) => records == 0 || self.ms <= max,
-            (LagBudget::Records(_) | LagBudget::Ms(_), None) => false,
-        }
-    }
-}
 
 /// The report of the node that runs the mirror into a standby. Without one, the report with the latest sample.
 pub fn mirror<'a>(group: &Group, member: &MemberName, view: &'a View) -> Option<(NodeId, &'a MirrorReport)> {
@@ -99,37 +79,50 @@ pub fn best_standby<'a>(group: &'a Group, view: &View, now: Moment) -> Option<(&
 
 /// The lag of the last sample, and what clients may have written since at the rate of that time.
 pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Estimate {
-    let unknown = Estimate { lost: Loss::Unknown, ms: 0 };
-    let sampled = reports(group, to, view).filter_map(|(_, report)| Some((report.sampled_at?, report)));
-    let (Some(primary), Some((sampled_at, report))) =
-        (&group.primary, sampled.max_by_key(|(at, r)| (*at, r.at)))
-    else {
-        return unknown;
-    };
-    let is_external = group.spec.mirror.as_ref().is_none_or(|mirror| mirror.engine == MirrorEngine::External);
-    // The standby may hold other records of a topic that is not copied. A partition without a leader has no end.
-    let is_copied = report.topics.iter().all(|topic| topic.problem.is_none() && topic.state != "verifying");
-    if is_external || !is_copied || is_unavailable(group, &primary.member, view, now) {
-        return unknown;
+    let Some(primary) = &group.primary else { return Estimate::UNKNOWN };
+    if is_unavailable(group, &primary.member, view, now) {
+        // A partition without a leader has no end.
+        return Estimate::UNKNOWN;
     }
     let seen = verdict(group, &primary.member, view, now);
     let silent_since = seen.since.filter(|_| seen.health != Health::Up);
     let served_until = silent_since.map_or(now, |since| since.after(PROBED_EVERY));
-    let sample_age = served_until.since(sampled_at);
-    if sample_age > SAMPLE_AGE_MAX {
-        return unknown;
-    }
     // A node that is cut off with the cluster keeps its gates open until its lease ends.
     let unheard = view.nodes.keys().chain(view.learners.keys()).filter(|node| !view.is_heard(**node, now));
     let granted = |node: &NodeId| view.granted.get(&(group.spec.name.clone(), *node)).copied();
     let leased_until = unheard.map(|node| view.times.lease_over(granted(node).unwrap_or(view.leading_since)));
-    let leased_until = leased_until.max().filter(|until| *until > served_until);
-    let unseen_ms = leased_until.unwrap_or(served_until).since(sampled_at).as_millis() as u64;
-    let unseen = report.sampled_records_per_second.saturating_mul(unseen_ms).div_ceil(1_000);
+    estimate_until(group, to, view, served_until, leased_until.max().filter(|until| *until > served_until))
+}
+
+/// The same if the nodes saw the cluster serve until `served_until`, and a gate stays open until `leased_until`.
+pub(super) fn estimate_until(
+    group: &Group,
+    to: &MemberName,
+    view: &View,
+    served_until: Moment,
+    leased_until: Option<Moment>,
+) -> Estimate {
+    let sampled = reports(group, to, view).filter_map(|(_, report)| Some((report.sampled_at?, report)));
+    let Some((sampled_at, report)) = sampled.max_by_key(|(at, r)| (*at, r.at)) else {
+        return Estimate::UNKNOWN;
+    };
+    let is_external = group.spec.mirror.as_ref().is_none_or(|mirror| mirror.engine == MirrorEngine::External);
+    // The standby may hold other records of a topic that is not copied.
+    let is_copied = report.topics.iter().all(|topic| topic.problem.is_none() && topic.state != "verifying");
+    let sample_age = served_until.since(sampled_at);
+    if is_external || !is_copied || sample_age > SAMPLE_AGE_MAX {
+        return Estimate::UNKNOWN;
+    }
+    let unseen = leased_until.unwrap_or(served_until).since(sampled_at);
+    let unseen_records =
+        report.sampled_records_per_second.saturating_mul(unseen.as_millis() as u64).div_ceil(1_000);
     // An idle group may have been written while no mirror looked.
     let was_unwatched = leased_until.is_some() || sample_age > FRESH;
-    let records = report.lag.records.saturating_add(unseen).max(was_unwatched.into());
-    Estimate { lost: Loss::AboutRecords(records), ms: report.lag.ms.saturating_add(unseen_ms) }
+    let records = report.lag.records.saturating_add(unseen_records).max(was_unwatched.into());
+    // A mirror that takes no sample copies nothing either.
+    let stalled = sample_age.saturating_sub(FRESH);
+    let time = LossTime::new(Duration::from_millis(report.lag.ms) + stalled, unseen.saturating_sub(stalled));
+    Estimate { lost: Loss::AboutRecords(records), time: Some(time) }
 }
 
 /// The old records that a failover gives up besides its loss, as the end of a sentence. Empty without any.

@@ -1,8 +1,8 @@
 //! Estimates how much data a failover to a candidate would lose.
 //!
-//! The primary's last reported offset grows by twice the highest rate of the last ten seconds until the
-//! primary ended: a burst may have begun within the interval over which the rate was measured. One turn of
-//! the primary's event loop is added. Redis writes replies before the replication stream, so a killed server
+//! The primary's last reported offset grows, until the primary ended, by twice the most that it grew in as long a
+//! time during the last ten seconds. If it grew faster at the end, that rate counts: a load may just have begun. One
+//! turn of the primary's event loop is added. Redis writes replies before the replication stream, so a killed server
 //! may have acknowledged that much without sending it to any replica.
 //!
 //! The rate is unknown if no node watched the primary for long enough:
@@ -15,9 +15,9 @@
 //! its rate is at least that of the previous primary, and at least its own average since it began to accept
 //! writes.
 
-use super::busy;
+use super::{busy, loss_time};
 use crate::view::{MemberStatus, StreamRate, View};
-use crate::{Group, GroupKind, Loss, Moment};
+use crate::{Estimate, Group, GroupKind, Loss, LossTime, Moment};
 use std::time::Duration;
 
 /// Bytes of the stream that one client can write within one turn of the event loop.
@@ -30,27 +30,31 @@ const UNKNOWN_AFTER: Duration = Duration::from_secs(1);
 const BEGINS_FOR: Duration = Duration::from_secs(1);
 
 /// What the primary may have acknowledged in its last turn of the event loop and sent to no replica.
-pub fn residue(group: &Group, view: &View) -> Loss {
-    if group.primary.is_none() {
-        return Loss::Exact(0);
-    }
-    let Some((_, last)) = view.last_of_primary(group) else { return Loss::Unknown };
-    Loss::AtMost(last_turn(group, view, last))
+pub fn residue(group: &Group, view: &View) -> Estimate {
+    let Some((_, last)) = view.last_of_primary(group) else { return Estimate::UNKNOWN };
+    Estimate { lost: Loss::AtMost(last_turn(group, view, last)), time: Some(last_turn_time()) }
+}
+
+/// When the residue was written.
+pub(crate) fn last_turn_time() -> LossTime {
+    LossTime::new(Duration::ZERO, TURN)
 }
 
 /// The loss if a candidate takes over whose data reaches `reach_bytes`. The primary accepts writes until
 /// `end`.
-pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Loss {
-    if group.primary.is_none() {
-        return Loss::Exact(0);
-    }
+pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Estimate {
+    let time = loss_time::of(group, view, reach_bytes, end, TURN);
+    Estimate { lost: amount(group, view, reach_bytes, end), time }
+}
+
+fn amount(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Loss {
     let Some((at, last)) = view.last_of_primary(group) else { return Loss::Unknown };
     let since = end.since(at).saturating_sub(busy::served_no_client_for(group, view, at));
     if since >= UNKNOWN_AFTER && was_lost_at_once(group, view) {
         return Loss::Unknown;
     }
     let grown = match (rate(group, view), rate_before(group, view)) {
-        (Some(rate), _) => per(rate, since),
+        (Some(rate), _) => per(rate, since).min(by_growth(group, view, since).unwrap_or(u64::MAX)),
         (None, None) if since >= UNKNOWN_AFTER => return Loss::Unknown,
         (None, before) => {
             let written = written(group, last).saturating_mul(since.as_secs() + 1);
@@ -62,6 +66,13 @@ pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment
     let written = last.offset_bytes.max(start_bytes).saturating_add(grown).max(copied(group, view));
     let behind = written.saturating_sub(reach_bytes);
     Loss::AtMost(behind.saturating_add(turn(group, view, last)))
+}
+
+/// What the primary writes in `time`, by how its stream grew. The highest rate alone would let one burst go on for
+/// all that time.
+fn by_growth(group: &Group, view: &View, time: Duration) -> Option<u64> {
+    let most = view.growth_of_primary(group)?.most_in(time, StreamRate::PEAK_OF)?;
+    Some(most.max(per(rate_of_young(group, view), time)).saturating_mul(2))
 }
 
 /// The highest offset up to which the witness or another node has a copy of the primary's stream.
@@ -86,9 +97,9 @@ fn of_clients(last: &MemberStatus) -> u64 {
 /// come from one large value, so a turn writes no more than the primary wrote in the whole second before it.
 fn last_turn(group: &Group, view: &View, last: &MemberStatus) -> u64 {
     let turn = turn(group, view, last);
-    let Some(before) = view.offset_a_second_before(group).filter(|_| rate(group, view).is_some()) else {
-        return turn;
-    };
+    let before =
+        view.growth_of_primary(group).and_then(|growth| growth.before_the_end(Duration::from_secs(1)));
+    let Some(before) = before.filter(|_| rate(group, view).is_some()) else { return turn };
     let written_to = last.offset_bytes.max(copied(group, view));
     // A client may have connected since the last answer.
     let at_least = of_clients(last).max(TURN_BYTES_PER_CLIENT);
@@ -109,13 +120,13 @@ fn rate(group: &Group, view: &View) -> Option<u64> {
 /// second: the nodes may have watched it before its clients came. 0 for an older primary.
 fn rate_of_young(group: &Group, view: &View) -> u64 {
     let Some((at, last)) = view.last_of_primary(group) else { return 0 };
-    let Some(time) = served(group, view, at).filter(|time| *time <= StreamRate::PEAK_OF) else { return 0 };
+    let Some(time) = view.served_for(group, at).filter(|time| *time <= StreamRate::PEAK_OF) else { return 0 };
     // A group's first primary may have been promoted before the group was configured. Its lineage began at
     // that time.
     let previous = group.primary.as_ref().and_then(|p| p.lineage.previous.as_ref());
     let adopted = previous.is_some() && group.promotion().is_some_and(|t| t.from.is_none());
     let since_open = if adopted || time < BEGINS_FOR { 0 } else { over(written(group, last), time) };
-    since_open.max(view.rate_of_any_primary(group).unwrap_or(0))
+    since_open.max(view.rate_of_earlier_primaries(group).unwrap_or(0))
 }
 
 /// Twice the highest rate of the previous primary, in bytes a second. None if that is unknown too.
@@ -127,24 +138,8 @@ fn rate_before(group: &Group, view: &View) -> Option<u64> {
 /// Its measured rate is too low then: it includes time in which no client wrote.
 pub(crate) fn was_lost_at_once(group: &Group, view: &View) -> bool {
     let first = group.promotion().is_some_and(|t| t.from.is_none());
-    let served = || view.last_of_primary(group).and_then(|(at, _)| served(group, view, at));
+    let served = || view.last_of_primary(group).and_then(|(at, _)| view.served_for(group, at));
     group.spec.kind == GroupKind::Redis && first && served().is_some_and(|time| time < BEGINS_FOR)
-}
-
-/// How long the primary had accepted writes when it answered at `at`. Where an earlier leader recorded the
-/// start, that is a wall-clock time: none if the clocks of the two leaders disagree.
-fn served(group: &Group, view: &View, at: Moment) -> Option<Duration> {
-    let seen = view.primary_since.get(&group.spec.name).filter(|since| **since > view.leading_since);
-    if let Some(since) = seen {
-        return Some(at.since(*since));
-    }
-    let record = group.promotion()?;
-    let opened_at = record.opened_at.unwrap_or(record.phase_since);
-    if opened_at.since(view.leading_since_wall) > StreamRate::PEAK_OF {
-        return None;
-    }
-    let until_led = view.leading_since_wall.since(opened_at);
-    Some((until_led + at.since(view.leading_since)).saturating_sub(view.leading_since.since(at)))
 }
 
 /// All bytes that the primary has written since its promotion. Where its rate is unknown they count as

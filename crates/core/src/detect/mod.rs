@@ -11,8 +11,10 @@ mod candidate;
 mod death;
 mod endpoint;
 mod fence;
+mod forecast;
 pub mod kafka;
 mod loss;
+mod loss_time;
 mod rescue;
 mod silence;
 
@@ -20,10 +22,11 @@ pub(crate) use busy::busy_since;
 pub(crate) use candidate::promoted_out_of;
 pub use candidate::{Candidate, candidates, why_not};
 pub use endpoint::{candidate as endpoint, gates_shut, nothing_leads};
-pub(crate) use fence::unmanaged_in;
-pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas};
+pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas, window_max};
+pub(crate) use fence::{shut_at, unmanaged_in};
+pub use forecast::if_host_is_lost;
 pub use loss::residue;
-pub(crate) use loss::{estimate, was_lost_at_once};
+pub(crate) use loss::{estimate, last_turn_time, was_lost_at_once};
 pub use rescue::{
     Tail, Until, copied_to, copy, copy_node_is_missing, expected_loss, tail, witness_is_silent,
     witness_saw_the_end, witness_stalls,

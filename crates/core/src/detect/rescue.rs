@@ -1,9 +1,9 @@
 //! How much of the tail a candidate can read from the witness, or from a copy at another site; and what a
 //! failover loses with it.
 
-use super::{CURRENT_WITHIN, Candidate, busy, fence, loss};
+use super::{CURRENT_WITHIN, Candidate, Health, Verdict, busy, fence, loss};
 use crate::view::{LinkEnd, View};
-use crate::{Group, Loss, MemberName, Moment, NodeId};
+use crate::{Estimate, Group, MemberName, Moment, NodeId};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -138,6 +138,17 @@ pub enum Until {
     Shut(Moment),
 }
 
+impl Until {
+    /// What the verdict on the primary says about that.
+    pub(crate) fn of(verdict: &Verdict, now: Moment) -> Until {
+        if verdict.health == Health::Silent {
+            Until::Notices
+        } else {
+            Until::Gone(verdict.since.unwrap_or(now))
+        }
+    }
+}
+
 /// What a failover to `candidate` loses after the candidate has read the tail.
 pub fn expected_loss(
     group: &Group,
@@ -145,7 +156,7 @@ pub fn expected_loss(
     candidate: &Candidate<'_>,
     until: Until,
     now: Moment,
-) -> Loss {
+) -> Estimate {
     let (ended, gone) = match until {
         Until::Gone(at) => (at, true),
         Until::Notices => (fence::shut_by(group, view, now), false),

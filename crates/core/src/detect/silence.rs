@@ -123,13 +123,7 @@ mod tests {
         let nodes = [(1, "east"), (2, "north"), (3, "west")].map(|(id, name)| (NodeId(id), site(name)));
         let mut view = View { nodes: nodes.into(), leading_since: Moment(0), ..View::default() };
         let mut silent = |now: Moment| {
-            let seen = Observation {
-                at: now,
-                reach: reach.clone(),
-                last_up: None,
-                rate_peak_bytes: None,
-                pause: Duration::ZERO,
-            };
+            let seen = Observation::new(now, reach.clone());
             let by_all: BTreeMap<_, _> = (1..=3).map(|id| (NodeId(id), seen.clone())).collect();
             view.seen.insert((group.clone(), member.clone()), by_all);
             of((&group, &member), true, &view, now, down_after).quorum

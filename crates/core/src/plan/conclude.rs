@@ -1,9 +1,10 @@
 //! Turns the outcome of an action into the commands that record it. Each carries its epoch, so a late one is
 //! harmless.
 
+use crate::detect::last_turn_time;
 use crate::{
-    Action, ActionKind, Cause, Command, FencePolicy, FenceQuorum, Group, Loss, MemberName, Outcome, Phase,
-    Position, Promoted, Proof, State, Transition, WallTime,
+    Action, ActionKind, Cause, Command, FencePolicy, FenceQuorum, Group, Loss, LossTime, MemberName, Outcome,
+    Phase, Position, Promoted, Proof, State, Transition, WallTime,
 };
 use std::time::Duration;
 
@@ -63,6 +64,7 @@ fn single(
                 epoch,
                 proof,
                 lost: grown.and_then(|end| lost_by(transition, end)),
+                lost_time: transition.lost_time.map(|time| until_fenced(time, transition, at)),
                 end,
                 drained_us,
                 closed_at: started,
@@ -117,6 +119,12 @@ fn lost_by(t: &Transition, end: &Position) -> Option<Loss> {
     let known = t.end.as_ref().filter(|known| known.replid == end.replid)?;
     let since = end.offset_bytes.saturating_sub(known.offset_bytes);
     t.lost.bytes().filter(|_| since > 0).map(|lost| Loss::AtMost(lost.saturating_add(since)))
+}
+
+/// The time of the loss if the old primary wrote on from the intent until it was fenced.
+fn until_fenced(time: LossTime, t: &Transition, at: WallTime) -> LossTime {
+    let longer = LossTime::new(Duration::ZERO, at.since(t.started_at));
+    LossTime { window_ms: time.window_ms.saturating_add(longer.window_ms), ..time }
 }
 
 /// Why the transition must be given up although the old primary is fenced: the fence found something else
@@ -189,5 +197,8 @@ fn rescued(
         (lost, format!("{} has read what was left of the tail: {fetched_bytes} bytes", t.to))
     };
     let (group, epoch, end) = (t.group.clone(), t.epoch, Some(end.clone()));
-    Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, note, at }
+    let is_residue = complete && residue != t.lost;
+    let lost_time =
+        if is_residue { Some(last_turn_time()) } else { t.lost_time.filter(|_| t.rescue == tail_node) };
+    Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, lost_time, note, at }
 }

@@ -5,7 +5,7 @@
 //! primary.
 
 use super::fail_over::{Asked, block, unblock, why_no_candidate};
-use super::{Context, Step, StepKind};
+use super::{Context, Step, StepKind, repeated};
 use crate::detect::{self, Health};
 use crate::{
     BlockReason, Cause, Command, FailoverMode, FenceQuorum, GroupKind, Lineage, Loss, MemberSpec, Moment,
@@ -97,6 +97,9 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Comman
             if c.group.spec.failover == FailoverMode::Manual {
                 block(c, BlockReason::ManualFailover { member: primary.member.clone() })
             } else if let Some(best) = detect::candidates(c.group, c.view, c.now).first() {
+                if repeated::must_wait(c) {
+                    return None;
+                }
                 let asked = Asked::by_rule(Cause::Silence);
                 let intent = start(c, Some(primary), best.member, asked);
                 Some(Command::StartTransition(Box::new(intent)))
@@ -132,6 +135,7 @@ pub(crate) fn start(
         end: None,
         rescue: None,
         lost: Loss::Exact(0),
+        lost_time: None,
         loss_accepted: asked.loss_accepted,
         detected_at: c.wall.before(c.now.since(since)),
         at: c.wall,
@@ -181,6 +185,7 @@ pub(super) fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
         closed_at: if t.planned { t.started_at } else { t.detected_at },
         rescue: None,
         lost: None,
+        lost_time: None,
         at: c.wall,
     })
 }

@@ -3,17 +3,17 @@
 pub(super) mod busy;
 
 use self::busy::Course;
-use super::{Context, Step, StepKind, write_access};
+use super::{Context, Step, StepKind, repeated, write_access};
 use crate::detect::{self, Candidate, Health, Tail, Until, Verdict};
 use crate::{
-    BlockReason, Cause, Command, Durability, FailoverMode, FencePolicy, Hindrance, Loss, Moment, Position,
-    Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
+    BlockReason, Cause, Command, Durability, Estimate, FailoverMode, FencePolicy, Hindrance, MaxLoss,
+    MemberName, Moment, Position, Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
 };
 use std::time::Duration;
 
 const RULE: &str = "fail_over";
 /// After a failover for silence was rolled back because the primary answered again, the next one waits this
-/// long.
+/// long while a node still gets answers. It would be rolled back again, and clients would be refused meanwhile.
 const HOLD_OFF: Duration = Duration::from_secs(5);
 /// Replies may have relied on a node's copy of the stream. If that node is silent, the failover of a dead primary
 /// waits this long for it.
@@ -44,12 +44,13 @@ pub(super) fn say_who_keeps_it_shut(c: &Context<'_>) -> Option<Command> {
     }
 }
 
-fn just_rolled_back(c: &Context<'_>) -> bool {
+fn just_rolled_back(c: &Context<'_>, primary: &Primary) -> bool {
     let last = c.group.history.back();
     let rolled_back =
         last.is_some_and(|t| t.cause == Cause::Silence && t.outcome == Some(TransitionOutcome::RolledBack));
     let ended = c.view.phase_since.get(&c.group.spec.name);
-    rolled_back && ended.is_some_and(|at| c.now.since(*at) < HOLD_OFF)
+    let answers = c.view.answer(&c.group.spec.name, &primary.member, c.now).is_some();
+    rolled_back && answers && ended.is_some_and(|at| c.now.since(*at) < HOLD_OFF)
 }
 
 enum Decision {
@@ -87,7 +88,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
             return Decision::Wait;
         }
         (Health::Silent, FencePolicy::None) => (Cause::Silence, Some(Proof::Waived)),
-        (Health::Silent, _) if just_rolled_back(c) => {
+        (Health::Silent, _) if just_rolled_back(c, primary) => {
             let since = c.view.phase_since.get(&c.group.spec.name).copied().unwrap_or(c.now);
             let reason = format!("{} answered again during the last failover", primary.member);
             c.wait(reason, since, Some(since.after(HOLD_OFF)));
@@ -119,14 +120,39 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
         c.wait(reason, ended, Some(ended.after(COPY_NODE_WITHIN)));
         return Decision::Wait;
     }
-    let until = if verdict.health == Health::Silent { Until::Notices } else { Until::Gone(ended) };
-    let lost = detect::expected_loss(c.group, c.view, best, until, c.now);
-    let budget = c.group.spec.max_loss;
-    if !budget.allows(lost) {
-        return Decision::Block(BlockReason::LossOverBudget { loss: lost, budget });
+    let until = Until::of(verdict, c.now);
+    let estimate = detect::expected_loss(c.group, c.view, best, until, c.now);
+    if !c.group.spec.max_loss.allows(estimate) {
+        return Decision::Block(over_budget(c, &best.member.name, estimate));
+    }
+    // A silent primary is fenced first and the transition pauses then, so that the pause adds nothing to the loss.
+    let is_waited_out = verdict.health == Health::Silent && proof.is_none();
+    if !is_waited_out && repeated::must_wait(c) {
+        return Decision::Wait;
     }
     let asked = Asked::by_rule(cause);
-    Decision::Start(Box::new(start(c, primary, best, verdict, proof, lost, asked)))
+    Decision::Start(Box::new(start(c, primary, best, verdict, proof, estimate, asked)))
+}
+
+/// The reason for which a failover to `to` needs an operator. The reason has no place for times, so the group waits
+/// with them.
+pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) -> BlockReason {
+    let budget = c.group.spec.max_loss;
+    let excess = match (budget, estimate.time) {
+        (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
+        (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
+        (MaxLoss::Auto, Some(time)) => {
+            Some(format!("{to} is about {} s behind", time.lag_ms.div_ceil(1_000)))
+        }
+        (MaxLoss::Ms(_), Some(time)) => {
+            Some(format!("{to} is about {} s behind, and the window comes on top", time.lag_ms / 1_000))
+        }
+    };
+    if let Some(excess) = excess {
+        let heard_at = c.view.last_of_primary(c.group).map_or(c.view.leading_since, |(at, _)| at);
+        c.wait(format!("an operator must accept the loss: {excess} (max_loss {budget})"), heard_at, None);
+    }
+    BlockReason::LossOverBudget { loss: estimate.lost, budget: budget.in_bytes() }
 }
 
 /// Whether the primary answers other nodes but not this leader, which would have to fence it.
@@ -181,7 +207,7 @@ pub(crate) fn start(
     best: &Candidate<'_>,
     verdict: &Verdict,
     proof: Option<Proof>,
-    lost: Loss,
+    estimate: Estimate,
     asked: Asked,
 ) -> StartTransition {
     let end = c
@@ -207,7 +233,8 @@ pub(crate) fn start(
         to_run_id: c.view.freshest(&c.group.spec.name, &best.member.name).map(|(_, s)| s.run_id.clone()),
         end,
         rescue,
-        lost,
+        lost: estimate.lost,
+        lost_time: estimate.time,
         loss_accepted: asked.loss_accepted,
         detected_at: wall_of(c, verdict.since.unwrap_or(c.now)),
         at: c.wall,

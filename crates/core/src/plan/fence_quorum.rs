@@ -248,13 +248,16 @@ fn attached(c: &Context<'_>, status: &MemberStatus) -> u64 {
 }
 
 /// Whether a member has been detached for too long. The limit is `down_after` if the primary refuses writes
-/// for lack of it. A member that receives a full copy is never refused: that would end the copy, and the next
-/// one would take as long.
+/// for lack of it, and a dead member is not waited for then. A member that receives a full copy is never refused:
+/// that would end the copy, and the next one would take as long.
 fn away_too_long(c: &Context<'_>, m: &MemberSpec, status: &MemberStatus, fence: &FenceQuorum) -> bool {
-    let Some(missing) = missing_for(c, m).filter(|_| !takes_a_copy(c, m)) else { return false };
+    let Some(missing) = missing_for(c, m) else { return false };
     let short = is_short(status, fence);
+    if short && detect::verdict(c.group, &m.name, c.view, c.now).health == Health::Dead {
+        return true;
+    }
     let patience = if short { Duration::from_millis(c.group.spec.down_after_ms) } else { EXCLUDE_AFTER };
-    missing >= patience && (short || !answers(c, m))
+    missing >= patience && !takes_a_copy(c, m) && (short || !answers(c, m))
 }
 
 fn missing_for(c: &Context<'_>, m: &MemberSpec) -> Option<Duration> {

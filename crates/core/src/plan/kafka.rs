@@ -5,7 +5,7 @@
 
 use super::endpoint::{self, give_up, phase_since};
 use super::fail_over::{Asked, block, unblock, why_no_candidate};
-use super::{Context, Step};
+use super::{Context, Step, repeated};
 use crate::detect::{self, Health, kafka};
 use crate::{
     BlockReason, Cause, Command, FailoverMode, Loss, MemberName, Phase, Primary, StandbyLag, StartTransition,
@@ -47,7 +47,17 @@ fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
     let passed = |lost: Loss, note: String| {
         let (group, epoch, note) =
             (t.group.clone(), t.epoch, note + &kafka::left_out(c.group, &t.to, c.view));
-        Some(Command::ConfirmRescue { group, epoch, end: None, fetched_bytes: 0, lost, note, at: c.wall })
+        let lost_time = t.lost_time.filter(|_| !lost.exact());
+        Some(Command::ConfirmRescue {
+            group,
+            epoch,
+            end: None,
+            fetched_bytes: 0,
+            lost,
+            lost_time,
+            note,
+            at: c.wall,
+        })
     };
     let Some(ending) = kafka::ending(c.group, t, c.view) else {
         let over_at = kafka::mirror_over_at(c.group, &t.to, c.view);
@@ -93,6 +103,7 @@ fn watch(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Command)> 
         Health::Suspected | Health::Unseen => None,
         Health::Up | Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
             match fail_over(c, primary) {
+                Ok(_) if repeated::must_wait(c) => None,
                 Ok(start) => return Some(("fail_over", Command::StartTransition(Box::new(start)))),
                 Err(why) => {
                     c.wait(why, verdict.since.unwrap_or(c.now), None);
@@ -117,12 +128,12 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Result<StartTransition, Stri
     let mirror = mirror.ok_or("an operator must decide, because the group says failover = \"manual\"")?;
     let best = kafka::best_standby(group, view, now);
     let (to, estimate) = best.ok_or_else(|| format!("no standby answers: {}", why_no_candidate(c)))?;
-    if !estimate.is_within(mirror.max_lag) {
+    if !mirror.max_lag.allows(estimate) {
         let (lost, max_lag) = (estimate.lost, mirror.max_lag);
         return Err(format!("an operator must accept a failover to {}: {lost} (max_lag {max_lag})", to.name));
     }
     let start = endpoint::start(c, Some(primary), to, Asked::by_rule(Cause::Silence));
-    Ok(StartTransition { lost: estimate.lost, ..start })
+    Ok(StartTransition { lost: estimate.lost, lost_time: estimate.time, ..start })
 }
 
 /// Reports it once, with the lag of the standbys at that time. `primacy status` shows the present lag.

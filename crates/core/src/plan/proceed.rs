@@ -1,16 +1,18 @@
 //! Continues a transition: one action for each phase, or a rollback if it cannot go on.
 
+mod loss;
 mod recover_tail;
 
-use super::fail_over::{block, busy};
+use self::loss::{lost_at_last, lost_by_now};
+use super::fail_over::{self, block, busy};
 use super::maintain::followers;
 use super::write_access::{answers, may_open, may_reopen};
-use super::{Context, Step, fence_quorum};
+use super::{Context, Step, fence_quorum, repeated};
 use crate::detect::{self, Health, Tail, Until, Verdict};
 use crate::view::{MemberRole, MemberStatus};
 use crate::{
-    ActionKey, ActionKind, BlockReason, Cause, Command, FencePolicy, Loss, MemberName, MemberSpec, Moment,
-    NodeId, Phase, Promotion, Proof, Transition,
+    ActionKey, ActionKind, Cause, Command, Estimate, FencePolicy, MemberName, MemberSpec, Moment, NodeId,
+    Phase, Promotion, Proof, Transition,
 };
 use std::ops::Range;
 use std::time::Duration;
@@ -105,12 +107,15 @@ fn confirm_fence(
         c.wait("the node that has the last writes does not answer", since, Some(since.after(RESCUE_WITHIN)));
         return vec![];
     }
-    let lost = lost_by_now(c, t, until);
-    if !t.may_lose(lost, c.group.spec.max_loss) {
+    let estimate = lost_by_now(c, t, until);
+    if !t.may_lose(estimate, c.group.spec.max_loss) {
         return match better(c, t, until) {
             Some(why) => give_up(c, t, rule, why),
-            None => over_budget(c, rule, lost),
+            None => over_budget(c, t, rule, estimate),
         };
+    }
+    if t.cause.automatic() && repeated::must_wait(c) {
+        return vec![];
     }
     let command = Command::ConfirmFence {
         group: t.group.clone(),
@@ -120,7 +125,8 @@ fn confirm_fence(
         drained_us: None,
         closed_at: c.wall.before(c.now.since(closed)),
         rescue: tail.node(),
-        lost: Some(lost),
+        lost: Some(estimate.lost),
+        lost_time: estimate.time,
         at: c.wall,
     };
     Context::propose(rule, command)
@@ -172,26 +178,6 @@ fn is_open_after_all(c: &Context<'_>, t: &Transition) -> Option<String> {
     open.then(|| format!("{} accepts writes after all", from.name))
 }
 
-/// The loss, estimated again with the tail that can be read now: the node that had it may be gone since the
-/// intent. A leader that never reached the old primary uses the committed figures.
-fn lost_by_now(c: &Context<'_>, t: &Transition, until: Until) -> Loss {
-    let candidates = detect::candidates(c.group, c.view, c.now);
-    let Some(to) = candidates.iter().find(|candidate| candidate.member.name == t.to) else {
-        // The candidate is silent for a moment, or it is another process now. The promotion finds out.
-        let last = c.view.freshest(&t.group, &t.to).filter(|(_, s)| t.to_run_id.as_ref() == Some(&s.run_id));
-        return last.map_or(t.lost, |(_, status)| t.lost_short_of(status.reach_bytes()));
-    };
-    // If a group's first primary failed soon after it was opened, its committed position does not show what
-    // it wrote later.
-    let unknowable = detect::was_lost_at_once(c.group, c.view);
-    match detect::expected_loss(c.group, c.view, to, until, c.now) {
-        Loss::Unknown if unknowable => Loss::Unknown,
-        Loss::Unknown if detect::tail(c.group, c.view, &t.to, c.now) != Tail::None => t.lost,
-        Loss::Unknown => t.lost_short_of(to.reach_bytes),
-        known @ (Loss::Exact(_) | Loss::AtMost(_) | Loss::Records(_) | Loss::AboutRecords(_)) => known,
-    }
-}
-
 /// Why another candidate is better by now, within the loss budget: it has read more, or a tail joins only its
 /// data.
 fn better(c: &Context<'_>, t: &Transition, until: Until) -> Option<String> {
@@ -212,8 +198,8 @@ fn restarted(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Option<String>
 }
 
 /// The transition waits. An operator may accept the loss, or the missing data may come back.
-fn over_budget(c: &Context<'_>, rule: &'static str, loss: Loss) -> Vec<Step> {
-    let reason = BlockReason::LossOverBudget { loss, budget: c.group.spec.max_loss };
+fn over_budget(c: &Context<'_>, t: &Transition, rule: &'static str, estimate: Estimate) -> Vec<Step> {
+    let reason = fail_over::over_budget(c, &t.to, estimate);
     block(c, reason).map(|command| Context::propose(rule, command)).unwrap_or_default()
 }
 
@@ -246,7 +232,14 @@ fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdic
     const RULE: &str = "wait_out";
     if let Some(proof) = detect::expired(c.group, t, c.view, c.now) {
         let silent = verdict.since.unwrap_or(c.now);
-        return confirm_fence(c, t, RULE, proof, Until::Shut(c.now), silent);
+        return confirm_fence(
+            c,
+            t,
+            RULE,
+            proof,
+            Until::Shut(detect::shut_at(c.group, t, c.view, c.now)),
+            silent,
+        );
     }
     let reason = format!(
         "{} does not answer, and may accept writes until it notices that its replicas are gone",
@@ -276,12 +269,6 @@ pub(super) fn kill(c: &Context<'_>, t: &Transition, from: &MemberSpec) -> Option
     c.perform("kill", t.epoch, from, kind)
 }
 
-/// When the old primary ended, if it is proven dead.
-fn died_at(c: &Context<'_>, t: &Transition) -> Option<Moment> {
-    let dead = matches!(t.proof, Some(Proof::ProcessDead { .. }));
-    t.closed_at.filter(|_| dead).map(|at| c.now.before(c.wall.since(at)))
-}
-
 fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     const RULE: &str = "promote";
     let Some(to) = c.group.spec.member(&t.to) else {
@@ -293,10 +280,11 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     if let Some(why) = restarted(c, t, to).or_else(|| is_open_after_all(c, t)) {
         return give_up(c, t, RULE, why);
     }
-    if !t.may_lose(t.lost, c.group.spec.max_loss) {
+    let estimate = lost_at_last(c, t);
+    if !t.may_lose(estimate, c.group.spec.max_loss) {
         return match is_back(c, t) {
             Some(why) => give_up(c, t, RULE, why),
-            None => over_budget(c, RULE, t.lost),
+            None => over_budget(c, t, RULE, estimate),
         };
     }
     if let Some(why) = hopeless(c, t, &to.name, "promote", PROMOTE_WITHIN) {
@@ -330,10 +318,10 @@ fn redirect(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     // The new primary may fail before it accepts writes. Then another member takes over, or an operator is
     // told.
     let instead = if c.group.paused.is_some() {
-        let said = super::fail_over::say_who_keeps_it_shut(c);
+        let said = fail_over::say_who_keeps_it_shut(c);
         said.map(|said| Context::propose(RULE, said)).unwrap_or_default()
     } else {
-        super::fail_over::steps(c)
+        fail_over::steps(c)
     };
     if !instead.is_empty() {
         return instead;

@@ -17,11 +17,11 @@
 //! Applications can delete the mark, or restore an old one. So step 3 does not take the lack of the present
 //! mark as proof of old data.
 
-use super::fail_over::{Asked, block, start};
+use super::fail_over::{Asked, block, over_budget, start};
 use super::{Context, Step, StepKind, fence_quorum};
 use crate::detect::{self, CURRENT_WITHIN, Candidate, Health, Tail, Until, Verdict};
 use crate::view::{DataMark, MemberStatus, Persistence};
-use crate::{BlockReason, Cause, Command, Epoch, Loss, LossBudget, MemberName, MemberSpec, NodeId, Primary};
+use crate::{BlockReason, Cause, Command, Epoch, Estimate, MaxLoss, MemberName, MemberSpec, NodeId, Primary};
 use std::time::Duration;
 
 const RULE: &str = "restart";
@@ -31,14 +31,14 @@ const NODE_WITHIN: Duration = Duration::from_secs(10);
 /// The steps, given those of `fail_over`.
 pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return failover };
+    let verdict = detect::verdict(c.group, &primary.member, c.view, c.now);
     let failover = match failover.first().map(|step| &step.kind) {
-        Some(StepKind::Propose(Command::StartTransition(start))) if is_old_dump(c, &start.to) => {
+        Some(StepKind::Propose(Command::StartTransition(start))) if is_old_dump(c, &start.to, &verdict) => {
             let detail = format!("{} was restarted, and another member may hold newer data", start.to);
             propose(block(c, BlockReason::NoCandidate { detail }))
         }
         _ => failover,
     };
-    let verdict = detect::verdict(c.group, &primary.member, c.view, c.now);
     let blocked_by = match failover.first().map(|step| &step.kind) {
         Some(StepKind::Propose(Command::Block { reason, .. })) => Some(reason),
         Some(_) => None,
@@ -52,7 +52,7 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     let members = look(c);
     let Some(back) = members.iter().flatten().find(|m| m.is_primary) else { return failover };
     if back.holds_each_write(c, primary) {
-        return begin(c, primary, &verdict, back, Loss::Exact(0));
+        return begin(c, primary, &verdict, back, Estimate::NOTHING);
     }
     if blocked_by.is_none() {
         return failover;
@@ -65,13 +65,13 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     trust_the_primary(c, primary, &mut members);
     match newest(c, primary, &members) {
         Ok(best) if best.is_primary && best.holds_each_write(c, primary) => {
-            begin(c, primary, &verdict, best, Loss::Exact(0))
+            begin(c, primary, &verdict, best, Estimate::NOTHING)
         }
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
             let budget = c.group.spec.max_loss;
-            if budget == LossBudget::Bytes(0) && !budget.allows(lost) {
-                return propose(block(c, BlockReason::LossOverBudget { loss: lost, budget }));
+            if budget.is_zero() && !budget.allows(lost) {
+                return propose(block(c, over_budget(c, &best.spec.name, lost)));
             }
             begin(c, primary, &verdict, best, lost)
         }
@@ -84,10 +84,16 @@ fn propose(command: Option<Command>) -> Vec<Step> {
 }
 
 /// Whether `fail_over` would choose a restarted standby whose disk lacks an unknown amount of data. In a
-/// group that may lose anything, it would choose the first such standby that answers.
-fn is_old_dump(c: &Context<'_>, to: &MemberName) -> bool {
+/// group that may lose anything, it would choose the first such standby that answers. A budget in time would
+/// let it take one whose disk is some seconds older than that of the restarted primary.
+fn is_old_dump(c: &Context<'_>, to: &MemberName, verdict: &Verdict) -> bool {
+    let is_let_through = match c.group.spec.max_loss {
+        MaxLoss::Any => true,
+        MaxLoss::Auto | MaxLoss::Ms(_) => verdict.health == Health::Restarted,
+        MaxLoss::Bytes(_) => false,
+    };
     let status = c.view.freshest(&c.group.spec.name, to).map(|(_, status)| status);
-    c.group.spec.max_loss == LossBudget::Any
+    is_let_through
         && status.is_some_and(|status| status.condition.from_disk)
         && detect::tail(c.group, c.view, to, c.now) == Tail::None
 }
@@ -234,9 +240,9 @@ fn lost(
     best: &MemberData<'_>,
     back: &MemberData<'_>,
     verdict: &Verdict,
-) -> Loss {
+) -> Estimate {
     if best.reach_bytes.is_none() {
-        return Loss::Unknown;
+        return Estimate::UNKNOWN;
     }
     // The previous process had ended when this one started.
     let began = verdict.since.unwrap_or(c.now).before(Duration::from_secs(back.status.uptime_s));
@@ -258,7 +264,7 @@ fn begin(
     primary: &Primary,
     verdict: &Verdict,
     best: &MemberData<'_>,
-    lost: Loss,
+    lost: Estimate,
 ) -> Vec<Step> {
     let asked = Asked { loss_accepted: true, ..Asked::by_rule(Cause::Death) };
     let best = candidate(best, primary);

@@ -3,7 +3,7 @@
 
 use super::{
     Act, Approval, BlockReason, Cause, Epoch, Evidence, FenceQuorum, GroupName, GroupSpec, Lineage, Loss,
-    MemberName, NodeId, OrphanedPartition, Position, Proof, Settings, Term, WallTime,
+    LossTime, MemberName, NodeId, OrphanedPartition, Position, Proof, Settings, Term, WallTime,
 };
 
 /// The intent of a transition.
@@ -38,6 +38,8 @@ pub struct StartTransition {
     pub rescue: Option<NodeId>,
     /// The estimated loss.
     pub lost: Loss,
+    /// When the lost writes were accepted, if that is known.
+    pub lost_time: Option<LossTime>,
     /// Whether an operator accepts any loss.
     pub loss_accepted: bool,
     /// When the trouble began, or when the operator requested the transition.
@@ -69,6 +71,7 @@ impl StartTransition {
             end: None,
             rescue: None,
             lost: Loss::Exact(0),
+            lost_time: None,
             loss_accepted: false,
             detected_at: at,
             at,
@@ -123,6 +126,8 @@ pub enum Command {
         rescue: Option<NodeId>,
         /// The loss, if more is known of it than at the intent.
         lost: Option<Loss>,
+        /// When the lost writes were accepted. It counts only together with `lost`.
+        lost_time: Option<LossTime>,
         /// When it was proposed.
         at: WallTime,
     },
@@ -138,6 +143,8 @@ pub enum Command {
         fetched_bytes: u64,
         /// The loss that remains.
         lost: Loss,
+        /// When the lost writes were accepted, if that is known.
+        lost_time: Option<LossTime>,
         /// The result, in a few words.
         note: String,
         /// When it was proposed.

@@ -1,8 +1,8 @@
 //! A group: its configuration, its primary and its running transition.
 
 use super::{
-    Address, Epoch, FenceQuorum, GroupName, Hindrance, Lineage, Loss, LossBudget, MemberName, MirrorSpec,
-    NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
+    Address, Epoch, FenceQuorum, GroupName, Hindrance, Lineage, Loss, LossBudget, MaxLoss, MemberName,
+    MirrorSpec, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
 };
 use std::collections::VecDeque;
 use std::fmt;
@@ -134,7 +134,7 @@ pub struct GroupSpec {
     /// Milliseconds of silence, seen by a quorum of sites, after which a member counts as down.
     pub down_after_ms: u64,
     /// The largest loss that an automatic failover may cause.
-    pub max_loss: LossBudget,
+    pub max_loss: MaxLoss,
     /// What must be proven before a promotion.
     pub fence: FencePolicy,
     /// How many bytes of the replication stream a witness keeps.
@@ -209,7 +209,7 @@ pub enum BlockReason {
     LossOverBudget {
         /// The estimated loss.
         loss: Loss,
-        /// The loss budget of the group.
+        /// The limit of the group in bytes; `Any` if the loss is over its budget in time.
         budget: LossBudget,
     },
     /// No member can be promoted.
@@ -317,6 +317,16 @@ impl fmt::Display for BlockReason {
         match self {
             BlockReason::FenceUnproven { member } => {
                 write!(f, "{member} does not answer, and nothing proves that it accepts no writes")
+            }
+            BlockReason::LossOverBudget { loss: Loss::Unknown, budget: LossBudget::Any } => {
+                f.write_str("failover would lose an unknown amount, and may exceed max_loss")
+            }
+            BlockReason::LossOverBudget { loss, budget: LossBudget::Any } => {
+                let bytes = loss.bytes().unwrap_or_default();
+                write!(
+                    f,
+                    "failover would lose up to {bytes} bytes, the writes of more time than max_loss allows"
+                )
             }
             BlockReason::LossOverBudget { loss: Loss::Unknown, budget } => {
                 write!(f, "failover would lose an unknown amount (budget {budget})")
@@ -462,7 +472,7 @@ impl Group {
         self.newest_first().find(|t| t.from.as_ref() == Some(member) && took_over(t))
     }
 
-    fn newest_first(&self) -> impl Iterator<Item = &Transition> {
+    pub(crate) fn newest_first(&self) -> impl Iterator<Item = &Transition> {
         self.transition.iter().chain(self.history.iter().rev())
     }
 

@@ -57,26 +57,16 @@ impl fmt::Display for Loss {
 
 /// Why a budget was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a loss budget; write a size such as \"1 MiB\" or \"0 bytes\", or \"any\"")]
+#[error("{0:?} is not a size; write one such as \"1 MiB\" or \"0 bytes\", or \"any\"")]
 pub struct LossBudgetError(pub String);
 
-/// What an automatic failover of a group may lose: `max_loss`.
+/// A limit in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossBudget {
-    /// At most this many bytes, by estimate. Above that an operator decides.
+    /// At most this many bytes.
     Bytes(u64),
-    /// Any amount, known or not.
+    /// No limit.
     Any,
-}
-
-impl LossBudget {
-    /// Whether `loss` is within the budget. An unknown amount is within `Any` only.
-    pub fn allows(self, loss: Loss) -> bool {
-        match self {
-            LossBudget::Any => true,
-            LossBudget::Bytes(max) => loss.bytes().is_some_and(|n| n <= max),
-        }
-    }
 }
 
 const UNITS: [(&str, u64); 8] = [
@@ -135,13 +125,5 @@ mod tests {
         for bad in ["", "1", "MiB", "-1 MiB", "1.5 MiB", "1 mib", "99999999999 GiB"] {
             assert!(bad.parse::<LossBudget>().is_err(), "{bad}");
         }
-    }
-
-    #[test]
-    fn an_unknown_loss_is_within_any_budget_only() {
-        assert!(LossBudget::Any.allows(Loss::Unknown));
-        assert!(!LossBudget::Bytes(u64::MAX).allows(Loss::Unknown));
-        assert!(LossBudget::Bytes(5).allows(Loss::AtMost(5)));
-        assert!(!LossBudget::Bytes(5).allows(Loss::Exact(6)));
     }
 }

@@ -1,5 +1,6 @@
 //! How the standby clusters of a Kafka group are kept in step with the active one.
 
+use super::{Estimate, MaxLoss};
 use std::fmt;
 use std::str::FromStr;
 
@@ -103,12 +104,26 @@ impl GapPolicy {
 /// What a failover of a Kafka group may lose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LagBudget {
+    /// The same as [`MaxLoss::Auto`].
+    Auto,
     /// This many records.
     Records(u64),
     /// What was written in this many milliseconds.
     Ms(u64),
     /// Any amount.
     Any,
+}
+
+impl LagBudget {
+    /// Whether the estimate is within the budget. An unknown loss is within `Any` only.
+    pub fn allows(self, estimate: Estimate) -> bool {
+        match self {
+            LagBudget::Auto => MaxLoss::Auto.allows(estimate),
+            LagBudget::Records(max) => estimate.lost.records().is_some_and(|records| records <= max),
+            LagBudget::Ms(max) => MaxLoss::Ms(max).allows(estimate),
+            LagBudget::Any => true,
+        }
+    }
 }
 
 /// The text is neither a number of records nor a duration.
@@ -119,6 +134,7 @@ pub struct LagBudgetError(String);
 impl fmt::Display for LagBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            LagBudget::Auto => f.write_str("auto"),
             LagBudget::Records(n) => write!(f, "{n} records"),
             LagBudget::Ms(ms) => write!(f, "{ms}ms"),
             LagBudget::Any => f.write_str("any"),
@@ -135,11 +151,13 @@ impl FromStr for LagBudget {
         let (number, unit) = text.split_at(digits);
         let scaled = |by: u64| number.parse::<u64>().ok().and_then(|n| n.checked_mul(by));
         let budget = match unit.trim() {
+            "auto" if number.is_empty() => Some(LagBudget::Auto),
             "any" if number.is_empty() => Some(LagBudget::Any),
             "record" | "records" => scaled(1).map(LagBudget::Records),
             "ms" => scaled(1).map(LagBudget::Ms),
             "s" => scaled(1_000).map(LagBudget::Ms),
             "m" | "min" => scaled(60_000).map(LagBudget::Ms),
+            "h" => scaled(3_600_000).map(LagBudget::Ms),
             _ => None,
         };
         budget.ok_or_else(|| LagBudgetError(s.to_owned()))
@@ -180,6 +198,7 @@ mod tests {
             ("500ms", LagBudget::Ms(500)),
             ("2 s", LagBudget::Ms(2_000)),
             ("any", LagBudget::Any),
+            ("auto", LagBudget::Auto),
         ] {
             assert_eq!(text.parse::<LagBudget>().unwrap(), budget);
             assert_eq!(budget.to_string().parse::<LagBudget>().unwrap(), budget);

@@ -12,6 +12,7 @@ mod hindrance;
 mod journal;
 mod lineage;
 mod loss;
+mod max_loss;
 mod mirror;
 mod name;
 mod policy;
@@ -36,6 +37,7 @@ pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
 pub use journal::{Journal, JournalChange, JournalRecord};
 pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
+pub use max_loss::{Estimate, LossTime, MaxLoss, MaxLossError};
 pub use mirror::{
     Entrance, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, OrphanedPartition, Rejoin,
 };

@@ -1,9 +1,7 @@
 //! What the operators demand of a group, beyond the rules of a transition.
 
 use super::{Address, GroupName, MemberName, MirrorSpec, OnNoSite, Rejoin, Rpo};
-use super::{
-    Durability, Entrance, FailoverMode, FencePolicy, GroupSpec, LagBudget, LossBudget, MirrorEngine,
-};
+use super::{Durability, Entrance, FailoverMode, FencePolicy, GroupSpec, LagBudget, MirrorEngine};
 use std::collections::BTreeMap;
 
 /// The demands on a group. No plan reads them.
@@ -38,7 +36,6 @@ impl GroupSpec {
 
     /// The keys by which `next` protects the data less than this configuration.
     pub fn weakened_by(&self, next: &GroupSpec) -> Vec<&'static str> {
-        let loss = |budget| if let LossBudget::Bytes(bytes) = budget { bytes } else { u64::MAX };
         let reach = |durability| match durability {
             Durability::Async => 0,
             Durability::Local => 1,
@@ -53,7 +50,7 @@ impl GroupSpec {
             ("approvals", self.policy.needs_approval && !next.policy.needs_approval),
             ("failover", (self.failover, next.failover) == (FailoverMode::Manual, FailoverMode::Automatic)),
             ("down_after", next.down_after_ms < self.down_after_ms),
-            ("max_loss", loss(next.max_loss) > loss(self.max_loss)),
+            ("max_loss", !next.max_loss.is_within(self.max_loss)),
             ("fence", (self.fence, next.fence) == (FencePolicy::Witness, FencePolicy::None)),
             ("tail_max", next.tail_max_bytes < self.tail_max_bytes),
             ("may_kill", next.may_kill && !self.may_kill),
@@ -73,9 +70,9 @@ impl GroupSpec {
 impl MirrorSpec {
     fn weakened_by(&self, next: &MirrorSpec) -> [(&'static str, bool); 7] {
         let is_within = match (self.max_lag, next.max_lag) {
-            (LagBudget::Any, _) | (_, LagBudget::Records(0)) => true,
+            (LagBudget::Any, _) | (_, LagBudget::Records(0)) | (LagBudget::Auto, LagBudget::Auto) => true,
             (LagBudget::Records(a), LagBudget::Records(b)) | (LagBudget::Ms(a), LagBudget::Ms(b)) => b <= a,
-            (LagBudget::Records(_) | LagBudget::Ms(_), _) => false,
+            (LagBudget::Auto | LagBudget::Records(_) | LagBudget::Ms(_), _) => false,
         };
         let rate = |mirror: &MirrorSpec| mirror.rate_max_bytes.unwrap_or(u64::MAX);
         [

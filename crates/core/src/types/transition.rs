@@ -1,8 +1,8 @@
 //! One replicated change of primary: its cause, its phase and its loss.
 
 use super::{
-    Epoch, Evidence, GroupName, Loss, LossBudget, MemberName, NodeId, OrphanedPartition, Position, Proof,
-    WallTime,
+    Epoch, Estimate, Evidence, GroupName, Loss, LossTime, MaxLoss, MemberName, NodeId, OrphanedPartition,
+    Position, Proof, WallTime,
 };
 use std::fmt;
 
@@ -186,6 +186,8 @@ pub struct Transition {
     pub opened_at: Option<WallTime>,
     /// The loss.
     pub lost: Loss,
+    /// When the lost writes were accepted; none if that is unknown, or if nothing can be lost.
+    pub lost_time: Option<LossTime>,
     /// Whether an operator accepts any loss.
     pub loss_accepted: bool,
     /// How it ended; none while it runs.
@@ -201,8 +203,13 @@ impl Transition {
     }
 
     /// Whether it may lose that much: within the budget of its group, or because an operator accepted it.
-    pub fn may_lose(&self, lost: Loss, budget: LossBudget) -> bool {
-        self.loss_accepted || self.planned || self.cause == Cause::Initial || budget.allows(lost)
+    pub fn may_lose(&self, estimate: Estimate, budget: MaxLoss) -> bool {
+        self.loss_accepted || self.planned || self.cause == Cause::Initial || budget.allows(estimate)
+    }
+
+    /// The committed estimate.
+    pub fn estimate(&self) -> Estimate {
+        Estimate { lost: self.lost, time: self.lost_time }
     }
 
     /// The loss if the candidate reads the old primary's stream only up to `reach_bytes`. The estimate in

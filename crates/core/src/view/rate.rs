@@ -1,9 +1,8 @@
 //! How fast the streams of a group's primaries grow. By these rates the leader estimates what a lost primary
 //! wrote last.
 
-use super::{Observation, PROBE_EVERY, View, is_the_one, of_group};
+use super::{Growth, Observation, PROBE_EVERY, View, is_the_one, of_group};
 use crate::{Group, GroupName, MemberName, Moment, NodeId};
-use std::collections::VecDeque;
 use std::time::Duration;
 
 /// How fast a node saw the stream of a process grow while that was the group's primary and accepted writes.
@@ -20,39 +19,6 @@ pub struct StreamRate {
 impl StreamRate {
     /// The peak covers this long before the last answer.
     pub const PEAK_OF: Duration = Duration::from_secs(10);
-}
-
-/// The offsets in the answers of a process during the last second.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LastSecond {
-    run_id: String,
-    answers: VecDeque<(Moment, u64)>,
-}
-
-impl LastSecond {
-    const LENGTH: Duration = Duration::from_secs(1);
-
-    /// Takes in an answer of a process. An answer that arrives late from another node is ignored.
-    pub(super) fn record(&mut self, run_id: &str, at: Moment, offset_bytes: u64) {
-        if self.run_id != run_id {
-            *self = LastSecond { run_id: run_id.to_owned(), answers: VecDeque::new() };
-        }
-        if self.answers.back().is_some_and(|(last, _)| at <= *last) {
-            return;
-        }
-        self.answers.push_back((at, offset_bytes));
-        // Keep the last answer from before that second: the growth is counted from there.
-        while self.answers.get(1).is_some_and(|(second, _)| at.since(*second) >= Self::LENGTH) {
-            self.answers.pop_front();
-        }
-    }
-
-    /// The offset one second or more before the last answer; none if the process was not watched for that
-    /// long.
-    fn began_at(&self) -> Option<u64> {
-        let (first, last) = (self.answers.front()?, self.answers.back()?);
-        (last.0.since(first.0) >= Self::LENGTH).then_some(first.1)
-    }
 }
 
 /// Older rates say nothing about the present clients.
@@ -84,8 +50,9 @@ impl View {
         let present = group.primary.as_ref().filter(|p| p.member == *member);
         let is_it = present.is_some_and(|p| is_the_one(status, &p.lineage));
         if is_it {
-            let last_second = self.last_second.entry(group.spec.name.clone()).or_default();
-            last_second.record(&status.run_id, at, status.offset_bytes);
+            let growth = self.growth.entry(group.spec.name.clone()).or_default();
+            growth.record(at, status);
+            growth.add_earlier(&seen.offsets);
             if let Some(status) = seen.status() {
                 self.record_turn(group, member, node, status);
             }
@@ -115,17 +82,32 @@ impl View {
             .max()
     }
 
-    /// The offset of the present primary about a second before its last answer; none if this leader has not
-    /// watched it for that long.
-    pub fn offset_a_second_before(&self, group: &Group) -> Option<u64> {
+    /// How the stream of the present primary grew.
+    pub fn growth_of_primary(&self, group: &Group) -> Option<&Growth> {
         let run_id = &group.primary.as_ref()?.lineage.run_id;
-        self.last_second.get(&group.spec.name).filter(|last| last.run_id == *run_id)?.began_at()
+        self.growth.get(&group.spec.name).filter(|growth| growth.is_of(run_id))
+    }
+
+    /// How long the present primary had accepted writes at `at`. Where an earlier leader recorded the start, that is
+    /// a wall-clock time: none if the clocks of the two leaders disagree.
+    pub(crate) fn served_for(&self, group: &Group, at: Moment) -> Option<Duration> {
+        let seen = self.primary_since.get(&group.spec.name).filter(|since| **since > self.leading_since);
+        if let Some(since) = seen {
+            return Some(at.since(*since));
+        }
+        let record = group.promotion()?;
+        let opened_at = record.opened_at.unwrap_or(record.phase_since);
+        if opened_at.since(self.leading_since_wall) > StreamRate::PEAK_OF {
+            return None;
+        }
+        let until_led = self.leading_since_wall.since(opened_at);
+        Some((until_led + at.since(self.leading_since)).saturating_sub(self.leading_since.since(at)))
     }
 
     /// The offset of the present primary when a standby answered at `at`, to compare the two. That is
     /// `latest_bytes` unless the primary has answered again much later.
     pub fn offset_beside(&self, group: &GroupName, at: Moment, latest_bytes: u64) -> u64 {
-        let answers = self.last_second.get(group).into_iter().flat_map(|last| &last.answers);
+        let answers = self.growth.get(group).into_iter().flat_map(Growth::offsets);
         let later = answers.filter(|(answered, _)| *answered > at.after(PROBE_EVERY));
         later
             .map(|(_, offset_bytes)| *offset_bytes)
@@ -136,15 +118,26 @@ impl View {
     /// The highest rate of all recent primaries that were watched for long enough, the present one and
     /// earlier ones.
     pub fn rate_of_any_primary(&self, group: &Group) -> Option<u64> {
+        self.recent_rates(group).map(|rate| rate.peak_bytes).max()
+    }
+
+    /// The same without the present one.
+    pub(crate) fn rate_of_earlier_primaries(&self, group: &Group) -> Option<u64> {
+        self.recent_rates(group).filter(|rate| is_earlier(group, rate)).map(|rate| rate.peak_bytes).max()
+    }
+
+    fn recent_rates<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a StreamRate> + 'a {
         // However long the group had no primary, its clients are still those of the last one.
-        let present = group.primary.as_ref().map(|p| &p.lineage.run_id);
-        let before = self.rates_of(group).filter(|rate| Some(&rate.run_id) != present);
+        let before = self.rates_of(group).filter(|rate| is_earlier(group, rate));
         let latest = before.map(|rate| rate.at).max().unwrap_or_default();
-        let late = self.rates_of(group).filter(|rate| latest.since(rate.at) <= REMEMBERED_FOR);
-        late.map(|rate| rate.peak_bytes).max()
+        self.rates_of(group).filter(move |rate| latest.since(rate.at) <= REMEMBERED_FOR)
     }
 
     fn rates_of<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = &'a StreamRate> + 'a {
         of_group(&self.rates, &group.spec.name).flat_map(|(_, rates)| rates)
     }
+}
+
+fn is_earlier(group: &Group, rate: &StreamRate) -> bool {
+    group.primary.as_ref().is_none_or(|primary| primary.lineage.run_id != rate.run_id)
 }

@@ -1,7 +1,7 @@
 //! Helpers that several tests share.
 
 use primacy_core::{
-    Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MemberSpec, OnNoSite,
+    Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, MaxLoss, MemberSpec, OnNoSite,
 };
 
 /// A group with the defaults of a configuration.
@@ -11,7 +11,7 @@ pub(crate) fn group(name: GroupName, kind: GroupKind, members: Vec<MemberSpec>) 
         kind,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: LossBudget::Bytes(1 << 20),
+        max_loss: MaxLoss::Bytes(1 << 20),
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,

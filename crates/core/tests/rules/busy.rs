@@ -6,7 +6,7 @@ use primacy_core::check::{Request, failover};
 use primacy_core::detect::{Health, expired, verdict};
 use primacy_core::view::{BusyReport, LinkEnd, Observation, Reach};
 use primacy_core::{
-    BlockReason, Blocked, Cause, FencePolicy, Hindrance, LossBudget, NodeId, Phase, TransitionOutcome,
+    BlockReason, Blocked, Cause, FencePolicy, Hindrance, MaxLoss, NodeId, Phase, TransitionOutcome,
 };
 
 const NOTHING: [&str; 0] = [];
@@ -167,7 +167,7 @@ fn a_primary_that_saved_before_its_exit_loses_no_more_than_its_last_turn() {
         }
         let report = scene.view.witnesses.values_mut().next().unwrap();
         (report.ended, report.heard_at) = (Some(LinkEnd::Reset), ago(witness_heard_ms));
-        scene.group.spec.max_loss = LossBudget::Bytes(1 << 20);
+        scene.group.spec.max_loss = MaxLoss::Bytes(1 << 20);
         scene.steps().remove(0)
     };
     assert_eq!(steps(true, 100), "start east -> north (death)");

@@ -13,7 +13,7 @@ use std::time::Duration;
 const FOR_SILENCE: [&str; 1] = ["start east -> north (silence)"];
 
 impl Scene {
-    fn intent(&self) -> StartTransition {
+    pub(crate) fn intent(&self) -> StartTransition {
         match self.plan().steps.remove(0).kind {
             StepKind::Propose(Command::StartTransition(start)) => *start,
             other => panic!("{other:?}"),
@@ -81,10 +81,14 @@ fn a_member_that_was_promoted_and_given_up_does_not_follow_a_silent_primary() {
 }
 
 #[test]
-fn a_failover_for_silence_that_was_rolled_back_is_not_repeated_at_once() {
-    let after = |cause: Cause, outcome: TransitionOutcome, ms: u64| {
+fn a_failover_for_silence_that_was_rolled_back_is_not_repeated_at_once_while_a_node_gets_answers() {
+    let with = |is_reached: bool, cause: Cause, outcome: TransitionOutcome, ms: u64| {
         let mut scene = redis();
+        let answer = scene.view.seen[&(scene.name(), member("east"))][&NodeId(2)].clone();
         scene.silent("east", ago(1_500));
+        if is_reached {
+            scene.view.record(&scene.group, &member("east"), NodeId(2), answer);
+        }
         let mut last = scene.in_phase(Phase::RollBack, cause).clone();
         last.outcome = Some(outcome);
         scene.group.transition = None;
@@ -92,6 +96,8 @@ fn a_failover_for_silence_that_was_rolled_back_is_not_repeated_at_once() {
         scene.view.phase_since.insert(scene.name(), ago(ms));
         scene.steps()
     };
+    assert_eq!(with(false, Cause::Silence, TransitionOutcome::RolledBack, 1_000), FOR_SILENCE);
+    let after = |cause, outcome, ms| with(true, cause, outcome, ms);
     assert!(after(Cause::Silence, TransitionOutcome::RolledBack, 4_999).is_empty());
     assert_eq!(after(Cause::Silence, TransitionOutcome::RolledBack, 5_000), FOR_SILENCE);
     assert_eq!(after(Cause::Silence, TransitionOutcome::Settled, 1_000), FOR_SILENCE);
@@ -156,10 +162,7 @@ fn a_primary_that_answers_every_node_but_the_leader_cannot_be_fenced() {
             busy_since: None,
             detail: String::new(),
         };
-        seen.insert(
-            NodeId(2),
-            Observation { at, reach, last_up, rate_peak_bytes: None, pause: Duration::ZERO },
-        );
+        seen.insert(NodeId(2), Observation { last_up, ..Observation::new(at, reach) });
         scene.steps()
     };
     assert_eq!(unheard_for(1_000), ["start east -> north (death)"]);

@@ -289,3 +289,20 @@ fn a_full_copy_goes_on_while_the_primary_lacks_replicas() {
     scene.answers("east", NOW, |s| (north_only(s), s.min_replicas = 1).0);
     assert!(scene.steps().is_empty(), "the number rises again once two are attached");
 }
+
+#[test]
+fn dead_standbys_are_refused_at_once_if_the_primary_refuses_writes_without_them() {
+    let without_standbys = |down: fn(&mut Scene, &str, primacy_core::Moment)| {
+        let mut scene = redis();
+        for name in ["north", "west"] {
+            down(&mut scene, name, ago(20));
+        }
+        scene.answers("east", NOW, |status| {
+            without(NORTH)(status);
+            without(WEST)(status);
+        });
+        scene.steps()
+    };
+    assert_eq!(without_standbys(Scene::dead), ["set_fence east to 2, without north, west"]);
+    assert!(without_standbys(Scene::silent).is_empty(), "they may be back within down_after");
+}

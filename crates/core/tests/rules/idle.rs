@@ -83,7 +83,7 @@ fn an_idle_group_is_planned_seldom_while_every_node_reports() {
 #[test]
 fn the_lag_of_a_standby_is_that_at_its_answer() {
     let mut scene = redis();
-    scene.view.last_second.clear();
+    scene.view.growth.clear();
     for (ms, offset_bytes) in [(900, 5_000), (700, 6_000), (0, 9_000)] {
         scene.answers("east", ago(ms), |status| status.offset_bytes = offset_bytes);
     }

@@ -191,7 +191,7 @@ fn an_old_sample_of_an_idle_group_does_not_show_that_nothing_is_lost() {
 
 #[test]
 fn an_automatic_failover_starts_only_within_max_lag() {
-    for within in [LagBudget::Records(307), LagBudget::Ms(300), LagBudget::Any] {
+    for within in [LagBudget::Auto, LagBudget::Records(307), LagBudget::Ms(300), LagBudget::Any] {
         assert_eq!(lost(within).steps(), ["start east -> north (silence)"]);
         assert_eq!(refusal(lost(within).failover(None, false)), "none");
     }
@@ -213,6 +213,20 @@ fn an_automatic_failover_starts_only_within_max_lag() {
     earlier.epoch = Epoch(EPOCH.0 - 1);
     scene.view.mirrors.insert((scene.name(), member("west")), [(NodeId(3), earlier)].into());
     assert_eq!(scene.steps(), [down]);
+}
+
+#[test]
+fn the_default_budget_allows_any_rate_and_no_mirror_that_is_behind_or_stalls() {
+    let starts = |change: fn(&mut MirrorReport)| {
+        let mut scene = lost(LagBudget::Auto);
+        scene.view.heard.remove(&NodeId(1));
+        change(scene.report());
+        scene.steps() == ["start east -> north (silence)"]
+    };
+    assert!(starts(|report| report.sampled_records_per_second = 10_000_000));
+    assert!(starts(|report| report.lag.ms = 5_000));
+    assert!(!starts(|report| report.lag.ms = 5_001));
+    assert!(!starts(|report| report.sampled_at = Some(ago(10_000))));
 }
 
 #[test]

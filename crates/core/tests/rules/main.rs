@@ -2,6 +2,7 @@
 //! scenarios in `tests/scenarios` show how the rules work together.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod budget;
 mod busy;
 mod by_hand;
 mod committed;
@@ -15,6 +16,7 @@ mod idle;
 mod kafka;
 mod leases;
 mod outcomes;
+mod repeated;
 mod scene;
 mod tail;
 mod transitions;

@@ -176,8 +176,7 @@ impl Scene {
             busy_since: None,
             detail: String::new(),
         };
-        let observation =
-            Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
+        let observation = Observation::new(NOW, reach);
         let seen = self.view.seen.get_mut(&(self.name(), member(name))).unwrap();
         seen.insert(NodeId(node), observation);
     }
@@ -248,6 +247,7 @@ impl Scene {
                 last_up: None,
                 rate_peak_bytes: Some(1_000),
                 pause: Duration::ZERO,
+                offsets: Vec::new(),
             };
             self.view.record(&self.group, &member(name), NodeId(node), seen);
         }
@@ -289,8 +289,7 @@ impl Scene {
             };
             // A prober reports how fast the offset grew until the last answer.
             let rate_peak_bytes = answer.as_ref().map(|_| 1_000);
-            let seen =
-                Observation { at: NOW, reach, last_up: answer, rate_peak_bytes, pause: Duration::ZERO };
+            let seen = Observation { last_up: answer, rate_peak_bytes, ..Observation::new(NOW, reach) };
             self.view.record(&self.group, &member(name), node, seen);
         }
     }
@@ -325,6 +324,7 @@ impl Scene {
             closed_at: None,
             opened_at: None,
             lost: Loss::Exact(0),
+            lost_time: None,
             loss_accepted: false,
             outcome: None,
             failure: None,

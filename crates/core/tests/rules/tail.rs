@@ -165,7 +165,7 @@ fn a_tail_is_not_given_up_while_its_node_stalls_for_a_moment() {
 fn a_large_value_before_the_last_second_does_not_raise_the_loss() {
     let lost = |wrote_ms_ago: u64| {
         let mut scene = redis();
-        scene.view.last_second.clear();
+        scene.view.growth.clear();
         for ms in (100..=5_000).rev().step_by(100) {
             let large = if ms <= wrote_ms_ago { 20_000_000 } else { 0 };
             scene.answers("east", ago(ms), |s| s.offset_bytes = 5_000 + large + (5_000 - ms));
@@ -177,7 +177,7 @@ fn a_large_value_before_the_last_second_does_not_raise_the_loss() {
             rate.peak_bytes = 200_000_000;
         }
         let candidates = candidates(&scene.group, &scene.view, NOW);
-        expected_loss(&scene.group, &scene.view, &candidates[0], Until::Gone(ago(50)), NOW)
+        expected_loss(&scene.group, &scene.view, &candidates[0], Until::Gone(ago(50)), NOW).lost
     };
     assert_eq!(lost(4_000), Loss::AtMost(1_000), "what it wrote in its last second");
     assert_eq!(lost(1_200), Loss::AtMost(1_000));

@@ -4,8 +4,8 @@ use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replic
 use primacy_core::plan::{Step, StepKind};
 use primacy_core::view::{AttachedReplica, FENCED_MIN_REPLICAS, Failure, LinkEnd, MemberRole, MemberStatus};
 use primacy_core::{
-    ActionKind, BlockReason, Blocked, Cause, Command, Epoch, FencePolicy, Loss, LossBudget, NodeId, Pause,
-    Phase, Position, Proof, TransitionOutcome, WallTime,
+    ActionKind, BlockReason, Blocked, Cause, Command, Epoch, FencePolicy, Loss, LossBudget, MaxLoss, NodeId,
+    Pause, Phase, Position, Proof, TransitionOutcome, WallTime,
 };
 use std::time::Duration;
 
@@ -411,7 +411,7 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     let lost = "rescue passed: the tail of n1 could not be read: refused, at most 4020 bytes lost";
     assert_eq!(scene.steps(), [lost], "east may have written until now");
 
-    scene.group.spec.max_loss = LossBudget::Bytes(1_000);
+    scene.group.spec.max_loss = MaxLoss::Bytes(1_000);
     let over = "block: failover would lose up to 4020 bytes (budget 1000 bytes)";
     assert_eq!(scene.steps(), [over]);
     let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(4_020), budget: LossBudget::Bytes(1_000) };
@@ -425,7 +425,7 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     assert!(scene.steps().is_empty(), "it is tried again every five seconds");
 
     // The candidate was frozen, and the loss was unknown. It is small, and the candidate answers again.
-    scene.group.spec.max_loss = LossBudget::Bytes(10_000);
+    scene.group.spec.max_loss = MaxLoss::Bytes(10_000);
     let rescue = "rescue north from n1: at most 100 bytes lost, or else at most 100 bytes lost";
     assert_eq!(scene.steps(), [rescue], "once more before the tail is given up");
     scene.rescue_failed(0);

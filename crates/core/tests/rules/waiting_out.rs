@@ -11,7 +11,7 @@ use primacy_core::view::{
 };
 use primacy_core::{
     Action, ActionKind, BlockReason, Blocked, Cause, Epoch, FencePolicy, Finding, GroupName, Loss,
-    LossBudget, Moment, NodeId, Phase, Proof, WallTime,
+    LossBudget, MaxLoss, Moment, NodeId, Phase, Proof, WallTime,
 };
 use std::time::Duration;
 
@@ -185,7 +185,7 @@ fn the_fence_expires_with_the_lease_or_the_passive_bound() {
 
 fn lost(scene: &Scene) -> Loss {
     let candidates = candidates(&scene.group, &scene.view, NOW);
-    expected_loss(&scene.group, &scene.view, &candidates[0], Until::Notices, NOW)
+    expected_loss(&scene.group, &scene.view, &candidates[0], Until::Notices, NOW).lost
 }
 
 #[test]
@@ -328,7 +328,7 @@ fn another_candidate_is_chosen_if_only_that_one_is_within_the_budget() {
     scene.in_phase(Phase::Fence, Cause::Silence);
     scene.view.witnesses.clear();
     scene.dead("east", ago(100));
-    scene.group.spec.max_loss = LossBudget::Bytes(1_000);
+    scene.group.spec.max_loss = MaxLoss::Bytes(1_000);
     scene.answers("north", NOW, reads_to(3_000));
     assert_eq!(scene.steps(), ["roll back: west holds more than north"]);
     let mut before = scene.transition().clone();
@@ -365,7 +365,7 @@ fn the_rates_of_former_primaries_are_remembered() {
     let mut scene = silent_primary();
     let mut was_primary = |rate_peak_bytes| {
         let reach = Reach::Up(scene.status("north").into());
-        let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes, pause: Duration::ZERO };
+        let seen = Observation { rate_peak_bytes, ..Observation::new(NOW, reach) };
         scene.view.record(&scene.group, &member("north"), NodeId(2), seen);
         scene.view.rate_of_any_primary(&scene.group)
     };
@@ -380,8 +380,7 @@ fn the_rate_of_the_previous_primary_counts_at_any_age() {
     scene.taken_over(Phase::Settle);
     let late = NOW.after(Duration::from_hours(1));
     let reach = Reach::Up(scene.status("north").into());
-    let seen =
-        Observation { at: late, reach, last_up: None, rate_peak_bytes: Some(0), pause: Duration::ZERO };
+    let seen = Observation { rate_peak_bytes: Some(0), ..Observation::new(late, reach) };
     scene.view.record(&scene.group, &member("north"), NodeId(2), seen);
     assert_eq!(scene.view.rate_of_any_primary(&scene.group), Some(1_000));
 }

@@ -3,7 +3,6 @@
 use crate::scene::{EPOCH, NOW, Scene, ago, member, redis};
 use primacy_core::view::{Failure, LinkEnd, Observation, Reach};
 use primacy_core::{ActionKey, Cause, GroupName, NodeId, Phase};
-use std::time::Duration;
 
 impl Scene {
     /// Milliseconds until the leader plans again.
@@ -34,7 +33,7 @@ fn the_leader_plans_twice_a_second_and_more_often_in_trouble() {
         busy_since: None,
         detail: String::new(),
     };
-    let seen = Observation { at: NOW, reach, last_up: None, rate_peak_bytes: None, pause: Duration::ZERO };
+    let seen = Observation::new(NOW, reach);
     scene.view.record(&scene.group, &member("east"), NodeId(3), seen);
     assert_eq!(scene.wakes_in(), 50, "n3 doubts the primary");
 

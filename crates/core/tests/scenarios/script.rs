@@ -6,7 +6,7 @@ use primacy_core::check::{self, Checked, Request};
 use primacy_core::view::View;
 use primacy_core::{
     Cause, Command, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec,
-    GroupState, LagBudget, LossBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite,
+    GroupState, LagBudget, MaxLoss, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite,
     Probe, Rejoin, SiteName, detect,
 };
 use std::time::Duration;
@@ -107,7 +107,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
         kind,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: LossBudget::Bytes(1 << 20),
+        max_loss: MaxLoss::Bytes(1 << 20),
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,

@@ -524,6 +524,7 @@ impl World {
                     last_up,
                     rate_peak_bytes: server.rate,
                     pause: Duration::ZERO,
+                    offsets: Vec::new(),
                 };
                 if let Some(group) = self.state.groups.get(&key.0) {
                     self.view.record(group, &key.1, node, observation);

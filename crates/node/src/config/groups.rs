@@ -8,8 +8,8 @@ use super::section::{
 use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::check_groups;
 use primacy_core::{
-    Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MemberName,
-    MemberSpec, OnNoSite, Policy, Probe, Rejected, SiteName, State,
+    Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MaxLoss,
+    MemberName, MemberSpec, OnNoSite, Policy, Probe, Rejected, SiteName, State,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,6 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 const DOWN_AFTER: Duration = Duration::from_secs(1);
-const MAX_LOSS: LossBudget = LossBudget::Bytes(1 << 20);
 const TAIL_MAX_BYTES: u64 = 64 << 20;
 const PRIORITY: u64 = 100;
 
@@ -142,8 +141,9 @@ fn circles(groups: &[GroupSpec]) -> Option<Problem> {
 
 fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     let mut common = read_common(&mut section, GroupKind::Redis, FailoverMode::Automatic);
-    let max_loss =
-        section.optional("max_loss", |v| parsed::<LossBudget>(v, "a size", "\"1 MiB\"")).unwrap_or(MAX_LOSS);
+    let max_loss = section
+        .optional("max_loss", |v| parsed(v, "a duration or a size", "\"15s\""))
+        .unwrap_or(MaxLoss::Auto);
     let fences = [("witness", FencePolicy::Witness), ("none", FencePolicy::None)];
     let fence = section.optional("fence", |v| word(v, &fences)).unwrap_or(FencePolicy::Witness);
     let tail_max_bytes = section.optional("tail_max", size).unwrap_or(TAIL_MAX_BYTES);
@@ -194,7 +194,7 @@ fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
         kind: GroupKind::Endpoint,
         failover: common.failover,
         down_after_ms: common.down_after_ms,
-        max_loss: LossBudget::Any,
+        max_loss: MaxLoss::Any,
         fence: FencePolicy::Witness,
         tail_max_bytes: 0,
         may_kill: false,

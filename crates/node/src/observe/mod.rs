@@ -25,7 +25,7 @@ use crate::config::KafkaAccess;
 use crate::lead::ClusterView;
 use parking_lot::Mutex;
 use primacy_consensus::Consensus;
-use primacy_core::view::{LinkEnd, Observation, Reach};
+use primacy_core::view::{LinkEnd, Reach};
 use primacy_core::{GroupName, Moment, SiteName};
 use primacy_redis::{Links, Sighting};
 use primacy_runtime::{now, sleep, sleep_until};
@@ -188,12 +188,11 @@ impl Observer {
         }
     }
 
-    fn take_in(&self, mut sighting: Sighting, groups: &mut Groups) {
+    fn take_in(&self, sighting: Sighting, groups: &mut Groups) {
+        let (group, member) = (sighting.group.clone(), sighting.member.clone());
         // The member may have been removed meanwhile.
-        let Some(watched) = groups.all.get_mut(&sighting.group) else { return };
-        let Some(address) = watched.complete(&mut sighting) else { return };
-        let Sighting { group, member, at, reach, last_up, rate_peak_bytes, pause } = sighting;
-        let observation = Observation { at, reach, last_up, rate_peak_bytes, pause };
+        let Some(watched) = groups.all.get_mut(&group) else { return };
+        let Some((address, observation)) = watched.complete(sighting) else { return };
         let is_news = self.cluster_view.see(now(), &self.consensus, (&group, &member, &observation));
         if is_news {
             self.news.tell();

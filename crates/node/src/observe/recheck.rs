@@ -177,6 +177,7 @@ mod tests {
             last_up: None,
             rate_peak_bytes: Some(0),
             pause: Duration::ZERO,
+            offsets: Vec::new(),
         }
     }
 
@@ -196,6 +197,7 @@ mod tests {
             last_up: None,
             rate_peak_bytes: Some(0),
             pause: Duration::ZERO,
+            offsets: Vec::new(),
         }
     }
 

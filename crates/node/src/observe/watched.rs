@@ -5,7 +5,7 @@ use super::pace::Pace;
 use super::stale_replicas::Replicas;
 use super::{Observer, endpoint, kafka};
 use crate::serve::cluster_access;
-use primacy_core::view::{ConnectFailure, Observation, PROBE_EVERY, Reach, TURN_COVERED};
+use primacy_core::view::{ConnectFailure, Growth, Observation, PROBE_EVERY, Reach, TURN_COVERED};
 use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe};
 use primacy_redis::{Prober, ProberHandle, Sighting};
 use std::collections::BTreeMap;
@@ -23,6 +23,7 @@ struct Member {
     address: Address,
     probe: Probe,
     prober: Watcher,
+    growth: Growth,
 }
 
 /// The prober of a member.
@@ -52,6 +53,7 @@ impl Watched {
                 address: spec.address.clone(),
                 probe: spec.probe.clone(),
                 prober: start(observer, &group.spec.name, spec, &topics, sink.clone()),
+                growth: Growth::default(),
             });
             if let Watcher::Kafka(_, told) = &member.prober {
                 told.send_if_modified(|known| std::mem::replace(known, topics.clone()) != topics);
@@ -90,13 +92,26 @@ impl Watched {
         }
     }
 
-    /// Adds whether the member is busy, and returns its address. `None` if it is no member.
-    pub(super) fn complete(&self, sighting: &mut Sighting) -> Option<&Address> {
-        let member = self.members.get(&sighting.member)?;
+    /// Makes the observation of a sighting: adds whether the member is busy, and how its stream grew if it is down.
+    /// Returns its address too. `None` if it is no member.
+    pub(super) fn complete(&mut self, mut sighting: Sighting) -> Option<(&Address, Observation)> {
+        let member = self.members.get_mut(&sighting.member)?;
+        let mut offsets = Vec::new();
         if let Watcher::Redis(prober) = &member.prober {
-            prober.note_if_busy(sighting);
+            prober.note_if_busy(&mut sighting);
+            match &sighting.reach {
+                Reach::Up(status) => member.growth.record(sighting.at, status),
+                Reach::Down { .. } => {
+                    // The sighting of the last answer may have been replaced by this one.
+                    if let Some((at, status)) = &sighting.last_up {
+                        member.growth.record(*at, status);
+                    }
+                    offsets = member.growth.offsets().to_vec();
+                }
+            }
         }
-        Some(&member.address)
+        let Sighting { at, reach, last_up, rate_peak_bytes, pause, .. } = sighting;
+        Some((&member.address, Observation { at, reach, last_up, rate_peak_bytes, pause, offsets }))
     }
 
     /// Takes in an observation of the primary. Returns whether the group needs the full pace because of it.

@@ -3,7 +3,7 @@
 use crate::common;
 use crate::parts::*;
 use primacy_core::{
-    Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, LossBudget, MemberSpec, OnNoSite, Probe,
+    Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec, OnNoSite, Probe,
     SiteName,
 };
 use primacy_redis::{ConfSecrets, Read, Tail, TailAccess, TailServer, redis_conf};
@@ -141,7 +141,7 @@ fn spec() -> GroupSpec {
         kind: GroupKind::Redis,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: LossBudget::Bytes(0),
+        max_loss: MaxLoss::Bytes(0),
         fence: FencePolicy::Witness,
         tail_max_bytes: TAIL_MAX,
         may_kill: false,

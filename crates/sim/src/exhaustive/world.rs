@@ -8,7 +8,7 @@ use primacy_core::view::{
 };
 use primacy_core::{
     Action, Address, Command, Durability, Epoch, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec,
-    LossBudget, MemberSpec, Moment, NodeId, OnNoSite, Probe, State, Term, WallTime, lease,
+    MaxLoss, MemberSpec, Moment, NodeId, OnNoSite, Probe, State, Term, WallTime, lease,
 };
 use std::rc::Rc;
 use std::time::Duration;
@@ -387,6 +387,7 @@ impl World {
                     last_up,
                     rate_peak_bytes: Some(RATE),
                     pause: Duration::ZERO,
+                    offsets: Vec::new(),
                 };
                 let state = Rc::clone(&self.state);
                 if let Some(group) = state.groups.values().next() {
@@ -550,7 +551,7 @@ fn spec(members: usize) -> GroupSpec {
         kind: GroupKind::Redis,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: LossBudget::Any,
+        max_loss: MaxLoss::Any,
         fence: FencePolicy::Witness,
         tail_max_bytes: 1 << 20,
         may_kill: false,

@@ -1,5 +1,7 @@
 //! `acknowledged_survives`: acknowledged writes survive every switchover. They survive a failover if a gate
 //! promised that. The reported loss covers all other lost writes.
+//!
+//! `window_covers`: the old primary accepted these writes within the reported lag and window.
 
 use crate::coverage::Mark;
 use crate::world::World;
@@ -54,6 +56,7 @@ fn lost(world: &mut World, id: usize, i: usize) {
     let epoch = world.truth.promotions[i].epoch;
     let told = write.accepted;
     world.say(None, || format!("write {id} ({} bytes, accepted {told:?}) was lost by {epoch}", write.bytes));
+    note_time(world, &write, i);
     let promotion = world.truth.promotions[i].clone();
     let Some(t) = t else { return };
     let adopted = world.setup.running == 1 && t.cause == Cause::Initial;
@@ -80,6 +83,14 @@ fn lost(world: &mut World, id: usize, i: usize) {
     }
 }
 
+/// Notes when a lost write was accepted, if the primary that this promotion replaced accepted it.
+fn note_time(world: &mut World, write: &Write, i: usize) {
+    let replaced = i.checked_sub(1).map(|before| world.truth.promotions[before].epoch);
+    let Some((.., at)) = write.accepted.filter(|(_, epoch, ..)| Some(*epoch) == replaced) else { return };
+    let between = &mut world.truth.promotions[i].lost_between;
+    *between = Some(between.map_or((at, at), |(first, last)| (first.min(at), last.max(at))));
+}
+
 /// Whether a promise binds: no fault happened that the promise does not cover.
 fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition) -> bool {
     let Some((n, boot)) = write.relied_on else { return false };
@@ -104,7 +115,7 @@ fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition)
 /// Compares the loss that each promotion reported with what it really lost.
 fn compare(world: &mut World) {
     for i in 0..world.truth.promotions.len() {
-        let Promotion { epoch, lost_bytes, .. } = world.truth.promotions[i].clone();
+        let Promotion { epoch, lost_bytes, lost_between, .. } = world.truth.promotions[i].clone();
         let Some(t) = transition(world, epoch).filter(|t| t.outcome.is_some()) else { continue };
         if t.cause == Cause::Initial {
             continue;
@@ -121,6 +132,15 @@ fn compare(world: &mut World) {
                 t.cause, t.lost
             );
             world.violate("acknowledged_survives", text);
+            return;
+        }
+        let lost_us = lost_between.map_or(0, |(first, last)| last - first);
+        if let Some(time) = t.lost_time.filter(|time| lost_us > time.ms() * 1_000) {
+            let text = format!(
+                "transition {epoch} ({}) lost the writes of {lost_us} us and reports {time}",
+                t.cause
+            );
+            world.violate("window_covers", text);
             return;
         }
     }

@@ -2,14 +2,14 @@
 //! the previous primary, and with committed proof that the previous primary is fenced. Without an operator's
 //! request the loss stays within the budget of the group.
 
-use primacy_core::{Cause, Epoch, LossBudget, Transition};
+use primacy_core::{Cause, Epoch, MaxLoss, Transition};
 
 /// The name of the invariant that a promotion under `epoch` violates, and the details. `last` is the previous
 /// epoch and `by` the transition of the promotion.
 pub fn broken_by_promotion(
     (last, epoch): (Epoch, Epoch),
     by: Option<&Transition>,
-    budget: LossBudget,
+    budget: MaxLoss,
 ) -> Option<(&'static str, String)> {
     if epoch <= last {
         return Some(("epoch_rises", format!("epoch {epoch} follows {last}")));
@@ -18,7 +18,7 @@ pub fn broken_by_promotion(
         return Some(("fenced_before_promoted", format!("the promotion of epoch {epoch} has no proof")));
     };
     let asked = t.loss_accepted || t.planned || t.cause == Cause::Initial;
-    if asked || budget.allows(t.lost) {
+    if asked || budget.allows(t.estimate()) {
         return None;
     }
     let text = format!("transition {epoch} ({}) goes on with {}, the budget is {budget}", t.cause, t.lost);

@@ -371,7 +371,7 @@ impl World {
                 let outcome = crate::defect::bend_outcome(self.defect, outcome);
                 let wall = self.wall();
                 for command in conclude(&self.nodes[n].state, &run.action, &outcome, run.started, wall) {
-                    let command = crate::defect::bend_command(self, n, command);
+                    let command = crate::defect::bend_command(self, command);
                     self.propose(n, command);
                 }
             }

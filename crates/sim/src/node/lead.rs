@@ -55,7 +55,7 @@ impl World {
             self.coverage.rule(step.rule);
             match step.kind {
                 StepKind::Propose(command) => {
-                    let command = crate::defect::bend_command(self, n, command);
+                    let command = crate::defect::bend_command(self, command);
                     self.propose(n, command);
                     return;
                 }

@@ -6,7 +6,7 @@ use crate::message::{Answer, Control, Payload};
 use crate::net::{ConnId, End, Kind};
 use crate::redis::pid;
 use crate::world::World;
-use primacy_core::view::{ConnectFailure, LinkEnd, MemberRole, MemberStatus, Observation, Reach};
+use primacy_core::view::{ConnectFailure, Growth, LinkEnd, MemberRole, MemberStatus, Observation, Reach};
 use primacy_core::{Epoch, Moment};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -46,6 +46,7 @@ pub(crate) struct Prober {
     exited: Option<u32>,
     last_up: Option<(Moment, Arc<MemberStatus>)>,
     rate: RatePeak,
+    growth: Growth,
 }
 
 /// The peak rate at which the offset of a process grew, measured like the prober that ships.
@@ -111,7 +112,13 @@ impl Prober {
         };
         // For a silent member the last seconds are those before its last answer.
         let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
-        Observation { at, reach, last_up, rate_peak_bytes: self.rate.peak(answered), pause: Duration::ZERO }
+        let offsets = if self.up { Vec::new() } else { self.growth.offsets().to_vec() };
+        Observation {
+            last_up,
+            rate_peak_bytes: self.rate.peak(answered),
+            offsets,
+            ..Observation::new(at, reach)
+        }
     }
 
     fn go_down(&mut self, since: Moment) {
@@ -339,6 +346,7 @@ impl World {
         // The answer describes the server when the probe was sent; the network may have
         // delayed the answer since then.
         let at = question.asked_at;
+        p.growth.record(at, &status);
         if status.accepts_writes() {
             p.rate.record(at, &status.run_id, status.reach_bytes());
         } else {

@@ -10,7 +10,7 @@ use crate::net::{ConnId, End};
 use crate::redis::Replica;
 use crate::setup::member_number;
 use primacy_core::{
-    Action, Cause, Command, Epoch, Event, EventBatch, Group, GroupKind, LossBudget, Phase, Proof, State,
+    Action, Cause, Command, Epoch, Event, EventBatch, Group, GroupKind, MaxLoss, Phase, Proof, State,
     Transition,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +55,8 @@ pub(crate) struct Promotion {
     /// The time of the last network fault before it that affects promises.
     pub(crate) quiet_since: u64,
     pub(crate) lost_bytes: u64,
+    /// When the old primary accepted the first and the last of the lost writes.
+    pub(crate) lost_between: Option<(u64, u64)>,
 }
 
 #[derive(Default)]
@@ -224,7 +226,7 @@ impl World {
         let last = before.and_then(|g| g.primary.as_ref()).map(|p| p.epoch).unwrap_or_default();
         let by = group.transition.as_ref().filter(|t| t.epoch == primary.epoch);
         // The budget of a Kafka group is `max_lag`, which allows any loss here.
-        let budget = if self.is_kafka() { LossBudget::Any } else { group.spec.max_loss };
+        let budget = if self.is_kafka() { MaxLoss::Any } else { group.spec.max_loss };
         let broken = broken_by_promotion((last, primary.epoch), by, budget);
         if let Some((invariant, text)) = broken {
             self.violate(invariant, text);
@@ -242,7 +244,14 @@ impl World {
         let begun = self.truth.begun.get(&crate::redis::id_of(&lineage.replid)).copied();
         let start = Place { offset: lineage.offset_bytes, ..begun.unwrap_or(self.servers[m].place) };
         let quiet_since = self.truth.promises_quiet_since;
-        self.truth.promotions.push(Promotion { epoch, start, at: self.now, quiet_since, lost_bytes: 0 });
+        self.truth.promotions.push(Promotion {
+            epoch,
+            start,
+            at: self.now,
+            quiet_since,
+            lost_bytes: 0,
+            lost_between: None,
+        });
     }
 
     fn count_event(&mut self, event: &Event) {

@@ -44,6 +44,7 @@ impl From<&StartTransition> for command::StartTransition {
             end: start.end.as_ref().map(Into::into),
             rescue: start.rescue.map(|n| n.0),
             lost: Some((&start.lost).into()),
+            lost_time: start.lost_time.map(Into::into),
             loss_accepted: start.loss_accepted,
             detected_at_us: start.detected_at.0,
             at_us: start.at.0,
@@ -74,6 +75,7 @@ impl TryFrom<command::StartTransition> for StartTransition {
             end: optional(start.end, "end")?,
             rescue: start.rescue.map(NodeId),
             lost: required(start.lost, "lost")?,
+            lost_time: start.lost_time.map(Into::into),
             loss_accepted: start.loss_accepted,
             detected_at: WallTime(start.detected_at_us),
             at: WallTime(start.at_us),
@@ -108,26 +110,37 @@ fn kind_of(command: &Command) -> Kind {
             })
         }
         Command::StartTransition(start) => Kind::StartTransition(start.as_ref().into()),
-        Command::ConfirmFence { group, epoch, proof, end, drained_us, closed_at, rescue, lost, at } => {
-            Kind::ConfirmFence(command::ConfirmFence {
-                group: group.as_str().to_owned(),
-                epoch: epoch.0,
-                proof: Some(proof.into()),
-                end: end.as_ref().map(Into::into),
-                drained_us: *drained_us,
-                closed_at_us: closed_at.0,
-                rescue: rescue.map(|n| n.0),
-                lost: lost.as_ref().map(Into::into),
-                at_us: at.0,
-            })
-        }
-        Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, note, at } => {
+        Command::ConfirmFence {
+            group,
+            epoch,
+            proof,
+            end,
+            drained_us,
+            closed_at,
+            rescue,
+            lost,
+            lost_time,
+            at,
+        } => Kind::ConfirmFence(command::ConfirmFence {
+            group: group.as_str().to_owned(),
+            epoch: epoch.0,
+            proof: Some(proof.into()),
+            end: end.as_ref().map(Into::into),
+            drained_us: *drained_us,
+            closed_at_us: closed_at.0,
+            rescue: rescue.map(|n| n.0),
+            lost: lost.as_ref().map(Into::into),
+            lost_time: lost_time.map(Into::into),
+            at_us: at.0,
+        }),
+        Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, lost_time, note, at } => {
             Kind::ConfirmRescue(command::ConfirmRescue {
                 group: group.as_str().to_owned(),
                 epoch: epoch.0,
                 end: end.as_ref().map(Into::into),
                 fetched_bytes: *fetched_bytes,
                 lost: Some(lost.into()),
+                lost_time: lost_time.map(Into::into),
                 note: note.clone(),
                 at_us: at.0,
             })
@@ -276,6 +289,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             closed_at: WallTime(c.closed_at_us),
             rescue: c.rescue.map(NodeId),
             lost: optional(c.lost, "lost")?,
+            lost_time: c.lost_time.map(Into::into),
             at: WallTime(c.at_us),
         },
         Kind::ConfirmRescue(c) => Command::ConfirmRescue {
@@ -284,6 +298,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             end: optional(c.end, "end")?,
             fetched_bytes: c.fetched_bytes,
             lost: required(c.lost, "lost")?,
+            lost_time: c.lost_time.map(Into::into),
             note: c.note,
             at: WallTime(c.at_us),
         },

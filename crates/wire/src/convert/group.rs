@@ -5,8 +5,8 @@ use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
     BlockReason, Blocked, Durability, Entrance, Epoch, FailoverMode, FencePolicy, FenceQuorum, GapPolicy,
-    Group, GroupKind, GroupSpec, GroupState, LagBudget, MemberSpec, MirrorEngine, MirrorSpec, NodeId,
-    OnNoSite, Pause, Policy, Primary, Probe, Rejoin, Revision, StandbyLag, WallTime,
+    Group, GroupKind, GroupSpec, GroupState, LagBudget, LossBudget, MaxLoss, MemberSpec, MirrorEngine,
+    MirrorSpec, NodeId, OnNoSite, Pause, Policy, Primary, Probe, Rejoin, Revision, StandbyLag, WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -83,12 +83,19 @@ impl TryFrom<v1::MemberSpec> for MemberSpec {
 
 impl From<&GroupSpec> for v1::GroupSpec {
     fn from(spec: &GroupSpec) -> Self {
+        let former = |is_zero| LossBudget::Bytes(if is_zero { 0 } else { MaxLoss::FORMER_DEFAULT_BYTES });
+        let (max_loss, max_loss_time) = match spec.max_loss {
+            MaxLoss::Auto => (former(false), Some(v1::TimeBudget { ms: None })),
+            MaxLoss::Ms(ms) => (former(ms == 0), Some(v1::TimeBudget { ms: Some(ms) })),
+            MaxLoss::Bytes(_) | MaxLoss::Any => (spec.max_loss.in_bytes(), None),
+        };
         Self {
             name: spec.name.as_str().to_owned(),
             kind: v1::GroupKind::from(spec.kind).into(),
             failover: v1::FailoverMode::from(spec.failover).into(),
             down_after_ms: spec.down_after_ms,
-            max_loss: Some((&spec.max_loss).into()),
+            max_loss: Some((&max_loss).into()),
+            max_loss_time,
             fence: v1::FencePolicy::from(spec.fence).into(),
             tail_max_bytes: Some(spec.tail_max_bytes),
             may_kill: spec.may_kill,
@@ -118,7 +125,11 @@ impl TryFrom<v1::GroupSpec> for GroupSpec {
             kind: chosen::<v1::GroupKind, _>(spec.kind, "kind")?,
             failover: chosen::<v1::FailoverMode, _>(spec.failover, "failover")?,
             down_after_ms: spec.down_after_ms,
-            max_loss: required(spec.max_loss, "max_loss")?,
+            max_loss: match (spec.max_loss_time, required(spec.max_loss, "max_loss")?) {
+                (Some(time), _) => time.ms.map_or(MaxLoss::Auto, MaxLoss::Ms),
+                (None, LossBudget::Bytes(bytes)) => MaxLoss::Bytes(bytes),
+                (None, LossBudget::Any) => MaxLoss::Any,
+            },
             fence,
             tail_max_bytes: spec.tail_max_bytes.unwrap_or(TAIL_MAX_BYTES),
             may_kill: spec.may_kill,
@@ -168,11 +179,12 @@ impl From<LagBudget> for v1::LagBudget {
     fn from(budget: LagBudget) -> Self {
         use v1::lag_budget::Bound;
         let bound = match budget {
+            LagBudget::Auto => Bound::Records(0),
             LagBudget::Records(n) => Bound::Records(n),
             LagBudget::Ms(ms) => Bound::Ms(ms),
             LagBudget::Any => Bound::Any(v1::Nothing {}),
         };
-        Self { bound: Some(bound) }
+        Self { bound: Some(bound), auto: budget == LagBudget::Auto }
     }
 }
 
@@ -182,6 +194,7 @@ impl TryFrom<v1::LagBudget> for LagBudget {
     fn try_from(budget: v1::LagBudget) -> Result<Self, WireError> {
         use v1::lag_budget::Bound;
         Ok(match budget.bound.ok_or_else(|| WireError::missing("bound"))? {
+            _ if budget.auto => LagBudget::Auto,
             Bound::Records(n) => LagBudget::Records(n),
             Bound::Ms(ms) => LagBudget::Ms(ms),
             Bound::Any(v1::Nothing {}) => LagBudget::Any,

@@ -2,7 +2,7 @@
 
 use super::{each, parsed, required};
 use crate::{WireError, v1};
-use primacy_core::{Evidence, Finding, Lineage, Loss, LossBudget, NodeId, Position, Proof};
+use primacy_core::{Evidence, Finding, Lineage, Loss, LossBudget, LossTime, NodeId, Position, Proof};
 
 impl From<&Loss> for v1::Loss {
     fn from(loss: &Loss) -> Self {
@@ -33,6 +33,18 @@ impl TryFrom<v1::Loss> for Loss {
             Amount::AtMostBytes(bytes) => Loss::AtMost(bytes),
             Amount::Unknown(v1::Nothing {}) => Loss::Unknown,
         })
+    }
+}
+
+impl From<LossTime> for v1::LossTime {
+    fn from(LossTime { lag_ms, window_ms }: LossTime) -> Self {
+        Self { lag_ms, window_ms }
+    }
+}
+
+impl From<v1::LossTime> for LossTime {
+    fn from(v1::LossTime { lag_ms, window_ms }: v1::LossTime) -> Self {
+        Self { lag_ms, window_ms }
     }
 }
 

@@ -65,6 +65,19 @@ fn budget() -> impl Strategy<Value = LossBudget> {
     prop_oneof![number().prop_map(LossBudget::Bytes), Just(LossBudget::Any)]
 }
 
+fn max_loss() -> impl Strategy<Value = MaxLoss> {
+    prop_oneof![
+        Just(MaxLoss::Auto),
+        number().prop_map(MaxLoss::Ms),
+        number().prop_map(MaxLoss::Bytes),
+        Just(MaxLoss::Any)
+    ]
+}
+
+fn lost_time(lost: Loss) -> Option<LossTime> {
+    lost.bytes().map(|bytes| LossTime { lag_ms: bytes / 2, window_ms: bytes })
+}
+
 fn position() -> impl Strategy<Value = Position> {
     (text(), number()).prop_map(|(replid, offset_bytes)| Position { replid, offset_bytes })
 }
@@ -167,7 +180,7 @@ prop_compose! {
         Transition {
             group, epoch, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue,
             rescued_bytes, orphaned_bytes, phase, phase_since, phases, detected_at, started_at, closed_at, opened_at, lost, outcome,
-            failure, loss_accepted, to_run_id, orphaned_partitions: orphaned_partitions(orphaned_bytes),
+            failure, loss_accepted, to_run_id, lost_time: lost_time(lost), orphaned_partitions: orphaned_partitions(orphaned_bytes),
         }
     }
 }
@@ -212,7 +225,12 @@ fn durability() -> impl Strategy<Value = Durability> {
 }
 
 fn lag_budget() -> impl Strategy<Value = LagBudget> {
-    prop_oneof![number().prop_map(LagBudget::Records), number().prop_map(LagBudget::Ms), Just(LagBudget::Any)]
+    prop_oneof![
+        number().prop_map(LagBudget::Records),
+        number().prop_map(LagBudget::Ms),
+        Just(LagBudget::Any),
+        Just(LagBudget::Auto)
+    ]
 }
 
 prop_compose! {
@@ -242,7 +260,7 @@ prop_compose! {
         name in group_name(),
         automatic in any::<bool>(),
         down_after_ms in number(),
-        max_loss in budget(),
+        max_loss in max_loss(),
         fenced in any::<bool>(),
         (endpoint, tail_max_bytes, may_kill, busy_max_ms, durability, degrade) in
             (any::<bool>(), number(), any::<bool>(), number(), durability(), any::<bool>()),
@@ -422,7 +440,7 @@ prop_compose! {
     ) -> StartTransition {
         StartTransition {
             group, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue, lost,
-            loss_accepted, detected_at, at, to_run_id,
+            loss_accepted, detected_at, at, to_run_id, lost_time: lost_time(lost),
         }
     }
 }
@@ -440,7 +458,18 @@ fn confirm_fence() -> impl Strategy<Value = Command> {
         wall(),
     );
     parts.prop_map(|(group, epoch, proof, end, drained_us, closed_at, rescue, lost, at)| {
-        Command::ConfirmFence { group, epoch, proof, end, drained_us, closed_at, rescue, lost, at }
+        Command::ConfirmFence {
+            group,
+            epoch,
+            proof,
+            end,
+            drained_us,
+            closed_at,
+            rescue,
+            lost,
+            lost_time: lost.and_then(lost_time),
+            at,
+        }
     })
 }
 
@@ -454,6 +483,7 @@ fn safety_command() -> impl Strategy<Value = Command> {
                 end,
                 fetched_bytes,
                 lost,
+                lost_time: lost_time(lost),
                 note,
                 at
             }

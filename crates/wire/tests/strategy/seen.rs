@@ -118,6 +118,7 @@ pub(crate) fn observation(now: Moment) -> impl Strategy<Value = Observation> {
             reach,
             last_up,
             rate_peak_bytes,
+            offsets: vec![(at, pause_us); pause_us as usize % 3],
             pause: std::time::Duration::from_micros(pause_us),
         },
     )

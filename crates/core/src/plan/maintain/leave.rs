@@ -4,7 +4,7 @@
 //! fails. The group does not return to a member that it left a short time ago for the same reason. If every
 //! disk is full, it stays.
 
-use super::super::Context;
+use super::super::{Context, repeated};
 use crate::detect;
 use crate::{
     Cause, Evidence, FailoverMode, Finding, Hindrance, MemberName, MemberSpec, StartTransition,
@@ -28,6 +28,9 @@ pub(super) fn start(c: &Context<'_>) -> Option<StartTransition> {
     let candidates = detect::candidates(c.group, c.view, c.now);
     let better = candidates.iter().map(|candidate| candidate.member).filter(|m| accepts(c, m));
     let to = better.min_by_key(|m| Reverse(m.priority))?;
+    if repeated::must_wait(c) {
+        return None;
+    }
     let request = check::Request {
         group: c.group.spec.name.clone(),
         to: Some(to.name.clone()),

@@ -4,11 +4,12 @@
 //! attempt may ask other nodes, and the transition goes on without the tail only if the group may lose that
 //! much.
 
+use super::loss::{until, without_tail};
 use super::{
-    RESCUE_WITHIN, TRIES_MAX, better, died_at, give_up, hopeless_after, is_back, is_open_after_all,
-    over_budget, promotion, restarted, silent_for, without_candidate,
+    RESCUE_WITHIN, TRIES_MAX, better, give_up, hopeless_after, is_back, is_open_after_all, over_budget,
+    promotion, restarted, silent_for, without_candidate,
 };
-use crate::detect::{self, Health, Until};
+use crate::detect::{self, Health};
 use crate::plan::{Context, Step};
 use crate::{ActionKey, ActionKind, Command, Loss, MemberSpec, NodeId, Primary, Proof, Transition};
 use std::time::Duration;
@@ -61,14 +62,13 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         if let Some(silent) = silent_for(c, t) {
             return without_candidate(c, t, RULE, silent);
         }
-        let lost = without_tail(c, t, 0);
+        let estimate = without_tail(c, t, 0);
         let tried_at = c.view.failures.get(&key).map(|f| f.at);
-        if !t.may_lose(lost, c.group.spec.max_loss) {
-            let until = died_at(c, t).map_or(Until::Shut(c.now), Until::Gone);
-            if let Some(why) = is_back(c, t).or_else(|| better(c, t, until)) {
+        if !t.may_lose(estimate, c.group.spec.max_loss) {
+            if let Some(why) = is_back(c, t).or_else(|| better(c, t, until(c, t))) {
                 return give_up(c, t, RULE, why);
             }
-            let blocked = over_budget(c, RULE, lost);
+            let blocked = over_budget(c, t, RULE, estimate);
             if !blocked.is_empty() {
                 return blocked;
             }
@@ -88,7 +88,8 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
             epoch: t.epoch,
             end: None,
             fetched_bytes: 0,
-            lost,
+            lost: estimate.lost,
+            lost_time: estimate.time,
             note: format!("the tail of n{tail_node} could not be read: {why}"),
             at: c.wall,
         };
@@ -107,26 +108,30 @@ fn read_from(
 ) -> ActionKind {
     // A leader that never reached the old primary uses the committed estimate. That also assumes that the
     // tail is read.
-    let residue = match detect::residue(c.group, c.view) {
-        known @ (Loss::Exact(_) | Loss::AtMost(_)) if detect::witness_saw_the_end(c.group, c.view) => known,
-        _ => t.lost,
+    let residue = if detect::witness_saw_the_end(c.group, c.view) {
+        detect::residue(c.group, c.view)
+    } else {
+        t.estimate()
     };
     // If the old primary is proven dead, the loss after a complete tail is known now. Then the promotion
     // follows at once.
     let decided = primary.witness == Some(tail_node)
         && matches!(t.proof, Some(Proof::ProcessDead { .. }))
-        && residue != Loss::Unknown
+        && residue.lost != Loss::Unknown
         && t.may_lose(residue, c.group.spec.max_loss);
     // The committed estimate assumes the tail of the committed node.
     let counted_on = t.rescue == Some(tail_node);
-    let lost =
-        if counted_on { t.lost } else { without_tail(c, t, detect::copied_to(c.group, c.view, tail_node)) };
+    let lost = if counted_on {
+        t.lost
+    } else {
+        without_tail(c, t, detect::copied_to(c.group, c.view, tail_node)).lost
+    };
     ActionKind::RecoverTail {
         tail_node,
         by: beside(c, to, tried),
         of: primary.epoch,
         within: RESCUE_WITHIN,
-        residue,
+        residue: residue.lost,
         lost,
         then: decided.then(|| promotion(c, t, to)),
     }
@@ -142,18 +147,4 @@ fn beside(c: &Context<'_>, m: &MemberSpec, tried: u32) -> Option<NodeId> {
     // Nodes that have not reported to this leader yet come last.
     heard.sort_by_key(|id| (*id != c.view.me, !c.view.heard.contains_key(id)));
     heard.get(tried as usize % heard.len().max(1)).copied()
-}
-
-/// The loss if the expected tail cannot be read, and the candidate has only its own data, or data up to
-/// `copied_to`.
-fn without_tail(c: &Context<'_>, t: &Transition, copied_to: u64) -> Loss {
-    let Some((_, status)) = c.view.freshest(&t.group, &t.to) else { return Loss::Unknown };
-    let reach_bytes = status.reach_bytes().max(copied_to);
-    let ended = died_at(c, t).unwrap_or(c.now);
-    match (t.lost, detect::estimate(c.group, c.view, reach_bytes, ended)) {
-        (Loss::Unknown, _) | (_, Loss::Unknown) => Loss::Unknown,
-        (with, without) => {
-            Loss::AtMost(with.bytes().unwrap_or_default().max(without.bytes().unwrap_or_default()))
-        }
-    }
 }

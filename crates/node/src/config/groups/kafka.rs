@@ -4,13 +4,13 @@ use super::{Shape, read_common, read_members, texts};
 use crate::config::section::{Section, Wrong, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget,
-    LossBudget, MirrorEngine, MirrorSpec, OnNoSite, Probe, Rejoin,
+    LossBudget, MaxLoss, MirrorEngine, MirrorSpec, OnNoSite, Probe, Rejoin,
 };
 use primacy_kafka::Patterns;
 use toml::Value;
 
-/// No record may be lost unless the operator permits it.
-const MAX_LAG: LagBudget = LagBudget::Records(0);
+/// Where an operator starts each failover, no record may be lost unless that operator permits it.
+const MANUAL_MAX_LAG: LagBudget = LagBudget::Records(0);
 /// A broker may pause for seconds to collect garbage, and a failover needs a new copy of the topics that diverged.
 const AUTOMATIC_DOWN_AFTER_MS: u64 = 5_000;
 const ALL: &str = ".*";
@@ -22,7 +22,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     let down_after_ms = if is_default { AUTOMATIC_DOWN_AFTER_MS } else { common.down_after_ms };
     let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
-    let mirror = read_mirror(&section);
+    let mirror = read_mirror(&section, common.failover);
     let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
     let members = read_members(&section, &Shape { example: "east", addresses: bootstrap, probe }, None);
     section.finish();
@@ -31,7 +31,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
         kind: GroupKind::Kafka,
         failover: common.failover,
         down_after_ms,
-        max_loss: LossBudget::Any,
+        max_loss: MaxLoss::Any,
         fence: FencePolicy::Witness,
         tail_max_bytes: 0,
         may_kill: false,
@@ -44,14 +44,17 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     })
 }
 
-fn read_mirror(section: &Section<'_>) -> Option<MirrorSpec> {
+fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSpec> {
     let engines = [("builtin", MirrorEngine::Builtin), ("external", MirrorEngine::External)];
     let engine = section.optional("mirror", |v| word(v, &engines)).unwrap_or(MirrorEngine::Builtin);
     let policies =
         [("translate", GapPolicy::Translate), ("refuse", GapPolicy::Refuse), ("fill", GapPolicy::Fill)];
     let gaps = section.optional("gaps", |v| word(v, &policies)).unwrap_or(GapPolicy::Translate);
     let budget = |v: &Value| parsed::<LagBudget>(v, "a number of records or a duration", "\"0 records\"");
-    let max_lag = section.optional("max_lag", budget).unwrap_or(MAX_LAG);
+    let max_lag = section.optional("max_lag", budget).unwrap_or(match failover {
+        FailoverMode::Automatic => LagBudget::Auto,
+        FailoverMode::Manual => MANUAL_MAX_LAG,
+    });
     let rate_max_bytes = section.optional("mirror_rate", rate);
     let topics = section.required("topics", "topics = [\"orders\", \"clicks-.*\"]", patterns);
     let groups = section.optional("groups", patterns).unwrap_or_else(|| vec![ALL.to_owned()]);

@@ -3,7 +3,7 @@
 
 use super::super::GroupsFile;
 use super::table;
-use primacy_core::{Durability, GroupKind, LossBudget, OnNoSite, Probe};
+use primacy_core::{Durability, GroupKind, MaxLoss, OnNoSite, Probe};
 
 pub(super) const GROUPS: &str = r#"
 [[redis]]
@@ -31,7 +31,7 @@ fn a_good_groups_file_is_read_with_its_defaults() {
     let groups = GroupsFile::parse(GROUPS).unwrap();
     assert_eq!(groups.len(), 1);
     assert_eq!(groups[0].down_after_ms, 1_000);
-    assert_eq!(groups[0].max_loss, LossBudget::Bytes(1 << 20));
+    assert_eq!(groups[0].max_loss, MaxLoss::Auto);
     assert_eq!(groups[0].members[0].priority, 100);
     assert!(groups[0].members[1].address.tls);
     assert_eq!((groups[0].tail_max_bytes, groups[0].may_kill), (64 << 20, false));
@@ -66,7 +66,7 @@ fn an_endpoint_group_is_read_with_its_defaults() {
     let groups = GroupsFile::parse(&format!("{GROUPS}{ENDPOINT}")).unwrap();
     let model = &groups[1];
     assert_eq!((model.kind, model.down_after_ms), (GroupKind::Endpoint, 2_000));
-    assert_eq!((model.max_loss, model.durability), (LossBudget::Any, Durability::Async));
+    assert_eq!((model.max_loss, model.durability), (MaxLoss::Any, Durability::Async));
     assert_eq!(model.members[0].probe, Probe::Http { path: "/healthz?deep=1".to_owned() });
     assert_eq!(model.members[1].probe, Probe::Tcp);
 }
@@ -160,7 +160,7 @@ fn every_bad_key_of_a_groups_file_is_named() {
             (
                 "name = \"features\"",
                 "name = \"features\"\nmax_loss = \"1 mib\"",
-                "redis.features.max_loss: \"1 mib\" is not a loss budget; write a size such as \"1 MiB\" or \"0 bytes\", or \"any\"",
+                "redis.features.max_loss: \"1 mib\" is not a loss budget; write \"auto\", a duration such as \"15s\", a size such as \"1 MiB\" or \"0 bytes\", or \"any\"",
             ),
             (
                 "name = \"features\"",

@@ -159,6 +159,7 @@ impl LeaderState {
             let is_member = |(_, member): &(GroupName, MemberName)| group.spec.member(member).is_some();
             retain_in_group(&mut self.view.seen, name, is_member);
             retain_in_group(&mut self.view.unattached, name, is_member);
+            retain_in_group(&mut self.view.unlinked, name, is_member);
         }
         if has_removed {
             self.forget_removed(state, now);
@@ -172,7 +173,8 @@ impl LeaderState {
         self.view.failures.retain(|key, _| known(&key.group));
         self.view.done.retain(|key, _| known(&key.group));
         self.view.last_of_primary.retain(|g, _| known(g));
-        self.view.last_second.retain(|g, _| known(g));
+        self.view.growth.retain(|g, _| known(g));
+        self.view.unlinked.retain(|(g, _), _| known(g));
         self.view.turns.retain(|g, _| known(g));
         self.view.busy.retain(|(g, _), _| known(g));
         self.view.rates.retain(|(g, _), _| known(g));

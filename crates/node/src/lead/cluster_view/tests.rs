@@ -4,7 +4,7 @@
 use super::*;
 use primacy_core::view::{BootFence, Condition, MemberRole, Reach};
 use primacy_core::{
-    Command, Durability, FailoverMode, FencePolicy, FenceQuorum, GroupKind, GroupSpec, Lineage, LossBudget,
+    Command, Durability, FailoverMode, FencePolicy, FenceQuorum, GroupKind, GroupSpec, Lineage, MaxLoss,
     MemberSpec, OnNoSite, Position, Primary, Probe, WallTime,
 };
 
@@ -29,7 +29,7 @@ fn state(members: &[&str]) -> State {
         kind: GroupKind::Redis,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: LossBudget::Any,
+        max_loss: MaxLoss::Any,
         fence: FencePolicy::Witness,
         tail_max_bytes: 64 << 20,
         may_kill: false,
@@ -87,6 +87,7 @@ fn up(at: u64, offset_bytes: u64, link_up: bool) -> Observation {
         last_up: None,
         rate_peak_bytes: Some(0),
         pause: Duration::ZERO,
+        offsets: Vec::new(),
     }
 }
 
@@ -180,6 +181,7 @@ fn a_phase_counts_from_when_the_leader_first_saw_it() {
         end: None,
         rescue: None,
         lost: primacy_core::Loss::Exact(0),
+        lost_time: None,
         loss_accepted: false,
         detected_at: WallTime(1),
         at: WallTime(1),

@@ -29,7 +29,8 @@ impl Shared {
             state.groups.keys().filter(|name| !prune && !listed.contains(name.as_str())).count()
         };
         within_limit(request.groups.len() + self.consensus.read(kept))?;
-        let groups = specs(request.groups.clone())?;
+        let mut groups = specs(request.groups.clone())?;
+        let (fitted, unfit) = self.fit_budgets_to_versions(&mut groups);
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);
@@ -41,6 +42,7 @@ impl Shared {
         self.permit_all(&requester.caller, AccessRole::Admin, &named, operation.action)?;
         problems.extend(self.check_versions_for_keys(&groups, requester.within).await);
         problems.extend(self.check_nodes_for_sentinel_name(&groups).await);
+        problems.extend(unfit);
         problems.extend(self.unknown_sites(&groups));
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.check_versions_for_groups(&groups));
@@ -50,6 +52,7 @@ impl Shared {
             problems.extend(looked.problems);
             add_notes(&mut changes, looked.notes);
             add_notes(&mut changes, self.consensus.read(|state| unreleased(state, &groups, prune)));
+            add_notes(&mut changes, fitted.into_iter().chain(self.budget_notes(&groups)));
         }
         let weakened = self.consensus.read(|state| weakened(state, &groups, prune));
         if !problems.is_empty() || dry_run {

@@ -4,6 +4,7 @@
 mod access;
 mod apply;
 mod approvals;
+mod budgets;
 mod diff;
 mod members;
 mod nodes;

@@ -15,6 +15,7 @@ use std::time::Duration;
 /// What such a node reports as its version.
 const WITHOUT_KAFKA_TRANSITIONS: [&str; 2] = ["", "0.1.0"];
 pub(super) const WITHOUT_OVERSIGHT: [&str; 3] = ["", "0.1.0", "0.2.0"];
+pub(super) const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
 
 /// Each node that runs reports to a new leader within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
@@ -120,7 +121,7 @@ impl Shared {
     }
 
     /// Another node that is too old. `if_unknown` says whether one counts that has not reported.
-    fn old_node(&self, old: &[&str], if_unknown: bool) -> Option<NodeId> {
+    pub(super) fn old_node(&self, old: &[&str], if_unknown: bool) -> Option<NodeId> {
         let versions = self.cluster_view.versions();
         let is_old = |version: &String| old.contains(&version.as_str());
         let nodes = self.consensus.membership().nodes;

@@ -7,7 +7,8 @@ use crate::forecast;
 use crate::trend::Trend;
 use primacy_core::view::{MemberRole, View};
 use primacy_core::{
-    Durability, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName, State, detect,
+    Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName,
+    State, check, detect, plan,
 };
 use primacy_runtime::wall;
 use primacy_wire::v1;
@@ -70,7 +71,15 @@ impl Surroundings {
         let at_risk = remote
             .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
             .map(|risk| if is_held { v1::AtRisk::default() } else { risk });
-        let forecasts = forecast::faults(spec, &self.timings, self.rtt(), primary.site == self.site);
+        let loses_leader = primary.site == self.site;
+        let mut forecasts = forecast::faults(spec, &self.timings, self.rtt(), loses_leader);
+        let would_block = check::lost_host(group, view, forecast::election(&self.timings, loses_leader), at);
+        if let Some((lost_site, would_block)) = forecasts.last_mut().zip(would_block.as_ref()) {
+            lost_site.ms = None;
+            lost_site.remedy.clone_from(&would_block.remedy);
+        }
+        let pause =
+            plan::failover_pause(group, view, at).filter(|_| spec.failover == FailoverMode::Automatic);
         let late = forecasts.iter().filter_map(|forecast| late(forecast, spec.policy.rto_ms?));
         let lossy = above_rpo(group, at_risk).or_else(|| never_lossless(group));
         let drilled = self.drilled.get(spec.name.as_str());
@@ -78,6 +87,8 @@ impl Surroundings {
         Some(v1::Outlook {
             problems: late.chain(lossy).collect(),
             forecasts,
+            would_block: would_block.map(|would_block| would_block.to_string()),
+            failover_pause_ms: pause.map(|pause| pause.until.since(at).as_millis() as u64),
             at_risk,
             links,
             drill_passed_us: drilled.and_then(|drilled| drilled.passed_at_us),

@@ -162,8 +162,10 @@ impl Recorded {
         ];
         let periods: Vec<_> =
             periods.into_iter().filter_map(|(kind, period)| Some((kind, period?))).collect();
-        let is_well =
-            periods.is_empty() && self.differs_since.is_none() && outlook.drill_planned_us.is_none();
+        let is_well = periods.is_empty()
+            && self.differs_since.is_none()
+            && outlook.drill_planned_us.is_none()
+            && outlook.would_block.is_none();
         self.rests_until = if is_well && view.is_idle(group, at) { at.after(IDLE_EVERY) } else { at };
         periods
     }
@@ -210,6 +212,11 @@ impl Recorded {
             "primacy_objective_at_risk",
             &of_group,
             f64::from(u8::from(!outlook.problems.is_empty())),
+        );
+        self.gauges.set(
+            "primacy_failover_would_block",
+            &of_group,
+            f64::from(u8::from(outlook.would_block.is_some())),
         );
         self.gauges.set("primacy_drill_overdue", &of_group, f64::from(u8::from(outlook.drill_overdue)));
         for link in &outlook.links {

@@ -2,7 +2,9 @@
 
 use super::Seen;
 use primacy_core::view::{MemberStatus, MirrorMode, MirrorReport};
-use primacy_core::{GroupKind, LagBudget, MemberName, MemberSpec, MirrorEngine, MirrorSpec, detect};
+use primacy_core::{
+    Estimate, GroupKind, LagBudget, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, MirrorSpec, detect,
+};
 use primacy_wire::v1::server_status::Cluster;
 use primacy_wire::{mirror, v1};
 use std::collections::BTreeMap;
@@ -122,11 +124,8 @@ impl Seen<'_> {
     /// counts.
     fn over_budget(&self, m: &MemberSpec, report: &MirrorReport, budget: LagBudget) -> Option<String> {
         let age = report.sampled_at.map(|at| self.at.since(at)).filter(|age| *age > SAMPLE_GOOD_FOR)?;
-        let over = match budget {
-            LagBudget::Any => false,
-            LagBudget::Records(n) => report.lag.records > n,
-            LagBudget::Ms(ms) => report.lag.ms > ms,
-        };
+        let time = Some(LossTime { lag_ms: report.lag.ms, window_ms: 0 });
+        let over = !budget.allows(Estimate { lost: Loss::AboutRecords(report.lag.records), time });
         let (records, age) = (report.lag.records, age.as_secs());
         over.then(|| {
             format!("{} lacks {records} records, by a sample {age} s old (max_lag {budget})", m.name)

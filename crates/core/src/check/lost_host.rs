@@ -1,0 +1,96 @@
+//! Says beforehand whether a lost host would leave a group waiting for an operator.
+
+use crate::detect;
+use crate::view::{SafetyTimes, View};
+use crate::{
+    Estimate, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment,
+};
+use std::fmt;
+use std::time::Duration;
+
+/// Why the loss of the primary's host would block the group now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WouldBlock {
+    /// The reason.
+    pub why: String,
+    /// What prevents it.
+    pub remedy: String,
+}
+
+impl fmt::Display for WouldBlock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a lost host would block the group: {}; {}", self.why, self.remedy)
+    }
+}
+
+/// None if the group would fail over by itself, or is not meant to. `election` is the time without a leader that the
+/// same fault causes.
+pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) -> Option<WouldBlock> {
+    let (spec, primary) = (&group.spec, group.primary.as_ref()?);
+    let is_open = group.blocked.is_none() && group.transition.is_none();
+    let answers = || view.answer(&spec.name, &primary.member, now).is_some();
+    if spec.failover == FailoverMode::Manual || !is_open || !answers() {
+        return None;
+    }
+    let Some((to, estimate)) = detect::if_host_is_lost(group, view, election, now) else {
+        let why = "no standby could be promoted".to_owned();
+        return Some(WouldBlock { why, remedy: "bring a standby back".to_owned() });
+    };
+    let is_fenced = spec.kind == GroupKind::Redis && spec.fence == FencePolicy::Witness;
+    if is_fenced && !detect::can_be_waited_out(group, view, now) {
+        let why = format!("nothing could prove that {} refuses writes", primary.member);
+        let remedy = "bring all standbys back, and stop replicas that are not members".to_owned();
+        return Some(WouldBlock { why, remedy });
+    }
+    let (key, budget, is_allowed) = match &spec.mirror {
+        Some(mirror) => ("max_lag", mirror.max_lag.to_string(), mirror.max_lag.allows(estimate)),
+        None => ("max_loss", spec.max_loss.to_string(), spec.max_loss.allows(estimate)),
+    };
+    (!is_allowed).then(|| WouldBlock {
+        why: format!(
+            "a failover to {to} would lose {}, and {key} is {budget}",
+            super::failover::amount(estimate)
+        ),
+        remedy: remedy(key, estimate, to.as_str()),
+    })
+}
+
+fn remedy(key: &str, estimate: Estimate, to: &str) -> String {
+    match estimate.time {
+        _ if MaxLoss::Auto.allows(estimate) => format!("set {key} = \"auto\""),
+        Some(_) => format!("let {to} catch up, or raise {key}"),
+        None => format!("see why {to} does not follow, or set {key} = \"any\""),
+    }
+}
+
+/// The load from which the budget blocks the failover of a lost host, although a standby is in sync. None if it
+/// never does. This needs no observation, so it holds for a group that does not exist yet.
+pub fn blocks_under_load(spec: &GroupSpec, times: &SafetyTimes) -> Option<String> {
+    let window = match spec.kind {
+        GroupKind::Redis => detect::window_max(spec, times),
+        GroupKind::Kafka | GroupKind::Endpoint => times.lease_ttl + times.lease_margin + detect::kafka::FRESH,
+    };
+    let window_ms = LossTime::new(Duration::ZERO, window).ms();
+    let too_short = |key: &'static str, ms: u64| {
+        (ms < window_ms).then(|| {
+            (key, format!("at any load, because its window can last {} s", window_ms.div_ceil(1_000)))
+        })
+    };
+    let (key, when) = match (spec.mirror.as_ref().map(|mirror| mirror.max_lag), spec.max_loss) {
+        _ if spec.failover == FailoverMode::Manual => None,
+        (Some(LagBudget::Auto | LagBudget::Any), _) | (None, MaxLoss::Auto | MaxLoss::Any) => None,
+        (Some(LagBudget::Ms(ms)), _) => too_short("max_lag", ms),
+        (None, MaxLoss::Ms(ms)) => too_short("max_loss", ms),
+        (Some(LagBudget::Records(records)), _) => Some((
+            "max_lag",
+            format!("from about {} records a second", records.saturating_mul(1_000) / window_ms),
+        )),
+        // The estimate doubles the rate.
+        (None, MaxLoss::Bytes(bytes)) => {
+            Some(("max_loss", format!("from about {} KB of writes a second", bytes / 2 / window_ms)))
+        }
+    }?;
+    Some(format!(
+        "with this {key} a lost host blocks the group {when}; {key} = \"auto\" fails over at any load"
+    ))
+}

@@ -1,0 +1,70 @@
+//! The pause after automatic failovers that follow each other closely.
+
+use crate::scene::{NOW, Scene, WALL, ago, of, redis};
+use primacy_core::plan::failover_pause;
+use primacy_core::{Cause, Command, GroupKind, Phase, TransitionOutcome};
+use std::time::Duration;
+
+/// Gives the group a history of these causes, `apart_s` seconds apart. Its primary has served for `served_ms`.
+fn after(mut scene: Scene, causes: &[Cause], apart_s: u64, served_ms: u64) -> Scene {
+    for (back, cause) in (0..causes.len() as u64).rev().zip(causes) {
+        let mut t = scene.in_phase(Phase::Settle, *cause).clone();
+        t.started_at =
+            primacy_core::WallTime(WALL.0 + 3_600_000_000).before(Duration::from_secs(back * apart_s));
+        t.outcome = Some(TransitionOutcome::Settled);
+        scene.group.history.push_back(t);
+    }
+    scene.group.transition = None;
+    scene.view.primary_since.insert(scene.name(), ago(served_ms));
+    scene
+}
+
+fn pause_s(causes: &[Cause], apart_s: u64) -> u64 {
+    let scene = after(redis(), causes, apart_s, 0);
+    failover_pause(&scene.group, &scene.view, NOW).map_or(0, |pause| pause.until.since(NOW).as_secs())
+}
+
+#[test]
+fn the_pause_doubles_up_to_a_limit() {
+    let pauses = [2, 3, 4, 5, 6, 7, 100].map(|failovers| pause_s(&vec![Cause::Death; failovers], 10));
+    assert_eq!(pauses, [0, 2, 4, 8, 16, 30, 30]);
+}
+
+#[test]
+fn an_operator_and_a_primary_that_serves_for_long_end_the_row() {
+    use Cause::{Death, Initial, Operator, Silence};
+    assert_eq!(pause_s(&[Death, Death, Death, Operator, Silence, Death], 10), 0);
+    assert_eq!(pause_s(&[Initial, Death, Death], 10), 0);
+    assert_eq!([119, 120].map(|apart_s| pause_s(&[Death, Silence, Death], apart_s)), [2, 0]);
+}
+
+#[test]
+fn a_dead_primary_is_replaced_when_the_pause_is_over() {
+    for kind in [GroupKind::Redis, GroupKind::Endpoint] {
+        let served_for = |ms| {
+            let mut scene = after(of(kind), &[Cause::Death; 4], 10, ms);
+            scene.dead("east", ago(1_100));
+            scene.plan()
+        };
+        let waits = served_for(3_999);
+        assert!(waits.steps.is_empty(), "{waits:?}");
+        let wait = waits.wait.unwrap();
+        assert_eq!(wait.reason, "the group has failed over 4 times in a row, so the next failover pauses");
+        assert_eq!(wait.until, Some(NOW.after(Duration::from_millis(1))));
+        assert_eq!(served_for(4_000).rule, "fail_over");
+    }
+}
+
+#[test]
+fn a_silent_primary_is_fenced_during_the_pause() {
+    let mut scene = after(redis(), &[Cause::Silence; 7], 10, 10_000);
+    scene.silent("east", ago(9_000));
+    assert_eq!(scene.steps(), ["start east -> north (silence)"]);
+    scene.in_phase(Phase::Fence, Cause::Silence);
+    for name in ["north", "west"] {
+        scene.view.done.insert(scene.key(name, "detach"), ago(8_000));
+    }
+    assert!(scene.steps().is_empty());
+    scene.view.primary_since.insert(scene.name(), ago(30_000));
+    assert!(matches!(scene.proposed(), Command::ConfirmFence { .. }));
+}
