@@ -135,13 +135,13 @@ impl InitArgs {
         let redis = format!(
             "# Clients write through the gate at their site, port 6400. A member at each site keeps a standby when one is lost.\n\
              [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
-             max_loss   = \"any\"    # the loss at a silent site is unknown beforehand; a budget would wait for an operator\n{approvals}{}",
+             {approvals}{}",
             self.members("redis", self.sites.len(), |at| format!("address  = \"{}\"", at(6379)))
         );
         let more = match self.scenario {
             Some(Scenario::SmartCity) => format!(
                 "\n# Clients bootstrap at the gates, port 9100.\n[[kafka]]\nname     = \"events\"\ntopics   = [\".*\"]\nrto      = \"30s\"\nrpo      = \"5s\"\n\
-                 failover = \"automatic\"\nmax_lag  = \"any\"  # sensors go on sending; what the mirror lacks is exported later\n{}",
+                 failover = \"automatic\"\n{}",
                 self.members("kafka", 2, |at| format!("bootstrap = [\"{}\"]", at(9092)))
             ),
             Some(Scenario::ModelServing) => format!(

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const TOPIC: &str = "orders";
 const LIBRARIES: [&str; 2] = ["java-4.1", "librdkafka"];
 const RECORDS_PER_SECOND: u32 = 500;
-const SETTINGS: &str = "topics = [\"orders\"]\nfailover = \"automatic\"\nmax_lag = \"10s\"";
+const SETTINGS: &str = "topics = [\"orders\"]\nfailover = \"automatic\"";
 const CALM: Duration = Duration::from_secs(4);
 /// JVMs start slowly on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(1);

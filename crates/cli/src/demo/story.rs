@@ -55,6 +55,7 @@ pub(super) async fn tell(timeline: &Timeline) -> Result<Vec<DemoEvent>> {
     let mut stage = Stage::set(timeline).await?;
     stage.kill_primary().await?;
     stage.kill_leader().await?;
+    stage.lose_host().await?;
     stage.switch_over().await?;
     stage.fail_back().await?;
     stage.finish().await
@@ -103,11 +104,42 @@ impl Stage {
         self.timeline.fault(&format!("kill -9 of the primary, {old}"));
         let (from, wall_us) = (Instant::now(), wall_us());
         self.deployment.group.member(&old)?.kill()?;
-        let new = self.other_primary(&old).await?;
+        let (detection, lost) = self.failed_over(&old, wall_us).await?;
+        self.restart(&old).await?;
+        self.act("kill -9 of the primary", false, from, Some(detection), Some(lost));
+        Ok(())
+    }
+
+    /// A host without power closes no connection. So its server and its node fall silent, and are killed only later.
+    async fn lose_host(&mut self) -> Result<()> {
+        let old = self.calm().await?;
+        let nodes = self.deployment.cluster.nodes();
+        let node = nodes
+            .iter()
+            .find(|node| old.starts_with(node.site()))
+            .context("no node is beside the primary")?;
+        let id = node.id();
+        self.timeline.fault(&format!("the host of the primary dies: {old} and n{id} fall silent"));
+        let (from, wall_us) = (Instant::now(), wall_us());
+        self.deployment.group.member(&old)?.freeze()?;
+        node.freeze()?;
+        let (detection, lost) = self.failed_over(&old, wall_us).await?;
+        self.deployment.group.member(&old)?.kill()?;
+        self.deployment.cluster.node(id)?.kill()?;
+        self.deployment.cluster.node_mut(id)?.restart(PATIENCE).await?;
+        self.restart(&old).await?;
+        self.act("dead host of the primary", false, from, Some(detection), Some(lost));
+        Ok(())
+    }
+
+    /// Waits until writes go on at another member than `old`, which failed at `wall_us`. Returns the time to the
+    /// decision, and the reported loss.
+    async fn failed_over(&self, old: &str, wall_us: u64) -> Result<(Duration, LostReport)> {
+        let new = self.other_primary(old).await?;
         self.writes_go_on(&new).await?;
         let transition = self.last_transition().await?;
         ensure!(
-            transition.from.as_deref() == Some(&old),
+            transition.from.as_deref() == Some(old),
             "the last transition is not that of {old}: {transition:?}"
         );
         let detection = Duration::from_micros(transition.started_at.0.saturating_sub(wall_us));
@@ -116,10 +148,13 @@ impl Stage {
             millis(in_ms(detection)),
             transition.lost.words()
         ));
-        self.deployment.group.member_mut(&old)?.restart().await?;
-        self.deployment.wait_settled(PATIENCE).await?;
+        Ok((detection, transition.lost))
+    }
+
+    async fn restart(&mut self, old: &str) -> Result<()> {
+        self.deployment.group.member_mut(old)?.restart().await?;
+        let new = self.deployment.wait_settled(PATIENCE).await?.member.unwrap_or_default();
         self.timeline.effect(&format!("{old} is started again, and follows {new}"));
-        self.act("kill -9 of the primary", false, from, Some(detection), Some(transition.lost));
         Ok(())
     }
 
