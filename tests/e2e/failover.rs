@@ -2,9 +2,8 @@
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, deployment, in_full_swing, last_transition, let_lead, load, lost_bytes, ok,
-    options, reckon, refused, transitions, wait_leader, wait_other, wait_state, writes_go_on,
+    reckon, refused, transitions, wait_leader, wait_other, wait_state, writes_go_on,
 };
-use primacy_testbed::Deployment;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_primary_is_replaced_and_comes_back_as_a_replica() {
@@ -31,11 +30,7 @@ async fn a_killed_primary_is_replaced_and_comes_back_as_a_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_primary_is_replaced_after_the_passive_bound() {
-    let mut options = options();
-    // The old primary may have accepted writes until the passive bound expired, so the possible loss is
-    // large.
-    options.group_settings = vec!["max_loss = \"any\"".to_owned()];
-    let d = Deployment::start_serving(options).await.unwrap();
+    let d = deployment().await;
     at_rest(&d).await;
     let load = load(&d);
     in_full_swing(&load).await;

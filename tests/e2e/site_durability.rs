@@ -23,7 +23,7 @@ async fn start(wan: &Wan, settings: &[&str]) -> Deployment {
     options.cluster.gates = vec![GROUP.to_owned()];
     "wan".clone_into(&mut options.cluster.profile);
     options.cluster.wan = Some(wan.clone());
-    let settings = ["max_loss = \"any\"", "durability = \"site\""].iter().chain(settings);
+    let settings = ["durability = \"site\""].iter().chain(settings);
     options.group_settings = settings.map(|&line| line.to_owned()).collect();
     let d = Deployment::start_serving(options).await.unwrap();
     harness::at_rest(&d).await;

@@ -76,7 +76,7 @@ impl Servers {
 
         let sites = [("east", 100), ("north", 90), ("west", 80)].map(|(s, p)| (s, p, ports::free().unwrap()));
         // In one turn of the event loop such a burst can exceed any budget, and no node would have it.
-        let mut groups = format!("[[redis]]\nname = {GROUP:?}\nmax_loss = \"any\"\n");
+        let mut groups = format!("[[redis]]\nname = {GROUP:?}\n");
         for (site, priority, port) in sites {
             write!(
                 groups,

@@ -152,7 +152,7 @@ async fn operators_are_answered_and_refused_with_reasons() {
 async fn an_early_lease_request_is_answered_with_the_promotion() {
     const WAIT: Duration = Duration::from_secs(1);
     let d = Deployment::start().await;
-    d.apply_text(&d.group.toml(&["max_loss = \"any\"".to_owned()]), false).await.unwrap();
+    d.apply_text(&d.group.toml(&[]), false).await.unwrap();
     let first = d.wait_serving("east-a").await;
     d.group.wait_replicating("east-a", DEADLINE).await.unwrap();
     d.wait_settled().await;

@@ -21,8 +21,8 @@ const FAULT: &str = "primary frozen";
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("freeze: starting two deployments of primacy and one of Redis Sentinel");
     let (mut waiting, mut killing, mut peer) = Box::pin(try_join3(
-        Ours::start_patient(binary, &[]),
-        Ours::start_patient(binary, &["may_kill = true"]),
+        Ours::start(binary, &[]),
+        Ours::start(binary, &["may_kill = true"]),
         SentinelDeployment::start(None),
     ))
     .await?;

@@ -76,8 +76,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
 
 async fn start(binary: &Path, wan: &Wan, durability: &str) -> Result<Ours> {
     let setting = format!("durability = {durability:?}");
-    let settings = [setting.as_str(), "max_loss = \"any\""];
-    Ours::start_with(options_over(binary, wan, &settings)).await
+    Ours::start_with(options_over(binary, wan, &[&setting])).await
 }
 
 /// The gate at the primary's site, and the host there. Clients on that host need no network between hosts.

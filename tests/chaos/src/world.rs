@@ -109,8 +109,7 @@ impl World {
         cluster.data_dirs = (1..).zip(disks.iter().map(Disk::data)).collect();
         options.member_env =
             SITES.iter().zip(&redis_plans).map(|(site, plan)| ((*site).to_owned(), env(plan))).collect();
-        options.group_settings =
-            vec!["max_loss = \"any\"".to_owned(), format!("durability = {:?}", setting.durability)];
+        options.group_settings = vec![format!("durability = {:?}", setting.durability)];
         let d = Deployment::start_serving(options).await?;
         let world = Self {
             d,

@@ -10,12 +10,6 @@ const SHORT: Duration = Duration::from_millis(700);
 /// Longer than a lease lasts with the profile `lan`.
 const LONG: Duration = Duration::from_secs(5);
 
-fn any_loss() -> primacy_testbed::DeploymentOptions {
-    let mut options = options();
-    options.group_settings = vec!["max_loss = \"any\"".to_owned()];
-    options
-}
-
 /// Keeps writing with the direct clients of `scene` for `time`.
 async fn direct_writes_go_on_for(scene: &Scene, time: Duration) {
     let start = Instant::now();
@@ -31,7 +25,7 @@ fn check_silence(t: &Value, old: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_primary_follows_when_it_wakes_up() {
-    let mut scene = Scene::start(any_loss()).await;
+    let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     let fault = Instant::now();
     scene.d.group.member(&old).unwrap().freeze().unwrap();
@@ -49,7 +43,7 @@ async fn a_replaced_primary_follows_when_it_wakes_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_that_is_frozen_briefly_stays_primary() {
-    let mut scene = Scene::start(any_loss()).await;
+    let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     let member = || scene.d.group.member(&old).unwrap();
     let fault = Instant::now();
@@ -80,7 +74,7 @@ async fn a_primary_that_is_frozen_briefly_stays_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_node_at_the_primarys_site_stops_no_writes_and_no_failover() {
-    let mut scene = Scene::start(any_loss()).await;
+    let mut scene = Scene::start(options()).await;
     let old = scene.primary().await;
     let node = node_beside(&scene.d, &old);
     let (refused, fault) = (scene.direct.progress().failures, Instant::now());
@@ -116,7 +110,7 @@ async fn a_frozen_node_at_the_primarys_site_stops_no_writes_and_no_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_primary_is_killed_where_the_group_allows_it() {
-    let mut options = any_loss();
+    let mut options = options();
     options.group_settings.push("may_kill = true".to_owned());
     let mut scene = Scene::start(options).await;
     let old = scene.primary().await;

@@ -10,6 +10,7 @@ mod candidate;
 mod clocks;
 mod coordinators;
 mod cut_off;
+mod dead_host;
 mod firewall;
 mod frozen;
 mod killed;
@@ -57,12 +58,11 @@ fn options() -> DeploymentOptions {
     options
 }
 
-/// Three sites with [`RTT`] between them. A failover may lose any amount.
+/// Three sites with [`RTT`] between them.
 fn far_apart(wan: &Wan) -> DeploymentOptions {
     let mut options = options();
     "wan".clone_into(&mut options.cluster.profile);
     options.cluster.wan = Some(wan.clone());
-    options.group_settings = vec!["max_loss = \"any\"".to_owned()];
     options
 }
 

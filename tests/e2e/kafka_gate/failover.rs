@@ -86,7 +86,7 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_cluster_is_replaced_without_an_operator_and_taken_back() {
-    let automatic = "topics = [\".*\"]\nfailover = \"automatic\"\nmax_lag = \"30s\"";
+    let automatic = "topics = [\".*\"]\nfailover = \"automatic\"";
     let d = deployment(|options| automatic.clone_into(&mut options.group)).await;
     let writers = Writers::start(&d, &d.gates(&[1, 3]).unwrap());
     writers.go_on().await;

@@ -5,7 +5,7 @@ use futures::future::try_join_all;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_library_follows_a_switchover_and_a_failover() {
-    let automatic = "topics = [\".*\"]\nfailover = \"automatic\"\nmax_lag = \"any\"";
+    let automatic = "topics = [\".*\"]\nfailover = \"automatic\"";
     let mut d = deployment(|options| automatic.clone_into(&mut options.group)).await;
     let (gates, mut applications) = (d.gates(&[1, 3]).unwrap(), Vec::new());
     // Java 4.1 has tests of its own.

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use primacy_testbed::{Deployment, DeploymentOptions, RedisGroup, Wan, wait_for};
-use primacy_wire::v1::HistoryRequest;
 use primacy_wire::v1::loss::Amount;
+use primacy_wire::v1::{HistoryRequest, StatusRequest};
 
 use super::{SETTLE_DEADLINE, Side, Workload, Writers, site_of};
 use crate::fleet::cluster_options;
@@ -13,8 +13,6 @@ use crate::locate::SdkLocate;
 
 /// More transitions than a round can have.
 const HISTORY: u32 = 50;
-/// The passive bound makes the loss unknown in advance, so the groups accept any loss.
-const ANY_LOSS: &str = "max_loss = \"any\"";
 
 /// A deployment of Primacy, measured from outside.
 pub(crate) struct Ours {
@@ -49,16 +47,10 @@ impl Ours {
 
     /// Starts nodes at three sites. The first `members` sites have a member. `profile` selects the timings.
     pub(crate) async fn start_over(binary: &Path, wan: &Wan, members: usize, profile: &str) -> Result<Self> {
-        let mut options = options_over(binary, wan, &[ANY_LOSS]);
+        let mut options = options_over(binary, wan, &[]);
         profile.clone_into(&mut options.cluster.profile);
         options.member_sites = options.cluster.sites.iter().take(members).cloned().collect();
         Self::start_with(options).await
-    }
-
-    /// Starts a deployment for faults where the leader waits for the passive bound.
-    pub(crate) async fn start_patient(binary: &Path, more: &[&str]) -> Result<Self> {
-        let settings: Vec<&str> = std::iter::once(ANY_LOSS).chain(more.iter().copied()).collect();
-        Self::start(binary, &settings).await
     }
 
     /// Starts a deployment, and returns when it is at rest.
@@ -118,6 +110,25 @@ impl Ours {
         node.and_then(|node| node.gate(self.deployment.group.name())).context("there is no gate")
     }
 
+    /// Each fault is measured as the first one. A switchover there and back ends the pause after repeated failovers.
+    async fn end_failover_pause(&self, primary: &str) -> Result<()> {
+        let group = self.deployment.group.name();
+        let request = StatusRequest { group: Some(group.to_owned()), ..StatusRequest::default() };
+        let status = crate::locate::client(&self.deployment.cluster)?.admin().status(request).await?;
+        if status
+            .groups
+            .iter()
+            .all(|group| group.outlook.as_ref().is_none_or(|o| o.failover_pause_ms.is_none()))
+        {
+            return Ok(());
+        }
+        for switchover in [&["switchover", group][..], &["switchover", group, "--to", primary]] {
+            self.deployment.cli(switchover).await?.success()?;
+            wait_for("the group to be at rest", SETTLE_DEADLINE, || self.at_rest()).await?;
+        }
+        Ok(())
+    }
+
     /// Checks that no transition is under way, that all checks of a switchover pass, and that the
     /// fence quorum is complete.
     async fn at_rest(&self) -> Result<()> {
@@ -132,8 +143,10 @@ impl Ours {
 impl Side for Ours {
     async fn ready(&mut self) -> Result<String> {
         let primary = self.deployment.wait_settled(SETTLE_DEADLINE).await?;
+        let primary = primary.member.context("the group serves without a primary")?;
         wait_for("the group to be at rest", SETTLE_DEADLINE, || self.at_rest()).await?;
-        primary.member.context("the group serves without a primary")
+        self.end_failover_pause(&primary).await?;
+        Ok(primary)
     }
 
     fn group(&self) -> &RedisGroup {

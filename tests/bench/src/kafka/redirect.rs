@@ -29,7 +29,7 @@ struct Waits {
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("kafka-redirect: starting two clusters, three nodes and the applications");
     let mut options = KafkaDeploymentOptions::new(binary)?;
-    options.group.push_str("\nfailover = \"automatic\"\nmax_lag = \"any\"");
+    options.group.push_str("\nfailover = \"automatic\"");
     let mut d = KafkaDeployment::start(options).await?;
     let applications = start(&d).await?;
     let go_on =

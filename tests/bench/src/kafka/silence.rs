@@ -22,7 +22,7 @@ pub(crate) async fn figures(binary: &Path) -> Result<Vec<Figure>> {
     progress!("kafka-silence: starting two clusters and three nodes");
     let mut options = KafkaDeploymentOptions::new(binary)?;
     options.east.brokers = 3;
-    options.group.push_str("\nfailover = \"automatic\"\nmax_lag = \"any\"");
+    options.group.push_str("\nfailover = \"automatic\"");
     let mut d = KafkaDeployment::start(options).await?;
     ends::create(&d.east, "orders", 12).await?;
     let (mut frozen, mut killed) = (Vec::new(), Vec::new());

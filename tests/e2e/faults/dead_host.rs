@@ -1,0 +1,220 @@
+//! The host of the primary dies under load: its server and its node fall silent together. The group has the default
+//! settings, unless the budget is the subject.
+
+use super::{fence_is_whole, node_beside, options};
+use crate::harness::{self, GROUP, PATIENCE, at_rest, ok, transitions, wait_other, wait_state};
+use anyhow::{Result, ensure};
+use primacy_testbed::{Deployment, Load, LoadOptions, RedisAddress, load::StaticLocate, wait_for};
+use serde_json::Value;
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+
+const WRITES_PER_SECOND: u32 = 100;
+
+async fn start(members: usize, settings: &[&str]) -> Deployment {
+    let mut options = options();
+    options.member_sites = options.cluster.sites[..members].to_vec();
+    options.group_settings = settings.iter().map(|&line| line.to_owned()).collect();
+    let d = Deployment::start_serving(options).await.unwrap();
+    at_rest(&d).await;
+    fence_is_whole(&d, members as u64 - 1).await;
+    d
+}
+
+async fn set(address: &str, bytes: usize) -> Result<()> {
+    let mut connection = RedisAddress::new(address).connect().await?;
+    Ok(redis::cmd("SET").arg("bulk").arg(vec![b'x'; bytes]).exec_async(&mut connection).await?)
+}
+
+/// Overwrites one key at a member at that rate, until a write fails or the set is dropped. Returns when the nodes see
+/// the rate.
+async fn bulk(d: &Deployment, member: &str, bytes_per_second: u64) -> JoinSet<()> {
+    let address = RedisAddress::new(d.group.member(member).unwrap().address());
+    let (mut connection, mut writer) = (address.connect().await.unwrap(), JoinSet::new());
+    let mut write = redis::cmd("SET");
+    write.arg("bulk").arg(vec![b'x'; (bytes_per_second / u64::from(WRITES_PER_SECOND)) as usize]);
+    writer.spawn(async move {
+        let mut ticks = tokio::time::interval(Duration::from_secs(1) / WRITES_PER_SECOND);
+        for _ in 0..PATIENCE.as_secs() * u64::from(WRITES_PER_SECOND) {
+            ticks.tick().await;
+            drop(write.exec_async(&mut connection).await);
+        }
+    });
+    outlook_is(d, "the rate", |outlook| {
+        outlook["links"][0]["bytes_per_second"].as_u64() >= Some(bytes_per_second)
+    })
+    .await;
+    writer
+}
+
+async fn outlook_is(d: &Deployment, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    let look = async || {
+        let status: Value = d.cli(["status", GROUP, "-o", "json"]).await?.success()?.json()?;
+        let outlook = &status["groups"][0]["outlook"];
+        ensure!(!outlook.is_null() && holds(outlook), "{outlook}");
+        Ok(outlook.clone())
+    };
+    wait_for(what, PATIENCE, look).await.unwrap()
+}
+
+fn freeze_host(d: &Deployment, member: &str) {
+    d.group.member(member).unwrap().freeze().unwrap();
+    d.cluster.node(node_beside(d, member)).unwrap().freeze().unwrap();
+}
+
+fn thaw_host(d: &Deployment, member: &str) {
+    d.group.member(member).unwrap().thaw().unwrap();
+    d.cluster.node(node_beside(d, member)).unwrap().thaw().unwrap();
+}
+
+async fn is_replaced_at_each_rate(members: usize) {
+    let d = start(members, &[]).await;
+    let load = harness::load(&d);
+    let mut reported_bytes = 0;
+    for (round, rate) in [100_000, 3_000_000, 30_000_000].into_iter().enumerate() {
+        let old = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
+        // In every second round the leader dies too.
+        let beside = node_beside(&d, &old);
+        harness::let_lead(&d, if round % 2 == 0 { beside } else { beside % 3 + 1 }).await;
+        let writer = bulk(&d, &old, rate).await;
+        outlook_is(&d, "no warning", |outlook| outlook["would_block"].is_null()).await;
+        let before = transitions(&d, 1).await.len();
+        freeze_host(&d, &old);
+        wait_other(&d, &old).await;
+        harness::writes_go_on(&load, 100).await;
+        drop(writer);
+        let history = ok(&d, &format!("history {GROUP} -o json")).await;
+        let t: Value = serde_json::from_str(history.lines().last().unwrap()).unwrap();
+        assert_eq!((&t["from"], &t["cause"]), (&old.as_str().into(), &"silence".into()), "{t}");
+        assert!(t["window_ms"].as_u64().unwrap() >= 3_200 && t["lag_ms"].is_u64(), "{t}");
+
+        thaw_host(&d, &old);
+        at_rest(&d).await;
+        fence_is_whole(&d, members as u64 - 1).await;
+        // The count of what only the old primary had would raise a figure that was too low.
+        let counted = harness::last_transition(&d, before + 1).await;
+        assert_eq!(counted["lost"], t["lost"], "{counted}");
+        reported_bytes += harness::lost_bytes(&t);
+    }
+    harness::reckon(&d, load, reported_bytes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_host_is_replaced_at_any_rate_with_two_standbys() {
+    is_replaced_at_each_rate(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_host_is_replaced_at_any_rate_with_one_standby() {
+    is_replaced_at_each_rate(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_is_far_behind_waits_for_an_operator() {
+    let d = start(2, &[]).await;
+    let load = harness::load(&d);
+    d.group.member("north-a").unwrap().freeze().unwrap();
+    outlook_is(&d, "a warning", |outlook| outlook["would_block"].is_string()).await;
+    // The primary refuses a standby that has been away for ten seconds, and then needs no replica.
+    wait_for("north-a to be refused", PATIENCE, async || {
+        let fence = d.fence().await?;
+        ensure!(fence["min_replicas"] == 0, "{fence}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    drop(load);
+    d.cluster.node(node_beside(&d, "east-a")).unwrap().kill().unwrap();
+    d.group.member("east-a").unwrap().kill().unwrap();
+    d.group.member("north-a").unwrap().thaw().unwrap();
+    wait_for("the lag to be named", PATIENCE, async || {
+        let status = d.cli(["status", GROUP, "-o", "json"]).await?.stdout;
+        ensure!(
+            status.contains("loss_over_budget") && status.contains("s behind (max_loss auto)"),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
+    ok(&d, &format!("failover {GROUP} --allow-data-loss")).await;
+    let t = harness::last_transition(&d, 2).await;
+    assert!(t["to"] == "north-a" && t["lag_ms"].as_u64().unwrap() > 5_000, "{t}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
+    let d = start(3, &["max_loss = \"1 MiB\""]).await;
+    assert!(d.apply().await.unwrap().stdout.contains("a lost host"));
+    let _writer = bulk(&d, "east-a", 300_000).await;
+    let outlook = outlook_is(&d, "a warning", |o| o["would_block"].to_string().contains("up to")).await;
+    assert!(outlook["forecasts"][2]["ms"].is_null(), "{outlook}");
+    assert!(d.apply().await.unwrap().stdout.contains("max_loss is 1 MiB; set max_loss = \"auto\""));
+    wait_for("the metric", PATIENCE, async || {
+        let leader = d.cluster.node(d.cluster.leader().await?)?;
+        let metrics = primacy_testbed::http::get(leader.http(), "/metrics", PATIENCE).await?.body;
+        ensure!(metrics.contains(&format!("primacy_failover_would_block{{group=\"{GROUP}\"}} 1")), "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    freeze_host(&d, "east-a");
+    assert!(wait_state(&d, "blocked").await.to_string().contains("budget 1 MiB"));
+    let file = d.groups_toml().unwrap();
+    std::fs::write(&file, d.group.toml(&[])).unwrap();
+    assert!(ok(&d, &format!("apply -f {}", file.display())).await.contains("max_loss: 1 MiB -> auto"));
+    wait_other(&d, "east-a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_before_a_freeze_is_not_reported_as_a_rate() {
+    const BURST_BYTES: usize = 2_000_000;
+    let d = start(3, &[]).await;
+    outlook_is(&d, "the fence and the rate", |outlook| outlook["would_block"].is_null()).await;
+    // Both pauses are part of the fault: a quiet group, a burst, and quiet again.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    set(d.group.member("east-a").unwrap().address(), BURST_BYTES).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    freeze_host(&d, "east-a");
+    wait_other(&d, "east-a").await;
+    let t = harness::last_transition(&d, 2).await;
+    assert!(harness::lost_bytes(&t) < 5 * BURST_BYTES as u64, "{t}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_standbys_do_not_keep_the_primary_refusing_writes_for_down_after() {
+    let d = start(3, &["down_after = \"8s\""]).await;
+    let options = LoadOptions { pace: Some(Duration::from_millis(5)), ..LoadOptions::default() };
+    let load = Load::start(options, StaticLocate::new(d.targets().into_iter().take(1))).unwrap();
+    harness::writes_go_on(&load, 100).await;
+    let fault = Instant::now();
+    for standby in ["north-a", "west-a"] {
+        d.group.member(standby).unwrap().kill().unwrap();
+    }
+    harness::writes_go_on(&load, 200).await;
+    let gap = load.ledger().longest_gap(fault..Instant::now()).length();
+    assert!(gap < Duration::from_secs(4), "{gap:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_failovers_pause_and_go_on() {
+    let mut d = start(3, &[]).await;
+    let mut pauses = 0;
+    // The pause doubles with each failover, so it soon outlasts a round on any machine.
+    for _ in 0..8 {
+        let old = d.primary().await.unwrap().member.unwrap();
+        let pause_ms = outlook_is(&d, "an outlook", |_| true).await["failover_pause_ms"].as_u64();
+        let killed_at = Instant::now();
+        d.group.member(&old).unwrap().kill().unwrap();
+        wait_other(&d, &old).await;
+        if let Some(pause_ms) = pause_ms.filter(|ms| *ms > 2_000) {
+            assert!(killed_at.elapsed() >= Duration::from_millis(pause_ms / 2), "{pause_ms}");
+            pauses += 1;
+            break;
+        }
+        d.group.member_mut(&old).unwrap().restart().await.unwrap();
+        at_rest(&d).await;
+    }
+    assert_eq!(pauses, 1);
+}
