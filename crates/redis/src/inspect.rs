@@ -10,7 +10,7 @@ use crate::boot;
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, Controller, DialError};
 use crate::reply::{RENAMED, Refusal};
-use crate::{Access, TailAccess, info, reply, resources};
+use crate::{Access, TailAccess, info, reply, resources, sentinels};
 use primacy_core::Address;
 use primacy_core::tuning::Resources;
 use primacy_core::view::{BootFence, MemberRole};
@@ -57,6 +57,8 @@ pub struct Inspection {
     pub unknown_as: Option<String>,
     /// The nodes that control the server already, of this cluster or another one.
     pub controllers: Vec<Controller>,
+    /// The address of the Sentinel that watches it and cannot change it.
+    pub sentinel: Option<String>,
 }
 
 /// A server that cannot be a member, and what to do about it.
@@ -99,24 +101,39 @@ pub async fn inspect(
     tails: &TailAccess,
     within: Duration,
 ) -> Result<Inspection, InspectError> {
+    let (inspection, by_sentinel) = inspect_beside_sentinel(address, access, group, tails, within).await?;
+    by_sentinel.map_or(Ok(inspection), Err)
+}
+
+/// The same for an adoption, which takes the rights of one Sentinel away. Returns the refusal for those rights too.
+pub(crate) async fn inspect_beside_sentinel(
+    address: &Address,
+    access: &Access,
+    group: &[Address],
+    tails: &TailAccess,
+    within: Duration,
+) -> Result<(Inspection, Option<InspectError>), InspectError> {
     let looked = primacy_runtime::timeout(within, look_over(address, access, group, tails, within)).await;
     let late = || {
         Err(found(format!("it answered only in part within {within:?}"), "check the server and the network"))
     };
-    looked.unwrap_or_else(|_| late()).map_err(|f| InspectError {
+    let (inspection, clients, by_sentinel) = looked.unwrap_or_else(|_| late()).map_err(|f| InspectError {
         key: address.to_string(),
         reason: f.reason,
         remedy: f.remedy.to_owned(),
-    })
+    })?;
+    sentinels::at_most_one(address, &clients)?;
+    Ok((inspection, by_sentinel))
 }
 
+/// Returns the list of its clients, and the refusal for a Sentinel among them, too.
 async fn look_over(
     address: &Address,
     access: &Access,
     group: &[Address],
     tails: &TailAccess,
     within: Duration,
-) -> Result<Inspection, Finding> {
+) -> Result<(Inspection, String, Option<InspectError>), Finding> {
     // Less than the whole time, so that the error can name the login as the step that took too long.
     let session = link::log_in(address, access, NAME_INSPECT, within * 4 / 5).await?;
     let gone = |e: crate::link::AskError| found(e.to_string(), "check the server's log");
@@ -145,9 +162,10 @@ async fn look_over(
     check_source(&inspection.role, group).await?;
     let clients = session.ask(&clients()).await.map_err(gone)?;
     let clients = clients.first().and_then(reply::text).unwrap_or_default();
-    check_sentinel(clients)?;
+    let by_sentinel = sentinels::armed(&session, clients).await.map(|watcher| watcher.refusal(address));
+    inspection.sentinel = sentinels::watchers(clients).next().map(|watcher| watcher.address.to_owned());
     inspection.controllers = clients.lines().filter_map(Controller::read).collect();
-    Ok(inspection)
+    Ok((inspection, clients.to_owned(), by_sentinel))
 }
 
 const SECTIONS: [&str; 5] = ["server", "replication", "keyspace", "memory", "persistence"];
@@ -288,6 +306,7 @@ fn what_it_does(
         boot,
         unknown_as: unknown_as(answers, tails)?,
         controllers: vec![],
+        sentinel: None,
     })
 }
 
@@ -351,22 +370,6 @@ fn clients() -> Pipeline {
     let mut pipeline = redis::pipe();
     pipeline.cmd("CLIENT").arg("LIST").arg("TYPE").arg("normal");
     pipeline
-}
-
-fn check_sentinel(clients: &str) -> Result<(), Finding> {
-    let sentinel =
-        clients.lines().find(|line| line.split(' ').any(|part| part.starts_with("name=sentinel-")));
-    let address = sentinel.and_then(|line| line.split(' ').find_map(|part| part.strip_prefix("addr=")));
-    match sentinel {
-        Some(_) => Err(found(
-            format!(
-                "a Sentinel at {} watches it and would undo every failover",
-                address.unwrap_or("an unknown address")
-            ),
-            "stop the Sentinels, or take the server out of them: SENTINEL REMOVE NAME",
-        )),
-        None => Ok(()),
-    }
 }
 
 /// A replica of a server outside the group has the data of that server.

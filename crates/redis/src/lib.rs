@@ -43,7 +43,6 @@ pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::Writes;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
-pub use sentinels::inspect_beside_sentinel;
 pub use witness::{
     Offered, Read, Tail, TailAccess, TailGap, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

@@ -9,9 +9,10 @@ use super::server::{ADMIN, DEFAULT, LOG_IN, Survey, config_set};
 use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
 use crate::boot::faults::is_nowhere;
 use crate::conf::replication_user;
+use crate::inspect::inspect_beside_sentinel;
 use crate::sentinels::{self, ROLE_COMMANDS};
 use crate::users::{User, hash};
-use crate::{InspectError, TailAccess, inspect};
+use crate::{InspectError, TailAccess};
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{Address, FencePolicy, GroupSpec};
 use std::collections::BTreeSet;
@@ -81,10 +82,10 @@ impl Servers {
             problem(member, &error.reason, remedy)
         };
         let group: Vec<Address> = self.spec.members.iter().map(|member| member.address.clone()).collect();
-        match inspect(&member.address, &server.access, &group, &TailAccess::any_client(), self.within).await {
-            Err(error) if !sentinels::is_only_fault(&error) => return Err(named(error)),
-            _ => sentinels::at_most_one(&member.address, &server.clients).map_err(named)?,
-        }
+        let tails = TailAccess::any_client();
+        inspect_beside_sentinel(&member.address, &server.access, &group, &tails, self.within)
+            .await
+            .map_err(named)?;
         if let Some(node) =
             server.clients.lines().find_map(crate::Controller::read).filter(|_| adoption.known.is_none())
         {

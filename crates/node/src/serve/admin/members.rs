@@ -11,7 +11,7 @@ use futures::StreamExt;
 use futures::stream;
 use primacy_core::view::BootFence;
 use primacy_core::{Address, FencePolicy, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec, State};
-use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect_beside_sentinel};
+use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,13 +68,14 @@ pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known:
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let mut servers: BTreeMap<String, String> = running(shared, groups, known);
     let inspected =
-        found.iter().filter_map(|(group, member, found)| Some((*group, *member, &found.as_ref().ok()?.0)));
+        found.iter().filter_map(|(group, member, found)| Some((*group, *member, found.as_ref().ok()?)));
     looked.notes.extend(settings::notes(&inspected.collect::<Vec<_>>()));
     for (group, member, found) in found {
         let key = format!("redis.{}.member.{}.address", group.name, member.name);
         match found {
-            Ok((inspection, sentinel)) => {
-                looked.notes.extend(sentinel.map(|from| (group.name.clone(), last_sentinel(member, &from))));
+            Ok(inspection) => {
+                let sentinel = inspection.sentinel.as_ref();
+                looked.notes.extend(sentinel.map(|from| (group.name.clone(), last_sentinel(member, from))));
                 looked.problems.extend(shared_server(
                     &mut servers,
                     &group.name,
@@ -211,8 +212,8 @@ async fn look<'a>(
     access: Access,
     tails: TailAccess,
     addresses: Vec<Address>,
-) -> (&'a GroupSpec, &'a MemberSpec, Result<(Inspection, Option<String>), InspectError>) {
-    let found = inspect_beside_sentinel(&member.address, &access, &addresses, &tails, WITHIN).await;
+) -> (&'a GroupSpec, &'a MemberSpec, Result<Inspection, InspectError>) {
+    let found = inspect(&member.address, &access, &addresses, &tails, WITHIN).await;
     (group, member, found)
 }
 
