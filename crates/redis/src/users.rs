@@ -44,7 +44,7 @@ impl User {
             match (rule.as_str(), rule.split_at_checked(1)) {
                 ("on" | "off", _) => user.on = rule == "on",
                 ("nopass" | "resetpass", _) => {
-                    (user.nopass, user.hashes) = (rule == "nopass", BTreeSet::new())
+                    (user.nopass, user.hashes) = (rule == "nopass", BTreeSet::new());
                 }
                 (_, Some((sign @ (">" | "#"), rest))) => {
                     user.nopass = false;

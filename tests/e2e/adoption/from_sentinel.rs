@@ -133,7 +133,9 @@ async fn servers_move_from_sentinel_and_back_and_always_restart_right() {
     site.edit_files(&site.words("release", &site.node_toml())).await;
     let admin = site.state().await[0].1[0].clone();
     assert!(admin.starts_with("user admin"), "{admin}");
-    before.iter_mut().for_each(|(_, users)| users.insert(0, admin.clone()));
+    for (_, users) in &mut before {
+        users.insert(0, admin.clone());
+    }
     site.assert_state(&before).await;
     let libraries: Vec<redis::Value> =
         ask(&addresses[primary], Some(&site.login), "FUNCTION LIST").await.unwrap();
@@ -198,7 +200,7 @@ async fn the_import_takes_over_or_names_all_that_a_sentinel_knows() {
         groups[0].members.iter().map(|member| (member.address.port, member.priority)).collect();
     assert_eq!(
         members,
-        site.servers.iter().map(|server| server.port()).zip([100, 100, 0]).collect::<Vec<_>>()
+        site.servers.iter().map(primacy_testbed::RedisServer::port).zip([100, 100, 0]).collect::<Vec<_>>()
     );
     assert!(!imported.stdout.contains("max_loss"));
 }

@@ -141,7 +141,7 @@ fn add_file(sentinel: &mut Sentinel, copy: Option<&Path>) -> Result<(), Failure>
             return Err(Failure::usage(format!("{} cannot be read: {error}", copy.display())));
         }
         (Err(error), None) if error.kind() != std::io::ErrorKind::NotFound => {
-            sentinel.without_file(&error.to_string())
+            sentinel.without_file(&error.to_string());
         }
         (Ok(_) | Err(_), _) => sentinel.without_file("it is on another host"),
     }
@@ -228,8 +228,8 @@ fn toml(group: &Watched, name: &str, sites: &mut Sites, tls: bool) -> String {
         lines.extend(member.map(|line| if is_left_out { format!("# {line}") } else { line }));
     }
     if group.servers.len() < 2 {
-        lines[0] =
-            "This group is left out, because it has no replica. Give it one, and import it again.".to_owned();
+        "This group is left out, because it has no replica. Give it one, and import it again."
+            .clone_into(&mut lines[0]);
         return format!("\n{}", comments(&lines));
     }
     lines.join("\n") + "\n"

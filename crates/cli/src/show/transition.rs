@@ -410,6 +410,8 @@ pub(crate) mod tests {
             detected_ms: 21.3,
             outage_ms: Some(61.3),
             lost: LostReport { bytes: Some(0), records: None, exact: true },
+            lag_ms: None,
+            window_ms: None,
         }
     }
 
@@ -437,7 +439,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_json_has_the_documented_fields() {
-        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true}}"#]]
+        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true},"lag_ms":null,"window_ms":null}"#]]
             .assert_eq(&serde_json::to_string(&report()).unwrap());
     }
 

@@ -44,7 +44,7 @@ impl Growth {
         match self.offsets.as_mut_slice() {
             [.., (_, last_bytes)] if bytes < *last_bytes => {}
             [.., (_, before), (last_at, last_bytes)] if *before == bytes && *last_bytes == bytes => {
-                *last_at = at
+                *last_at = at;
             }
             _ => self.offsets.push((at, bytes)),
         }

@@ -113,7 +113,7 @@ impl Ours {
     /// Each fault is measured as the first one. A switchover there and back ends the pause after repeated failovers.
     async fn end_failover_pause(&self, primary: &str) -> Result<()> {
         let group = self.deployment.group.name();
-        let request = StatusRequest { group: Some(group.to_owned()), ..StatusRequest::default() };
+        let request = StatusRequest { group: Some(group.to_owned()) };
         let status = crate::locate::client(&self.deployment.cluster)?.admin().status(request).await?;
         if status
             .groups
