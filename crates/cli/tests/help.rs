@@ -1,5 +1,4 @@
 //! The help of every command at 100 columns. `UPDATE_EXPECT=1 cargo test` writes the files again.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use expect_test::expect_file;
 

@@ -1,5 +1,4 @@
 //! The operator's commands against a real deployment: three nodes, three servers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_testbed::{CliOutput, Credentials, Deployment, DeploymentOptions, ports, wait_for};
 use serde_json::Value;

@@ -4,7 +4,6 @@
 //! The problem: a table of keys, flags, fields or metrics is wrong after the first change that forgets it.
 //! The idea: compare each page with the code itself. The parser names the keys that it knows, clap its
 //! arguments, and the source the fields and metrics. There is no second list here.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use clap::{Arg, ArgAction, Command};
 use primacy_node::config::{GroupsFile, NodeConfig, Problems, Profile, Timings};

@@ -1,5 +1,4 @@
 //! The command line as programs see it: the exit codes, standard output and standard error.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use assert_cmd::Command;
 use std::net::TcpListener;

@@ -1,11 +1,7 @@
 //! One call to several nodes: which node is asked, what is repeated, and which error the caller gets.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod mock;
-
+use crate::mock::{Node, World, until};
 use futures::StreamExt;
-use mock::{Node, World, until};
 use primacy_client::v1::transition_progress::News;
 use primacy_client::{Builder, Client, ClientError, v1};
 use primacy_wire::Refusal;

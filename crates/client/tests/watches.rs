@@ -1,11 +1,7 @@
 //! Watches across nodes that die, and the cache that a watch keeps fresh.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod mock;
-
+use crate::mock::{Node, World, until};
 use futures::{Stream, StreamExt};
-use mock::{Node, World, until};
 use primacy_client::{Client, ClientError, WatchItem, v1};
 use primacy_core::EventBatch;
 use std::sync::atomic::Ordering;

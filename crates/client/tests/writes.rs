@@ -1,13 +1,10 @@
 //! The example's writer on real servers: during a switchover its callers see latency and no error.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod mock;
 #[path = "../examples/write_through_switchover/writer.rs"]
 mod writer;
 
+use crate::mock::{Node, World};
 use anyhow::ensure;
-use mock::{Node, World};
 use primacy_client::{Client, v1};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir, wait_for};
 use redis::Cmd;

@@ -1,6 +1,5 @@
 //! Compares the simulated Redis with a real one: both receive the same commands and must give the same
 //! answers.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;

@@ -1,8 +1,6 @@
 //! Groups that cannot work are refused with the key, the reason and the remedy. The state does not change.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
+use crate::common;
 use primacy_core::apply::check_groups;
 use primacy_core::{
     BlockReason, Blocked, Command, Durability, Event, FailoverMode, FencePolicy, GapPolicy, GroupKind,

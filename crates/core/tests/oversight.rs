@@ -1,8 +1,6 @@
 //! The audit trail, the settings and the approvals.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-
+use crate::common;
 use primacy_core::{
     AccessRole, Act, ActOutcome, AuditTrail, Command, Durability, Grant, GroupKind, MaxLoss, Oversight,
     Retention, Scope, Settings, State, Token, WallTime,

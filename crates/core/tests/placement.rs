@@ -1,7 +1,6 @@
 //! Where the leader moves, and when it stays.
 
-mod common;
-
+use crate::common;
 use primacy_core::placement::{STAYS, better_leader};
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
 use primacy_core::{

@@ -1,8 +1,6 @@
 //! Properties of `apply` that hold for every sequence of commands, whether or not they fit the state.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
+use crate::common;
 use primacy_core::{
     BlockReason, Cause, Command, Epoch, FenceQuorum, Group, GroupKind, GroupName, GroupSpec, Lineage, Loss,
     MemberName, MemberSpec, NodeId, Phase, Position, Probe, Proof, Rejected, SiteName, StartTransition,

@@ -1,6 +1,5 @@
 //! The words and figures in history, status and events that programs of users read. A change breaks those
 //! programs.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_core::view::{MirrorMode, MirrorReport};
 use primacy_core::{

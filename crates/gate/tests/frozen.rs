@@ -4,12 +4,8 @@
 //! The test sets the clock, and timers never fire. Only the check of the clock before each write holds the
 //! bytes back.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
-
-use common::tracker::Steered;
-use common::{Stand, held_upstream_to, read_to_the_end, soon, upstream_to};
+use crate::common::tracker::Steered;
+use crate::common::{Stand, held_upstream_to, read_to_the_end, soon, upstream_to};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_core::{Moment, WallTime};

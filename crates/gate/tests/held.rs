@@ -1,12 +1,8 @@
 //! The gate holds each reply until its writes are durable. The test plays the target and the durability
 //! tracker.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
-
-use common::tracker::{Asked, Steered};
-use common::{Stand, eventually, held_upstream_to, read_to_the_end, soon, upstream_to};
+use crate::common::tracker::{Asked, Steered};
+use crate::common::{Stand, eventually, held_upstream_to, read_to_the_end, soon, upstream_to};
 use primacy_gate::StreamEnd;
 use std::io;
 use std::net::SocketAddr;

@@ -1,13 +1,9 @@
 //! A real Redis behind a gate that holds replies, and the standard commands that must keep working through
 //! it.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
-
-use common::resp::{Reply, Resp};
-use common::tracker::Asking;
-use common::{Stand, eventually, held_upstream_to, soon, upstream_to};
+use crate::common::resp::{Reply, Resp};
+use crate::common::tracker::Asking;
+use crate::common::{Stand, eventually, held_upstream_to, soon, upstream_to};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,10 +1,8 @@
 //! A relay behaves as TCP does: half-closed streams, slow readers, and the address of the client.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod common;
-
-use common::{Stand, eventually, options, read_to_the_end, server, soon, upstream_to};
+use crate::common::{Stand, eventually, options, read_to_the_end, server, soon, upstream_to};
 use primacy_gate::GateOptions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

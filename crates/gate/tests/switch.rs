@@ -1,12 +1,8 @@
 //! What happens to held replies when the target is replaced, is lost, or is too busy to report the end of its
 //! stream.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
-
-use common::tracker::{Asked, Steered};
-use common::{Stand, Words, eventually, held_upstream_to, in_time, read_to_the_end, server, soon};
+use crate::common::tracker::{Asked, Steered};
+use crate::common::{Stand, Words, eventually, held_upstream_to, in_time, read_to_the_end, server, soon};
 use primacy_core::Epoch;
 use primacy_gate::{EVERYTHING, Passing, StreamEnd, Upstream};
 use std::io;

@@ -1,10 +1,6 @@
 //! When a gate is open, and that it is closed otherwise.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod common;
-
-use common::{
+use crate::common::{
     SOON, Stand, address_of, echo, eventually, exchange, in_time, options, read_to_the_end, soon, upstream_to,
 };
 use primacy_core::Epoch;

@@ -1,9 +1,7 @@
 //! Brokers that are cut off from their cluster, and brokers that end the sessions of their clients.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common;
+use crate::common::{
     DEADLINE, Load, Pair, access, assert_same, create_replicated, create_topic, until, until_copied, write,
 };
 use kafka_protocol::messages::MetadataRequest;

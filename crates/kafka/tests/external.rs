@@ -1,9 +1,6 @@
 //! The lag of a real MirrorMaker 2, computed from its own topics.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{DEADLINE, Pair, access, consume, create_topic, write};
+use crate::common::{DEADLINE, Pair, access, consume, create_topic, write};
 use primacy_kafka::Patterns;
 use primacy_kafka::external::{External, ExternalPlan, ExternalStatus};
 use primacy_testbed::kafka::{Jvm, java};

@@ -1,9 +1,7 @@
 //! Each record arrives once and at its own offset, whatever is killed, frozen or restarted.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common;
+use crate::common::{
     Load, Pair, assert_same, create_replicated, create_topic, progressed, until, until_copied, write,
 };
 use primacy_kafka::{Authority, Mirror, MirrorPlan};

@@ -1,5 +1,4 @@
 //! Bootstrap addresses that lead to an old Kafka, or to another server.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;

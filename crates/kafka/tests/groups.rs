@@ -1,10 +1,7 @@
 //! What applications need on a standby after a failover: their offsets, whatever the protocol of their group,
 //! and their rights. And what the standby would forget if the mirror wrote it only once.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common::{
     DEADLINE, Pair, Seen, admin, client, consume, create_topic, group, partitions, read, until, until_copied,
     write,
 };

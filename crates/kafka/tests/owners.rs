@@ -1,11 +1,8 @@
 //! An owner of the mirror is frozen between its check of the lease and its write. A newer owner starts, and
 //! the older one wakes up before the newer one has written anything. ADR 0027 describes this window. The
 //! tests run with an authorizer and without.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common::{
     DEADLINE, Pair, assert_same, create_replicated, create_topic, delete_topic, ends, until, until_copied,
     until_unaligned, write, write_to,
 };

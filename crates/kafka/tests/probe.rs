@@ -1,5 +1,5 @@
 //! Probes of real clusters: brokers, partitions and rights, also with a frozen broker or a wrong password.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

@@ -1,9 +1,7 @@
 //! Every kind of record arrives at its own offset.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{Pair, assert_same, create_topic, partitions, until, until_copied, write};
+use crate::common;
+use crate::common::{Pair, assert_same, create_topic, partitions, until, until_copied, write};
 use primacy_kafka::Mirror;
 use primacy_kafka::mirror::{Mode, TopicState};
 use rdkafka::admin::{AdminOptions, NewPartitions};

@@ -1,10 +1,7 @@
 //! The status prints a remedy for each topic that is left alone. When an operator follows it, the topic is
 //! copied.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common::{
     DEADLINE, Pair, Seen, admin, client, create_topic, delete_topic, partitions, read, set_on_topic,
     topic_settings, until, until_copied, write,
 };

@@ -1,9 +1,7 @@
 //! Logins, certificates and rights on real brokers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{Pair, assert_same, create_topic, set_on_topic, write};
+use crate::common;
+use crate::common::{Pair, assert_same, create_topic, set_on_topic, write};
 use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;

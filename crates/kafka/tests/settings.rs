@@ -1,9 +1,8 @@
 //! Topics whose settings, or whose records, another cluster would refuse.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
-mod common;
-
-use common::{
+use crate::common;
+use crate::common::{
     DEADLINE, Pair, Seen, assert_same, client, create_topic, delete_topic, read, set_on_topic,
     topic_settings, until, until_copied, write,
 };

@@ -1,10 +1,9 @@
 //! Conditions around the clusters: a network that is cut, a rate limit, a full disk, and topics whose
 //! settings change.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
-mod common;
-
-use common::{
+use crate::common;
+use crate::common::{
     DEADLINE, Load, Pair, assert_same, consume, create_topic, group, progressed, set_on_topic,
     topic_settings, until, until_copied, write, write_to,
 };

@@ -1,9 +1,7 @@
 //! Topics that cannot be copied exactly: the status says where, why and what to do.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common;
+use crate::common::{
     DEADLINE, Pair, Seen, assert_same, client, consume, create_topic, delete_topic, group, read,
     read_committed, set_on_topic, topic_settings, until, until_copied, until_unaligned, write,
 };

@@ -1,9 +1,7 @@
 //! Mirrors between the previous and the current version of Kafka, in both directions.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
-mod common;
-
-use common::{Pair, assert_same, consume, create_topic, group, until_copied, write};
+use crate::common::{Pair, assert_same, consume, create_topic, group, until_copied, write};
 use primacy_kafka::{Mirror, MirrorPlan};
 use primacy_testbed::KafkaVersion;
 

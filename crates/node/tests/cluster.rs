@@ -1,9 +1,7 @@
 //! Three nodes in one process with real Redis servers: first primary, failover by kill -9, rejoin,
 //! switchover, failback, a node that stops, and the answers of the services meanwhile.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod support;
-
+use crate::support::{Deployment, GROUP, SITES, consistency_of, watch_from};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use primacy_testbed::wait_for;
@@ -11,7 +9,6 @@ use primacy_wire::v1::Cause::{Death, Failback, Initial, Operator};
 use primacy_wire::v1::transition_progress::News;
 use primacy_wire::{Refusal, v1};
 use std::time::{Duration, Instant};
-use support::{Deployment, GROUP, SITES, consistency_of, watch_from};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 

@@ -1,5 +1,4 @@
 //! The read-only port for clients that ask for the address of a primary.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_node::Node;
 use primacy_node::config::NodeConfig;

@@ -1,10 +1,10 @@
 //! A real server accepts the lines of `redis_conf`, and their users have the rights that they need and no
 //! others.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{DEADLINE, LIFT, OPEN, Watch, action, address, fence, group, linked, name, perform, promote};
+use crate::common;
+use crate::common::{
+    DEADLINE, LIFT, OPEN, Watch, action, address, fence, group, linked, name, perform, promote,
+};
 use primacy_core::tuning::Resources;
 use primacy_core::view::BootFence;
 use primacy_core::{

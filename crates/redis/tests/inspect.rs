@@ -1,9 +1,7 @@
 //! What the inspection finds out about a server before it becomes a member.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{DEADLINE, LIFT, address, pair, perform, server};
+use crate::common;
+use crate::common::{DEADLINE, LIFT, address, pair, perform, server};
 use primacy_core::Address;
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_redis::{

@@ -1,9 +1,7 @@
 //! The sightings of servers that answer, die, freeze, come back, or never ran.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{DEADLINE, Watch, address, open_access, pair, server};
+use crate::common;
+use crate::common::{DEADLINE, Watch, address, open_access, pair, server};
 use primacy_core::view::{BootFence, ConnectFailure, LinkEnd, MemberRole, MemberStatus, Reach};
 use primacy_core::{AccessFailure, Address};
 use primacy_redis::{Access, Links, ServerProcess, Sighting, end_process};

@@ -1,9 +1,7 @@
 //! The actions on real servers: a whole switchover under load, the way back, and each action twice.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{
+use crate::common;
+use crate::common::{
     DEADLINE, LIFT, OPEN, Watch, address, fence, group, linked, name, open_access, pair, perform, promote,
     server,
 };

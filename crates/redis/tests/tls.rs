@@ -1,10 +1,8 @@
 //! `rediss://`: probes and actions over TLS, and the errors for a wrong certificate and for a server without
 //! TLS.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{Watch, server};
+use crate::common;
+use crate::common::{Watch, server};
 use primacy_core::view::{ConnectFailure, LinkEnd, Reach};
 use primacy_core::{Action, Address, Epoch, Outcome};
 use primacy_redis::{Access, ActionExecutor, Links, TailAccess, inspect};

@@ -1,5 +1,4 @@
 //! Without an installed backend the crate uses tokio and the machine's clocks.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use primacy_runtime::{self as runtime, watch};
 use std::time::Duration;

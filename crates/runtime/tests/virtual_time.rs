@@ -1,5 +1,4 @@
 //! Runs tasks in virtual time: the same seed gives the same trace, and no real time passes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

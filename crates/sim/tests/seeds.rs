@@ -1,7 +1,5 @@
 //! Seeds that once found a defect pass now. Thousands of other seeds pass and cover every situation.
 
-#![allow(clippy::unwrap_used)]
-
 use primacy_sim::RulesSimulator;
 use primacy_sim::driver::{Options, Simulator};
 use primacy_sim::many::{Span, many};

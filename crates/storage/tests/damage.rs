@@ -1,11 +1,9 @@
 //! Opens damaged, foreign and used data directories. Either the store is intact, or it is refused with a
 //! clear error and no file changes.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod common;
-
+use crate::common::{CLUSTER, NODE, all, append, assorted, content, copy, reopen, snapshot_meta};
 use bytes::Bytes;
-use common::{CLUSTER, NODE, all, append, assorted, content, copy, reopen, snapshot_meta};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use primacy_core::NodeId;

@@ -1,10 +1,7 @@
 //! Opens a data directory that version 0.1.0 wrote when the log was a sled database (`data/format-1.tar.gz`).
 //! It holds entries of all kinds in two terms, a vote, a snapshot, a purge and a truncation.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-
-use common::{all, append, assorted, content, marked, reopen, snapshot_meta};
+use crate::common::{all, append, assorted, content, marked, reopen, snapshot_meta};
 use openraft::RaftLogReader;
 use openraft::storage::{LogState, RaftLogStorage};
 use primacy_storage::{Entry, Vote, log_id};

@@ -1,11 +1,9 @@
 //! A full disk gives a clear error and loses no acknowledged entry. Uses a small tmpfs, which only root can
 //! mount.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod common;
-
+use crate::common::{all, append, command, reopen, snapshot_meta};
 use bytes::Bytes;
-use common::{all, append, command, reopen, snapshot_meta};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use openraft::storage::RaftLogStorage;
 use primacy_storage::{Entry, Opened, Vote, log_id};

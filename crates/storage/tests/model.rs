@@ -1,10 +1,8 @@
 //! Compares the store with a plain vector. Readers must see the same entries before these are durable, after
 //! a truncation, for entries that are no longer in memory, and after a restart.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod common;
-
-use common::{all, append, assorted, command, marked, reopen, snapshot_meta};
+use crate::common::{all, append, assorted, command, marked, reopen, snapshot_meta};
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;

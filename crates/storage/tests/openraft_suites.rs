@@ -1,5 +1,4 @@
 //! Runs openraft's own test suites on this crate's runtime and log store, with a minimal state machine.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};

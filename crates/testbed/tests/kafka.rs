@@ -1,5 +1,5 @@
 //! Starts real Kafka clusters, writes to them, and kills, freezes and restarts brokers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use std::time::Duration;
 

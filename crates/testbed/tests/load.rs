@@ -1,6 +1,5 @@
 //! The load and its ledger with real Redis servers: what was acknowledged, what is lost, and which members
 //! accepted writes at once.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::time::{Duration, Instant};
 

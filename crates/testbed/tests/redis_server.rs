@@ -1,5 +1,4 @@
 //! Real Redis servers are started, killed, frozen and restarted; they replicate, and Sentinels watch them.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::time::Duration;
 

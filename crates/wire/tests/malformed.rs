@@ -1,7 +1,5 @@
 //! An error names the path of the missing or impossible field. There are no default values.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use primacy_core::{
     Command, Durability, FenceQuorum, GroupSpec, Moment, OnNoSite, Probe, Proof, State, Transition,
 };

@@ -1,7 +1,5 @@
 //! A status gives back the refusal that was put into it, under the documented gRPC code.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use primacy_core::Rejected;
 use primacy_wire::refusal::{DOMAIN, LeaderHint, Refusal, TEXT_BYTES_MAX};
 use primacy_wire::{WireError, v1};

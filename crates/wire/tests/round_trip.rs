@@ -1,9 +1,6 @@
 //! Every value survives a round trip. Bytes that are not a message are refused.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-mod strategy;
-
+use crate::strategy;
 use primacy_core::{Event, GroupSpec, Moment, State};
 use primacy_wire::{decode_command, decode_state, encode_command, encode_state, gate, sighting, v1, witness};
 use proptest::prelude::*;

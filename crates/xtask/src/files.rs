@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 /// Hidden directories of this repository. All others belong to tools.
-const OUR_HIDDEN: &[&str] = &[".cargo", ".ci"];
+const OUR_HIDDEN: &[&str] = &[".cargo", ".ci", ".config"];
 
 /// One text file.
 pub(crate) struct TextFile {

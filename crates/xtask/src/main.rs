@@ -17,6 +17,7 @@ mod format;
 mod length;
 mod licences;
 mod sim;
+mod test_files;
 mod verify;
 mod words;
 

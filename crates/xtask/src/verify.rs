@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use cargo_metadata::{Metadata, MetadataCommand};
 use clap::Args;
 
-use crate::{clippy, docs, edges, format, length, licences, words};
+use crate::{clippy, docs, edges, format, length, licences, test_files, words};
 
 /// One rule of the project.
 pub(crate) struct Check {
@@ -39,8 +39,16 @@ impl Report {
 }
 
 /// The checks, in the order in which they run.
-const CHECKS: [Check; 7] =
-    [format::CHECK, words::CHECK, length::CHECK, edges::CHECK, licences::CHECK, clippy::CHECK, docs::CHECK];
+const CHECKS: [Check; 8] = [
+    format::CHECK,
+    words::CHECK,
+    length::CHECK,
+    test_files::CHECK,
+    edges::CHECK,
+    licences::CHECK,
+    clippy::CHECK,
+    docs::CHECK,
+];
 
 /// The options of `cargo xtask verify`.
 #[derive(Args)]

@@ -1,7 +1,7 @@
 //! Mock nodes that answer as a test tells them to. Each has its own runtime, so that a test can kill it with
 //! all its connections.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, dead_code)]
+#![allow(dead_code)]
 
 mod admin;
 mod directory;

@@ -1,6 +1,6 @@
 //! The loss budget: the default lets a standby in sync take over at any write rate, and no standby that is far behind.
 
-use crate::scene::{NOW, Scene, ago, member, reads_to, redis, replica_of};
+use crate::rules::scene::{NOW, Scene, ago, member, reads_to, redis, replica_of};
 use primacy_core::check::{blocks_under_load, lost_host};
 use primacy_core::view::{Observation, Reach};
 use primacy_core::{Cause, Command, LossTime, MaxLoss, Moment, NodeId, Phase};

@@ -1,7 +1,7 @@
 //! A primary that works on one command does not notice a lost replica, and acknowledges what it wrote when
 //! the command ends. So neither time nor detached replicas allow another member to take over.
 
-use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, without};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, without};
 use primacy_core::check::{Request, failover};
 use primacy_core::detect::{Health, expired, verdict};
 use primacy_core::view::{BusyReport, LinkEnd, Observation, Reach};

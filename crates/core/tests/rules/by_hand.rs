@@ -1,6 +1,6 @@
 //! The checks before a failover or a switchover by an operator.
 
-use crate::scene::{NOW, Scene, WALL, ago, member, of, redis, replica_of};
+use crate::rules::scene::{NOW, Scene, WALL, ago, member, of, redis, replica_of};
 use primacy_core::check::{Checked, Request, failover, switchover};
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
 use primacy_core::{

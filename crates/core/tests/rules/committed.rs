@@ -1,6 +1,6 @@
 //! What commands change, and when they are too late.
 
-use crate::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, redis};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, redis};
 use primacy_core::plan::{StepKind, plan};
 use primacy_core::view::SafetyTimes;
 use primacy_core::{

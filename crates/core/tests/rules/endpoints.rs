@@ -1,6 +1,6 @@
 //! Endpoints: no action is performed on them, and gates lead to the primary.
 
-use crate::scene::{EPOCH, NOW, ago, of};
+use crate::rules::scene::{EPOCH, NOW, ago, of};
 use primacy_core::detect::nothing_leads;
 use primacy_core::view::GateReport;
 use primacy_core::{Cause, Epoch, GroupKind, NodeId, Phase};

@@ -2,7 +2,7 @@
 
 mod hindered;
 
-use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis};
 use primacy_core::check::{Request, switchover};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach};

@@ -1,6 +1,6 @@
 //! The witness and the fence quorum follow what the nodes see.
 
-use crate::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, replica_of, without, witness};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, replica_of, without, witness};
 use primacy_core::view::{Failure, MemberRole, MemberStatus, Reach};
 use primacy_core::{ActionKey, Durability, FencePolicy, NodeId, OnNoSite, Pause, SiteName};
 

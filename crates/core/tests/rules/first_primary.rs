@@ -1,6 +1,6 @@
 //! Which member of a new group is its first primary.
 
-use crate::scene::{NOW, Scene, ago, redis, replica_of};
+use crate::rules::scene::{NOW, Scene, ago, redis, replica_of};
 use primacy_core::view::{MemberRole, MemberStatus};
 use primacy_core::{BlockReason, Blocked, WallTime, WriteObstacle};
 

@@ -1,6 +1,6 @@
 //! An idle group: the nodes pause between their probes, and their observations count for that much longer.
 
-use crate::scene::{NOW, Scene, ago, member, redis};
+use crate::rules::scene::{NOW, Scene, ago, member, redis};
 use primacy_core::NodeId;
 use primacy_core::detect::{Health, candidates, verdict};
 use primacy_core::view::{LinkEnd, Reach};

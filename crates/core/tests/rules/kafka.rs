@@ -1,6 +1,6 @@
 //! Kafka groups: the gates are the fence, and the mirror brings the rest to the candidate before it stops.
 
-use crate::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
 use primacy_core::check::{Checked, switchover};
 use primacy_core::view::{
     ConnectFailure, Exported, GateReport, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode,

@@ -1,6 +1,6 @@
 //! Which nodes may rely on a lease on the primary, and until when.
 
-use crate::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
 use primacy_core::lease::{NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at};
 use primacy_core::view::GateReport;
 use primacy_core::{

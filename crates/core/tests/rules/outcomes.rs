@@ -1,7 +1,7 @@
 //! What is committed after the old primary has acknowledged the fence.
 
-use crate::scene::{NEXT, Scene, WALL, member, redis};
-use crate::words;
+use crate::rules::scene::{NEXT, Scene, WALL, member, redis};
+use crate::rules::words;
 use primacy_core::plan::conclude;
 use primacy_core::{Action, ActionKind, Cause, Command, Loss, NodeId, Outcome, Phase, Position};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The pause after automatic failovers that follow each other closely.
 
-use crate::scene::{NOW, Scene, WALL, ago, of, redis};
+use crate::rules::scene::{NOW, Scene, WALL, ago, of, redis};
 use primacy_core::plan::failover_pause;
 use primacy_core::{Cause, Command, GroupKind, Phase, TransitionOutcome};
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The state in which each test begins. A test changes the part that it is about.
 
-use crate::{common, words};
+use crate::common;
+use crate::rules::words;
 use primacy_core::apply::Leadership;
 use primacy_core::plan::{Plan, StepKind, plan_group};
 use primacy_core::view::{

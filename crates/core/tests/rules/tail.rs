@@ -1,7 +1,7 @@
 //! What is left of a dead primary's stream, and how much loss it prevents. The primary had written up to
 //! offset 5000. The candidate `north` has read up to 3000.
 
-use crate::scene::{NEXT, NOW, Scene, ago, reads_to, redis, witness};
+use crate::rules::scene::{NEXT, NOW, Scene, ago, reads_to, redis, witness};
 use primacy_core::detect::{
     Tail, Until, candidates, copied_to, copy, copy_node_is_missing, expected_loss, tail, witness_saw_the_end,
 };
@@ -18,11 +18,11 @@ fn behind() -> Scene {
 
 impl Scene {
     fn tail(&self) -> Tail {
-        tail(&self.group, &self.view, &crate::scene::member("north"), NOW)
+        tail(&self.group, &self.view, &crate::rules::scene::member("north"), NOW)
     }
 
     fn copy(&self) -> Option<(NodeId, u64)> {
-        copy(&self.group, &self.view, &crate::scene::member("north"), NOW)
+        copy(&self.group, &self.view, &crate::rules::scene::member("north"), NOW)
     }
 
     fn witness_says(&mut self, change: impl FnOnce(&mut WitnessReport)) {

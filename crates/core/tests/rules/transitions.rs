@@ -1,6 +1,6 @@
 //! How a transition from `east` to `north` continues in each phase, or is rolled back.
 
-use crate::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of, witness};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of, witness};
 use primacy_core::plan::{Step, StepKind};
 use primacy_core::view::{AttachedReplica, FENCED_MIN_REPLICAS, Failure, LinkEnd, MemberRole, MemberStatus};
 use primacy_core::{

@@ -1,6 +1,6 @@
 //! How a leader interprets what the nodes see.
 
-use crate::scene::{EPOCH, NOW, Scene, ago, member, of, redis, replica_of};
+use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, of, redis, replica_of};
 use primacy_core::detect::{Health, verdict};
 use primacy_core::view::{MirrorReport, View};
 use primacy_core::{GroupKind, NodeId, SiteName};

@@ -1,7 +1,7 @@
 //! A silent primary refuses writes once too few of its fence quorum can still be attached. Here it needs two
 //! of these: the standbys `north` and `west`, and the witness.
 
-use crate::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
 use primacy_core::detect::{
     Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, to_take_away,
 };

@@ -1,6 +1,6 @@
 //! When a leader plans again although no node reports anything. Some conditions change by time alone.
 
-use crate::scene::{EPOCH, NOW, Scene, ago, member, redis};
+use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, redis};
 use primacy_core::view::{Failure, LinkEnd, Observation, Reach};
 use primacy_core::{ActionKey, Cause, GroupName, NodeId, Phase};
 

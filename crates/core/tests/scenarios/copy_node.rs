@@ -1,6 +1,6 @@
 //! The remote copies of a stream.
 
-use crate::world::{World, group};
+use crate::scenarios::world::{World, group};
 use primacy_core::view::RemoteCopyReport;
 use primacy_core::{Durability, Epoch, GroupKind, Moment, NodeId};
 

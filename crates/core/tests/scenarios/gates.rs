@@ -1,6 +1,6 @@
 //! The gates to the endpoints or Kafka clusters of a group, as their nodes keep them.
 
-use crate::world::{World, group};
+use crate::scenarios::world::{World, group};
 use primacy_core::view::GateReport;
 use primacy_core::{Epoch, Group, Moment, NodeId, Phase, Term, lease};
 use std::collections::BTreeSet;

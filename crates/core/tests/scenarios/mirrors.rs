@@ -1,6 +1,6 @@
 //! The mirrors between the clusters of a Kafka group. The offset of a cluster is its number of records.
 
-use crate::world::{World, group};
+use crate::scenarios::world::{World, group};
 use primacy_core::view::{Exported, MirrorEnding, MirrorMode, MirrorReport};
 use primacy_core::{Group, MemberSpec, Phase, Term, lease};
 

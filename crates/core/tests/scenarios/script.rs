@@ -1,7 +1,7 @@
 //! The inputs of a scenario.
 
-use crate::server::Server;
-use crate::world::{World, group};
+use crate::scenarios::server::Server;
+use crate::scenarios::world::{World, group};
 use primacy_core::check::{self, Checked, Request};
 use primacy_core::view::View;
 use primacy_core::{

@@ -1,8 +1,8 @@
 //! Servers, nodes and a log that commits at once: a small model in which the rules run.
 
-use crate::copy_node::Copy;
-use crate::gates::Gate;
-use crate::server::Server;
+use crate::scenarios::copy_node::Copy;
+use crate::scenarios::gates::Gate;
+use crate::scenarios::server::Server;
 use primacy_core::plan::{StepKind, conclude, plan};
 use primacy_core::view::{
     ConnectFailure, Failure, LinkEnd, Observation, Reach, View, WitnessGrant, WitnessReport,
@@ -112,7 +112,7 @@ impl World {
         match &applied {
             Ok(events) => {
                 for e in events {
-                    self.said.push(format!("{:>3} {}", self.index, crate::words::event(e)));
+                    self.said.push(format!("{:>3} {}", self.index, crate::scenarios::words::event(e)));
                 }
             }
             Err(rejected) => self.said.push(format!("    rejected: {rejected}")),

@@ -1,12 +1,5 @@
 //! Two real clusters, producers, and the comparison that every test ends with.
-#![allow(
-    dead_code,
-    unreachable_pub,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr
-)]
+#![allow(dead_code, unreachable_pub, clippy::print_stderr)]
 
 use primacy_kafka::{Authority, ClusterAccess, Gaps, Mirror, MirrorPlan, MirrorStatus, Patterns};
 use primacy_testbed::{KafkaCluster, KafkaOptions, Workdir};

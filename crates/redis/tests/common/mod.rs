@@ -1,5 +1,5 @@
 //! Helpers for tests with real Redis servers.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, dead_code)]
+#![allow(dead_code)]
 
 use primacy_core::view::{MemberStatus, Reach};
 use primacy_core::{Action, ActionKind, Address, Epoch, GroupName, MemberName, Outcome, Promotion};

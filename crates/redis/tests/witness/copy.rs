@@ -1,7 +1,7 @@
 //! A primary may insist on a full copy. The witness reads it and discards it.
 
 use crate::common;
-use crate::parts::*;
+use crate::witness::parts::*;
 use primacy_redis::{Access, Links, Witness};
 use primacy_testbed::Workdir;
 

@@ -1,6 +1,6 @@
 //! The bytes in a tail, after interruptions and changes of history.
 
-use crate::parts::*;
+use crate::witness::parts::*;
 use primacy_core::view::LinkEnd;
 use primacy_redis::{Access, Links, Read, Witness, WitnessOptions};
 use primacy_testbed::{RedisServer, Workdir};

@@ -1,7 +1,7 @@
 //! A tail server sends replicas the rest of a stream, or lets them keep what they have.
 
 use crate::common;
-use crate::parts::*;
+use crate::witness::parts::*;
 use primacy_core::{
     Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec, OnNoSite, Probe,
     SiteName,

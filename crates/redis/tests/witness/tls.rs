@@ -1,8 +1,8 @@
 //! The witness over `rediss://`, and replicas that replicate over TLS.
 
 use crate::common;
-use crate::parts::*;
-use crate::rescue::{follow, has_read, serve};
+use crate::witness::parts::*;
+use crate::witness::rescue::{follow, has_read, serve};
 use primacy_redis::{Access, Links, TailAccess, TailServer, Witness, WitnessOptions};
 use primacy_testbed::{Workdir, ports};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};

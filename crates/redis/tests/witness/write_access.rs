@@ -1,6 +1,6 @@
 //! A primary accepts writes while its witness is attached, and refuses them when the witness is closed.
 
-use crate::parts::*;
+use crate::witness::parts::*;
 use primacy_core::view::LinkEnd;
 use primacy_redis::{Access, Links, Witness, WitnessOptions};
 use primacy_testbed::Workdir;

@@ -1,8 +1,6 @@
 //! Generates any value of core's types for property tests. Strategies that are used often are boxed: their
 //! types contain the types of all their parts, and the stack of a test thread is small.
 
-#![allow(clippy::unwrap_used, dead_code, reason = "test code, shared by several test programs")]
-
 mod overseen;
 mod seen;
 

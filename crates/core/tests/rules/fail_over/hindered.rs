@@ -1,6 +1,6 @@
 //! A primary that runs and does not serve, or that refuses the nodes.
 
-use crate::scene::{NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
+use crate::rules::scene::{NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
 use primacy_core::detect::{Health, candidates, verdict};
 use primacy_core::view::{MemberRole, Reach};
 use primacy_core::{

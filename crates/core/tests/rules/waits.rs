@@ -1,17 +1,8 @@
 //! What a group waits for, in the words that `status` and the log have.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-mod common;
-#[allow(dead_code)]
-#[path = "rules/scene.rs"]
-mod scene;
-#[allow(dead_code)]
-#[path = "rules/words.rs"]
-mod words;
-
+use crate::rules::scene::{NOW, Scene, WALL, ago, member, redis};
 use primacy_core::plan::{Wait, wait};
 use primacy_core::{Cause, Moment, NodeId, Phase};
-use scene::{NOW, Scene, WALL, ago, member, redis};
 
 fn waits(scene: &Scene) -> Option<(String, Moment)> {
     let told = wait(&scene.group, &scene.view, NOW, WALL);

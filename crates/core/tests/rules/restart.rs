@@ -1,17 +1,9 @@
 //! After a restart of the primary: which member takes over, and what the leader waits for.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod common;
-#[allow(dead_code)]
-#[path = "rules/scene.rs"]
-mod scene;
-#[path = "rules/words.rs"]
-mod words;
-
+use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, reads_to, redis, replica_of};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{Condition, DataMark, MemberStatus, Persistence};
 use primacy_core::{Command, Epoch, Loss, MaxLoss, NodeId, StartTransition};
-use scene::{EPOCH, NOW, Scene, ago, member, reads_to, redis, replica_of};
 
 const GOES_ON: [&str; 1] = ["start east -> east (death)"];
 

@@ -1,13 +1,10 @@
 //! Tests of single rules at one moment: a group, what its leader sees of it, and the resulting steps. The
 //! scenarios in `tests/scenarios` show how the rules work together.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod budget;
 mod busy;
 mod by_hand;
 mod committed;
-#[path = "../common/mod.rs"]
-mod common;
 mod endpoints;
 mod fail_over;
 mod fence_quorum;
@@ -17,10 +14,12 @@ mod kafka;
 mod leases;
 mod outcomes;
 mod repeated;
+mod restart;
 mod scene;
 mod tail;
 mod transitions;
 mod views;
 mod waiting_out;
+mod waits;
 mod wake;
 mod words;

@@ -1,6 +1,6 @@
 //! Runs the scenarios in `tests/scenarios/*.txt`. A line with `$` is an input, and the lines below it show
 //! what the rules do. `PRIMACY_REWRITE=1` writes the actual output into the files; review it as a diff.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, unreachable_pub)]
+#![allow(unreachable_pub)]
 
 mod copy_node;
 mod gates;

@@ -1,0 +1,18 @@
+//! The mirror and the probe, on real brokers.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod brokers;
+mod common;
+mod external;
+mod faults;
+mod foreign_writes;
+mod groups;
+mod owners;
+mod probe;
+mod records;
+mod remedies;
+mod security;
+mod settings;
+mod sites;
+mod unaligned;
+mod versions;

@@ -1,0 +1,10 @@
+//! Probes, actions and the witness, on real servers.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod common;
+mod conf;
+mod inspect;
+mod probe;
+mod switch;
+mod tls;
+mod witness;
