@@ -1,16 +1,16 @@
 # shellcheck shell=bash
-# Installs Redis and Valkey servers from conda-forge with micromamba, besides Debian's redis-server, into a
-# cache outside the checkout. Sourced by setup and chaos. crates/testbed finds the newest Valkey there.
+# Installs what Debian lacks from conda-forge with micromamba, into a cache outside the checkout: other versions of
+# Redis, Valkey, and tools for cargo. Sourced by setup and chaos. crates/testbed finds the newest Valkey there.
 
-# server_home PACKAGE VERSION: prints its directory, such as for server_home valkey-server 9.1.0.
-server_home() {
+# package_home PACKAGE VERSION: prints its directory, such as for package_home valkey-server 9.1.0.
+package_home() {
     printf '%s/primacy/%s-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "$1" "$2"
 }
 
-# fetch_server PACKAGE VERSION: installs it unless it is there. True on success.
-fetch_server() {
+# fetch_package PACKAGE VERSION: installs it unless it is there. True on success.
+fetch_package() {
     local home
-    home=$(server_home "$1" "$2")
+    home=$(package_home "$1" "$2")
     [[ ! -f $home/complete ]] || return 0
     if ! command -v micromamba >/dev/null; then
         warn "micromamba is missing, so $1 $2 cannot be installed"
