@@ -102,7 +102,7 @@ pub struct Observation {
     pub rate_peak_bytes: Option<u64>,
     /// How much later than at the full pace the node makes the next one.
     pub pause: Duration,
-    /// While the member is down: the offsets that the node saw of the process that gave the last answer, the oldest
+    /// While a primary is down: the offsets that the node saw of the process that gave the last answer, the oldest
     /// first. A new leader has not seen them itself.
     pub offsets: Vec<(Moment, u64)>,
 }

@@ -92,8 +92,8 @@ impl Watched {
         }
     }
 
-    /// Makes the observation of a sighting: adds whether the member is busy, and how its stream grew if it is down.
-    /// Returns its address too. `None` if it is no member.
+    /// Makes the observation of a sighting: adds whether the member is busy, and the past offsets of a primary that is
+    /// down. Returns its address too. `None` if it is no member.
     pub(super) fn complete(&mut self, mut sighting: Sighting) -> Option<(&Address, Observation)> {
         let member = self.members.get_mut(&sighting.member)?;
         let mut offsets = Vec::new();
@@ -106,7 +106,9 @@ impl Watched {
                     if let Some((at, status)) = &sighting.last_up {
                         member.growth.record(*at, status);
                     }
-                    offsets = member.growth.offsets().to_vec();
+                    if self.pace.is_primary(&sighting.member) {
+                        offsets = member.growth.offsets().to_vec();
+                    }
                 }
             }
         }

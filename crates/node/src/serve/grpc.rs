@@ -24,8 +24,9 @@ use tonic_reflection::server::Builder;
 
 /// The largest request that a client may send.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// The largest message of another node: it reports the state of every member.
-const REPORT_BYTES_MAX: usize = 16 << 20;
+/// The largest message of another node: it reports the state of every member, and the past offsets of every
+/// primary that is down.
+const REPORT_BYTES_MAX: usize = 40 << 20;
 /// Requests at once on one connection.
 const STREAMS_MAX: u32 = 1_024;
 /// How long a new connection may send nothing.

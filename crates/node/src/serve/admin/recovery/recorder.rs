@@ -162,10 +162,8 @@ impl Recorded {
         ];
         let periods: Vec<_> =
             periods.into_iter().filter_map(|(kind, period)| Some((kind, period?))).collect();
-        let is_well = periods.is_empty()
-            && self.differs_since.is_none()
-            && outlook.drill_planned_us.is_none()
-            && outlook.would_block.is_none();
+        let is_well =
+            periods.is_empty() && self.differs_since.is_none() && outlook.drill_planned_us.is_none();
         self.rests_until = if is_well && view.is_idle(group, at) { at.after(IDLE_EVERY) } else { at };
         periods
     }
