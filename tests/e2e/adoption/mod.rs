@@ -2,6 +2,7 @@
 
 mod from_sentinel;
 mod obstacles;
+mod restarts;
 
 use crate::harness::{self, PATIENCE};
 use anyhow::{Result, ensure};
@@ -66,6 +67,15 @@ impl Site {
 
     fn file(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
+    }
+
+    /// Writes groups.toml with the first servers, each at a site of its name.
+    fn write_group(&self, names: &[&str]) {
+        let member = |(name, server): (&&str, &RedisServer)| {
+            format!("[[redis.member]]\nname = {name:?}\nsite = {name:?}\naddress = {:?}\n", server.address())
+        };
+        let members: String = names.iter().zip(&self.servers).map(member).collect();
+        std::fs::write(self.file("groups.toml"), format!("[[redis]]\nname = {GROUP:?}\n{members}")).unwrap();
     }
 
     fn node_toml(&self) -> PathBuf {

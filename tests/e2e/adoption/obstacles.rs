@@ -33,14 +33,7 @@ async fn a_refusal_changes_nothing_and_a_failure_is_undone() {
             .push(format!("aclfile {}\nmasteruser copy\nmasterauth s3cret-copy\nhz 20", acl.display()));
     })
     .await;
-    let member = |at: usize, name: &str| {
-        format!(
-            "[[redis.member]]\nname = {name:?}\nsite = {name:?}\naddress = {:?}\n",
-            site.servers[at].address()
-        )
-    };
-    let group = format!("[[redis]]\nname = {GROUP:?}\n{}{}", member(0, "east"), member(1, "west"));
-    std::fs::write(site.file("groups.toml"), group).unwrap();
+    site.write_group(&["east", "west"]);
     let stranger = site.servers.pop().unwrap();
     let before = site.state().await;
     says(&site.command("adopt").await, 3, &["no member", stranger.address()]);

@@ -124,10 +124,16 @@ async fn carry_out<'a>(
         // The report has its own words for Sentinels and for files.
         let notes = lines.filter(|line| !line.contains("Sentinel at") && !line.contains("unproven"));
         report.notes.extend(notes.filter_map(|line| line.strip_prefix("note: ").map(str::to_owned)));
-        if is_new { serving(group, journal, ask).await } else { Ok(()) }
+        if plan.primary.is_some() { until(serves, group, journal, ask).await } else { Ok(()) }
     };
     let Err(cause) = tried.await else {
         report.outcome = "done";
+        // Servers that had no primary would have none after an undo either.
+        let is_ready = if is_new { serves } else { has_primary };
+        until(is_ready, group, journal, ask).await.map_err(|mut failure| {
+            failure.message = format!("{group} is adopted, but {}", failure.message);
+            failure
+        })?;
         return check_files(group, report, ask).await;
     };
     let errors = if is_new && may_exist { take_back(servers, plan, ask).await.err() } else { None };
@@ -135,23 +141,44 @@ async fn carry_out<'a>(
     Err(adoption::after_undo(report, "adopt", cause, &errors))
 }
 
-/// Waits until the group serves with all its standbys.
-async fn serving(group: &GroupName, journal: &mut Journal<'_>, ask: &Ask) -> Result<(), Failure> {
+fn primary(status: &v1::GroupStatus) -> Option<&v1::Primary> {
+    status.summary.as_ref()?.primary.as_ref()
+}
+
+/// Whether the group serves with all its standbys.
+fn serves(status: &v1::GroupStatus) -> bool {
+    primary(status).is_some_and(|primary| primary.state() == v1::GroupState::Serving)
+        && status.transition.is_none()
+}
+
+fn has_primary(status: &v1::GroupStatus) -> bool {
+    primary(status).is_some_and(|primary| primary.member.is_some()) && status.blocked.is_none()
+}
+
+async fn until(
+    is_ready: fn(&v1::GroupStatus) -> bool,
+    group: &GroupName,
+    journal: &mut Journal<'_>,
+    ask: &Ask,
+) -> Result<(), Failure> {
     let deadline = Instant::now() + ask.timeout;
     loop {
         journal.check_signals()?;
         // The nodes may be electing a leader.
         let status = adoption::status(ask, group).await.ok().flatten().unwrap_or_default();
-        let primary = status.summary.and_then(|summary| summary.primary).unwrap_or_default();
-        if primary.state() == v1::GroupState::Serving && status.transition.is_none() {
+        if is_ready(&status) {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let why = primary.reason.or(status.wait.map(|wait| wait.reason)).map(|why| format!(": {why}"));
-            return Err(Failure::failed(format!(
-                "{group} did not serve within --timeout{}",
-                why.unwrap_or_default()
-            )));
+            if let Some(block) = status.blocked {
+                return Err(
+                    Failure::failed(format!("the group is blocked: {}", block.reason)).remedy(block.remedy)
+                );
+            }
+            let why = primary(&status).and_then(|primary| primary.reason.clone());
+            let why = why.or(status.wait.map(|wait| wait.reason)).map(|why| format!(": {why}"));
+            let why = why.unwrap_or_default();
+            return Err(Failure::failed(format!("the group did not serve within --timeout{why}")));
         }
         sleep(POLL_PAUSE).await;
     }

@@ -75,6 +75,9 @@ const STEPS: &str = "\
 # Clients can look up the primary throughout. More: deploy/manual/adopt.md#move-from-sentinel
 ";
 
+const TLS_NOTE: &str = "Clients of Sentinel speak TLS. BEFORE step 5, give the nodes [tls], with certificates that \
+    these clients trust: deploy/manual/sentinel.md#passwords-and-tls";
+
 pub(crate) async fn run(args: ImportSentinelArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
     let password = args
         .password_file
@@ -102,6 +105,12 @@ pub(crate) async fn run(args: ImportSentinelArgs, global: &Global, screen: Scree
                 ImportError::Refused(why) if why.starts_with("NOAUTH") || why.starts_with("WRONGPASS") => {
                     "name the password of the Sentinel: --password-file"
                 }
+                ImportError::Refused(why) if why.contains("without any password") => {
+                    "the Sentinel has no password: leave out --password-file"
+                }
+                _ if tls.is_some() => {
+                    "name the TLS port of a Sentinel; if it asks for a certificate, add --cert-file and --key-file"
+                }
                 _ => "name the port of a Sentinel, often 26379; if it speaks TLS, add --ca-file",
             };
             Failure::failed(printable(&format!("{} cannot be read: {error}", args.sentinel))).remedy(remedy)
@@ -122,7 +131,8 @@ pub(crate) async fn run(args: ImportSentinelArgs, global: &Global, screen: Scree
     let groups =
         sentinel.groups.iter().zip(&names).map(|(group, name)| toml(group, name, &mut sites, tls.is_some()));
     let groups: String = groups.collect();
-    let notes = [sites.notes(), sentinel.notes, hooks(&sentinel.groups, &names)].concat();
+    let of_tls = Vec::from_iter(tls.is_some().then(|| TLS_NOTE.to_owned()));
+    let notes = [of_tls, sites.notes(), sentinel.notes, hooks(&sentinel.groups, &names)].concat();
     screen.write(&format!("{STEPS}\n{}{groups}", comments(&notes)))?;
     // The output goes to a file, as a rule. If standard error is closed, the file still has all.
     let _ =
@@ -136,6 +146,7 @@ fn add_file(sentinel: &mut Sentinel, copy: Option<&Path>) -> Result<(), Failure>
     let text =
         if path.is_file() { std::fs::read_to_string(path) } else { Err(std::io::ErrorKind::NotFound.into()) };
     match (text, copy) {
+        (_, None) if path.as_os_str().is_empty() => {}
         (Ok(text), _) if copy.is_some() || sentinel.is_configured_by(&text) => sentinel.complete(&text),
         (Err(error), Some(copy)) => {
             return Err(Failure::usage(format!("{} cannot be read: {error}", copy.display())));

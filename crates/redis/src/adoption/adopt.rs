@@ -7,7 +7,6 @@
 use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS};
 use super::server::{ADMIN, DEFAULT, LOG_IN, Survey, config_set};
 use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
-use crate::boot::faults::is_nowhere;
 use crate::conf::replication_user;
 use crate::inspect::inspect_beside_sentinel;
 use crate::sentinels::{self, ROLE_COMMANDS};
@@ -112,7 +111,10 @@ impl Servers {
             plan.steps.push(self.users(server, adoption).await?);
         }
         plan.steps.extend(servers.iter().filter_map(|server| settings(server, adoption)));
-        for server in servers.iter().filter(|server| server.is_linked()) {
+        let lacks_its_user = |server: &Survey| {
+            adoption.known.is_none() && server.is_adopted() && follows_the_primary(server, servers)
+        };
+        for server in servers.iter().filter(|server| server.is_linked() || lacks_its_user(server)) {
             let user = replication_user(&server.member.name);
             let field = format!("user={user}");
             if !servers.iter().any(|source| source.replicas.split_whitespace().any(|found| found == field)) {
@@ -243,8 +245,19 @@ fn undo_the_nodes(server: &Survey) -> Vec<Step> {
     unmark.into_iter().chain([settings]).map(|undo| Step::new(server, None, Work::NOTHING, undo)).collect()
 }
 
+fn follows_the_primary(server: &Survey, servers: &[Survey]) -> bool {
+    servers
+        .iter()
+        .any(|of| of.replication.is_primary() && server.replication.role.follows(&of.member.address))
+}
+
 /// The leader keeps the primary only if all servers agree on it. `servers` has the primaries first.
+///
+/// A server may have restarted since its files were changed. If it was the primary, no replica has a link, and
+/// the leader chooses. If it was a replica, it logs in as a user that only the adoption creates.
 fn check_roles(servers: &[Survey]) -> Vec<InspectError> {
+    let primary = servers.first().filter(|server| server.replication.is_primary());
+    let has_lost_its_primary = primary.is_none() && servers.iter().any(Survey::waits_for_primacy);
     let check = |server: &Survey| match &server.replication.role {
         MemberRole::Primary { .. } if server.member.name != servers[0].member.name => Some(problem(
             &server.member,
@@ -256,7 +269,24 @@ fn check_roles(servers: &[Survey]) -> Vec<InspectError> {
             "it is the primary and has priority 0",
             "raise its priority in groups.toml",
         )),
-        MemberRole::Replica { host, port, link_up: false, .. } if !is_nowhere(host, &port.to_string()) => {
+        MemberRole::Replica { .. } if server.waits_for_primacy() => primary
+            .filter(|primary| server.has_keys && server.replication.replid != primary.replication.replid)
+            .map(|primary| {
+                let (name, address) = (&primary.member.name, &primary.member.address);
+                problem(
+                    &server.member,
+                    format!(
+                        "it has restarted, and nothing shows that its data comes from the primary {name}"
+                    ),
+                    format!(
+                        "if {name} has the right data, send this server: REPLICAOF {} {}",
+                        address.host, address.port
+                    ),
+                )
+            }),
+        MemberRole::Replica { link_up: false, .. }
+            if !(has_lost_its_primary || server.is_adopted() && follows_the_primary(server, servers)) =>
+        {
             Some(problem(
                 &server.member,
                 format!("it is {}", server.replication.describe()),

@@ -4,7 +4,7 @@ use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, REPLICA_OF};
 use super::release::Released;
 use super::server::{ADMIN, DEFAULT, Survey, is_own};
 use super::words;
-use crate::boot::faults::{duplicates, lifted};
+use crate::boot::faults::{applications, duplicates, lifted};
 use crate::boot::files::{Files, Line, quoted};
 use crate::users::{User, hash, is_about_commands};
 use primacy_core::view::BootFence;
@@ -86,6 +86,10 @@ impl<'a> Edits<'a> {
     }
 
     fn finish(mut self, files: &Files) -> Vec<FileCheck> {
+        if let Some((line, fault)) = self.server.default.as_ref().and_then(|user| applications(files, user)) {
+            let remark = &mut self.file(&line.file).remark;
+            *remark = Some(remark.take().into_iter().chain([fault]).collect::<Vec<_>>().join("; "));
+        }
         if self.files.iter().all(|check| check.file != files.main) {
             self.file(&files.main).state = FileState::Right;
         }

@@ -7,7 +7,6 @@
 use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, TLS_REPLICATION};
 use super::server::{DEFAULT, NAME, Survey, config_set};
 use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
-use crate::boot::faults::is_nowhere;
 use crate::boot::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError};
@@ -49,8 +48,7 @@ impl Released {
             commands.extend(server.user(name).await?.map(|user| (name.to_owned(), user.commands)));
         }
         let source = match &server.replication.role {
-            // It has restarted with the lines of Primacy.
-            MemberRole::Replica { host, port, .. } if is_nowhere(host, &port.to_string()) => {
+            MemberRole::Replica { .. } if server.waits_for_primacy() => {
                 Some(format!("{} {}", primary.member.address.host, primary.member.address.port))
             }
             MemberRole::Replica { host, port, .. } => Some(format!("{host} {port}")),
@@ -87,8 +85,7 @@ impl Servers {
                 after.settings = earlier_settings(server, record, &mut plan.notes);
                 let login = self.login(server, servers, record).await?;
                 after.settings.extend([MASTER_USER, MASTER_AUTH].into_iter().zip(login));
-                let default =
-                    earlier_commands(server, &server.user(DEFAULT).await?.unwrap_or_default(), record);
+                let default = earlier_commands(server, &server.default.clone().unwrap_or_default(), record);
                 let others = record.users(&server.member.address).filter(|(name, _)| *name != DEFAULT);
                 for (name, commands) in others.chain([(DEFAULT, default.as_str())]) {
                     after.commands.insert(name.to_owned(), commands.to_owned());

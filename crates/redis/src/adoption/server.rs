@@ -3,7 +3,7 @@
 
 use super::lines::{self, MASTER_USER, MIN_REPLICAS, Printed, SETTINGS};
 use super::{Servers, Words, Work, problem, words};
-use crate::boot::{self, files::Files};
+use crate::boot::{self, faults::is_nowhere, files::Files};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError, Session};
 use crate::reply::{self, RENAMED};
@@ -37,6 +37,9 @@ pub(super) struct Survey {
     /// Those of [`SETTINGS`] that it has.
     pub(super) settings: BTreeMap<&'static str, String>,
     pub(super) requirepass: String,
+    /// Its user `default`.
+    pub(super) default: Option<User>,
+    pub(super) has_keys: bool,
     /// `CLIENT LIST` of its clients, and of its replicas.
     pub(super) clients: String,
     pub(super) replicas: String,
@@ -58,6 +61,11 @@ impl Survey {
 
     pub(super) fn is_linked(&self) -> bool {
         matches!(self.replication.role, MemberRole::Replica { link_up: true, .. })
+    }
+
+    /// Whether it has restarted with the lines of Primacy, and has followed no server since.
+    pub(super) fn waits_for_primacy(&self) -> bool {
+        matches!(&self.replication.role, MemberRole::Replica { host, port, .. } if is_nowhere(host, &port.to_string()))
     }
 
     /// A user of the server, if it exists.
@@ -126,6 +134,7 @@ impl Servers {
         let (session, access) = self.connect(member).await?;
         let mut questions = vec![words(["INFO", "server"]), words(["CONFIG", "GET", "requirepass"])];
         questions.extend(["normal", "replica"].map(|kind| words(["CLIENT", "LIST", "TYPE", kind])));
+        questions.extend([words(["INFO", "keyspace"]), words(["ACL", "GETUSER", DEFAULT])]);
         questions.extend(SETTINGS.map(|(name, _)| words(["CONFIG", "GET", name])));
         let failed = |why: String| {
             let remedy = if why.contains("unknown command") { RENAMED } else { LOG_IN };
@@ -142,8 +151,10 @@ impl Servers {
             printed: Printed::new(printed),
             access: access.clone(),
             replication: self.replication(&session).await.map_err(failed)?,
-            settings: (4..).zip(SETTINGS).filter_map(setting).collect(),
+            settings: (6..).zip(SETTINGS).filter_map(setting).collect(),
             requirepass,
+            default: answers.get(5).and_then(User::of_reply),
+            has_keys: text(4).is_some_and(|keyspace| keyspace.contains("keys=")),
             clients,
             replicas,
             files: boot::load(&server, &member.address).await.map(|(files, _)| files),

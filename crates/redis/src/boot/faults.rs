@@ -136,7 +136,8 @@ fn no_start(files: &Files) -> Vec<String> {
 
 fn wrong_logins(files: &Files, logins: &Logins) -> Vec<String> {
     let Some(users) = files.users() else { return vec![] };
-    let mut faults = Vec::from_iter(logins.default.as_ref().and_then(|running| applications(files, running)));
+    let of_applications = logins.default.as_ref().and_then(|running| applications(files, running));
+    let mut faults = Vec::from_iter(of_applications.map(|(_, fault)| fault));
     if !files.lines.iter().chain(users).any(Line::names_replication_user) {
         return faults;
     }
@@ -166,8 +167,9 @@ fn wrong_logins(files: &Files, logins: &Logins) -> Vec<String> {
     faults
 }
 
-/// Compares the passwords of `default`. Files that name none say nothing: the command line may give one.
-fn applications(files: &Files, running: &User) -> Option<String> {
+/// The line that gives `default` other passwords than it has now, and what to do. Files that name none say
+/// nothing: the command line may give one.
+pub(crate) fn applications<'a>(files: &'a Files, running: &User) -> Option<(&'a Line, String)> {
     let line =
         files.users()?.into_iter().rfind(|line| line.user().is_some_and(|(name, _)| name == "default"));
     let (line, then, remedy) = if let Some(line) = line {
@@ -181,7 +183,10 @@ fn applications(files: &Files, running: &User) -> Option<String> {
     let agree = then.nopass == running.nopass
         && (then.hashes.is_empty() || !then.hashes.is_disjoint(&running.hashes));
     (running.on && !agree).then(|| {
-        format!("{} does not have the password that the user default has now; {remedy}", places([line]))
+        (
+            line,
+            format!("{} does not have the password that the user default has now; {remedy}", places([line])),
+        )
     })
 }
 
