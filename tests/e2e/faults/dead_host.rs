@@ -206,14 +206,28 @@ async fn repeated_failovers_pause_and_go_on() {
         let old = d.primary().await.unwrap().member.unwrap();
         let pause_ms = outlook_is(&d, "an outlook", |_| true).await["failover_pause_ms"].as_u64();
         let killed_at = Instant::now();
-        d.group.member(&old).unwrap().kill().unwrap();
-        wait_other(&d, &old).await;
-        if let Some(pause_ms) = pause_ms.filter(|ms| *ms > 2_000) {
+        d.group.member_mut(&old).unwrap().restart().await.unwrap();
+        if let Some(pause_ms) = pause_ms.filter(|ms| *ms > 6_000) {
+            wait_for("status to name the pause", PATIENCE, async || {
+                let status: Value = d.cli(["status", GROUP, "-o", "json"]).await?.success()?.json()?;
+                let group = &status["groups"][0];
+                ensure!(
+                    group["state"] == "switching" && group["reason"].to_string().contains("pauses"),
+                    "{group}"
+                );
+                Ok(())
+            })
+            .await
+            .unwrap();
+            wait_other(&d, &old).await;
             assert!(killed_at.elapsed() >= Duration::from_millis(pause_ms / 2), "{pause_ms}");
+            at_rest(&d).await;
+            let outage_ms = harness::last_transition(&d, 2).await["outage_ms"].as_f64().unwrap();
+            assert!(outage_ms >= pause_ms as f64 / 3.0, "{outage_ms} of {pause_ms}");
             pauses += 1;
             break;
         }
-        d.group.member_mut(&old).unwrap().restart().await.unwrap();
+        wait_other(&d, &old).await;
         at_rest(&d).await;
     }
     assert_eq!(pauses, 1);

@@ -103,8 +103,8 @@ fn fence(
         }
         Health::Suspected | Health::Silent | Health::Unseen => {
             let why = format!(
-                "{name} does not answer, and nothing proves that it accepts no writes: make sure that its process is gone \
-                 (kill -9 it, or power off its host) and try again"
+                "{name} does not answer, and nothing proves that it accepts no writes: kill -9 it and try again; \
+                 if its host is off for certain, apply the group with fence = \"none\" and durability = \"async\""
             );
             (false, why, None)
         }

@@ -4,6 +4,7 @@ use crate::detect;
 use crate::view::{SafetyTimes, View};
 use crate::{
     Estimate, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment,
+    Phase,
 };
 use std::fmt;
 use std::time::Duration;
@@ -27,7 +28,8 @@ impl fmt::Display for WouldBlock {
 /// same fault causes.
 pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) -> Option<WouldBlock> {
     let (spec, primary) = (&group.spec, group.primary.as_ref()?);
-    let is_open = group.blocked.is_none() && group.transition.is_none();
+    let is_open =
+        group.blocked.is_none() && group.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle);
     let answers = || view.answer(&spec.name, &primary.member, now).is_some();
     if spec.failover == FailoverMode::Manual || !is_open || !answers() {
         return None;
@@ -36,6 +38,11 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
         let why = "no standby could be promoted".to_owned();
         return Some(WouldBlock { why, remedy: "bring a standby back".to_owned() });
     };
+    if let Some(remedy) =
+        detect::kafka::why_no_gates(group, view, now).filter(|_| spec.kind == GroupKind::Kafka)
+    {
+        return Some(WouldBlock { why: "no gate serves its clients".to_owned(), remedy });
+    }
     let is_fenced = spec.kind == GroupKind::Redis && spec.fence == FencePolicy::Witness;
     if is_fenced && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
@@ -87,10 +94,14 @@ pub fn blocks_under_load(spec: &GroupSpec, times: &SafetyTimes) -> Option<String
         )),
         // The estimate doubles the rate.
         (None, MaxLoss::Bytes(bytes)) => {
-            Some(("max_loss", format!("from about {} KB of writes a second", bytes / 2 / window_ms)))
+            let when = match bytes / 2 / window_ms {
+                0 => "at any load".to_owned(),
+                kb => format!("from about {kb} KB of writes a second"),
+            };
+            Some(("max_loss", when))
         }
     }?;
     Some(format!(
-        "with this {key} a lost host blocks the group {when}; {key} = \"auto\" fails over at any load"
+        "with this {key} a lost host can block the group {when}; {key} = \"auto\" fails over at any load"
     ))
 }

@@ -67,7 +67,11 @@ fn single(
                 lost_time: transition.lost_time.map(|time| until_fenced(time, transition, at)),
                 end,
                 drained_us,
-                closed_at: started,
+                closed_at: if *run_id == lineage.run_id {
+                    started
+                } else {
+                    started.min(transition.detected_at)
+                },
                 rescue,
                 at,
             })

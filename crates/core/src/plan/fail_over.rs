@@ -236,9 +236,19 @@ pub(crate) fn start(
         lost: estimate.lost,
         lost_time: estimate.time,
         loss_accepted: asked.loss_accepted,
-        detected_at: wall_of(c, verdict.since.unwrap_or(c.now)),
+        detected_at: wall_of(c, down_since(c, primary, verdict)),
         at: c.wall,
     }
+}
+
+/// A restarted primary has been down at least since its next process began. That can be long ago after a pause.
+fn down_since(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Moment {
+    let since = verdict.since.unwrap_or(c.now);
+    let next =
+        c.view.freshest(&c.group.spec.name, &primary.member).filter(|_| verdict.health == Health::Restarted);
+    let Some(((_, next), (heard_at, _))) = next.zip(c.view.last_of_primary(c.group)) else { return since };
+    // Redis counts whole seconds, so its uptime can be one too high.
+    since.before(Duration::from_secs(next.uptime_s.saturating_sub(1))).max(heard_at).min(since)
 }
 
 /// The leader's wall clock at a moment of its monotonic clock.
@@ -258,22 +268,24 @@ pub(super) fn why_no_candidate(c: &Context<'_>) -> String {
 
 pub(super) fn block(c: &Context<'_>, reason: BlockReason) -> Option<Command> {
     let known = c.group.blocked.as_ref().map(|b| &b.reason);
-    // The estimate changes while the group waits. The first one stays until the kind of reason changes.
-    let same_kind = known.is_some_and(|k| k.code() == reason.code());
-    if same_kind && (has_changing_number(&reason) || known == Some(&reason)) {
+    if known.is_some_and(|known| is_the_same(known, &reason)) {
         return None;
     }
     let (group, epoch) = (c.group.spec.name.clone(), c.group.epoch_last());
     Some(Command::Block { group, epoch, reason, at: c.wall })
 }
 
-/// Whether the reason contains a number that changes while the group waits.
-fn has_changing_number(reason: &BlockReason) -> bool {
-    matches!(
-        reason,
-        BlockReason::LossOverBudget { .. }
-            | BlockReason::PrimaryHindered { hindrance: Hindrance::Busy { .. }, .. }
-    )
+/// An estimate and a time change while the group waits. The first one stays until the reason changes otherwise.
+fn is_the_same(known: &BlockReason, reason: &BlockReason) -> bool {
+    match (known, reason) {
+        (BlockReason::LossOverBudget { budget: known, .. }, BlockReason::LossOverBudget { budget, .. }) => {
+            known == budget
+        }
+        (_, BlockReason::PrimaryHindered { hindrance: Hindrance::Busy { .. }, .. }) => {
+            known.code() == reason.code()
+        }
+        _ => known == reason,
+    }
 }
 
 pub(super) fn unblock(c: &Context<'_>) -> Option<Command> {

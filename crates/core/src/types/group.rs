@@ -283,8 +283,8 @@ impl BlockReason {
     pub fn remedy(&self, group: &GroupName) -> String {
         match self {
             BlockReason::FenceUnproven { member } => format!(
-                "make sure that {member} is stopped for good (kill -9 its process, or power off its host); once its death \
-                 is seen the failover starts by itself, or start it by hand: primacy failover {group}"
+                "kill -9 {member}, and the failover starts by itself; if its host is off for certain, apply {group} with \
+                 fence = \"none\" and durability = \"async\", and change both back after the failover"
             ),
             BlockReason::LossOverBudget { .. } => {
                 format!(
@@ -323,10 +323,7 @@ impl fmt::Display for BlockReason {
             }
             BlockReason::LossOverBudget { loss, budget: LossBudget::Any } => {
                 let bytes = loss.bytes().unwrap_or_default();
-                write!(
-                    f,
-                    "failover would lose up to {bytes} bytes, the writes of more time than max_loss allows"
-                )
+                write!(f, "failover would lose up to {bytes} bytes, from a longer time than max_loss allows")
             }
             BlockReason::LossOverBudget { loss: Loss::Unknown, budget } => {
                 write!(f, "failover would lose an unknown amount (budget {budget})")
@@ -482,6 +479,17 @@ impl Group {
         let over = |b: &Blocked| matches!(b.reason, BlockReason::LossOverBudget { .. });
         let halts = |t: &Transition| matches!(t.phase, Phase::Fence | Phase::Rescue | Phase::Promote);
         self.transition.as_ref().is_some_and(halts) && self.blocked.as_ref().is_some_and(over)
+    }
+
+    /// The running transition. While it waits for consent, it has the loss that the operator would accept.
+    pub fn transition_as_it_stands(&self) -> Option<Transition> {
+        let mut transition = self.transition.clone()?;
+        if let Some(Blocked { reason: BlockReason::LossOverBudget { loss, .. }, .. }) = &self.blocked
+            && self.waits_for_consent()
+        {
+            (transition.lost, transition.lost_time) = (*loss, None);
+        }
+        Some(transition)
     }
 
     /// Which node must have the stream before the group's gates pass on replies.

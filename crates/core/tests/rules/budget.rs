@@ -3,7 +3,7 @@
 use crate::rules::scene::{NOW, Scene, ago, member, reads_to, redis, replica_of};
 use primacy_core::check::{blocks_under_load, lost_host};
 use primacy_core::view::{Observation, Reach};
-use primacy_core::{Cause, Command, LossTime, MaxLoss, Moment, NodeId, Phase};
+use primacy_core::{Blocked, Cause, Command, Loss, LossTime, MaxLoss, Moment, NodeId, Phase};
 use std::time::Duration;
 
 const START: [&str; 1] = ["start east -> north (silence)"];
@@ -80,7 +80,7 @@ fn a_standby_that_is_far_behind_blocks_however_little_it_lacks() {
     assert_eq!(host_lost(steady(100), 4_000).steps(), START);
     let scene = host_lost(steady(100), 5_100);
     assert!(
-        scene.steps()[0].ends_with("bytes, the writes of more time than max_loss allows"),
+        scene.steps()[0].ends_with("bytes, from a longer time than max_loss allows"),
         "{:?}",
         scene.steps()
     );
@@ -197,4 +197,19 @@ fn the_forecast_names_the_remedy() {
         scene.dead(name, ago(100));
     }
     assert!(scene.forecast().unwrap().ends_with("no standby could be promoted; bring a standby back"));
+}
+
+#[test]
+fn a_block_names_the_budget_that_holds_now() {
+    let mut scene = host_lost(steady(100_000), 300);
+    scene.group.spec.max_loss = MaxLoss::Bytes(1_024);
+    let Command::Block { reason, at, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
+    scene.group.blocked = Some(Blocked { reason, since: at });
+    assert!(scene.steps().is_empty());
+    scene.group.spec.max_loss = MaxLoss::Bytes(2_048);
+    assert!(scene.steps()[0].ends_with("(budget 2 KiB)"), "{:?}", scene.steps());
+
+    let running = scene.in_phase(Phase::Fence, Cause::Silence);
+    running.lost = Loss::AtMost(1);
+    assert!(scene.group.transition_as_it_stands().unwrap().lost.bytes() > Some(2_048));
 }

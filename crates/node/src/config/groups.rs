@@ -331,7 +331,9 @@ pub(crate) fn problem_of(rejected: Rejected) -> Problem {
         Rejected::TransitionInProgress { ref group, .. } | Rejected::UnknownGroup { ref group } => Problem {
             key: group.to_string(),
             reason: rejected.to_string(),
-            remedy: "try again when it has ended".to_owned(),
+            remedy:
+                "try again when it has ended; if the group is blocked, `primacy status` says what ends it"
+                    .to_owned(),
         },
         other => Problem {
             key: "redis".to_owned(),

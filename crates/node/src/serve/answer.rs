@@ -2,7 +2,7 @@
 
 use primacy_core::view::View;
 use primacy_core::{BlockReason, Group, GroupKind, GroupName, GroupState, Moment, Revision};
-use primacy_core::{detect, hindered};
+use primacy_core::{detect, hindered, plan};
 use primacy_wire::v1;
 
 /// The consistency of an answer, and its age.
@@ -47,17 +47,28 @@ pub(crate) fn summary(
     let standbys =
         group.spec.members.iter().filter(|m| group.primary.as_ref().is_none_or(|p| p.member != m.name));
     let hindered = seen.and_then(|(view, at)| hindrance(group, view, at));
+    let pauses = seen.and_then(|(view, at)| pauses(group, view, at));
+    let otherwise = if pauses.is_some() { GroupState::Switching } else { group.state() };
     v1::GroupSummary {
         group: group.spec.name.to_string(),
         kind: kind(group.spec.kind).into(),
         primary: group.primary.as_ref().map(|_| primary(group, revision, fresh)),
-        state: state(if hindered.is_some() { GroupState::Blocked } else { group.state() }).into(),
-        reason: hindered.as_ref().map(ToString::to_string).or_else(|| reason(group)),
+        state: state(if hindered.is_some() { GroupState::Blocked } else { otherwise }).into(),
+        reason: hindered.as_ref().map(ToString::to_string).or(pauses).or_else(|| reason(group)),
         remedy: hindered.as_ref().map(|why| why.remedy(&group.spec.name)).or_else(|| remedy(group)),
         standbys_ready: ready,
         standbys_total: standbys.count() as u32,
         last_transition: group.history.back().map(Into::into),
     }
+}
+
+/// Says so if the primary is gone, and only the pause after repeated failovers keeps the next one from starting.
+fn pauses(group: &Group, view: &View, at: Moment) -> Option<String> {
+    let primary = &group.primary.as_ref().filter(|_| group.state() == GroupState::Serving)?.member;
+    let pause = plan::failover_pause(group, view, at)?;
+    let health = detect::verdict(group, primary, view, at).health;
+    matches!(health, detect::Health::Dead | detect::Health::Restarted | detect::Health::Demoted)
+        .then(|| format!("{primary} is down, and the failover pauses after {} in a row", pause.failovers))
 }
 
 /// Why the primary does not serve although the committed state says so, as this node sees it. An operator

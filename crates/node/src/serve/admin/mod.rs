@@ -355,7 +355,8 @@ impl Shared {
 
 fn history(state: &State, name: &GroupName, last: usize) -> Option<v1::HistoryResponse> {
     let group = state.groups.get(name)?;
-    let all: Vec<v1::Transition> = group.history.iter().chain(&group.transition).map(Into::into).collect();
+    let running = group.transition_as_it_stands();
+    let all: Vec<v1::Transition> = group.history.iter().chain(&running).map(Into::into).collect();
     let skipped = if last == 0 { 0 } else { all.len().saturating_sub(last) };
     Some(v1::HistoryResponse { transitions: all.into_iter().skip(skipped).collect(), mirrors: Vec::new() })
 }

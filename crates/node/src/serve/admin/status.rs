@@ -77,7 +77,7 @@ impl Seen<'_> {
             spec: Some((&group.spec).into()),
             epoch: group.epoch_last().0,
             members: verdicts.iter().map(|(m, verdict)| self.member(m, verdict)).collect(),
-            transition: group.transition.as_ref().map(Into::into),
+            transition: group.transition_as_it_stands().as_ref().map(Into::into),
             paused: group.paused.as_ref().map(|p| v1::PauseStatus {
                 by: p.by.clone(),
                 reason: p.reason.clone(),
@@ -290,8 +290,8 @@ impl Seen<'_> {
             return Vec::new();
         }
         vec![format!(
-            "Redis Sentinel watches {} and may promote another member on its own: stop it, or SENTINEL REMOVE this \
-             group there",
+            "Redis Sentinel watches {}; unless `primacy adopt` took its rights, it may promote another member: stop it \
+             as soon as clients can look up the primary at the nodes",
             watched.join(", ")
         )]
     }
