@@ -41,10 +41,8 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
     early.write_all(&API_VERSIONS).await.unwrap();
     let cli = d.nodes.cli();
     let refused = cli.run(["failover", GROUP]).await.unwrap();
-    assert!(
-        refused.status == Some(3) && refused.stderr.contains("records (max_lag 0 records)"),
-        "{refused:?}"
-    );
+    let words = ["records from a lag of", "(max_lag 0 records)"];
+    assert!(refused.status == Some(3) && words.iter().all(|w| refused.stderr.contains(w)), "{refused:?}");
     cli.run(["failover", GROUP, "--allow-data-loss"]).await.unwrap().success().unwrap();
     let (_length, correlation_id) = (early.read_i32().await.unwrap(), early.read_i32().await.unwrap());
     assert_eq!(correlation_id, 7);
