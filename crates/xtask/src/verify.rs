@@ -103,7 +103,14 @@ pub(crate) fn cargo(
     arguments: &[&str],
     environment: &[(&str, &str)],
 ) -> Result<Report> {
-    let status = Command::new(cargo_program())
+    let mut command = Command::new(cargo_program());
+    // Cargo has set these for this program. The build script of ring watches them, so the next build without
+    // them would compile ring again, and all that depends on it.
+    let is_own = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_own)) {
+        command.env_remove(name);
+    }
+    let status = command
         .args(arguments)
         .envs(environment.iter().copied())
         .current_dir(&workspace.workspace_root)
