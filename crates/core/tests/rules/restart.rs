@@ -1,9 +1,8 @@
 //! After a restart of the primary: which member takes over, and what the leader waits for.
 
 use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, reads_to, redis, replica_of};
-use primacy_core::plan::StepKind;
 use primacy_core::view::{Condition, DataMark, MemberStatus, Persistence};
-use primacy_core::{Command, Epoch, Loss, MaxLoss, NodeId, StartTransition};
+use primacy_core::{Epoch, Loss, MaxLoss, NodeId};
 
 const GOES_ON: [&str; 1] = ["start east -> east (death)"];
 
@@ -53,13 +52,6 @@ impl Scene {
             self.answers(name, NOW, restarted(EPOCH, persistence));
         }
     }
-
-    fn begun(&self) -> StartTransition {
-        match self.plan().steps.remove(0).kind {
-            StepKind::Propose(Command::StartTransition(start)) => *start,
-            other => panic!("{other:?}"),
-        }
-    }
 }
 
 #[test]
@@ -68,7 +60,7 @@ fn a_primary_whose_disk_has_each_write_continues_at_once() {
     scene.group.spec.max_loss = MaxLoss::Bytes(0);
     scene.answers("east", NOW, restarted(EPOCH, Persistence::EveryWrite));
     assert_eq!(scene.steps(), GOES_ON);
-    assert_eq!((scene.begun().lost, scene.begun().proof), (Loss::Exact(0), None), "it is fenced first");
+    assert_eq!((scene.intent().lost, scene.intent().proof), (Loss::Exact(0), None), "it is fenced first");
     scene.answers("east", NOW, |s| {
         restarted(EPOCH, Persistence::EveryWrite)(s);
         s.loading = true;
@@ -92,7 +84,7 @@ fn any_other_primary_waits_until_every_member_has_loaded_its_data() {
         assert_eq!(scene.steps(), [waits]);
         scene.all(persistence);
         assert_eq!(scene.steps(), GOES_ON);
-        assert_eq!((scene.begun().lost, scene.begun().loss_accepted), (Loss::Unknown, true));
+        assert_eq!((scene.intent().lost, scene.intent().loss_accepted), (Loss::Unknown, true));
         scene.group.spec.max_loss = MaxLoss::Bytes(0);
         assert_eq!(scene.steps().len(), 1);
         assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
@@ -135,7 +127,7 @@ fn snapshots_of_one_lineage_are_compared_by_their_offsets() {
         for (name, offset_bytes) in [("east", east), ("north", north), ("west", west)] {
             scene.answers(name, NOW, with_snapshot(offset_bytes));
         }
-        scene.begun().to
+        scene.intent().to
     };
     assert_eq!(reach(5_000, 5_000, 5_000), member("east"));
     assert_eq!(reach(3_000, 4_000, 5_000), member("west"));
