@@ -110,7 +110,7 @@ impl Stage {
         Ok(())
     }
 
-    /// A host without power closes no connection. So its server and its node fall silent, and are killed only later.
+    /// Freezes the primary and its node, because a host without power closes no connection. Kills both after the failover.
     async fn lose_host(&mut self) -> Result<()> {
         let old = self.calm().await?;
         let nodes = self.deployment.cluster.nodes();
