@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Installs real Kafka for tests into a cache outside the checkout: the jars of a broker, its tools and
 # MirrorMaker 2, by tests/support/kafka/pom.xml. Adds an archive of loaded classes, which halves the time to
-# start a broker. Sourced by setup. crates/testbed reads the file `classpath` there to start a broker.
+# start a broker. Sourced by setup. crates/testbed starts a broker with the files `classpath` and
+# `bootstrap.checkpoint` there.
 
 readonly KAFKA_POM=tests/support/kafka/pom.xml
 # The time limit for a broker to start, and again to stop, while its classes are archived.
@@ -12,12 +13,12 @@ kafka_home() {
     printf '%s/primacy/kafka-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "$1"
 }
 
-# fetch_kafka VERSION: installs that version unless it is complete and from the present pom.xml. True on
-# success.
+# fetch_kafka VERSION: installs that version unless it is complete and from the present pom.xml and this file.
+# True on success.
 fetch_kafka() {
     local home stamp
     home=$(kafka_home "$1")
-    stamp="$(sha256sum <"$KAFKA_POM") $(java -version 2>&1 | tr '\n' ' ')"
+    stamp="$(cat "$KAFKA_POM" scripts/lib/kafka.sh | sha256sum) $(java -version 2>&1 | tr '\n' ' ')"
     if [[ -f $home/complete && $(<"$home/complete") == "$stamp" ]]; then
         return 0
     fi
@@ -29,10 +30,11 @@ fetch_kafka() {
     # Sorted, because an archive of classes is valid for one class path only.
     printf '%s\n' "$home"/lib/*.jar | LC_ALL=C sort | paste -sd: - >"$home/classpath" || return 1
     archive_classes "$home" || warn "there is no class archive for Kafka $1: brokers start more slowly"
+    [[ -s $home/bootstrap.checkpoint ]] || return 1
     printf '%s' "$stamp" >"$home/complete"
 }
 
-# archive_classes HOME: starts a broker once and lets the JVM archive the loaded classes.
+# archive_classes HOME: formats and starts a broker once. Keeps its first records, and the classes that it loaded.
 archive_classes() {
     local home=$1 scratch broker class_path status=1 waited=0
     class_path=$(<"$home/classpath")
@@ -51,6 +53,7 @@ PROPERTIES
     local jvm=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$class_path")
     if "${jvm[@]}" kafka.tools.StorageTool format -t AAAAAAAAAAAAAAAAAAAAAQ -c "$scratch/server.properties" \
         >"$scratch/log" 2>&1 </dev/null; then
+        cp "$scratch/data/bootstrap.checkpoint" "$home/"
         "${jvm[@]}" "-XX:ArchiveClassesAtExit=$home/classes.jsa" kafka.Kafka "$scratch/server.properties" \
             >"$scratch/log" 2>&1 </dev/null &
         broker=$!

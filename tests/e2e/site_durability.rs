@@ -7,9 +7,9 @@ use crate::harness::{self, GROUP, PATIENCE, transitions};
 use anyhow::ensure;
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
-    Deployment, Host, Ledger, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target, Verdict, Wan,
-    WanOptions, wait_for,
+    Deployment, Host, Ledger, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target, wait_for,
 };
+use primacy_wan::{Verdict, Wan, WanOptions};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ async fn start(wan: &Wan, settings: &[&str]) -> Deployment {
     let mut options = harness::options();
     options.cluster.gates = vec![GROUP.to_owned()];
     "wan".clone_into(&mut options.cluster.profile);
-    options.cluster.wan = Some(wan.clone());
+    options.cluster.hosts = wan.hosts().to_vec();
     let settings = ["durability = \"site\""].iter().chain(settings);
     options.group_settings = settings.map(|&line| line.to_owned()).collect();
     let d = Deployment::start_serving(options).await.unwrap();
@@ -101,7 +101,7 @@ fn the_loss_of_the_primarys_site_loses_no_acknowledged_write() {
         let east = d.group.member("east-a").unwrap();
         let port = east.port();
         for other in ["north", "west"] {
-            let keep_behind = move |h: &primacy_testbed::wan::Header| {
+            let keep_behind = move |h: &primacy_wan::Header| {
                 if h.source.port() == port { Verdict::Drop } else { Verdict::Pass }
             };
             wan.filter("east", other, keep_behind).unwrap();

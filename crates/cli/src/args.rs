@@ -26,7 +26,7 @@ Exit codes:
   5  timed out, outcome unknown; the message says how to find out
 
 Where to begin:
-  primacy demo                            see it work on this machine, in half a minute
+  primacy demo                            see it work on this machine, in under a minute
   primacy check -c node.toml              validate a node's configuration
   primacy serve -c node.toml              run a node
   primacy apply -f groups.toml --dry-run  see what a change of the groups would do

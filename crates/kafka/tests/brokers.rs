@@ -11,7 +11,8 @@ use primacy_kafka::{
     Security,
 };
 use primacy_runtime::now;
-use primacy_testbed::{Wan, WanOptions, wait_for};
+use primacy_testbed::wait_for;
+use primacy_wan::{Wan, WanOptions};
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 

@@ -10,7 +10,8 @@ use crate::common::{
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use primacy_kafka::mirror::TopicState;
 use primacy_kafka::{Mirror, MirrorPlan, MirrorStatus, RateLimit};
-use primacy_testbed::{Host, Wan, WanOptions, wait_for};
+use primacy_testbed::{Host, wait_for};
+use primacy_wan::{Wan, WanOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

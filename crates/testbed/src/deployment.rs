@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use crate::cli::CliOutput;
 use crate::coordinator::{Cluster, ClusterOptions};
+use crate::host::Host;
 use crate::load::Target;
 use crate::redis_group::{RedisGroup, groups_toml};
 use crate::redis_server::RedisOptions;
 use crate::wait::wait_for;
-use crate::wan::Host;
 use crate::{ports, workdir::Workdir};
 
 const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
@@ -44,7 +44,7 @@ pub struct DeploymentOptions {
     pub member_program: Option<PathBuf>,
     /// The sites that have a member, in order of preference; all sites of the nodes when empty.
     pub member_sites: Vec<String>,
-    /// With `cluster.wan`: (site, host) of members that are not at the host of their site's node, such as
+    /// With `cluster.hosts`: (site, host) of members that are not at the host of their site's node, such as
     /// `("east", "east/redis")`.
     pub member_hosts: Vec<(String, String)>,
     /// (site, environment variables) of the member at that site.

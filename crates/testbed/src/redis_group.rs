@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use futures::future::try_join_all;
 
+use crate::host::Host;
 use crate::load::Target;
 use crate::redis_server::{RedisOptions, RedisServer};
 use crate::wait::wait_for;
-use crate::wan::Wan;
 
 /// The running members, in order of preference.
 #[derive(Debug)]
@@ -47,12 +47,12 @@ impl RedisGroup {
         dir: &Path,
         deadline: Duration,
     ) -> Result<Self> {
-        Self::start_replicating_over(None, name, sites, dir, deadline).await
+        Self::start_replicating_over(&[], name, sites, dir, deadline).await
     }
 
-    /// Like [`RedisGroup::start_replicating`]. With a WAN, each server runs at the host of its site.
+    /// Like [`RedisGroup::start_replicating`]. With hosts, each server runs at that of its site.
     pub async fn start_replicating_over(
-        wan: Option<&Wan>,
+        hosts: &[Host],
         name: impl Into<String>,
         sites: &[&str],
         dir: &Path,
@@ -60,7 +60,7 @@ impl RedisGroup {
     ) -> Result<Self> {
         let member = |site: &str| {
             let mut options = RedisOptions::new(Self::member_name(site), dir.join(Self::member_name(site)));
-            options.host = wan.map(|wan| wan.host(site).cloned()).transpose()?;
+            options.host = Host::among(hosts, site)?;
             Ok::<_, anyhow::Error>(options)
         };
         let (first, others) = sites.split_first().ok_or_else(|| anyhow!("a group needs a site"))?;

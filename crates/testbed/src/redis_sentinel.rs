@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use redis::aio::MultiplexedConnection;
 
+use crate::host::Host;
 use crate::ports;
 use crate::process::{Process, ProcessSpec};
 use crate::redis_address::RedisAddress;
 use crate::redis_server::{info_fields, redis_program, start_and_wait};
 use crate::wait::wait_for;
-use crate::wan::Host;
 
 /// How a Sentinel is set up.
 #[derive(Clone, Debug)]

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use redis::aio::MultiplexedConnection;
 
+use crate::host::Host;
 use crate::process::{Process, ProcessSpec};
 use crate::redis_address::{Credentials, RedisAddress, answers};
 use crate::wait::wait_for;
-use crate::wan::Host;
 use crate::{binary, ports};
 
 const START_DEADLINE: Duration = Duration::from_secs(10);

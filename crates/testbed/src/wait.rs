@@ -6,9 +6,13 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use tokio::time::{Instant, sleep, timeout_at};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Calls `probe` every 10 ms until it returns `Ok`. Its `Err` means "not yet" and says what it found instead.
+/// Calls `probe` until it returns `Ok`. Its `Err` means "not yet" and says what it found instead.
+///
+/// The pause between two calls is 10 to 200 ms. It is longer after a slow call, so that a probe that starts a
+/// program leaves the CPU to the servers.
 ///
 /// # Errors
 /// When `deadline` has passed; the message says what was awaited, for how long, and what was found last. A
@@ -21,6 +25,7 @@ where
     let end = Instant::now() + deadline;
     let mut last_seen = None;
     loop {
+        let began = Instant::now();
         match timeout_at(end, probe()).await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(not_yet)) => last_seen = Some(format!("{not_yet:#}")),
@@ -31,11 +36,12 @@ where
                 });
             }
         }
-        if Instant::now() + POLL_INTERVAL >= end {
+        let pause = (3 * began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX);
+        if Instant::now() + pause >= end {
             let seen = last_seen.unwrap_or_default();
             return Err(anyhow!("waited {deadline:?} in vain for {what}; last seen: {seen}"));
         }
-        sleep(POLL_INTERVAL).await;
+        sleep(pause).await;
     }
 }
 

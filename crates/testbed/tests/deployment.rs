@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
-    Cluster, ClusterOptions, Credentials, Deployment, DeploymentOptions, Load, LoadOptions, Process, Wan,
-    WanOptions, Workdir, wait_for,
+    Cluster, ClusterOptions, Credentials, Deployment, DeploymentOptions, Load, LoadOptions, Process, Workdir,
+    wait_for,
 };
+use primacy_wan::{Wan, WanOptions};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -86,7 +87,7 @@ fn nodes_members_and_load_run_at_the_hosts_of_a_wan() {
         let dir = Workdir::create().unwrap();
         let mut options = DeploymentOptions::new(stand_in(&dir));
         options.cluster.redis = Some(Credentials { username: "primacy".into(), password: "secret".into() });
-        options.cluster.wan = Some(wan.clone());
+        options.cluster.hosts = wan.hosts().to_vec();
         options.member_hosts = vec![("east".into(), "east/redis".into())];
         let mut deployment = Deployment::start_serving(options).await.unwrap();
 

@@ -35,11 +35,12 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ),
     ("client", &["core", "wire", "tls"]),
     ("testbed", &["core", "client"]),
+    ("wan", &["testbed"]),
     ("sim", &["core"]),
     ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "node", "sim"]),
     ("cli", &["core", "client", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
-    ("bench", &["testbed", "client", "core", "wire", "kafka", "cluster-sim"]),
-    ("chaos", &["testbed", "client", "core", "wire"]),
+    ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
+    ("chaos", &["testbed", "wan", "client", "core", "wire"]),
     ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "node"]),
     ("xtask", &[]),
 ];
@@ -52,7 +53,10 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
         _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2" | "smol_str"),
         "sled" => package == "storage",
-        "redis" => matches!(package, "redis" | "client" | "testbed" | "bench") || dev && package == "cli",
+        "redis" => {
+            matches!(package, "redis" | "client" | "testbed" | "bench")
+                || dev && matches!(package, "cli" | "wan")
+        }
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),
         _ if library.starts_with("tonic") => !matches!(package, "core" | "runtime" | "storage" | "redis"),
         _ => true,
@@ -86,7 +90,7 @@ fn unmatched(names: &[&str]) -> Vec<String> {
 /// Says so if a crate must not have this dependency. `dev` is a dependency of its tests.
 fn refusal(package: &str, dependency: &str, dev: bool) -> Option<String> {
     let permitted = match dependency.strip_prefix(PREFIX) {
-        Some("testbed") if dev => true,
+        Some("testbed" | "wan") if dev => true,
         Some(ours) => PERMITTED.iter().any(|(row, below)| *row == package && below.contains(&ours)),
         None => may_use(package, dependency, dev),
     };
@@ -142,6 +146,7 @@ mod tests {
             "core: dev primacy-storage",
             "testbed: primacy-redis",
             "consensus: primacy-testbed",
+            "cli: primacy-wan",
             "core: serde",
             "core: dev sled",
             "node: openraft-rt-tokio",

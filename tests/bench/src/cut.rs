@@ -13,7 +13,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use primacy_testbed::Wan;
+use primacy_wan::Wan;
 
 use crate::fault::{Fault, Ours, Tally, Writers, cost, over_a_wan};
 use crate::figure::{Figure, Goal};

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join;
-use primacy_testbed::{Host, Wan, wait_for};
+use primacy_testbed::{Host, wait_for};
+use primacy_wan::Wan;
 
 use crate::fault::{Ours, RTT, SETTLE_DEADLINE, Side, options_over, over_a_wan, site_of};
 use crate::figure::{Figure, Goal, Peer, Samples};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::try_join;
-use primacy_testbed::Wan;
+use primacy_wan::Wan;
 use primacy_wire::v1::Transition;
 
 use crate::fault::{

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use primacy_testbed::{Ledger, Wan, WanOptions};
+use primacy_testbed::Ledger;
+use primacy_wan::{Wan, WanOptions};
 
 use crate::check::leaks::{self, Held};
 use crate::check::loss::Account;

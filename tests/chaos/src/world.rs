@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use primacy_testbed::{
-    Cli, Credentials, Deployment, DeploymentOptions, FaultPlan, Node, PrimaryAnswer, RedisGroup, Shim, Wan,
-    WanLink,
+    Cli, Credentials, Deployment, DeploymentOptions, FaultPlan, Node, PrimaryAnswer, RedisGroup, Shim,
 };
+use primacy_wan::{Wan, WanLink};
 use tempfile::TempDir;
 
 use crate::disk::Disk;
@@ -103,7 +103,7 @@ impl World {
         cluster.redis = Some(Credentials { username: "primacy".into(), password: "secret".into() });
         cluster.gates = vec![GROUP.to_owned()];
         "wan".clone_into(&mut cluster.profile);
-        cluster.wan = Some(wan.clone());
+        cluster.hosts = wan.hosts().to_vec();
         cluster.env = vec![marked.clone()];
         cluster.node_env = (1..).zip(node_plans.iter().map(env)).collect();
         cluster.data_dirs = (1..).zip(disks.iter().map(Disk::data)).collect();

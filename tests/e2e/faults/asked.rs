@@ -4,7 +4,8 @@
 
 use super::{ByGate, PATIENCE, SITES, Scene, far_apart, over_a_wan};
 use anyhow::ensure;
-use primacy_testbed::{Host, Verdict, Wan, WanLink, wait_for};
+use primacy_testbed::{Host, wait_for};
+use primacy_wan::{Verdict, Wan, WanLink};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;

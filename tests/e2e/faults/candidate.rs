@@ -4,7 +4,8 @@
 use super::{ByGate, GROUP, Scene, far_apart, fence_is_whole, over_a_wan, site};
 use crate::harness::{PATIENCE, transitions};
 use anyhow::anyhow;
-use primacy_testbed::{Wan, wait_for};
+use primacy_testbed::wait_for;
+use primacy_wan::Wan;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

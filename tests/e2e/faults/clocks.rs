@@ -8,7 +8,8 @@
 use super::cut_off::isolate_primary;
 use super::{ByGate, SITES, Scene, far_apart, fence_is_whole, over_a_wan, site};
 use crate::harness::transitions;
-use primacy_testbed::{FaultPlan, Shim, Wan, Workdir};
+use primacy_testbed::{FaultPlan, Shim, Workdir};
+use primacy_wan::Wan;
 use std::time::Instant;
 
 const HOUR_MS: i64 = 3_600_000;

@@ -5,7 +5,7 @@ use super::{
     site,
 };
 use crate::harness::{let_lead, transitions};
-use primacy_testbed::Wan;
+use primacy_wan::Wan;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

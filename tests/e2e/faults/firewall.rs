@@ -2,7 +2,7 @@
 
 use super::{ByGate, SITES, Scene, far_apart, fence_is_whole, over_a_wan};
 use crate::harness::transitions;
-use primacy_testbed::{Reject, Verdict, Wan};
+use primacy_wan::{Reject, Verdict, Wan};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 

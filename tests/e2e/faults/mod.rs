@@ -21,9 +21,9 @@ use crate::harness::{self, BINARY, GROUP, PATIENCE, transitions};
 use anyhow::{anyhow, bail, ensure};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
-    Cli, Deployment, DeploymentOptions, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target, Wan,
-    WanOptions, wait_for,
+    Cli, Deployment, DeploymentOptions, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target, wait_for,
 };
+use primacy_wan::{Wan, WanOptions};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -62,7 +62,7 @@ fn options() -> DeploymentOptions {
 fn far_apart(wan: &Wan) -> DeploymentOptions {
     let mut options = options();
     "wan".clone_into(&mut options.cluster.profile);
-    options.cluster.wan = Some(wan.clone());
+    options.cluster.hosts = wan.hosts().to_vec();
     options
 }
 

@@ -2,7 +2,8 @@
 
 use super::*;
 use primacy_testbed::kafka::GROUP;
-use primacy_testbed::{KafkaVersion, Process, Wan, WanOptions};
+use primacy_testbed::{KafkaVersion, Process};
+use primacy_wan::{Wan, WanOptions};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_go_on_without_one_broker_and_without_one_gate() {
@@ -61,7 +62,7 @@ fn a_site_that_is_cut_off_accepts_no_write_once_another_cluster_is_promoted() {
         let d = deployment(|options| {
             (options.east.hosts, options.west.hosts) = (vec![host("east")], vec![host("west")]);
             options.east.config.push("log.message.timestamp.type=LogAppendTime".to_owned());
-            options.nodes.wan = Some(wan.clone());
+            options.nodes.hosts = wan.hosts().to_vec();
         })
         .await;
         let producers = [("east", 1), ("west", 3)].map(|(site, node)| {

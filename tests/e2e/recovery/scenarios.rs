@@ -5,7 +5,8 @@ use crate::harness::{self, BINARY, PATIENCE};
 use primacy_core::Rpo;
 use primacy_node::config::{GroupsFile, NodeConfig};
 use primacy_testbed::load::StaticLocate;
-use primacy_testbed::{Cli, Deployment, Load, LoadOptions, RedisAddress, Target, Wan, WanOptions, Workdir};
+use primacy_testbed::{Cli, Deployment, Load, LoadOptions, RedisAddress, Target, Workdir};
+use primacy_wan::{Wan, WanOptions};
 use std::time::{Duration, Instant};
 
 const SITES: &str = "--sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1";
@@ -34,7 +35,7 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
         options.group_settings =
             text.lines().skip(3).take_while(|line| !line.is_empty()).map(str::to_owned).collect();
         (options.group, options.cluster.gates) = (name.clone(), vec![name.clone()]);
-        (options.cluster.profile, options.cluster.wan) = ("continent".to_owned(), Some(wan.clone()));
+        (options.cluster.profile, options.cluster.hosts) = ("continent".to_owned(), wan.hosts().to_vec());
         let d = Deployment::start_serving(options).await.unwrap();
         let gate = Target::new("gate", d.cluster.node(2).unwrap().gate(&name).unwrap());
         let options = LoadOptions {

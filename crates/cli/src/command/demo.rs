@@ -7,7 +7,7 @@ use std::process::Command;
 /// Runs three sites, load and faults on this machine, and prints a report
 ///
 /// Starts three nodes and three Redis servers on loopback, writes at full speed, kills the primary and the
-/// leader, switches over and fails back, and counts what clients saw. Takes about half a minute, and leaves
+/// leader, switches over and fails back, and counts what clients saw. Takes less than a minute, and leaves
 /// nothing behind.
 #[derive(Debug, Args)]
 #[command(

@@ -334,7 +334,7 @@ fn load_options(deployment: &Deployment) -> LoadOptions {
     }
 }
 
-/// A random password. No person needs it: the servers listen on loopback for half a minute.
+/// A random password. No person needs it: the servers listen on loopback for under a minute.
 fn password() -> String {
     use std::hash::{BuildHasher, RandomState};
     format!("{:016x}{:016x}", RandomState::new().hash_one(1), RandomState::new().hash_one(2))

@@ -19,9 +19,9 @@ pub use certificates::Certificates;
 pub use node::Node;
 
 use crate::cli::Cli;
+use crate::host::Host;
 use crate::redis_address::Credentials;
 use crate::wait::wait_for;
-use crate::wan::{Host, Wan};
 use crate::{ports, workdir::Workdir};
 use node_toml::{NodeText, Peer};
 
@@ -64,9 +64,8 @@ pub struct ClusterOptions {
     /// (id, directory) of nodes whose data is not in their own directory, for instance because it is on a
     /// disk of its own.
     pub data_dirs: Vec<(u64, PathBuf)>,
-    /// The network with one host for each site, which has the site's name. All nodes run on 127.0.0.1 when
-    /// `None`.
-    pub wan: Option<Wan>,
+    /// The hosts of a WAN. Each site has one of its name. All nodes run on 127.0.0.1 when empty.
+    pub hosts: Vec<Host>,
 }
 
 impl ClusterOptions {
@@ -88,13 +87,13 @@ impl ClusterOptions {
             env: Vec::new(),
             node_env: Vec::new(),
             data_dirs: Vec::new(),
-            wan: None,
+            hosts: Vec::new(),
         }
     }
 
     /// The host of a site, if there is a WAN.
     pub(crate) fn host(&self, site: &str) -> Result<Option<Host>> {
-        self.wan.as_ref().map(|wan| wan.host(site).cloned()).transpose()
+        Host::among(&self.hosts, site)
     }
 
     fn free_address(&self, site: &str) -> Result<String> {

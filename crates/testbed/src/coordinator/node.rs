@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 
 use super::node_toml::Peer;
+use crate::host::Host;
 use crate::http;
 use crate::process::{Process, ProcessSpec};
 use crate::wait::wait_for;
-use crate::wan::Host;
 
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 

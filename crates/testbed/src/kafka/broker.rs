@@ -9,9 +9,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use super::cluster::KafkaOptions;
 use super::install::java;
+use crate::host::Host;
 use crate::process::{Process, ProcessSpec};
 use crate::wait::wait_for;
-use crate::wan::Host;
 
 /// Long enough for several JVMs that start on two busy cores.
 const START_DEADLINE: Duration = Duration::from_mins(2);
@@ -20,6 +20,8 @@ const START_DEADLINE: Duration = Duration::from_mins(2);
 const SESSION_MS: u32 = 3_000;
 const HEARTBEAT_MS: u32 = 500;
 const READY: &str = "Kafka Server started";
+/// The file in a new data directory that names the features of the cluster.
+const FIRST_RECORDS: &str = "bootstrap.checkpoint";
 
 /// The ports of one broker.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +31,15 @@ pub(super) struct Ports {
     pub(super) controller: u16,
 }
 
+/// How a data directory is formatted.
+#[derive(Debug)]
+enum Format {
+    /// By Kafka's tool, which takes as long as the start of a broker.
+    Tool(ProcessSpec),
+    /// With a copy of the first records of a cluster, and this text of meta.properties.
+    Copy { records: PathBuf, meta: String },
+}
+
 /// A broker of a [`KafkaCluster`](super::KafkaCluster). Dropping it kills it.
 #[derive(Debug)]
 pub struct Broker {
@@ -36,7 +47,7 @@ pub struct Broker {
     address: String,
     internal_address: String,
     host: Option<Host>,
-    format: ProcessSpec,
+    format: Format,
     spec: ProcessSpec,
     process: Option<Process>,
     log_before: u64,
@@ -52,10 +63,16 @@ impl Broker {
         std::fs::write(&file, properties(options, id, ports, &dir)?)
             .with_context(|| format!("cannot write {}", file.display()))?;
         let log = dir.join("broker.log");
-        let mut words = vec!["format".into(), "-t".into(), options.cluster_id.as_str().into(), "-c".into()];
-        words.push(file.clone().into());
-        words.extend(options.format.iter().map(Into::into));
-        let format = java(options.version, &options.jvm, "kafka.tools.StorageTool", words, &dir, &log)?;
+        let format = if options.format.is_empty() {
+            let meta = format!("version=1\ncluster.id={}\nnode.id={id}\n", options.cluster_id);
+            Format::Copy { records: options.version.home()?.join(FIRST_RECORDS), meta }
+        } else {
+            let mut words =
+                vec!["format".into(), "-t".into(), options.cluster_id.as_str().into(), "-c".into()];
+            words.push(file.clone().into());
+            words.extend(options.format.iter().map(Into::into));
+            Format::Tool(java(options.version, &options.jvm, "kafka.tools.StorageTool", words, &dir, &log)?)
+        };
         let mut spec = java(options.version, &options.jvm, "kafka.Kafka", vec![file.into()], &dir, &log)?;
         spec.name = format!("Kafka {} broker {id}", options.name);
         spec.env.clone_from(&options.env);
@@ -67,7 +84,15 @@ impl Broker {
 
     /// Formats the data directory, which must be new.
     pub(super) async fn format(&self) -> Result<()> {
-        let process = Process::start(&self.format)?;
+        let process = match &self.format {
+            Format::Tool(tool) => Process::start(tool)?,
+            Format::Copy { records, meta } => {
+                std::fs::create_dir_all(self.data())?;
+                std::fs::copy(records, self.data().join(FIRST_RECORDS))
+                    .with_context(|| format!("cannot copy {}: run scripts/setup", records.display()))?;
+                return Ok(std::fs::write(self.data().join("meta.properties"), meta)?);
+            }
+        };
         let status = process.wait_exit(START_DEADLINE).await?;
         ensure!(
             status.success(),
@@ -154,7 +179,7 @@ impl Broker {
     fn says_it_is_ready(&self) -> Result<bool> {
         let log = std::fs::read(&self.spec.log)?;
         let since = log.get(usize::try_from(self.log_before)?..).unwrap_or_default();
-        Ok(since.windows(READY.len()).any(|window| window == READY.as_bytes()))
+        Ok(String::from_utf8_lossy(since).contains(READY))
     }
 
     fn running(&self) -> Result<&Process> {
@@ -203,6 +228,7 @@ fn properties(options: &KafkaOptions, id: i32, ports: &[Ports], dir: &Path) -> R
          group.initial.rebalance.delay.ms=0\n\
          broker.session.timeout.ms={SESSION_MS}\n\
          broker.heartbeat.interval.ms={HEARTBEAT_MS}\n\
+         log.cleaner.dedupe.buffer.size=4194304\n\
          log.segment.bytes=67108864\n",
         voters = voters.join(","),
         client = own.client,

@@ -9,8 +9,8 @@ use rand::RngExt;
 
 use super::broker::{Broker, Ports};
 use super::install::{Jvm, KafkaVersion};
+use crate::host::Host;
 use crate::ports;
-use crate::wan::Host;
 
 /// How a cluster is set up.
 #[derive(Clone, Debug)]

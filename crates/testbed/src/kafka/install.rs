@@ -32,7 +32,7 @@ impl KafkaVersion {
         self.home().is_ok_and(|home| home.join("complete").exists())
     }
 
-    fn home(self) -> Result<PathBuf> {
+    pub(super) fn home(self) -> Result<PathBuf> {
         Ok(binary::cache()?.join(format!("kafka-{}", self.number())))
     }
 }
@@ -49,7 +49,15 @@ pub struct Jvm {
 impl Jvm {
     /// Starts quickly and needs little memory: for tests.
     pub fn small() -> Self {
-        let options = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+        let options = [
+            "-Xmx256m",
+            "-XX:+UseSerialGC",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:MetaspaceSize=128m",
+            "-XX:+UnlockDiagnosticVMOptions",
+            "-XX:-BytecodeVerificationRemote",
+            "-XX:-PrintWarnings",
+        ];
         Self { options: options.map(str::to_owned).to_vec(), archive: true }
     }
 

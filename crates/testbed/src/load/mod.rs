@@ -23,9 +23,9 @@ use anyhow::{Result, ensure};
 pub use locate::{Locate, StaticLocate, Target};
 pub use sentinel_locate::SentinelLocate;
 
+use crate::host::Host;
 use crate::ledger::{Ledger, RecordShape};
 use crate::redis_address::Credentials;
-use crate::wan::Host;
 use pool::ClientPool;
 use recorder::LoadRecorder;
 

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::recorder::LoadRecorder;
 use super::{LoadOptions, Locate, stray, writer};
-use crate::wan::Host;
+use crate::host::Host;
 
 /// Running clients. Dropping it stops them at once.
 #[derive(Debug)]

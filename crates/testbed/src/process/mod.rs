@@ -24,7 +24,7 @@ pub use nix::sys::signal::Signal;
 pub(crate) use spawner::{Spawner, start_ours};
 
 use crate::binary;
-use crate::wan::Host;
+use crate::host::Host;
 
 const LOG_TAIL_BYTES_MAX: u64 = 64 * 1024;
 const LINES_AFTER_A_PANIC: usize = 60;

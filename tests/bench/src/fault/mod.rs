@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::future::try_join;
-use primacy_testbed::{Ledger, RedisAddress, RedisGroup, Signal, Wan, WanOptions};
+use primacy_testbed::{Ledger, RedisAddress, RedisGroup, Signal};
+use primacy_wan::{Wan, WanOptions};
 
 pub(crate) use ours::{Ours, options, options_over};
 pub(crate) use sentinel::SentinelDeployment;

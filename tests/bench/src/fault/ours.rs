@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use primacy_testbed::{Deployment, DeploymentOptions, RedisGroup, Wan, wait_for};
+use primacy_testbed::{Deployment, DeploymentOptions, RedisGroup, wait_for};
+use primacy_wan::Wan;
 use primacy_wire::v1::loss::Amount;
 use primacy_wire::v1::{HistoryRequest, StatusRequest};
 
@@ -35,7 +36,7 @@ pub(crate) fn options(binary: &Path, settings: &[&str]) -> DeploymentOptions {
 pub(crate) fn options_over(binary: &Path, wan: &Wan, settings: &[&str]) -> DeploymentOptions {
     let mut options = options(binary, settings);
     "wan".clone_into(&mut options.cluster.profile);
-    options.cluster.wan = Some(wan.clone());
+    options.cluster.hosts = wan.hosts().to_vec();
     options
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use primacy_testbed::load::SentinelLocate;
-use primacy_testbed::{RedisGroup, RedisSentinel, SentinelOptions, Target, Wan, Workdir, wait_for};
+use primacy_testbed::{RedisGroup, RedisSentinel, SentinelOptions, Target, Workdir, wait_for};
+use primacy_wan::Wan;
 
 use super::{SETTLE_DEADLINE, Side, Workload, Writers};
 
@@ -26,7 +27,14 @@ impl SentinelDeployment {
     pub(crate) async fn start(wan: Option<&Wan>) -> Result<Self> {
         let workdir = Workdir::create()?;
         let dir = workdir.path();
-        let group = RedisGroup::start_replicating_over(wan, GROUP, &SITES, dir, SETTLE_DEADLINE).await?;
+        let group = RedisGroup::start_replicating_over(
+            wan.map_or(&[], Wan::hosts),
+            GROUP,
+            &SITES,
+            dir,
+            SETTLE_DEADLINE,
+        )
+        .await?;
         let primary = group.servers().next().context("the group has no server")?.address().to_owned();
         let mut sentinels = Vec::new();
         for site in SITES {

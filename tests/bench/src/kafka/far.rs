@@ -3,7 +3,8 @@
 //! size of their socket buffers to the kernel, like the plain stream.
 
 use anyhow::{Context, Result, ensure};
-use primacy_testbed::{Host, Wan, WanLink, WanOptions};
+use primacy_testbed::Host;
+use primacy_wan::{Wan, WanLink, WanOptions};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};

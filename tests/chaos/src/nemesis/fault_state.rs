@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use primacy_testbed::{Process, WanLink};
+use primacy_testbed::Process;
+use primacy_wan::WanLink;
 
 use super::Active;
 use crate::fault::{Fault, SITES};

@@ -73,7 +73,7 @@ impl Tcp {
 
 impl Header {
     /// `None` when it is no valid IPv4 packet.
-    pub(super) fn parse(packet: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(packet: &[u8]) -> Option<Self> {
         let parsed = SlicedPacket::from_ip(packet).ok()?;
         let ip = parsed.net.as_ref()?.ipv4_ref()?.header();
         let (source, target, tcp) = match &parsed.transport {
@@ -91,7 +91,7 @@ impl Header {
 
     /// The reset that makes the sender of this segment close its connection (RFC 9293, 3.10.7.1), as if from
     /// the target. `None` where no reset is sent: for other protocols, and for resets.
-    pub(super) fn reset_to_source(&self) -> Option<Vec<u8>> {
+    pub(crate) fn reset_to_source(&self) -> Option<Vec<u8>> {
         let tcp = self.tcp.filter(|tcp| !tcp.resets())?;
         let length = tcp.payload_bytes + u32::from(tcp.flags.syn) + u32::from(tcp.flags.fin);
         let (sequence, acknowledged) = if tcp.flags.ack {
@@ -104,7 +104,7 @@ impl Header {
 
     /// The reset that makes the target close the connection, as if the sender had sent it in place of this
     /// segment.
-    pub(super) fn reset_to_target(&self) -> Option<Vec<u8>> {
+    pub(crate) fn reset_to_target(&self) -> Option<Vec<u8>> {
         let tcp = self.tcp.filter(|tcp| !tcp.resets())?;
         let acknowledged = tcp.flags.ack.then_some(tcp.acknowledged);
         Some(reset(self.source, self.target, tcp.sequence, acknowledged))
@@ -136,7 +136,7 @@ fn segment(
 
 /// A segment with a payload, for tests.
 #[cfg(test)]
-pub(super) fn sample(
+pub(crate) fn sample(
     source: SocketAddrV4,
     target: SocketAddrV4,
     flags: &str,

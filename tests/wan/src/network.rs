@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::link::{Traffic, WanLink};
-use super::packet::Header;
+use crate::link::{Traffic, WanLink};
+use crate::packet::Header;
 
 /// What happens to a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,18 +34,18 @@ pub enum Verdict {
 }
 
 /// Decides about each packet of one path.
-pub(super) type Filter = Arc<dyn Fn(&Header) -> Verdict + Send + Sync>;
+pub(crate) type Filter = Arc<dyn Fn(&Header) -> Verdict + Send + Sync>;
 
 /// An index in the list of hosts.
-pub(super) type HostIndex = usize;
+pub(crate) type HostIndex = usize;
 /// An index in the list of sites.
-pub(super) type SiteIndex = usize;
+pub(crate) type SiteIndex = usize;
 
 /// The address and the site of one host.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
-    pub(super) address: Ipv4Addr,
-    pub(super) site: SiteIndex,
+pub(crate) struct Place {
+    pub(crate) address: Ipv4Addr,
+    pub(crate) site: SiteIndex,
 }
 
 struct UnderWay {
@@ -65,14 +65,14 @@ struct Path {
     rng: SmallRng,
 }
 
-pub(super) struct Network {
+pub(crate) struct Network {
     places: Vec<Place>,
     sites: usize,
     paths: Vec<Path>,
 }
 
 impl Network {
-    pub(super) fn new(places: Vec<Place>, sites: usize, seed: u64) -> Self {
+    pub(crate) fn new(places: Vec<Place>, sites: usize, seed: u64) -> Self {
         let path = |index: usize| Path {
             link: WanLink::default(),
             cut: false,
@@ -85,35 +85,35 @@ impl Network {
         Self { places, sites, paths: (0..sites * sites).map(path).collect() }
     }
 
-    pub(super) fn set_link(&mut self, from: SiteIndex, to: SiteIndex, link: WanLink) {
+    pub(crate) fn set_link(&mut self, from: SiteIndex, to: SiteIndex, link: WanLink) {
         self.path(from, to).link = link;
     }
 
     /// Drops all packets of the path from now on, and those on their way.
-    pub(super) fn cut(&mut self, from: SiteIndex, to: SiteIndex) {
+    pub(crate) fn cut(&mut self, from: SiteIndex, to: SiteIndex) {
         let path = self.path(from, to);
         path.cut = true;
         path.traffic.lost += path.queue.len() as u64;
         path.queue.clear();
     }
 
-    pub(super) fn set_filter(&mut self, from: SiteIndex, to: SiteIndex, filter: Option<Filter>) {
+    pub(crate) fn set_filter(&mut self, from: SiteIndex, to: SiteIndex, filter: Option<Filter>) {
         self.path(from, to).filter = filter;
     }
 
     /// Undoes [`Network::cut`] and removes the filter.
-    pub(super) fn heal(&mut self, from: SiteIndex, to: SiteIndex) {
+    pub(crate) fn heal(&mut self, from: SiteIndex, to: SiteIndex) {
         let path = self.path(from, to);
         path.cut = false;
         path.filter = None;
     }
 
-    pub(super) fn traffic(&self, from: SiteIndex, to: SiteIndex) -> Traffic {
+    pub(crate) fn traffic(&self, from: SiteIndex, to: SiteIndex) -> Traffic {
         self.paths[from * self.sites + to].traffic
     }
 
     /// Takes a packet that `from` has sent. Returns the reset that `from` gets at once, if any.
-    pub(super) fn arrive(&mut self, now: Instant, from: HostIndex, packet: Vec<u8>) -> Option<Vec<u8>> {
+    pub(crate) fn arrive(&mut self, now: Instant, from: HostIndex, packet: Vec<u8>) -> Option<Vec<u8>> {
         // Packets for no host are noise of the kernel, such as multicast.
         let header = Header::parse(&packet)?;
         let to = self.places.iter().position(|place| place.address == *header.target.ip())?;
@@ -137,12 +137,12 @@ impl Network {
     }
 
     /// When the next packet is due.
-    pub(super) fn next_due(&self) -> Option<Instant> {
+    pub(crate) fn next_due(&self) -> Option<Instant> {
         self.paths.iter().filter_map(|path| path.queue.front()).map(|packet| packet.due).min()
     }
 
     /// Passes all packets that are due to `to_host`.
-    pub(super) fn deliver(&mut self, now: Instant, mut to_host: impl FnMut(HostIndex, &[u8])) {
+    pub(crate) fn deliver(&mut self, now: Instant, mut to_host: impl FnMut(HostIndex, &[u8])) {
         for path in &mut self.paths {
             while let Some(packet) = path.queue.pop_front_if(|packet| packet.due <= now) {
                 to_host(packet.to, &packet.packet);

@@ -10,9 +10,9 @@
 //! connections, tasks, threads and command lines are there. Whatever the test starts with a [`Host`] is at
 //! that host.
 //!
-//! This module must not know what runs at the hosts.
+//! This crate must not know what runs at the hosts.
 
-mod host;
+mod device;
 mod link;
 mod loopback;
 mod network;
@@ -25,7 +25,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-pub use host::Host;
 pub use link::{Traffic, WanLink};
 pub use network::Verdict;
 pub use packet::{Header, Tcp};
@@ -33,7 +32,8 @@ pub use packet::{Header, Tcp};
 use network::{Filter, Network, Place, SiteIndex};
 use router::Router;
 
-use crate::process;
+use device::create_host;
+use primacy_testbed::Host;
 
 /// The host of the test itself.
 const LAB: &str = "lab";
@@ -94,7 +94,7 @@ impl Wan {
     /// # Errors
     /// When it cannot; the text says what is missing and how to get it.
     pub fn available() -> Result<(), String> {
-        Host::create("trial", Ipv4Addr::new(10, 77, 255, 1)).map(drop).map_err(|error| unavailable(&error))
+        create_host("trial", Ipv4Addr::new(10, 77, 255, 1)).map(drop).map_err(|error| unavailable(&error))
     }
 
     /// Creates the networks of all hosts, and starts to carry packets between them.
@@ -110,7 +110,7 @@ impl Wan {
             ensure!(hosts.iter().all(|host: &Host| host.name() != name), "there are two hosts {name}");
             let number = 1 + places.iter().filter(|place: &&Place| place.site == site).count();
             let address = Ipv4Addr::new(10, 77, u8::try_from(site)?, u8::try_from(number)?);
-            let (host, device) = Host::create(name, address).map_err(|error| anyhow!(unavailable(&error)))?;
+            let (host, device) = create_host(name, address).map_err(|error| anyhow!(unavailable(&error)))?;
             places.push(Place { address, site });
             hosts.push(host);
             devices.push(device);
@@ -132,9 +132,6 @@ impl Wan {
     /// # Panics
     /// When `test` panics.
     pub fn run<T: Send>(options: &WanOptions, test: impl AsyncFnOnce(Wan) -> T + Send) -> Result<T> {
-        // The spawner must not start in this lab: a later test would then start processes in a lab that no
-        // longer exists.
-        process::start_ours()?;
         let wan = Self::start(options)?;
         let lab = wan.lab().clone();
         lab.enter(move || {

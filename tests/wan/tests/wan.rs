@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
-    Host, Load, LoadOptions, RedisGroup, RedisOptions, RedisSentinel, RedisServer, Reject, SentinelOptions,
-    Target, Verdict, Wan, WanLink, WanOptions, Workdir, wait_for,
+    Host, Load, LoadOptions, RedisGroup, RedisOptions, RedisSentinel, RedisServer, SentinelOptions, Target,
+    Workdir, wait_for,
 };
+use primacy_wan::{Reject, Verdict, Wan, WanLink, WanOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -287,7 +288,7 @@ fn redis_replicates_over_the_wan_with_its_delays() {
     in_lab(&WanOptions::with_rtt(RTT), async |wan| {
         let dir = Workdir::create().unwrap();
         let sites = ["east", "north", "west"];
-        let group = RedisGroup::start_replicating_over(Some(&wan), "g", &sites, dir.path(), PATIENCE);
+        let group = RedisGroup::start_replicating_over(wan.hosts(), "g", &sites, dir.path(), PATIENCE);
         let group = group.await.unwrap();
         let east = group.member("east-a").unwrap();
         let west = wan.host("west").unwrap();

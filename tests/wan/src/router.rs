@@ -15,7 +15,7 @@ use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::process::setpriority_process;
 use tun_rs::SyncDevice;
 
-use super::network::Network;
+use crate::network::Network;
 
 /// How many packets are read from one device before the other devices and the due packets get their turn.
 const BATCH_PACKETS: usize = 32;
@@ -24,7 +24,7 @@ const PRIORITY: i32 = -20;
 
 /// A running router. Dropping it ends the thread and closes the devices.
 #[derive(Debug)]
-pub(super) struct Router {
+pub(crate) struct Router {
     network: Arc<Mutex<Network>>,
     end: Arc<OwnedFd>,
     thread: Option<JoinHandle<()>>,
@@ -32,7 +32,7 @@ pub(super) struct Router {
 
 impl Router {
     /// Carries packets between the devices, one for each host of the network.
-    pub(super) fn start(network: Network, devices: Vec<SyncDevice>) -> Result<Self> {
+    pub(crate) fn start(network: Network, devices: Vec<SyncDevice>) -> Result<Self> {
         let network = Arc::new(Mutex::new(network));
         let end = Arc::new(eventfd(0, EventfdFlags::CLOEXEC).context("no eventfd")?);
         let thread = std::thread::Builder::new().name("wan router".to_owned()).spawn({
@@ -48,7 +48,7 @@ impl Router {
     }
 
     /// Locks the network to change it. No packet moves meanwhile.
-    pub(super) fn network(&self) -> MutexGuard<'_, Network> {
+    pub(crate) fn network(&self) -> MutexGuard<'_, Network> {
         self.network.lock()
     }
 }

@@ -17,7 +17,7 @@ const NLMSG_ERROR: u16 = 2;
 const IFF_UP: u32 = 1;
 const HEADER_BYTES: usize = 16;
 
-pub(super) fn set_up() -> Result<()> {
+pub(crate) fn set_up() -> Result<()> {
     let link =
         socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkRoute)
             .context("cannot speak to the kernel about devices")?;

@@ -9,19 +9,12 @@ use std::net::Ipv4Addr;
 use std::process::{Child, Command};
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, setns, unshare};
-use tun_rs::{DeviceBuilder, SyncDevice};
 
-use super::loopback;
-use crate::process::Spawner;
+use crate::process::{Spawner, start_ours};
 
-const PREFIX_BITS: u8 = 16;
-const MTU: u16 = 1500;
-/// How many packets the kernel keeps while the router is busy: more than a burst of one TCP window.
-const DEVICE_QUEUE_PACKETS: u32 = 4096;
-
-/// A network of its own, connected to the others by a [`Wan`](super::Wan). Cheap to clone.
+/// A network of its own. Cheap to clone.
 #[derive(Clone)]
 pub struct Host(Arc<Inner>);
 
@@ -33,12 +26,20 @@ struct Inner {
 }
 
 impl Host {
-    /// Creates the network and its device. The router gets the other end of the device.
-    pub(super) fn create(name: &str, address: Ipv4Addr) -> Result<(Self, SyncDevice)> {
-        let (spawner, (namespace, device)) =
-            Spawner::start(&format!("host {name}"), move || become_network(address))
-                .with_context(|| format!("cannot create the network of {name}"))?;
-        Ok((Self(Arc::new(Inner { name: name.to_owned(), address, namespace, spawner })), device))
+    /// Creates the network, without a device: the caller adds the one that has `address`.
+    pub fn create(name: &str, address: Ipv4Addr) -> Result<Self> {
+        // A later caller may be in a network that ends before this process does.
+        start_ours()?;
+        let (spawner, namespace) = Spawner::start(&format!("host {name}"), become_network)
+            .with_context(|| format!("cannot create the network of {name}"))?;
+        Ok(Self(Arc::new(Inner { name: name.to_owned(), address, namespace, spawner })))
+    }
+
+    /// The host of that name. `None` when there are no hosts, so that everything runs on 127.0.0.1.
+    pub(crate) fn among(hosts: &[Host], name: &str) -> Result<Option<Host>> {
+        let found = hosts.iter().find(|host| host.name() == name);
+        ensure!(found.is_some() || hosts.is_empty(), "there is no host {name}");
+        Ok(found.cloned())
     }
 
     /// The host's name: that of its site, or `site/host`.
@@ -79,19 +80,7 @@ impl fmt::Debug for Host {
 }
 
 /// Moves the calling thread into a new network.
-fn become_network(address: Ipv4Addr) -> Result<(File, SyncDevice)> {
+fn become_network() -> Result<File> {
     unshare(CloneFlags::CLONE_NEWNET).context("no new network namespace")?;
-    loopback::set_up()?;
-    let device = DeviceBuilder::new()
-        .name("wan")
-        .ipv4(address, PREFIX_BITS, None)
-        .mtu(MTU)
-        .with(|device| {
-            device.tx_queue_len(DEVICE_QUEUE_PACKETS);
-        })
-        .build_sync()
-        .context("no TUN device")?;
-    device.set_nonblocking(true)?;
-    let namespace = File::open("/proc/thread-self/ns/net").context("no handle to the network namespace")?;
-    Ok((namespace, device))
+    File::open("/proc/thread-self/ns/net").context("no handle to the network namespace")
 }
