@@ -192,7 +192,8 @@ impl Consensus {
     /// # Errors
     /// [`ReadError`] when this node does not lead, or when its lease has ended.
     pub fn lease(&self) -> impl Future<Output = Result<(), ReadError>> + Send + 'static {
-        std::future::ready(self.0.core.lease().map(drop))
+        let core = self.0.core.clone();
+        async move { core.read_by_lease().await }
     }
 
     /// Whether this node is certainly the only leader now and has applied the entries of earlier terms. The

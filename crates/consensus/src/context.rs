@@ -37,6 +37,8 @@ pub(crate) struct Identity {
     /// The newest answer of each follower.
     heard: Mutex<BTreeMap<NodeId, FollowerAnswer>>,
     pub(crate) confirmed: Confirmations,
+    /// The index after the last entry that this node has called committed before a follower.
+    pub(crate) told_next: AtomicU64,
     /// The metrics of openraft, once openraft runs.
     metrics: OnceLock<WatchReceiverOf<TypeConfig, Metrics>>,
 }
@@ -57,6 +59,7 @@ impl Identity {
             echo: Echo::new(),
             heard: Mutex::default(),
             confirmed: Confirmations::default(),
+            told_next: AtomicU64::new(0),
             metrics: OnceLock::new(),
         }
     }

@@ -25,6 +25,7 @@ use primacy_wire::{WireError, v1};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
@@ -89,6 +90,9 @@ impl PeerClient {
         header: Option<v1::RaftHeader>,
     ) -> v1::AppendRequest {
         let now = primacy_runtime::now();
+        self.identity
+            .told_next
+            .fetch_max(request.leader_commit.map_or(0, |id| id.index + 1), Ordering::SeqCst);
         let knowledge = self.identity.knowledge(request.vote.leader_id.term, now);
         codec::append_to(request, header, knowledge, self.identity.heard(self.to), now)
     }

@@ -11,6 +11,7 @@ use openraft::ReadPolicy;
 use openraft::errors::{ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use primacy_storage::TypeConfig;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
@@ -64,19 +65,26 @@ impl Core {
             return Err(unavailable(why.to_string()));
         }
         let confirmed = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-        let index = match confirmed {
-            Ok(read) => read.read_log_id().index(),
-            Err(error) => return Err(self.unconfirmed(error)),
-        };
-        if self.replica().progress_now().next > index {
+        self.applied(confirmed.map_err(|error| self.unconfirmed(error))?.read_log_id().index() + 1).await
+    }
+
+    /// A follower may apply a committed entry before the leader does, and show it to its watchers.
+    pub(crate) async fn read_by_lease(&self) -> Answer {
+        self.lease()?;
+        self.applied(self.identity.told_next.load(Ordering::SeqCst)).await
+    }
+
+    /// Waits until this node has applied all entries below `next`.
+    async fn applied(&self, next: u64) -> Answer {
+        if self.replica().progress_now().next >= next {
             return Ok(());
         }
         let mut progress = self.replica().progress();
-        let applied = progress.wait_for(|progress| progress.next > index);
+        let applied = progress.wait_for(|progress| progress.next >= next);
         match primacy_runtime::timeout(self.config().timings.stall(), applied).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(closed)) => Err(unavailable(closed.to_string())),
-            Err(_) => Err(unavailable(format!("this node has not applied entry {index} yet"))),
+            Err(_) => Err(unavailable(format!("this node has not applied entry {} yet", next - 1))),
         }
     }
 

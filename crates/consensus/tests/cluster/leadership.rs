@@ -125,3 +125,36 @@ async fn linearizable_reads_see_earlier_writes() {
         assert_eq!(leading.consensus.revision_watch().borrow().0, leading.consensus.read(|s| s.revision.0));
     }
 }
+
+/// The threads that wait for the lock of the state are blocked, so this needs more of them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 16)]
+async fn a_read_by_lease_sees_what_a_follower_has_applied() {
+    let site = Site::new(3);
+    let nodes = site.start_all().await;
+    let at = leader(&nodes).await;
+    let (leading, follower) = (&nodes[at], &nodes[(at + 1) % 3]);
+    propose(leading, 1).await;
+    let (applied, mut at_follower) =
+        (leading.consensus.revision_watch(), follower.consensus.revision_watch());
+    let before = *applied.borrow();
+    // While a reader holds the state, the leader commits and cannot apply.
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let ((hold, held), consensus) = (tokio::sync::oneshot::channel(), leading.consensus.clone());
+    let reader = std::thread::spawn(move || {
+        consensus.read(|_| hold.send(()).is_ok() && released.recv_timeout(SOON).is_ok())
+    });
+    held.await.unwrap();
+    let read = async {
+        at_follower.wait_for(|revision| *revision > before).await.unwrap();
+        let mut read = Box::pin(leading.consensus.lease());
+        assert!(
+            futures::FutureExt::now_or_never(&mut read).is_none(),
+            "the leader answers from its older state"
+        );
+        release.send(()).unwrap();
+        read.await.unwrap();
+        assert_eq!(leading.marks().last(), Some(&2));
+    };
+    tokio::join!(propose(leading, 2), read);
+    assert!(reader.join().unwrap());
+}
