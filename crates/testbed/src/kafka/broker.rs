@@ -63,7 +63,8 @@ impl Broker {
         std::fs::write(&file, properties(options, id, ports, &dir)?)
             .with_context(|| format!("cannot write {}", file.display()))?;
         let log = dir.join("broker.log");
-        let format = if options.format.is_empty() {
+        let has_other_disks = options.config.iter().any(|line| line.starts_with("log.dirs="));
+        let format = if options.format.is_empty() && !has_other_disks {
             let meta = format!("version=1\ncluster.id={}\nnode.id={id}\n", options.cluster_id);
             Format::Copy { records: options.version.home()?.join(FIRST_RECORDS), meta }
         } else {
