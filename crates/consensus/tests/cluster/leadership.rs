@@ -134,26 +134,24 @@ async fn a_read_by_lease_sees_what_a_follower_has_applied() {
     let at = leader(&nodes).await;
     let (leading, follower) = (&nodes[at], &nodes[(at + 1) % 3]);
     propose(leading, 1).await;
-    let (applied, mut at_follower) =
-        (leading.consensus.revision_watch(), follower.consensus.revision_watch());
-    let before = *applied.borrow();
     // While a reader holds the state, the leader commits and cannot apply.
     let (release, released) = std::sync::mpsc::channel::<()>();
     let ((hold, held), consensus) = (tokio::sync::oneshot::channel(), leading.consensus.clone());
     let reader = std::thread::spawn(move || {
-        consensus.read(|_| hold.send(()).is_ok() && released.recv_timeout(SOON).is_ok())
+        consensus.read(|state| hold.send(state.revision).is_ok() && released.recv_timeout(SOON).is_ok())
     });
-    held.await.unwrap();
+    let before = held.await.unwrap();
     let read = async {
-        at_follower.wait_for(|revision| *revision > before).await.unwrap();
+        follower.consensus.revision_watch().wait_for(|revision| *revision > before).await.unwrap();
         let mut read = Box::pin(leading.consensus.lease());
-        assert!(
-            futures::FutureExt::now_or_never(&mut read).is_none(),
-            "the leader answers from its older state"
-        );
+        let early = futures::FutureExt::now_or_never(&mut read);
         release.send(()).unwrap();
-        read.await.unwrap();
-        assert_eq!(leading.marks().last(), Some(&2));
+        // A refusal is right too: the lease may end while the leader is held.
+        assert!(!matches!(early, Some(Ok(()))), "the leader answers from its older state");
+        if early.is_none() {
+            read.await.unwrap();
+            assert!(leading.consensus.read(|state| state.revision) > before);
+        }
     };
     tokio::join!(propose(leading, 2), read);
     assert!(reader.join().unwrap());
