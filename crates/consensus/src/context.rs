@@ -37,7 +37,7 @@ pub(crate) struct Identity {
     /// The newest answer of each follower.
     heard: Mutex<BTreeMap<NodeId, FollowerAnswer>>,
     pub(crate) confirmed: Confirmations,
-    /// The index after the last entry that this node has called committed before a follower.
+    /// The highest commit index that this node has sent to a follower, plus one.
     pub(crate) told_next: AtomicU64,
     /// The metrics of openraft, once openraft runs.
     metrics: OnceLock<WatchReceiverOf<TypeConfig, Metrics>>,

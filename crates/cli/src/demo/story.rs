@@ -110,7 +110,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Freezes the primary and its node, because a host without power closes no connection. Kills both after the failover.
+    /// Simulates a power failure of the primary's host, which leaves TCP connections open. Sends SIGSTOP to the
+    /// Redis server and the node, and kills both after the failover.
     async fn lose_host(&mut self) -> Result<()> {
         let old = self.calm().await?;
         let nodes = self.deployment.cluster.nodes();
@@ -334,7 +335,7 @@ fn load_options(deployment: &Deployment) -> LoadOptions {
     }
 }
 
-/// A random password. No person needs it: the servers listen on loopback for under a minute.
+/// A random password for the Redis servers of the demo. They listen only on loopback, for under a minute.
 fn password() -> String {
     use std::hash::{BuildHasher, RandomState};
     format!("{:016x}{:016x}", RandomState::new().hash_one(1), RandomState::new().hash_one(2))
