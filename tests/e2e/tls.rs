@@ -75,7 +75,6 @@ impl Servers {
         let cluster = Cluster::start(options).await.unwrap();
 
         let sites = [("east", 100), ("north", 90), ("west", 80)].map(|(s, p)| (s, p, ports::free().unwrap()));
-        // In one turn of the event loop such a burst can exceed any budget, and no node would have it.
         let mut groups = format!("[[redis]]\nname = {GROUP:?}\n");
         for (site, priority, port) in sites {
             write!(
@@ -106,6 +105,22 @@ impl Servers {
 
     async fn ok(&self, words: &[&str]) -> String {
         self.cluster.cli().run(words).await.unwrap().success().unwrap().stdout
+    }
+
+    /// Waits until the witness has all that the primary has written so far.
+    async fn wait_for_witness(&self, primary: &RedisServer) {
+        let sent: u64 = primary.info_field("master_repl_offset").await.unwrap().parse().unwrap();
+        wait_for("the witness to have all of it", PATIENCE, async || {
+            let status: Value = serde_json::from_str(&self.ok(&["status", GROUP, "-o", "json"]).await)?;
+            let witness = &status["groups"][0]["fence"]["witness"];
+            ensure!(
+                witness["attached"] == true && witness["end_bytes"].as_u64() >= Some(sent),
+                "{witness} of {sent}"
+            );
+            Ok(())
+        })
+        .await
+        .unwrap();
     }
 
     /// Waits until another member than `old` serves and all other members replicate.
@@ -143,40 +158,34 @@ async fn a_tail_is_rescued_over_tls() {
     .unwrap();
     servers.ok(&switchover).await;
     let north = servers.settled("east-a").await;
+    // The tail begins where the witness attaches.
+    servers.wait_for_witness(north).await;
 
-    let mut client = north.connection().await.unwrap();
-    let value = vec![b'x'; VALUE_BYTES];
+    // Without standbys a primary soon refuses writes. So all writes wait in a transaction until the standbys stand still.
+    let (keys, value): (Vec<usize>, _) = ((0..WRITES).collect(), vec![b'x'; VALUE_BYTES]);
     let standbys = || servers.members.iter().filter(|m| m.name() != "north-a");
-    standbys().for_each(|standby| standby.freeze().unwrap());
-    let mut acknowledged = Vec::new();
-    for n in 0..WRITES {
-        let written: redis::RedisResult<()> =
-            redis::cmd("SET").arg(n).arg(&value).query_async(&mut client).await;
-        if written.is_ok() {
-            acknowledged.push(n);
+    wait_for("the writes", PATIENCE, async || {
+        standbys().try_for_each(RedisServer::thaw)?;
+        let mut client = north.connection().await?;
+        redis::cmd("MULTI").exec_async(&mut client).await?;
+        for key in &keys {
+            redis::cmd("SET").arg(key).arg(&value).exec_async(&mut client).await?;
         }
-    }
-    let sent: u64 = north.info_field("master_repl_offset").await.unwrap().parse().unwrap();
-    wait_for("the witness to have all of it", PATIENCE, async || {
-        let status: Value = serde_json::from_str(&servers.ok(&["status", GROUP, "-o", "json"]).await)?;
-        let has = &status["groups"][0]["fence"]["witness"]["end_bytes"];
-        ensure!(has.as_u64() >= Some(sent), "{has} of {sent}");
-        Ok(())
+        standbys().try_for_each(RedisServer::freeze)?;
+        Ok(redis::cmd("EXEC").exec_async(&mut client).await?)
     })
     .await
     .unwrap();
+    servers.wait_for_witness(north).await;
     north.kill().unwrap();
     standbys().for_each(|standby| standby.thaw().unwrap());
     servers.members.iter_mut().find(|m| m.name() == "north-a").unwrap().restart().await.unwrap();
 
     let next = servers.settled("north-a").await;
-    let found: usize = redis::cmd("EXISTS")
-        .arg(&acknowledged)
-        .query_async(&mut next.connection().await.unwrap())
-        .await
-        .unwrap();
-    assert_eq!(found, acknowledged.len());
+    let found: usize =
+        redis::cmd("EXISTS").arg(&keys).query_async(&mut next.connection().await.unwrap()).await.unwrap();
     let history = servers.ok(&["history", GROUP, "--last", "1", "-o", "json"]).await;
     let last: Value = serde_json::from_str(history.lines().next().unwrap()).unwrap();
+    assert_eq!(found, WRITES, "{last}");
     assert!(last["rescued_bytes"].as_u64() > Some(0), "nothing had to be rescued: {last}");
 }
