@@ -98,6 +98,7 @@ build_clients_java() {
     "${maven[@]}" -f "$example/pom.xml" compile dependency:copy-dependencies || return 1
     write_launchers 'redis-jedis redis-jedis-pool redis-lettuce redis-lettuce-replica redis-redisson geo-jedis' \
         "${jvm[@]}" -cp "$tests/target/classes:$tests/target/dependency/*" RedisClients NAME &&
+        write_launchers kafka-streams "${jvm[@]}" -cp "$tests/target/classes:$tests/target/dependency/*" Counter &&
         write_launchers grpc-java "${jvm[@]}" -cp "$example/target/classes:$example/target/dependency/*" Follow
 }
 

@@ -217,6 +217,7 @@ mod tests {
             groups: vec![],
             rate_max_bytes: None,
             gaps: GapPolicy::Refuse,
+            delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
             max_lag: LagBudget::Any,
             entrance: crate::Entrance::Gate,
             rejoin: crate::Rejoin::Whole,

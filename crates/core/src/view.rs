@@ -16,7 +16,7 @@ mod turns;
 mod unlinked;
 
 pub use busy::BusyReport;
-pub use cluster::{ClusterStatus, PartitionList};
+pub use cluster::{ClusterStatus, PartitionList, Reset};
 pub use condition::{Condition, DataMark, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use growth::Growth;

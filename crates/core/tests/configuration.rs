@@ -45,6 +45,7 @@ fn kafka() -> GroupSpec {
         groups: vec![],
         rate_max_bytes: None,
         gaps: GapPolicy::Refuse,
+        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
         max_lag: LagBudget::Any,
         entrance: primacy_core::Entrance::Direct,
         rejoin: primacy_core::Rejoin::Whole,

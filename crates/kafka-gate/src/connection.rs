@@ -5,9 +5,11 @@ use crate::pipe::Pipe;
 use crate::session::{Session, Stage};
 use crate::{requests, responses};
 use primacy_gate::keep_alive;
+use primacy_kafka::LinkError;
 use primacy_kafka::link::secure;
 use primacy_runtime::{Stream, connect_tcp, sleep, timeout};
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -33,6 +35,8 @@ const PIPELINED_MAX: usize = 1_024;
 /// What both directions of a connection share.
 pub(crate) struct Connection<'a> {
     pub(crate) session: &'a Arc<Session>,
+    /// The host of the client.
+    pub(crate) client: Option<IpAddr>,
     /// The port of a broker that the client connected to; none for the bootstrap port.
     pub(crate) port: Option<usize>,
     /// The address of the broker that it leads to.
@@ -62,8 +66,9 @@ async fn relay(
     port: Option<usize>,
     session: &Arc<Session>,
 ) -> io::Result<()> {
+    let host = client.peer_addr().ok().map(|peer| peer.ip());
     let client = greet(client, session).await?;
-    let connection = Connection { session, port, broker: address, awaited: Arc::default() };
+    let connection = Connection { session, client: host, port, broker: address, awaited: Arc::default() };
     let ((from_client, to_client), (from_broker, to_broker)) =
         (tokio::io::split(client), tokio::io::split(broker));
     let (sent, expected) = mpsc::channel(PIPELINED_MAX);
@@ -109,6 +114,12 @@ async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Strea
     keep_alive(&stream)?;
     // What the kernel still buffers for the broker must not arrive after the end of the session.
     stream.set_zero_linger()?;
+    match session.access.confirm(address).await {
+        // Clients log in themselves. A fault of the node's own login must not keep them out.
+        Ok(())
+        | Err(LinkError::Authentication { .. } | LinkError::Tls { .. } | LinkError::Protocol { .. }) => {}
+        Err(error) => return Err(io::Error::other(error)),
+    }
     let broker = Box::new(Leased { stream, peer: Peer::Broker, session: session.clone() });
     secure(broker, address, session.options.broker_tls.as_ref()).await.map_err(io::Error::other)
 }

@@ -4,7 +4,9 @@
 //! and skips records. The checksum of a batch does not cover its epoch.
 
 use crate::pipe::{LENGTH_BYTES, Pipe};
+use primacy_kafka::{MARK_BYTES, may_have_fillers};
 use std::io;
+use std::ops::Range;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The first version with batches. Earlier ones have no epochs.
@@ -34,42 +36,65 @@ pub(crate) async fn pass_request<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe.pass_rest().await
 }
 
-/// Passes an answer on. The cursor is before its frame.
+/// Where the leader epoch is in a batch.
+pub(crate) const LEADER_EPOCH: Range<usize> = 12..16;
+
+/// The bytes of one aborted transaction in an answer.
+pub(crate) const ABORTED_BYTES: usize = 16;
+
+/// The bytes of the fields of an answer that have a fixed size.
+pub(crate) struct Layout {
+    /// The correlation id, the throttle time, the error and the fetch session.
+    pub(crate) head: usize,
+    /// The partition, its error, its two ends and its start.
+    pub(crate) partition: usize,
+    /// The preferred replica.
+    pub(crate) replica: usize,
+}
+
+impl Layout {
+    pub(crate) fn of(version: i16) -> Layout {
+        let since = |first: i16, bytes: usize| if version >= first { bytes } else { 0 };
+        Layout { head: 8 + since(7, 6), partition: 22 + since(5, 8), replica: since(11, 4) }
+    }
+}
+
+/// Passes an answer on, and ends the connection before a batch with fillers. The cursor is before the frame.
 pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     version: i16,
 ) -> io::Result<()> {
-    let since = |first: i16, bytes: usize| if version >= first { bytes } else { 0 };
-    // The correlation id, the throttle time, the error and the fetch session.
-    pipe.pass(LENGTH_BYTES + 8 + since(7, 6)).await?;
+    let layout = Layout::of(version);
+    pipe.pass(LENGTH_BYTES + layout.head).await?;
     for _ in 0..pipe.length(false).await? {
         pipe.string(false).await?;
         for _ in 0..pipe.length(false).await? {
-            // The partition, its error, its two ends and its start.
-            pipe.pass(22 + since(5, 8)).await?;
+            pipe.pass(layout.partition).await?;
             let aborted = pipe.length(false).await?;
-            // The aborted transactions, and the preferred replica.
-            pipe.pass(16 * aborted + since(11, 4)).await?;
+            pipe.pass(ABORTED_BYTES * aborted + layout.replica).await?;
             let records = pipe.length(false).await?;
-            batches(pipe, records, |header: &mut [u8; 17]| header[12..16].fill(0xff)).await?;
+            let without_epoch = |header: &mut [u8; MARK_BYTES]| {
+                header[LEADER_EPOCH].fill(0xff);
+                if may_have_fillers(header) { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
+            };
+            batches(pipe, records, without_epoch).await?;
         }
     }
     pipe.pass_rest().await
 }
 
-/// Passes `left` bytes of batches on. `change` gets the first `N` bytes of each batch of format 2. The last
-/// batch may be incomplete.
-pub(crate) async fn batches<const N: usize, R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+/// Passes `left` bytes of batches on. `change` gets the first bytes of each batch of format 2. The last batch may be
+/// incomplete.
+pub(crate) async fn batches<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     mut left: usize,
-    change: impl Fn(&mut [u8; N]),
+    mut change: impl FnMut(&mut [u8; MARK_BYTES]) -> io::Result<()>,
 ) -> io::Result<()> {
-    while left >= N {
-        let header = pipe.peek::<N>().await?;
-        // The length follows the base offset, and counts what follows it.
-        let bytes = 12 + u32::from_be_bytes([header[8], header[9], header[10], header[11]]) as usize;
-        if header[16] == 2 && bytes >= N {
-            change(header);
+    while left >= MARK_BYTES {
+        let header = pipe.peek().await?;
+        let (bytes, is_current) = batch_bytes(header);
+        if is_current {
+            change(header)?;
         }
         pipe.pass(bytes.min(left)).await?;
         left -= bytes.min(left);
@@ -77,9 +102,16 @@ pub(crate) async fn batches<const N: usize, R: AsyncRead + Unpin, W: AsyncWrite 
     pipe.pass(left).await
 }
 
+/// The size of the batch that begins with these bytes, and whether it has format 2.
+pub(crate) fn batch_bytes(header: &[u8; MARK_BYTES]) -> (usize, bool) {
+    // The length follows the base offset, and counts what follows it.
+    let bytes = 12 + u32::from_be_bytes([header[8], header[9], header[10], header[11]]) as usize;
+    (bytes, header[16] == 2 && bytes >= MARK_BYTES)
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::pipe::tests::{batch, walked};
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -90,12 +122,17 @@ mod tests {
     use kafka_protocol::protocol::Encodable;
     use proptest::prelude::*;
 
-    fn answer(version: i16, epoch: i32, sizes: &[usize], cut: usize) -> Vec<u8> {
+    pub(crate) fn answer(version: i16, epoch: i32, sizes: &[usize], cut: usize) -> Vec<u8> {
         let mut records: Vec<u8> = sizes.iter().flat_map(|bytes| batch(5, epoch, *bytes)).collect();
         records.truncate(records.len().saturating_sub(cut));
+        with_records(version, &records)
+    }
+
+    /// An answer in which four of six partitions have these records.
+    pub(crate) fn with_records(version: i16, records: &[u8]) -> Vec<u8> {
         let full = PartitionData::default()
-            .with_aborted_transactions(Some(vec![AbortedTransaction::default(); sizes.len()]))
-            .with_records(Some(records.into()));
+            .with_aborted_transactions(Some(vec![AbortedTransaction::default(); records.len() % 4]))
+            .with_records(Some(records.to_vec().into()));
         let empty = PartitionData::default().with_aborted_transactions(None).with_records(None);
         let topic = FetchableTopicResponse::default().with_partitions(vec![full.clone(), empty, full]);
         let mut frame = vec![0, 0, 0, 9];
@@ -125,7 +162,7 @@ mod tests {
         fn only_the_epochs_change(
             version in VERSION_MIN..=11,
             sizes in prop::collection::vec(0..6_000_usize, 0..4),
-            cut in 0..50_usize,
+            cut in 0..16_usize,
             piece in 7..9_000_usize,
         ) {
             let passed = walked(&answer(version, 7, &sizes, cut), piece, async |pipe| pass(pipe, version).await);

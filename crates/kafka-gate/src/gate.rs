@@ -1,6 +1,8 @@
 //! One gate: its ports, and where it leads.
 
+use crate::commits::Commits;
 use crate::connection::{self, Broker};
+use crate::fillers::Room;
 use crate::session::{Session, Stage};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
@@ -47,6 +49,8 @@ pub struct Route {
     pub cluster: ClusterAccess,
     /// The end of the lease by [`primacy_runtime::now`]. From that moment on nothing passes.
     pub until: Moment,
+    /// Whether new transactional producers get an id with the epoch. Every gate of the group must know such ids.
+    pub tags_producers: bool,
 }
 
 /// A gate for Kafka, closed until it gets a route. Dropping it closes its ports and every connection.
@@ -61,13 +65,28 @@ struct Shared {
     session: watch::Sender<Option<Arc<Session>>>,
     /// Former sessions, until their last connection is closed. Locked before `session`.
     ended: Mutex<Vec<Weak<Session>>>,
+    room: Arc<Room>,
+    last: Mutex<Option<Last>>,
+}
+
+/// The cluster that the gate led to last.
+struct Last {
+    bootstrap: Vec<String>,
+    commits: Option<Arc<Commits>>,
 }
 
 impl KafkaGate {
     /// Accepts connections. `brokers` has one listener for each of the `ports` of `options`, in their order.
     pub fn spawn(bootstrap: TcpListener, brokers: Vec<TcpListener>, options: KafkaGateOptions) -> KafkaGate {
         let (options, session) = (Arc::new(options), watch::Sender::new(None));
-        let shared = Arc::new(Shared { options, counters: Arc::default(), session, ended: Mutex::default() });
+        let shared = Arc::new(Shared {
+            options,
+            counters: Arc::default(),
+            session,
+            ended: Mutex::default(),
+            room: Arc::default(),
+            last: Mutex::default(),
+        });
         let listeners = brokers.into_iter().enumerate().map(|(port, listener)| (Some(port), listener));
         let accepting = listeners.chain([(None, bootstrap)]).map(|(port, listener)| {
             let shared = shared.clone();
@@ -79,7 +98,7 @@ impl KafkaGate {
     /// Leads to a cluster, or cuts every connection. The same cluster under the same epoch keeps the
     /// connections, and ends a pause.
     pub fn lead(&self, route: Option<Route>) {
-        let Shared { options, counters, session, ended } = &*self.shared;
+        let Shared { options, counters, session, ended, room, .. } = &*self.shared;
         let mut ended = ended.lock();
         ended.retain(|session| session.strong_count() > 0);
         let route = route.filter(|route| now() < route.until);
@@ -89,7 +108,7 @@ impl KafkaGate {
                 && (session.epoch, &session.access.bootstrap) == (route.epoch, &route.cluster.bootstrap)
             {
                 let was_paused = session.stage() == Stage::Paused;
-                session.renew(route.until);
+                session.renew(route);
                 return was_paused;
             }
             if let Some(former) = session.take() {
@@ -99,7 +118,9 @@ impl KafkaGate {
             }
             let Some(route) = route else { return false };
             tracing::info!(group = options.group, epoch = route.epoch.0, "the Kafka gate opened");
-            *session = Some(Arc::new(Session::new(route, options.clone(), counters.clone())));
+            let commits = self.shared.commits_for(&route.cluster.bootstrap);
+            *session =
+                Some(Arc::new(Session::new(route, options.clone(), counters.clone(), room.clone(), commits)));
             true
         });
     }
@@ -133,6 +154,15 @@ impl Drop for KafkaGate {
 }
 
 impl Shared {
+    fn commits_for(&self, bootstrap: &[String]) -> Option<Arc<Commits>> {
+        let mut last = self.last.lock();
+        let last = last.get_or_insert_with(|| Last { bootstrap: bootstrap.to_vec(), commits: None });
+        if last.bootstrap != bootstrap {
+            *last = Last { bootstrap: bootstrap.to_vec(), commits: Some(Arc::default()) };
+        }
+        last.commits.clone()
+    }
+
     fn admit(self: &Arc<Self>, client: TcpStream, port: Option<usize>) {
         match self.counters.slot(self.options.connections_max) {
             Some(slot) => spawn(self.clone().serve(client, port, slot)).detach(),

@@ -10,6 +10,9 @@ use uuid::Uuid;
 /// The producer ids from here on are those of gates. Brokers count theirs from zero.
 const PRODUCER_ID_MIN: i64 = 1 << 62;
 
+/// The bits of an id that a coordinator of transactions may use.
+const TAG_SHIFT: u32 = 44;
+
 /// The cluster id of a group.
 pub(crate) fn cluster_id(group: &str) -> String {
     URL_SAFE_NO_PAD.encode(hash(group).as_bytes())
@@ -42,9 +45,44 @@ pub(crate) fn producer_id_in(epoch: Epoch, id: i64) -> i64 {
     if id < PRODUCER_ID_MIN {
         return id;
     }
-    let high = (epoch.0 as u32) & (u32::MAX >> 2);
+    flipped(id, (epoch.0 as u32) & (u32::MAX >> 2))
+}
+
+/// Flips these high bits of an id, and those low bits that keep the checksum of a batch.
+fn flipped(id: i64, high: u32) -> i64 {
     let remainder = crc32c::crc32c(&high.to_be_bytes()) ^ crc32c::crc32c(&[0; 4]);
     id ^ (i64::from(high) << 32 | i64::from(remainder.swap_bytes()))
+}
+
+/// What the id of a client's producer says of the epoch in which it began.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Tagged {
+    /// Nothing: it is not transactional, or did not get its id from a gate that tags.
+    No,
+    /// It is the present epoch, and the brokers know the producer under this id.
+    Present(i64),
+    /// It is another epoch.
+    Stale,
+}
+
+/// The bits of an id above those of its coordinator: a flag, and the low 16 bits of the epoch.
+fn tag_of(epoch: Epoch) -> u32 {
+    1 << 16 | u32::from(epoch.0 as u16)
+}
+
+/// The id that a client gets for the one that a coordinator of transactions gave.
+pub(crate) fn tag(epoch: Epoch, id: i64) -> i64 {
+    if id >> TAG_SHIFT == 0 { flipped(id, tag_of(epoch) << (TAG_SHIFT - 32)) } else { id }
+}
+
+pub(crate) fn untag(epoch: Epoch, id: i64) -> Tagged {
+    match id >> TAG_SHIFT {
+        tag if tag == i64::from(tag_of(epoch)) => {
+            Tagged::Present(flipped(id, tag_of(epoch) << (TAG_SHIFT - 32)))
+        }
+        tag if tag >> 16 == 1 => Tagged::Stale,
+        _ => Tagged::No,
+    }
 }
 
 /// The topic ids of one cluster, and those that clients see.
@@ -97,6 +135,19 @@ mod tests {
         let shown = ids.learn("orders", old);
         assert_eq!((ids.learn("orders", new), ids.real(shown), ids.shown(old)), (shown, Some(new), None));
         assert_eq!(ids.learn("unknown", Uuid::nil()), Uuid::nil());
+    }
+
+    #[test]
+    fn a_transactional_producer_is_stale_in_every_other_epoch() {
+        let id = tag(Epoch(7), 4_001);
+        assert_eq!(
+            [6, 7, 8].map(|epoch| untag(Epoch(epoch), id)),
+            [Tagged::Stale, Tagged::Present(4_001), Tagged::Stale]
+        );
+        for other in [-1, 4_001, new_producer_id()] {
+            assert_eq!(untag(Epoch(7), other), Tagged::No);
+        }
+        assert_eq!(tag(Epoch(7), -1), -1);
     }
 
     #[test]

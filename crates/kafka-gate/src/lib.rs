@@ -12,16 +12,22 @@
 
 mod apis;
 mod brokers;
+mod commits;
 mod connection;
 mod fetch;
+mod fillers;
 mod gate;
 mod ids;
 mod leased;
+mod message;
 mod pipe;
 mod produce;
+mod replay;
 mod requests;
 mod responses;
 mod rewrite;
 mod session;
+mod transactions;
 
 pub use gate::{KafkaGate, KafkaGateOptions, Route};
+pub use replay::replay;

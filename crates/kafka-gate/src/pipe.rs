@@ -4,6 +4,7 @@
 //! a small buffer. The caller changes bytes at the cursor, and what lies behind the cursor is written before
 //! more is read.
 
+use bytes::Bytes;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -112,24 +113,35 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
     }
 
     /// Removes the frame from the stream, and returns it without its length. The cursor must be before it.
-    pub(crate) async fn remove(&mut self, bytes_max: usize) -> io::Result<Vec<u8>> {
+    pub(crate) async fn remove(&mut self, bytes_max: usize) -> io::Result<Bytes> {
         if self.left > bytes_max {
             return Err(malformed(format!("a frame of {} bytes, above the limit of {bytes_max}", self.left)));
         }
-        self.flush().await?;
-        self.pass(LENGTH_BYTES).await?;
         let mut frame = Vec::new();
-        loop {
-            let some = self.left.min(self.end - self.cursor);
-            frame.extend_from_slice(&self.buffer[self.cursor..self.cursor + some]);
-            self.left -= some;
-            self.cursor += some;
-            self.written = self.cursor;
-            if self.left == 0 {
-                return Ok(frame);
+        self.move_into(&mut frame).await?;
+        Ok(Bytes::from(frame).split_off(LENGTH_BYTES))
+    }
+
+    /// Moves the rest of the frame from the stream to the end of `frame`.
+    pub(crate) async fn move_into(&mut self, frame: &mut Vec<u8>) -> io::Result<()> {
+        self.flush().await?;
+        let some = self.left.min(self.end - self.cursor);
+        frame.extend_from_slice(&self.buffer[self.cursor..self.cursor + some]);
+        self.left -= some;
+        self.cursor += some;
+        self.written = self.cursor;
+        while self.left > 0 {
+            match (&mut self.from).take(self.left as u64).read_buf(frame).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                count => self.left -= count,
             }
-            self.read_more().await?;
         }
+        Ok(())
+    }
+
+    /// The bytes of the present frame from the cursor on.
+    pub(crate) fn left(&self) -> usize {
+        self.left
     }
 
     /// Writes a frame in place of the removed one. `frame` begins with room for its length.
@@ -193,7 +205,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
 #[allow(clippy::unwrap_used)]
 pub(crate) mod tests {
     use super::*;
-    use bytes::{Bytes, BytesMut};
+    use bytes::BytesMut;
     use kafka_protocol::records::{
         Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
     };
@@ -217,26 +229,35 @@ pub(crate) mod tests {
             pipe.flush().await
         };
         let both = async { tokio::join!(walking, sender.write_all(&sent)).0 };
-        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(both)?;
-        assert_eq!(out.len(), sent.len());
+        tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(both)?;
+        assert_eq!(out[..LENGTH_BYTES], u32::try_from(out.len() - LENGTH_BYTES).unwrap().to_be_bytes());
         Ok(Bytes::from(out).split_off(LENGTH_BYTES))
     }
 
     /// A batch with one record of that size.
     pub(crate) fn batch(producer_id: i64, leader_epoch: i32, bytes: usize) -> Vec<u8> {
+        batch_of((producer_id, 0), leader_epoch, None, Some(vec![7; bytes]))
+    }
+
+    pub(crate) fn batch_of(
+        (producer_id, producer_epoch): (i64, i16),
+        leader_epoch: i32,
+        key: Option<&'static [u8]>,
+        value: Option<Vec<u8>>,
+    ) -> Vec<u8> {
         let record = Record {
             transactional: false,
             control: false,
             delete_horizon: false,
             partition_leader_epoch: leader_epoch,
             producer_id,
-            producer_epoch: 0,
+            producer_epoch,
             timestamp_type: TimestampType::Creation,
             offset: 0,
             sequence: 0,
             timestamp: 1,
-            key: None,
-            value: Some(vec![7; bytes].into()),
+            key: key.map(Bytes::from),
+            value: value.map(Bytes::from),
             headers: std::iter::empty().collect(),
         };
         let (mut batch, compression) = (BytesMut::new(), Compression::None);

@@ -1,22 +1,31 @@
 //! Gives the batches of a Produce request the producer ids of the present epoch, while they stream through.
 
 use crate::fetch::batches;
-use crate::ids::producer_id_in;
+use crate::ids::{Tagged, producer_id_in, untag};
 use crate::pipe::{LENGTH_BYTES, Pipe};
 use primacy_core::Epoch;
+use primacy_kafka::MARK_BYTES;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The producer id is the last 8 of these first bytes of a batch.
-const UP_TO_PRODUCER_ID: usize = 51;
+/// Where the producer id begins in a batch.
+const PRODUCER_ID: usize = 43;
 
-/// Passes a request on. The cursor is before its frame. Returns whether the broker answers it.
+/// What a request was.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Produced {
+    pub(crate) is_answered: bool,
+    /// Whether its transactional producer began in another epoch. The broker refuses its batches.
+    pub(crate) is_stale: bool,
+}
+
+/// Passes a request on. The cursor is before its frame.
 pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     version: i16,
     epoch: Epoch,
-) -> io::Result<bool> {
-    let flexible = version >= 9;
+) -> io::Result<Produced> {
+    let (flexible, mut is_stale) = (version >= 9, false);
     // The key, the version and the correlation id; then the client id.
     pipe.pass(LENGTH_BYTES + 8).await?;
     pipe.string(false).await?;
@@ -34,19 +43,33 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             // The partition.
             pipe.pass(4).await?;
             let records = pipe.length(flexible).await?;
-            batches(pipe, records, |header| rename(header, epoch)).await?;
+            let renamed = |header: &mut _| {
+                is_stale |= !rename(header, epoch);
+                Ok(())
+            };
+            batches(pipe, records, renamed).await?;
             pipe.tags(flexible).await?;
         }
         pipe.tags(flexible).await?;
     }
     pipe.pass_rest().await?;
-    Ok(acks != 0)
+    Ok(Produced { is_answered: acks != 0, is_stale })
 }
 
-fn rename(header: &mut [u8; UP_TO_PRODUCER_ID], epoch: Epoch) {
-    if let Some(id) = header.last_chunk_mut() {
-        *id = producer_id_in(epoch, i64::from_be_bytes(*id)).to_be_bytes();
+/// Returns false for a stale producer.
+fn rename(header: &mut [u8; MARK_BYTES], epoch: Epoch) -> bool {
+    let Some(field) = header[PRODUCER_ID..].first_chunk_mut() else { return true };
+    let id = i64::from_be_bytes(*field);
+    match untag(epoch, id) {
+        Tagged::No => *field = producer_id_in(epoch, id).to_be_bytes(),
+        Tagged::Present(real) => *field = real.to_be_bytes(),
+        Tagged::Stale => {
+            // No broker takes a batch from a client whose base offset is not zero.
+            header[..8].copy_from_slice(&1_i64.to_be_bytes());
+            return false;
+        }
     }
+    true
 }
 
 #[cfg(test)]
@@ -77,13 +100,13 @@ mod tests {
         fn only_the_producer_ids_change_and_checksums_stay_valid(
             version in 3..=12_i16,
             acks in -1..=1_i16,
-            id in 0..i64::MAX,
+            id in prop_oneof![0..1_i64 << 44, 1_i64 << 61..i64::MAX],
             epoch in any::<u64>().prop_map(Epoch),
             bytes in 0..9_000_usize,
             piece in 7..9_000_usize,
         ) {
-            let passed = walked(&request(version, acks, id, bytes), piece, async |pipe| {
-                assert_eq!(pass(pipe, version, epoch).await?, acks != 0);
+            let passed = walked(&request(version, acks, crate::ids::tag(epoch, id), bytes), piece, async |pipe| {
+                assert_eq!(pass(pipe, version, epoch).await?, Produced { is_answered: acks != 0, is_stale: false });
                 Ok(())
             });
             prop_assert!(passed.unwrap() == request(version, acks, producer_id_in(epoch, id), bytes));

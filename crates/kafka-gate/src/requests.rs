@@ -43,7 +43,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             pipe.flush().await?;
         }
         if is_answered {
-            let awaited = Some(awaited).filter(|_| request.is_none_or(|r| apis::is_awaited(r.key)));
+            let awaited = Some(awaited).filter(|_| request.as_ref().is_none_or(|r| apis::is_awaited(r.key)));
             sent.send(Expected { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
     }
@@ -51,7 +51,8 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 }
 
 /// What the gate remembers of a request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a fact of another kind of request")]
 pub(crate) struct Request {
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
@@ -60,6 +61,12 @@ pub(crate) struct Request {
     pub(crate) is_transactional: bool,
     /// Whether it is the heartbeat of a consumer that has joined its group before.
     pub(crate) has_joined: bool,
+    /// Whether its producer id had the tag of the present epoch.
+    pub(crate) is_tagged: bool,
+    /// Whether it has batches with the tag of another epoch.
+    pub(crate) is_stale: bool,
+    /// The frame that the client gets instead of the broker's answer.
+    pub(crate) refusal: Option<Vec<u8>>,
 }
 
 /// Waits while the session is paused.
@@ -94,7 +101,16 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
     let (number, version) = (i16::from_be_bytes([key_0, key_1]), i16::from_be_bytes([version_0, version_1]));
     let known = ApiKey::try_from(number).ok().and_then(|key| Some((key, apis::version_max(key)?)));
     let request = |key, version| {
-        Ok(Request { key, version, correlation_id, is_transactional: false, has_joined: false })
+        Ok(Request {
+            key,
+            version,
+            correlation_id,
+            is_transactional: false,
+            has_joined: false,
+            is_tagged: false,
+            is_stale: false,
+            refusal: None,
+        })
     };
     match known {
         Some((key, max)) if (0..=max).contains(&version) => request(key, version),
@@ -117,13 +133,17 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     connection: &Connection<'_>,
     bare_tokens: &mut u8,
 ) -> io::Result<bool> {
-    let (session, Request { key, version, .. }) = (connection.session, *request);
+    let (session, key, version) = (connection.session, request.key, request.version);
     match (key, version) {
-        (ApiKey::Produce, _) => return produce::pass(pipe, version, session.epoch).await,
+        (ApiKey::Produce, _) => {
+            let produced = produce::pass(pipe, version, session.epoch).await?;
+            request.is_stale = produced.is_stale;
+            return Ok(produced.is_answered);
+        }
         (ApiKey::Fetch, fetch::EPOCH_VERSION_MIN..) => fetch::pass_request(pipe).await?,
-        _ if rewrite::reads_request(*request) => {
+        _ if rewrite::reads_request(request, session) => {
             let frame = pipe.remove(DECODED_BYTES_MAX).await?;
-            pipe.insert(&mut rewrite::request(frame.into(), request, session).await?).await?;
+            pipe.insert(&mut rewrite::request(frame, request, connection).await?).await?;
         }
         (ApiKey::SaslHandshake, 0) => *bare_tokens = old_handshake(pipe).await?,
         _ => pipe.pass_rest().await?,

@@ -1,5 +1,6 @@
 //! From a broker to its client. Brokers answer in the order of the requests.
 
+use crate::fillers::Fetches;
 use crate::pipe::{Pipe, malformed};
 use crate::requests::Request;
 use crate::session::{Awaited, Session};
@@ -26,10 +27,11 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     mut expected: mpsc::Receiver<Expected>,
     session: &Session,
 ) -> io::Result<()> {
+    let mut fetches = Fetches::default();
     while pipe.begin().await? {
         let Some(Expected { request, awaited }) = expected.recv().await else { break };
         match request {
-            Some(request) => pass(&mut pipe, request, session).await?,
+            Some(request) => pass(&mut pipe, request, &mut fetches, session).await?,
             None => pipe.pass_rest().await?,
         }
         if awaited.is_some() {
@@ -41,7 +43,8 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 
 async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
-    request: Request,
+    mut request: Request,
+    fetches: &mut Fetches,
     session: &Session,
 ) -> io::Result<()> {
     let Request { key, version, correlation_id, .. } = request;
@@ -49,11 +52,15 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         return Err(malformed(format!("the broker's answer is not that to {key:?}")));
     }
     if key == ApiKey::Fetch && version >= fetch::VERSION_MIN {
-        return fetch::pass(pipe, version).await;
+        return fetches.pass(pipe, version, &session.room).await;
     }
-    if !rewrite::changes_answer(request) {
+    if let Some(refusal) = &mut request.refusal {
+        pipe.remove(DECODED_BYTES_MAX).await?;
+        return pipe.insert(refusal).await;
+    }
+    if !rewrite::changes_answer(&request) {
         return pipe.pass_rest().await;
     }
     let frame = pipe.remove(DECODED_BYTES_MAX).await?;
-    pipe.insert(&mut rewrite::answer(frame.into(), request, session).await?).await
+    pipe.insert(&mut rewrite::answer(frame, request, session).await?).await
 }

@@ -1,31 +1,36 @@
 //! Replaces addresses, ids and leader epochs in the small messages that have them.
 
-use crate::pipe::{LENGTH_BYTES, malformed};
+use crate::connection::Connection;
+use crate::message::Message;
+use crate::pipe::malformed;
 use crate::requests::Request;
 use crate::session::Session;
-use crate::{apis, ids};
+use crate::{apis, ids, transactions};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::LeaderIdAndEpoch;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse, DescribeClusterResponse, FindCoordinatorResponse, InitProducerIdRequest,
-    InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceResponse, ProducerId,
-    RequestHeader, ResponseHeader,
+    ConsumerGroupHeartbeatResponse, DescribeClusterResponse, FindCoordinatorResponse, ListOffsetsRequest,
+    ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse, ProduceResponse,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
-use primacy_kafka::link::{Guarded, authority};
+use kafka_protocol::protocol::StrBytes;
+use primacy_kafka::link::authority;
 use std::io;
 use uuid::Uuid;
 
 const NO_EPOCH: i32 = -1;
 
 /// The new frame of a request that the gate decodes. It begins with room for its length.
-pub(crate) async fn request(frame: Bytes, request: &mut Request, session: &Session) -> io::Result<Vec<u8>> {
-    let (key, version) = (request.key, request.version);
-    let mut message = Message::new::<RequestHeader>(&frame, *request, key.request_header_version(version))?;
-    match key {
+pub(crate) async fn request(
+    frame: Bytes,
+    request: &mut Request,
+    connection: &Connection<'_>,
+) -> io::Result<Vec<u8>> {
+    let (session, (mut message, client_id)) = (connection.session, Message::request(&frame, request)?);
+    let client = (connection.client, client_id.as_deref().unwrap_or_default());
+    match request.key {
         ApiKey::Metadata => {
             let mut body: MetadataRequest = message.body()?;
             let topics = body.topics.iter_mut().flatten();
@@ -49,36 +54,43 @@ pub(crate) async fn request(frame: Bytes, request: &mut Request, session: &Sessi
             for group in &mut body.groups {
                 (group.member_id, group.member_epoch) = (None, NO_EPOCH);
             }
+            if let Some(commits) = &session.commits {
+                for group in body.groups.iter().map(|group| &group.group_id).chain([&body.group_id]) {
+                    commits.inform(client, group);
+                }
+            }
         }),
-        _ => message.change(|body: &mut InitProducerIdRequest| {
-            request.is_transactional = body.transactional_id.is_some();
-        }),
+        key => match session.commits.as_ref().filter(|_| key == ApiKey::OffsetCommit) {
+            Some(commits) => commits.request(message, request, client, session).await,
+            None => transactions::request(message, request, session),
+        },
     }
 }
 
 /// Whether [`request`] must see the request.
-pub(crate) fn reads_request(request: Request) -> bool {
-    matches!(
-        (request.key, request.version),
+pub(crate) fn reads_request(request: &Request, session: &Session) -> bool {
+    match (request.key, request.version) {
         (ApiKey::Metadata, 10..)
-            | (ApiKey::ListOffsets, 4..)
-            | (ApiKey::OffsetFetch, 9..)
-            | (ApiKey::ConsumerGroupHeartbeat | ApiKey::InitProducerId, _)
-    )
+        | (ApiKey::ListOffsets, 4..)
+        | (ApiKey::OffsetFetch, 9..)
+        | (ApiKey::ConsumerGroupHeartbeat, _) => true,
+        (ApiKey::OffsetFetch, 1..) | (ApiKey::OffsetCommit, 2..) => session.commits.is_some(),
+        _ => transactions::names_producer(request),
+    }
 }
 
 /// Whether [`answer`] must see the answer to the request.
-pub(crate) fn changes_answer(request: Request) -> bool {
+pub(crate) fn changes_answer(request: &Request) -> bool {
     match request.key {
         ApiKey::ApiVersions
         | ApiKey::Metadata
         | ApiKey::FindCoordinator
         | ApiKey::DescribeCluster
         | ApiKey::ConsumerGroupHeartbeat
-        | ApiKey::ConsumerGroupDescribe => true,
-        // The coordinator of a transaction knows its producer by the id that it gave.
-        ApiKey::InitProducerId => !request.is_transactional,
-        ApiKey::Produce => request.version >= 10,
+        | ApiKey::ConsumerGroupDescribe
+        | ApiKey::InitProducerId => true,
+        ApiKey::EndTxn => request.is_tagged && request.version >= 5,
+        ApiKey::Produce => request.is_stale || request.version >= 10,
         ApiKey::ListOffsets => request.version >= 4,
         ApiKey::OffsetFetch => request.version >= 5,
         ApiKey::OffsetCommit => request.version >= 9,
@@ -93,8 +105,7 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
     if key == ApiKey::ApiVersions && frame.get(4..6) == Some(&unsupported) {
         request.version = 0;
     }
-    let mut message =
-        Message::new::<ResponseHeader>(&frame, request, key.response_header_version(request.version))?;
+    let mut message = Message::answer(&frame, &request)?;
     match key {
         ApiKey::ApiVersions => message.change(cap_versions),
         ApiKey::Metadata => message.change(|body| metadata(body, session)),
@@ -105,15 +116,15 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
                 announce(broker.broker_id, &mut broker.host, &mut broker.port, session);
             }
         }),
-        ApiKey::InitProducerId => message.change(|body: &mut InitProducerIdResponse| {
-            if body.error_code == 0 {
-                body.producer_id = ProducerId(ids::new_producer_id());
-            }
-        }),
+        ApiKey::InitProducerId | ApiKey::EndTxn => transactions::answer(message, &request, session),
         ApiKey::Produce => message.change(|body: &mut ProduceResponse| {
             body.node_endpoints.clear();
             for partition in body.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
                 partition.current_leader = LeaderIdAndEpoch::default();
+                if request.is_stale && partition.error_code != 0 {
+                    (partition.error_code, partition.error_message) = (transactions::fenced(), None);
+                    partition.record_errors.clear();
+                }
             }
         }),
         ApiKey::ListOffsets => message.change(|body: &mut ListOffsetsResponse| {
@@ -240,40 +251,4 @@ async fn to_shown_ids(ids: Vec<&mut Uuid>, session: &Session) -> io::Result<()> 
 
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
-}
-
-/// A frame whose header is copied to the new frame already.
-struct Message {
-    rest: Guarded,
-    request: Request,
-    new: Vec<u8>,
-}
-
-impl Message {
-    fn new<Header: Decodable>(frame: &Bytes, request: Request, header_version: i16) -> io::Result<Message> {
-        let mut body = frame.clone();
-        Header::decode(&mut body, header_version).map_err(|error| broken(request, &error))?;
-        let new = [&[0; LENGTH_BYTES], &frame[..frame.len() - body.len()]].concat();
-        let flexible = request.key.request_header_version(request.version) >= 2;
-        Ok(Message { rest: Guarded::new(body, flexible), request, new })
-    }
-
-    fn body<Body: Decodable>(&mut self) -> io::Result<Body> {
-        Body::decode(&mut self.rest, self.request.version).map_err(|error| broken(self.request, &error))
-    }
-
-    fn with(mut self, body: &impl Encodable) -> io::Result<Vec<u8>> {
-        body.encode(&mut self.new, self.request.version).map_err(|error| broken(self.request, &error))?;
-        Ok(self.new)
-    }
-
-    fn change<Body: Decodable + Encodable>(mut self, change: impl FnOnce(&mut Body)) -> io::Result<Vec<u8>> {
-        let mut body = self.body()?;
-        change(&mut body);
-        self.with(&body)
-    }
-}
-
-fn broken(request: Request, error: &impl std::fmt::Display) -> io::Error {
-    malformed(format!("{:?} in version {} is malformed: {error}", request.key, request.version))
 }

@@ -1,6 +1,8 @@
 //! A period in which a gate leads to one cluster under one epoch, and what the gate knows of that cluster.
 
 use crate::brokers::Brokers;
+use crate::commits::Commits;
+use crate::fillers::Room;
 use crate::ids::{self, TopicIds};
 use crate::{KafkaGateOptions, Route};
 use parking_lot::Mutex;
@@ -9,7 +11,7 @@ use primacy_gate::Counters;
 use primacy_kafka::link::Wanted;
 use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_runtime::{now, sleep_until, timeout};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
@@ -39,6 +41,10 @@ pub(crate) struct Session {
     pub(crate) cluster_id: String,
     pub(crate) brokers: Mutex<Brokers>,
     pub(crate) topic_ids: Mutex<TopicIds>,
+    pub(crate) room: Arc<Room>,
+    /// Set if the gate has led to another cluster before.
+    pub(crate) commits: Option<Arc<Commits>>,
+    tags_producers: AtomicBool,
     until_us: AtomicU64,
     stage: watch::Sender<Stage>,
     /// The requests that a planned switch waits for.
@@ -62,8 +68,17 @@ impl Drop for Awaited {
 }
 
 impl Session {
-    pub(crate) fn new(route: Route, options: Arc<KafkaGateOptions>, counters: Arc<Counters>) -> Session {
+    pub(crate) fn new(
+        route: Route,
+        options: Arc<KafkaGateOptions>,
+        counters: Arc<Counters>,
+        room: Arc<Room>,
+        commits: Option<Arc<Commits>>,
+    ) -> Session {
         Session {
+            room,
+            commits,
+            tags_producers: AtomicBool::new(route.tags_producers),
             epoch: route.epoch,
             access: route.cluster,
             cluster_id: ids::cluster_id(&options.group),
@@ -90,13 +105,18 @@ impl Session {
         self.stage() != Stage::Serving && self.awaited.load(Ordering::SeqCst) == 0
     }
 
+    pub(crate) fn tags_producers(&self) -> bool {
+        self.tags_producers.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn stage(&self) -> Stage {
         *self.stage.borrow()
     }
 
     /// Lets requests pass until the end of a new lease.
-    pub(crate) fn renew(&self, until: Moment) {
-        self.until_us.store(until.0, Ordering::SeqCst);
+    pub(crate) fn renew(&self, route: &Route) {
+        self.tags_producers.store(route.tags_producers, Ordering::Relaxed);
+        self.until_us.store(route.until.0, Ordering::SeqCst);
         self.turn_to(Stage::Serving);
     }
 

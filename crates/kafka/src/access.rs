@@ -1,5 +1,6 @@
 //! How to reach a cluster, and as which user. Messages never contain secrets.
 
+use crate::Continuity;
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,6 +13,8 @@ pub struct ClusterAccess {
     pub security: Security,
     /// The client id, for the logs and quotas of the brokers.
     pub client_id: String,
+    /// If it is the active cluster: what it must still have. No connection opens to a cluster that lacks it.
+    pub continuity: Option<Continuity>,
 }
 
 /// How connections to a cluster are protected. The default is no encryption and no login.

@@ -9,10 +9,13 @@ use crate::calls::{Place, append};
 use crate::link::{Cluster, LinkError, Wanted};
 use bytes::BytesMut;
 use kafka_protocol::error::ResponseError;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::fs::{self, DirBuilder, File, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
+use uuid::Uuid;
 
 const LOG: &str = ".log";
 const REPLAYED: &str = ".log.replayed";
@@ -46,7 +49,7 @@ pub enum ReplayError {
     #[error("{0}; {remedy}", remedy = .0.remedy())]
     Link(#[from] LinkError),
     /// The cluster has no such partition, or hides it.
-    #[error("the active cluster has no leader for {0}-{1}; create the topic with that many partitions")]
+    #[error("the active cluster lacks partition {0}-{1}, or its leader; create the topic or add partitions, {count} or more in all", count = .1 + 1)]
     NoLeader(String, i32),
 }
 
@@ -78,6 +81,51 @@ pub async fn list(dir: &Path) -> io::Result<Vec<ExportFile>> {
         }
     }
     found.sort_by_key(|file| (file.topic.clone(), file.partition, file.first_offset));
+    Ok(found)
+}
+
+/// The directory below `dir` for the topic with this id, which was deleted at that time.
+pub(crate) fn deleted_dir(dir: &Path, deleted_at_ms: u64, id: Uuid) -> PathBuf {
+    dir.join(format!("{deleted_at_ms}-{id}"))
+}
+
+/// The files of each deletion of a topic that was saved below `dir`, the latest first.
+///
+/// # Errors
+/// As [`list`].
+pub async fn list_deleted(dir: &Path, topic: &str) -> io::Result<Vec<Vec<ExportFile>>> {
+    let mut found = Vec::new();
+    for (_, of_deletion) in deletions(dir).await?.into_iter().rev() {
+        let mut partitions = std::fs::read_dir(&of_deletion)?.flatten().map(|entry| entry.path());
+        if partitions.any(|path| name_of(&path).rsplit_once('-').is_some_and(|(name, _)| name == topic)) {
+            found.push(list(&of_deletion).await?);
+        }
+    }
+    Ok(found)
+}
+
+/// Removes the files of the topics below `dir` that were deleted longer ago than `after`.
+///
+/// # Errors
+/// A directory that cannot be read or removed.
+pub async fn remove_deleted(dir: &Path, after: Duration) -> io::Result<()> {
+    let due_ms = (primacy_runtime::wall().0 / 1_000).saturating_sub(after.as_millis() as u64);
+    for (_, of_deletion) in deletions(dir).await?.into_iter().filter(|(at_ms, _)| *at_ms <= due_ms) {
+        fs::remove_dir_all(of_deletion).await?;
+    }
+    Ok(())
+}
+
+/// The time and the directory of each deletion, the oldest first.
+async fn deletions(dir: &Path) -> io::Result<BTreeSet<(u64, PathBuf)>> {
+    let mut found = BTreeSet::new();
+    if fs::try_exists(dir).await? {
+        let mut entries = fs::read_dir(dir).await?;
+        while let Some(path) = entries.next_entry().await?.map(|entry| entry.path()) {
+            let at_ms = name_of(&path).split_once('-').and_then(|(at_ms, _)| at_ms.parse().ok());
+            found.extend(at_ms.map(|at_ms| (at_ms, path)));
+        }
+    }
     Ok(found)
 }
 

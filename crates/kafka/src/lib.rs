@@ -22,8 +22,9 @@ mod rate;
 mod wire;
 
 pub use access::{ClusterAccess, Mechanism, Sasl, Security};
-pub use link::{Cluster, LinkError};
-pub use mirror::{Authority, Exports, Gaps, Mirror, MirrorPlan, MirrorStatus};
+pub use batch::{MARK_BYTES, hide_fillers, may_have_fillers};
+pub use link::{ActiveCluster, Cluster, Continuity, LinkError};
+pub use mirror::{Authority, Deletions, Exports, Gaps, Mirror, MirrorPlan, MirrorStatus};
 pub use pattern::{PatternError, Patterns};
 pub use probe::{ClusterAnswer, ClusterProbe};
 pub use rate::RateLimit;

@@ -8,7 +8,7 @@ use regex::RegexSet;
 /// The prefix of all names that the mirror keeps for itself on a standby.
 pub(crate) const OWN_PREFIX: &str = "primacy.mirror.";
 
-/// Internal topics of Kafka and its tools.
+/// Kafka's own topics. Applications have names that begin like these too.
 const INTERNAL: [&str; 5] = [
     "__consumer_offsets",
     "__transaction_state",
@@ -49,7 +49,7 @@ impl Patterns {
             if pattern.is_empty() {
                 return Err(refused("it is empty"));
             }
-            if INTERNAL.contains(&pattern) || pattern.starts_with("__") || pattern.starts_with(OWN_PREFIX) {
+            if INTERNAL.contains(&pattern) || pattern.starts_with(OWN_PREFIX) {
                 return Err(refused("it names what is internal and never copied"));
             }
             let expression = format!("^(?:{pattern})$");
@@ -81,9 +81,9 @@ impl Patterns {
     }
 }
 
-/// Whether a topic belongs to Kafka, its tools, or the mirror.
-fn is_internal(name: &str) -> bool {
-    name.starts_with("__") || name.starts_with(OWN_PREFIX)
+/// Whether a topic belongs to Kafka or the mirror.
+pub(crate) fn is_internal(name: &str) -> bool {
+    INTERNAL.contains(&name) || name.starts_with(OWN_PREFIX)
 }
 
 fn last_line(text: &str) -> String {
@@ -117,6 +117,7 @@ mod tests {
         for name in INTERNAL.iter().copied().chain(["primacy.mirror.events"]) {
             assert!(!all.match_topic(name), "{name}");
         }
+        assert!(all.match_topic("__shop-offsets") && Patterns::new(["__shop-.*"]).is_ok());
         assert!(!all.match_group("primacy.mirror.events") && all.match_group("billing"));
     }
 

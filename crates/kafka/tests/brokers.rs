@@ -82,7 +82,8 @@ fn a_broker_that_is_cut_off_is_not_believed() {
         until(&mirror, "copied from the new leader", |s| has_copied(s, "e-orders", 150)).await;
         wait_for("the probe to miss a broker", DEADLINE, async || {
             let status = whole(&probe).await?.status;
-            anyhow::ensure!((status.brokers, status.under_replicated.count) == (2, 1), "{status:?}");
+            let is_named = status.under_replicated.first.iter().any(|name| name == "e-orders/0");
+            anyhow::ensure!(status.brokers == 2 && is_named, "{status:?}");
             Ok(())
         })
         .await

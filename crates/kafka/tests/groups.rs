@@ -23,7 +23,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Request, StrBytes};
 use primacy_kafka::link::{Connection, Coordinating};
 use primacy_kafka::mirror::CLIENT_RIGHTS;
-use primacy_kafka::{Cluster, ClusterAccess, Mechanism, Mirror, MirrorStatus, Sasl, Security};
+use primacy_kafka::{
+    Authority, Cluster, ClusterAccess, Exports, Mechanism, Mirror, MirrorPlan, MirrorStatus, Sasl, Security,
+};
 use primacy_testbed::kafka::{Jvm, java};
 use primacy_testbed::{KafkaCluster, KafkaVersion, Process, Workdir, wait_for};
 use rdkafka::admin::AdminOptions;
@@ -101,6 +103,8 @@ async fn until_forgotten(cluster: &KafkaCluster, transactional_id: &str) {
 
 /// How often a group's offsets were written.
 async fn commits(cluster: &KafkaCluster, group: &str) -> usize {
+    // The length of the topic's name follows the group.
+    let group = format!("{group}\0");
     let holds = |seen: &Seen| {
         let key = seen.key.as_deref().unwrap_or_default();
         seen.value.is_some() && key.windows(group.len()).any(|part| part == group.as_bytes())
@@ -193,6 +197,14 @@ async fn a_mirror_outlives_what_its_standby_forgets() {
     until(&mirror, "groups cannot be listed", |s| s.problems.contains_key("listing consumer groups")).await;
     let before = commits(&pair.b, "o-readers").await;
     eventually("the offsets to be kept", async || commits(&pair.b, "o-readers").await > before).await;
+    mirror.stop().await;
+
+    // After the failover the new active cluster keeps the progress that the way back needs.
+    let exports = Some(Exports { dir: "unused".into(), is_counted: Authority::always(), is_recent: false });
+    let before = commits(&pair.b, own).await;
+    let (source, target) = (plan.target.clone(), plan.source.clone());
+    let _back = Mirror::start(MirrorPlan { epoch: 2, source, target, exports, ..plan });
+    eventually("the progress to be kept", async || commits(&pair.b, own).await > before).await;
 }
 
 // --- groups of the newer protocols ---
@@ -459,7 +471,7 @@ async fn clients_find_their_groups_and_their_rights_on_the_standby() {
 
     let mut plan = pair.plan("y-");
     (plan.source.security, plan.target.security) = (login(), login());
-    let mirror = Mirror::start(plan);
+    let mirror = Mirror::start(plan.clone());
     until_copied(&mirror, &pair.a, "y-orders").await;
 
     newer_groups_move(&pair, &mirror).await;
@@ -476,12 +488,13 @@ async fn clients_find_their_groups_and_their_rights_on_the_standby() {
     assert_eq!(acls_of(&pair.b, "app").await, BTreeSet::from(copied));
     assert_eq!(acls_of(&pair.b, "other").await, BTreeSet::from([(DENY, READ, "y-orders".to_owned())]));
 
-    // The remedy works. What was deleted on the active cluster is named too.
+    // The remedy works. A right that is revoked while no mirror runs is revoked on the standby too.
     create_acls(&pair.b, &[write]).await;
+    mirror.stop().await;
     delete_acls_of(&pair.a, "other").await;
-    told("deleted on the active cluster only; delete them on the standby too: no Read on topic y-orders")
-        .await;
-    delete_acls_of(&pair.b, "other").await;
+    let mirror = Mirror::start(plan);
+    eventually("the revocation", async || acls_of(&pair.b, "other").await.is_empty()).await;
+    assert_eq!(acls_of(&pair.b, "app").await.len(), 3);
     let done = until(&mirror, "nothing is missing", |s| !s.problems.contains_key(CLIENT_RIGHTS)).await;
     assert!(done.problems.is_empty(), "{done:?}");
 }

@@ -3,6 +3,7 @@
 
 mod brokers;
 mod common;
+mod equal;
 mod external;
 mod faults;
 mod foreign_writes;

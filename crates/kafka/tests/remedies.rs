@@ -33,14 +33,17 @@ async fn each_remedy_works_when_it_is_followed() {
         Remedy::WriteAnew,
         Remedy::LeaveOut,
         Remedy::ReadStandbyLog,
+        Remedy::Wait,
     ];
     let followed = remedies.map(async |remedy| follow(&pair, remedy).await.until_equal(&pair).await);
     tokio::join!(join_all(followed), change_refused_setting(&pair), delete_surplus_partitions(&pair));
 
     // A broker that was killed checks its logs when it starts, and cuts off what is damaged.
     let damaged = follow(&pair, Remedy::RepairSource).await;
+    let wide = follow(&pair, Remedy::Translate).await;
     pair.a.restart().await.unwrap();
     damaged.until_equal(&pair).await;
+    wide.until_told(Remedy::Translate).await.with_gaps(&pair, Gaps::Translate).await.until_equal(&pair).await;
 }
 
 /// Makes the status print a remedy for a topic, and does what it says. The match has no `_` arm, so that a new
@@ -62,6 +65,16 @@ async fn follow(pair: &Pair, remedy: Remedy) -> Case {
             Case::start(pair, topic, Gaps::Refuse).until_told(remedy).await
         }
         Remedy::LeaveOut => leave_out(pair, topic).await,
+        Remedy::Wait => miss_a_tombstone(pair, topic).await,
+        Remedy::Translate => {
+            // The start of a batch is outside its checksum. The broker accepts this gap when it starts again.
+            write_keyed(&pair.a, &topic).await;
+            change_log(&pair.a, &topic, false, |log| {
+                let second = log.len() / 2;
+                log[second..second + 8].copy_from_slice(&1_500_000_000_i64.to_be_bytes());
+            });
+            Case::start(pair, topic, Gaps::Hide)
+        }
         Remedy::ReadStandbyLog => read_standby_log(pair, topic).await,
     }
 }
@@ -196,6 +209,45 @@ async fn read_standby_log(pair: &Pair, topic: String) -> Case {
     case
 }
 
+/// A key is deleted, and the cleaner removes its tombstone, while no mirror runs.
+async fn miss_a_tombstone(pair: &Pair, topic: String) -> Case {
+    let producer: FutureProducer = client(&pair.a).create().unwrap();
+    let doomed = || FutureRecord::<str, str>::to(&topic).key("doomed");
+    producer.send(doomed().payload("value"), DEADLINE).await.unwrap();
+    let case = Case::start(pair, topic.clone(), Gaps::Hide);
+    until_copied(&case.mirror, &pair.a, &topic).await;
+    case.mirror.stop().await;
+    producer.send(doomed(), DEADLINE).await.unwrap();
+    let cleaned = [("min.cleanable.dirty.ratio", "0"), ("segment.ms", "100"), ("delete.retention.ms", "100")];
+    for (key, value) in cleaned.into_iter().chain([("cleanup.policy", "compact")]) {
+        set_on_topic(&pair.a, &topic, key, value).await;
+    }
+    let has_key = async |cluster| {
+        read(cluster, &topic, 0).await.iter().any(|seen| seen.key.as_deref() == Some(b"doomed"))
+    };
+    let until_gone = async |cluster| {
+        wait_for("the key to go", DEADLINE, async || {
+            write_keyed(&pair.a, &topic).await;
+            anyhow::ensure!(!has_key(cluster).await, "not yet");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    };
+    until_gone(&pair.a).await;
+    set_on_topic(&pair.a, &topic, "min.compaction.lag.ms", "50000").await;
+    let copy = case.mirror.status().topics[&topic].target_id;
+    let case = Case::start(pair, topic.clone(), Gaps::Hide);
+    let is_new = |s: &MirrorStatus| {
+        s.topics
+            .get(&topic)
+            .is_some_and(|t| t.state.is_copied() && t.target_id != copy && !t.target_id.is_nil())
+    };
+    until(&case.mirror, "a new copy", is_new).await;
+    until_gone(&pair.b).await;
+    case
+}
+
 /// The standby refuses a setting. The status says so until the source has another value.
 async fn change_refused_setting(pair: &Pair) {
     let (topic, setting) = ("setting", "min.compaction.lag.ms");
@@ -225,7 +277,7 @@ async fn delete_surplus_partitions(pair: &Pair) {
 
 /// The records that a compacted topic keeps, without the fillers. Offsets may differ.
 async fn contents(cluster: &KafkaCluster, topic: &str) -> Vec<Seen> {
-    let is_kept = |seen: &Seen| seen.key.as_deref().is_some_and(|key| key != b"primacy-filler");
+    let is_kept = |seen: &Seen| seen.key.as_deref().is_some_and(|key| !key.starts_with(b"primacy-filler"));
     let seen = read(cluster, topic, 0).await.into_iter();
     seen.filter(is_kept).map(|seen| Seen { offset: 0, ..seen }).collect()
 }

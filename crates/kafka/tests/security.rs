@@ -21,7 +21,8 @@ use std::sync::Arc;
 
 async fn topology(cluster: &KafkaCluster, security: Security) -> Result<Topology, LinkError> {
     let bootstrap = cluster.bootstrap();
-    let cluster = Cluster::new(ClusterAccess { bootstrap, security, client_id: "test".into() })?;
+    let cluster =
+        Cluster::new(ClusterAccess { bootstrap, security, client_id: "test".into(), continuity: None })?;
     cluster.topology(Wanted::All).await
 }
 

@@ -5,6 +5,7 @@
 //! data directories belong to the machine. The idea: an [`Engine`] starts on a running consensus and on
 //! channels to the other nodes, whatever transport is below them. [`crate::Node`] adds the ports.
 
+use crate::active_clusters::ActiveClusters;
 use crate::config::{LeaderPlacement, NodeConfig};
 use crate::lead::{ClusterView, Lead, place_leader};
 use crate::observe::{News, Observer, ProbeRequests, report_to_leader};
@@ -72,7 +73,9 @@ impl Engine {
     ) -> Engine {
         let me = config.node.id;
         let times = SafetyTimes::of(config.cluster.timings.lease_ttl);
-        let cluster_view = Arc::new(ClusterView::new(me, times));
+        let mut cluster_view = ClusterView::new(me, times);
+        cluster_view.kafka = ActiveClusters::new(&config.node.data_dir);
+        let cluster_view = Arc::new(cluster_view);
         let news = Arc::new(News::default());
         let peers = Arc::new(peers);
         let access = config.clone();

@@ -1,7 +1,9 @@
-//! The records that the mirrors of this node saved, because only a replaced Kafka cluster had them.
+//! The records that the mirrors of this node saved, because only a replaced Kafka cluster had them, or because their
+//! topic was deleted.
 
 use crate::config::NodeConfig;
-use primacy_core::{Epoch, GroupName, MemberName};
+use crate::serve::cluster_access;
+use primacy_core::{Epoch, GroupName, MemberName, MemberSpec};
 pub use primacy_kafka::export::{ExportFile, ReplayError};
 use primacy_kafka::link::authority;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError, Security, export};
@@ -61,9 +63,42 @@ pub async fn replay(node: &NodeConfig, group: &GroupName, file: &mut ExportFile)
             bootstrap: vec![authority(&gate.announce, port.into())],
             security: Security { tls, sasl, writers: Vec::new() },
             client_id: "primacy-replay".to_owned(),
+            continuity: None,
         })
     });
     export::replay(file, &logins.collect::<Result<Vec<_>, _>>()?).await
+}
+
+/// The files of each deletion of a topic that this node has, the latest first.
+///
+/// # Errors
+/// A directory or a file that cannot be read.
+pub async fn of_deleted(
+    node: &NodeConfig,
+    group: &GroupName,
+    topic: &str,
+) -> io::Result<Vec<Vec<ExportFile>>> {
+    node.node.data_dir.read_dir()?;
+    export::list_deleted(&deleted_dir(&node.node.data_dir, group), topic).await
+}
+
+/// Has the mirror into a standby copy topics anew: these, or else all that are translated. Returns their names.
+///
+/// # Errors
+/// The standby lacks a topic, does not answer, or still has the old copy after a minute.
+pub async fn recopy(
+    node: &NodeConfig,
+    group: &GroupName,
+    standby: &MemberSpec,
+    topics: &[String],
+) -> Result<Vec<String>, String> {
+    let standby = cluster_access(&node.kafka, group, standby.addresses());
+    primacy_kafka::mirror::recopy(standby, group.as_str(), topics).await
+}
+
+/// The directory with the records of a group's deleted topics.
+pub(crate) fn deleted_dir(data_dir: &Path, group: &GroupName) -> PathBuf {
+    data_dir.join("deleted").join(group.as_str())
 }
 
 /// The directory of one export.

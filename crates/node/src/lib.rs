@@ -11,6 +11,7 @@
 // This crate also runs in simulations.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
+mod active_clusters;
 mod certificates;
 mod changes;
 pub mod config;

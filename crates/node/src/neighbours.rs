@@ -78,6 +78,7 @@ impl Shared {
             tls_problem: self.neighbours.0.lock().tls_problem.clone(),
             sentinel: self.config.sentinel.as_ref().map(|sentinel| sentinel.announce.to_string()),
             knows_sentinel_name: true,
+            knows_producer_tags: true,
             hooks: self.hooks.get(),
         }
     }
@@ -122,6 +123,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             primacy_runtime::spawn(look_up(shared.clone(), others.clone())).detach();
         }
         join_all(others.iter().map(|peer| ask(&shared, peer))).await;
+        let are_known = shared.neighbours.0.lock().facts.values().all(|(facts, _)| facts.knows_producer_tags);
+        shared.cluster_view.kafka.set_tags_producers(are_known);
     }
 }
 

@@ -2,11 +2,11 @@
 //! times: see [`crate::sighting`].
 
 use crate::convert::{chosen, mirror, parsed};
-use crate::v1::server_status::{Cluster, Partitions};
+use crate::v1::server_status::{self, Cluster, Partitions};
 use crate::{WireError, v1};
 use primacy_core::view::{
     ClusterStatus, Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport,
-    MirrorWork, PartitionList,
+    MirrorWork, PartitionList, Reset,
 };
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
 use std::time::Duration;
@@ -38,6 +38,9 @@ impl From<&ClusterStatus> for Cluster {
             under_replicated: Some((&status.under_replicated).into()),
             unavailable_ms: status.unavailable_ms,
             problems: status.problems.clone(),
+            reset: status.reset.clone().map(|Reset { is_other_cluster, reason, age_ms }| {
+                server_status::Reset { other_cluster: is_other_cluster, reason, age_ms }
+            }),
         }
     }
 }
@@ -54,6 +57,11 @@ impl From<Cluster> for ClusterStatus {
             under_replicated: cluster.under_replicated.map(Into::into).unwrap_or_default(),
             unavailable_ms: cluster.unavailable_ms,
             problems: cluster.problems,
+            reset: cluster.reset.map(|server_status::Reset { other_cluster, reason, age_ms }| Reset {
+                is_other_cluster: other_cluster,
+                reason,
+                age_ms,
+            }),
         }
     }
 }
@@ -98,15 +106,15 @@ impl From<&Exported> for v1::MirrorExport {
     fn from(e: &Exported) -> Self {
         let Exported { records, bytes, diverged_topics, anew_records, .. } = *e;
         let partitions = e.partitions.iter().map(Into::into).collect();
-        Self { records, bytes, partitions, diverged_topics, anew_records }
+        Self { records, bytes, partitions, diverged_topics, anew_records, incomplete: e.is_incomplete }
     }
 }
 
 impl From<v1::MirrorExport> for Exported {
     fn from(e: v1::MirrorExport) -> Self {
-        let v1::MirrorExport { records, bytes, partitions, diverged_topics, anew_records } = e;
+        let v1::MirrorExport { records, bytes, partitions, diverged_topics, anew_records, incomplete } = e;
         let partitions = partitions.into_iter().map(Into::into).collect();
-        Self { records, bytes, partitions, diverged_topics, anew_records }
+        Self { records, bytes, partitions, diverged_topics, anew_records, is_incomplete: incomplete }
     }
 }
 
@@ -171,6 +179,8 @@ pub fn to_wire(
         sampled_records_per_second: report.sampled_records_per_second,
         backlog_ms: report.backlog_ms,
         missing_rights: report.missing_rights.clone(),
+        differences: report.differences.clone(),
+        notes: report.notes.clone(),
         ending: report.ending.clone().map(|e| v1::MirrorEnding { epoch: e.epoch.0, failure: e.failure }),
         exported: report.exported.as_ref().map(Into::into),
         left_out_records: report.left_out_records,
@@ -210,6 +220,8 @@ pub fn from_wire(
         sampled_records_per_second: report.sampled_records_per_second,
         backlog_ms: report.backlog_ms,
         missing_rights: report.missing_rights,
+        differences: report.differences,
+        notes: report.notes,
         ending: report.ending.map(|e| MirrorEnding { epoch: Epoch(e.epoch), failure: e.failure }),
         exported: report.exported.map(Into::into),
         left_out_records: report.left_out_records,
@@ -243,6 +255,8 @@ mod tests {
             state: "unaligned".to_owned(),
         };
         let report = MirrorReport {
+            differences: vec!["a quota differs".to_owned()],
+            notes: vec!["a topic stays behind".to_owned()],
             at: Moment(8_000_000),
             epoch: Epoch(7),
             running: true,
@@ -290,6 +304,11 @@ mod tests {
         let mut leaderless = PartitionList::default();
         leaderless.push("orders", 3);
         let status = ClusterStatus {
+            reset: Some(primacy_core::view::Reset {
+                is_other_cluster: true,
+                reason: "has another id".to_owned(),
+                age_ms: 9,
+            }),
             brokers: 3,
             controller: Some(1),
             topics: 2,

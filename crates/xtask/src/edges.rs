@@ -41,7 +41,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("cli", &["core", "client", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
-    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "node"]),
+    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "kafka", "kafka-gate", "node"]),
     ("xtask", &[]),
 ];
 

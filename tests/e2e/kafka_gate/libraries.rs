@@ -9,11 +9,7 @@ async fn every_library_follows_a_switchover_and_a_failover() {
     let mut d = deployment(|options| automatic.clone_into(&mut options.group)).await;
     let (gates, mut applications) = (d.gates(&[1, 3]).unwrap(), Vec::new());
     // Java 4.1 has tests of its own.
-    for library in LIBRARIES.into_iter().filter(|library| !library.starts_with("java-4")) {
-        if !Application::is_installed(library) && ["franz-go", "sarama", "java-3.9"].contains(&library) {
-            eprintln!("skipped: {library} is not installed");
-            continue;
-        }
+    for library in installed().filter(|library| !library.starts_with("java-4")) {
         create(&gates, library).await;
         applications.push(Application::start(library, d.dir.path(), (&gates, library), 20).unwrap());
     }
@@ -53,4 +49,82 @@ async fn every_library_follows_a_switchover_and_a_failover() {
         .unwrap();
         application.stop().unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_library_reads_a_transactional_and_compacted_topic_through_a_switchover() {
+    let d = with_compacted_topic("table").await;
+    let gates = d.gates(&[1, 3]).unwrap();
+    let write = async |site: &str| {
+        let producer = transactional(&client(&gates), "ledger");
+        for (round, count) in [1, 9, 1, 30].into_iter().enumerate() {
+            transaction(&producer, "table", &format!("{site}-{round}"), count, round != 1).await;
+        }
+    };
+    write("east").await;
+    d.switch_to("west").await.unwrap();
+    let start = |library| Application::start_reading(library, d.dir.path(), (&gates, "table")).unwrap();
+    let applications: Vec<Application> = installed().map(start).collect();
+    let all_have_read = async || {
+        let records = read_all(&gates, "table").await;
+        for application in &applications {
+            wait_for(&format!("{} to read every record", application.library), PATIENCE, async || {
+                let read =
+                    application.read()?.into_iter().map(|seen| ((seen.partition, seen.offset), seen.value));
+                let read: Records = read.collect();
+                assert!(!read.values().any(String::is_empty), "{} got a filler", application.library);
+                let unread: Vec<_> =
+                    records.iter().filter(|(at, value)| read.get(at) != Some(value)).collect();
+                ensure!(unread.is_empty(), "{unread:?}");
+                Ok(())
+            })
+            .await
+            .unwrap();
+        }
+        records
+    };
+    let committed = all_have_read().await;
+    for application in &applications {
+        let group: BaseConsumer = client(&gates).set("group.id", application.library).create().unwrap();
+        let mut partitions = TopicPartitionList::new();
+        partitions.add_partition_range("table", 0, PARTITIONS - 1);
+        wait_for(&format!("{} to commit", application.library), PATIENCE, async || {
+            let offsets = group.committed_offsets(partitions.clone(), PATIENCE)?;
+            let next = |partition| offsets.find_partition("table", partition)?.offset().to_raw();
+            ensure!(
+                committed.keys().all(|(partition, offset)| next(*partition) > Some(*offset)),
+                "{offsets:?}"
+            );
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+
+    write("west").await;
+    d.switch_to("east").await.unwrap();
+    write("east-again").await;
+    all_have_read().await;
+    for application in &applications {
+        let read = application.read().unwrap();
+        let of_committed = read.iter().filter(|seen| committed.contains_key(&(seen.partition, seen.offset)));
+        assert_eq!(
+            of_committed.count(),
+            committed.len(),
+            "{} read committed records again",
+            application.library
+        );
+    }
+}
+
+/// Some libraries need a newer Go than Debian has, or another Kafka.
+fn installed() -> impl Iterator<Item = &'static str> {
+    LIBRARIES.into_iter().filter(|library| {
+        let is_skipped =
+            !Application::is_installed(library) && ["franz-go", "sarama", "java-3.9"].contains(library);
+        if is_skipped {
+            eprintln!("skipped: {library} is not installed");
+        }
+        !is_skipped
+    })
 }

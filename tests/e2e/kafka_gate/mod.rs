@@ -1,8 +1,11 @@
 //! Kafka groups behind gates: real clients follow switchovers and failovers, and the old cluster comes back.
 
+mod applications;
+mod deletions;
 mod failover;
 mod faults;
 mod libraries;
+mod offsets;
 mod security;
 mod switchover;
 mod three_clusters;
@@ -13,11 +16,11 @@ use parking_lot::Mutex;
 use primacy_testbed::kafka::{Application, Client, KafkaDeployment, KafkaDeploymentOptions, LIBRARIES, Seen};
 use primacy_testbed::programs::now_ms;
 use primacy_testbed::{KafkaCluster, wait_for};
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,13 +42,48 @@ async fn deployment(change: impl FnOnce(&mut KafkaDeploymentOptions)) -> KafkaDe
     deployment
 }
 
+/// A deployment with a topic in which the cleaner has made gaps before the mirror saw it.
+async fn with_compacted_topic(topic: &str) -> KafkaDeployment {
+    let d = deployment(|options| {
+        options.east.config.push("log.cleaner.backoff.ms=200".to_owned());
+        options.group = format!("topics = [{TOPIC:?}]");
+    })
+    .await;
+    let gates = d.gates(&[2]).unwrap();
+    let settings = [("cleanup.policy", "compact"), ("segment.ms", "100"), ("min.cleanable.dirty.ratio", "0")];
+    create_with(&gates, topic, &settings).await;
+    let producer: FutureProducer = client(&gates).create().unwrap();
+    send_all(&producer, topic, "state", 60).await;
+    wait_for("the cleaner", PATIENCE, async || {
+        send_all(&producer, topic, "state", 30).await;
+        let first = read_all(&gates, topic).await.into_values().take(1).collect::<String>();
+        ensure!(first.trim_start_matches("state.").parse::<u32>()? >= 30, "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    // From now on the records stay.
+    let (admin, resource): (AdminClient<DefaultClientContext>, _) =
+        (client(&gates).create().unwrap(), ResourceSpecifier::Topic(topic));
+    let change =
+        AlterConfig::new(resource).set("cleanup.policy", "compact").set("min.compaction.lag.ms", "3600000");
+    admin.alter_configs([&change], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    d.apply("topics = [\".*\"]").await.unwrap();
+    d
+}
+
 fn client(bootstrap: &str) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", bootstrap).clone()
 }
 
 pub async fn create(bootstrap: &str, topic: &str) {
+    create_with(bootstrap, topic, &[]).await;
+}
+
+async fn create_with(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) {
     let admin: AdminClient<DefaultClientContext> = client(bootstrap).create().unwrap();
-    let topic = NewTopic::new(topic, PARTITIONS, TopicReplication::Fixed(-1));
+    let mut topic = NewTopic::new(topic, PARTITIONS, TopicReplication::Fixed(-1));
+    topic.config = settings.to_vec();
     // A gate closes while its node has no lease, and an admin client does not try again.
     wait_for("the topic", PATIENCE, async || {
         match admin.create_topics([&topic], &AdminOptions::new()).await?.remove(0) {
@@ -67,6 +105,27 @@ async fn send(producer: &FutureProducer, topic: &str, value: String) -> Result<S
 async fn send_all(producer: &FutureProducer, topic: &str, prefix: &str, count: u32) -> Vec<Seen> {
     let sending = (0..count).map(|n| send(producer, topic, format!("{prefix}.{n}")));
     futures::future::try_join_all(sending).await.unwrap()
+}
+
+fn transactional(config: &ClientConfig, id: &str) -> FutureProducer {
+    let producer: FutureProducer = config.clone().set("transactional.id", id).create().unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    producer
+}
+
+/// Writes `count` records in a transaction, and commits or aborts it.
+async fn transaction(
+    producer: &FutureProducer,
+    topic: &str,
+    prefix: &str,
+    count: u32,
+    commits: bool,
+) -> Vec<Seen> {
+    producer.begin_transaction().unwrap();
+    let sent = send_all(producer, topic, prefix, count).await;
+    if commits { producer.commit_transaction(PATIENCE) } else { producer.abort_transaction(PATIENCE) }
+        .unwrap();
+    sent
 }
 
 /// An idempotent producer of librdkafka that writes until it is stopped, for ten minutes at most.
@@ -157,7 +216,10 @@ async fn goes_on(producer: &Client) {
 
 /// A consumer of librdkafka that reads all partitions of a topic from their start, and is in no group.
 fn assigned(bootstrap: &str, topic: &str) -> BaseConsumer {
-    let mut config = client(bootstrap);
+    assigned_by(&mut client(bootstrap), topic)
+}
+
+fn assigned_by(config: &mut ClientConfig, topic: &str) -> BaseConsumer {
     config.set("group.id", "judge").set("enable.auto.commit", "false").set("enable.partition.eof", "true");
     let (consumer, mut assignment): (BaseConsumer, _) = (config.create().unwrap(), TopicPartitionList::new());
     for partition in 0..PARTITIONS {
@@ -188,15 +250,16 @@ async fn records(cluster: &KafkaCluster, topic: &str) -> Records {
 
 async fn read_all(bootstrap: &str, topic: &str) -> Records {
     let consumer = assigned(bootstrap, topic);
-    let read_all = move || {
-        let (started, mut records, mut ended) = (Instant::now(), Records::new(), BTreeSet::new());
-        while ended.len() < PARTITIONS as usize {
-            assert!(started.elapsed() < PATIENCE, "the topic cannot be read to its end");
-            ended.extend(read(&consumer, &mut records));
-        }
-        records
-    };
-    tokio::task::spawn_blocking(read_all).await.unwrap()
+    tokio::task::spawn_blocking(move || read_to_the_end(&consumer)).await.unwrap()
+}
+
+fn read_to_the_end(consumer: &BaseConsumer) -> Records {
+    let (started, mut records, mut ended) = (Instant::now(), Records::new(), BTreeSet::new());
+    while ended.len() < PARTITIONS as usize {
+        assert!(started.elapsed() < PATIENCE, "the topic cannot be read to its end");
+        ended.extend(read(consumer, &mut records));
+    }
+    records
 }
 
 /// The records of a topic, once both clusters have the same ones at the same offsets.

@@ -3,7 +3,6 @@
 use super::*;
 use primacy_testbed::kafka::{GROUP, longest_gap};
 use primacy_testbed::{KafkaVersion, Node};
-use rdkafka::producer::Producer;
 
 /// `PRIMACY_TEST_SWITCHOVERS=40` makes a long run.
 fn switchovers() -> usize {
@@ -86,11 +85,8 @@ async fn committed_transactions_survive_switchovers_and_open_ones_are_aborted() 
     d.wait_checks("west").await.unwrap();
     let (id, mut committed) = (topic_id(&d.east, TOPIC), Vec::new());
     for to in ["west", "east", "west"] {
-        let producer: FutureProducer = client(&gates).set("transactional.id", "billing").create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
-        producer.begin_transaction().unwrap();
-        committed.extend(send_all(&producer, TOPIC, &format!("kept-{}", committed.len()), 20).await);
-        producer.commit_transaction(PATIENCE).unwrap();
+        let producer = transactional(&client(&gates), "billing");
+        committed.extend(transaction(&producer, TOPIC, &format!("kept-{}", committed.len()), 20, true).await);
         producer.begin_transaction().unwrap();
         send_all(&producer, TOPIC, "open", 20).await;
         // Consumers and the mirror get this record only when the transaction before it has ended.
@@ -99,12 +95,13 @@ async fn committed_transactions_survive_switchovers_and_open_ones_are_aborted() 
 
         d.switch_to(to).await.unwrap();
         assert!(producer.commit_transaction(PATIENCE).is_err(), "an aborted transaction was committed");
-        let mut expected: Vec<String> = committed.iter().map(|seen| seen.value.clone()).collect();
-        expected.sort();
+        let found = read_all(&gates, TOPIC).await;
+        assert_eq!((found.len(), missing(&committed, &found)), (committed.len(), vec![]), "at {to}");
         for cluster in [&d.east, &d.west] {
-            let mut found: Vec<String> = records(cluster, TOPIC).await.into_values().collect();
-            found.sort();
-            assert_eq!(found, expected, "at {} after the switchover to {to}", cluster.name());
+            let mut stored = records(cluster, TOPIC).await;
+            // Fillers have no value.
+            stored.retain(|_, value| !value.is_empty());
+            assert_eq!(stored, found, "at {} after the switchover to {to}", cluster.name());
         }
     }
     d.wait_checks("east").await.unwrap();

@@ -5,12 +5,14 @@
 //! tests there.
 
 mod configuration;
+mod kafka;
 mod messages;
 mod records;
 mod redis;
 mod sentinel;
 
 pub use configuration::configuration;
+pub use kafka::{kafka_batch, kafka_gate};
 pub use messages::messages;
 pub use records::records;
 pub use redis::redis;

@@ -3,8 +3,10 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod kafka_inputs;
+
 use primacy_core::{Command, State, WallTime};
-use primacy_fuzz::{configuration, messages, records, redis, sentinel};
+use primacy_fuzz::{configuration, kafka_batch, kafka_gate, messages, records, redis, sentinel};
 use primacy_node::config::GroupsFile;
 use primacy_wire::{encode_command, encode_state};
 use proptest::prelude::*;
@@ -84,6 +86,23 @@ proptest! {
                       PSUBSCRIBE [-+]s*\r\nSENTINEL CONFIG GET *\r\nCOMMAND INFO a\r\nPUNSUBSCRIBE\r\n";
         let answers = sentinel(&[b"PING\r\n", &*damaged(valid, damage)].concat());
         prop_assert!(answers.starts_with(b"+PONG\r\n") && answers.ends_with(b"\r\n"));
+    }
+
+    #[test]
+    fn damaged_requests_and_answers_of_kafka_cause_no_panic(damage in damage(), which in any::<Index>()) {
+        let dialogues = kafka_inputs::dialogues();
+        let (request, answer) = which.get(&dialogues);
+        let (to_broker, to_client) = kafka_gate(request, answer);
+        prop_assert!(!to_broker.is_empty() && !to_client.is_empty(), "the valid dialogue does not pass");
+        kafka_gate(&damaged(request, damage.clone()), answer);
+        kafka_gate(request, &damaged(answer, damage));
+    }
+
+    #[test]
+    fn damaged_batches_of_kafka_cause_no_panic(damage in damage(), is_compressed in any::<bool>()) {
+        let batch = kafka_inputs::batch(is_compressed);
+        prop_assert!(kafka_batch(&batch) != batch, "the filler stays in the valid batch");
+        kafka_batch(&damaged(&batch, damage));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- What a real Kafka is made of: the broker, its tools, and MirrorMaker 2. scripts/setup copies the jars into a
+<!-- What a real Kafka is made of: the broker, its tools, Connect and MirrorMaker 2. scripts/setup copies the jars into a
      cache outside the checkout, for each version that the tests ask for; nothing of it becomes part of Primacy. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -48,6 +48,17 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-mirror</artifactId>
+      <version>${kafka.version}</version>
+      <exclusions>
+        <exclusion>
+          <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-reload4j</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-file</artifactId>
       <version>${kafka.version}</version>
       <exclusions>
         <exclusion>

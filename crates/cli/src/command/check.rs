@@ -72,7 +72,9 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
     if let Some((path, loaded)) = groups {
         let note = |spec: &GroupSpec| Some(format!("{}: {}", spec.name, blocks_under_load(spec, &times)?));
         let notes = loaded.iter().flatten().filter_map(note).collect();
-        wrong.extend(report(path, loaded.err(), &sites, notes, screen)?);
+        let warnings = sites.into_iter().chain(loaded.iter().flatten().filter_map(translation_behind_gates));
+        let warnings: Vec<Problem> = warnings.collect();
+        wrong.extend(report(path, loaded.err(), &warnings, notes, screen)?);
     }
     match wrong.as_slice() {
         [] => Ok(()),
@@ -106,6 +108,16 @@ fn report(
         }
     }
     Ok((!valid).then(|| format!("{file} is not valid\n{listed}")))
+}
+
+/// A gate hides the change of the cluster, so its clients keep their offsets.
+fn translation_behind_gates(group: &GroupSpec) -> Option<Problem> {
+    group.mirror.as_ref()?.translates_behind_gates().then(|| Problem {
+        key: format!("kafka.{}.gaps", group.name),
+        reason: "it is translate, so clients of gates that keep offsets can miss records after a switch"
+            .to_owned(),
+        remedy: "remove the key, and offsets stay equal".to_owned(),
+    })
 }
 
 /// A gate never opens if its group is not applied.

@@ -16,6 +16,10 @@ pub(crate) struct FailbackArgs {
     #[arg(value_name = "GROUP")]
     group: String,
 
+    /// Accept what clients of a Kafka group would find changed; the check `differences` names it
+    #[arg(long)]
+    allow_differences: bool,
+
     /// Only run the checks, and print them
     #[arg(long)]
     dry_run: bool,
@@ -33,6 +37,7 @@ pub(crate) async fn run(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
         reason: args.asked.reason,
         requested_by: requested_by(),
         failback: true,
+        allow_differences: args.allow_differences,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
     follow(&wanted, news, ask).await

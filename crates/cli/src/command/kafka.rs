@@ -1,17 +1,24 @@
-use super::invalid_file;
+use super::{Ask, failure_of, invalid_file, understood};
+use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
 use crate::show::export::{ExportedFileReport, exports_text};
 use clap::{Args, Subcommand};
-use primacy_core::GroupName;
+use primacy_core::{GapPolicy, GroupName, GroupSpec};
 use primacy_node::config::NodeConfig;
-use primacy_node::exports;
-use std::path::PathBuf;
+use primacy_node::exports::{self, ExportFile};
+use primacy_wire::{WireError, v1};
+use serde_json::json;
+use std::cmp::Reverse;
+use std::io;
+use std::path::{Path, PathBuf};
 
 /// Commands for Kafka groups
 #[derive(Debug, Subcommand)]
 pub(crate) enum KafkaCommand {
     Export(ExportArgs),
+    Recopy(RecopyArgs),
+    Restore(RestoreArgs),
 }
 
 /// Lists the records that only a replaced Kafka cluster had, or writes them to the active one
@@ -36,24 +43,142 @@ pub(crate) struct ExportArgs {
     replay: bool,
 }
 
-pub(crate) async fn run(KafkaCommand::Export(args): KafkaCommand, screen: Screen) -> Result<(), Failure> {
-    let node = NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
-    let exports = exports::list(&node, &args.group).await.map_err(|error| {
-        let dir = node.node.data_dir.display();
-        Failure::failed(format!(
-            "cannot read {dir}: {error}; run this on the node's host, as the node's user"
-        ))
-    })?;
-    let (mut reports, mut replayed) = (Vec::new(), 0);
+/// Has topics copied to the standbys anew, so that their offsets are equal
+///
+/// The mirror deletes each topic on the standby, and copies it again. Until then the topic has no standby.
+#[derive(Debug, Args)]
+#[command(after_long_help = "Examples:
+  primacy kafka recopy events -c node.toml          the topics whose offsets are translated
+  primacy kafka recopy events orders -c node.toml   this topic")]
+pub(crate) struct RecopyArgs {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    group: GroupName,
+
+    /// The topics; by default those whose offsets are translated
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+
+    /// The configuration of a node, for the login to the brokers
+    #[arg(short, long, value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// Writes the records of a deleted topic to the new topic of that name
+///
+/// The node of a mirror saves a deleted topic in its data directory for `delete_after`. Create the topic again,
+/// and run this command on the host of that node.
+#[derive(Debug, Args)]
+#[command(after_long_help = "Examples:
+  primacy kafka restore events orders -c node.toml               its latest deletion
+  primacy kafka restore events orders -c node.toml --earlier 1   the deletion before that")]
+pub(crate) struct RestoreArgs {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    group: GroupName,
+
+    /// The topic
+    #[arg(value_name = "TOPIC")]
+    topic: String,
+
+    /// The configuration of the node on this host
+    #[arg(short, long, value_name = "FILE")]
+    config: PathBuf,
+
+    /// Go back this many deletions, if the topic was deleted more than once
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    earlier: usize,
+}
+
+pub(crate) async fn run(command: KafkaCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
+    match command {
+        KafkaCommand::Export(args) => export(args, screen).await,
+        KafkaCommand::Recopy(args) => recopy(args, &Ask::new(global, screen)?).await,
+        KafkaCommand::Restore(args) => restore(args, screen).await,
+    }
+}
+
+async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> Result<(), Failure> {
+    let node = load(&config)?;
+    let request = v1::StatusRequest { group: Some(group.to_string()) };
+    let answer = ask.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
+    let status = answer.groups.into_iter().next().unwrap_or_default();
+    let spec = status.spec.ok_or_else(|| WireError::missing("groups.spec"));
+    let spec = understood(spec.and_then(GroupSpec::try_from))?;
+    let Some(mirror) = &spec.mirror else {
+        return Err(Failure::usage(format!("{group} is no Kafka group")));
+    };
+    if topics.is_empty() && mirror.gaps != GapPolicy::Fill {
+        let message = format!("gaps of {group} is {}, so a new copy would not be filled", mirror.gaps.word());
+        return Err(Failure::failed(message).remedy("apply the group with gaps = \"fill\" first"));
+    }
+    let standbys = status.members.iter().filter(|member| member.mirror.is_some());
+    let standbys: Vec<_> = standbys.filter_map(|member| spec.member(&member.name.parse().ok()?)).collect();
+    if standbys.is_empty() {
+        return Err(Failure::failed(format!("no mirror of {group} runs; `primacy status {group}` says why")));
+    }
+    for standby in standbys {
+        let member = standby.name.as_str();
+        let copied = exports::recopy(&node, &group, standby, &topics).await;
+        let topics =
+            copied.map_err(|why| Failure::failed(format!("nothing is copied anew to {member}: {why}")))?;
+        if ask.screen.json() {
+            ask.screen.object(&json!({"member": member, "topics": topics}))?;
+        } else if topics.is_empty() {
+            ask.screen.line(&format!("{member} has no translated topic"))?;
+        } else {
+            let progress = format!("`primacy status {group}` shows the progress");
+            ask.screen.line(&format!("{member} gets a new copy of {}; {progress}", topics.join(", ")))?;
+        }
+    }
+    Ok(())
+}
+
+async fn restore(args: RestoreArgs, screen: Screen) -> Result<(), Failure> {
+    let RestoreArgs { group, topic, config, earlier } = args;
+    let node = load(&config)?;
+    let saved = exports::of_deleted(&node, &group, &topic).await;
+    let mut saved = saved.map_err(|error| unreadable(&node, &error))?;
+    let count = saved.len();
+    let Some(files) = saved.get_mut(earlier) else {
+        if let Some(first) = count.checked_sub(1) {
+            let message = format!("this node has no deletion of {topic} that far back");
+            return Err(
+                Failure::failed(message).remedy(format!("the first that it has is --earlier {first}"))
+            );
+        }
+        let message = format!("this node has no records of a deleted topic {topic} of {group}");
+        let remedy = "check both names, and try the other nodes: the one that ran the mirror at the time of the \
+                      deletion keeps the records until delete_after is over";
+        return Err(Failure::failed(message).remedy(remedy));
+    };
+    let records = replay(&node, &group, files).await?;
+    if screen.json() {
+        return Ok(screen.object(&json!({"topic": topic, "records": records, "deletions": count}))?);
+    }
+    screen.line(&format!("records written to {topic} now: {records}"))?;
+    for (earlier, files) in saved.iter().enumerate() {
+        let left: u64 = files.iter().filter(|file| !file.is_replayed).map(|file| file.records).sum();
+        if left > 0 {
+            screen.line(&format!(
+                "records of another deletion of {topic}: {left}; --earlier {earlier} writes them"
+            ))?;
+        }
+    }
+    Ok(())
+}
+
+async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
+    let node = load(&args.config)?;
+    let exports = exports::list(&node, &args.group).await.map_err(|error| unreadable(&node, &error))?;
+    let (mut reports, mut replayed, mut failure) = (Vec::new(), 0, None);
     for mut export in exports {
-        for file in export.files.iter_mut().filter(|file| args.replay && !file.is_replayed) {
-            exports::replay(&node, &args.group, file).await.map_err(|error| {
-                let path = file.path.display();
-                Failure::failed(format!(
-                    "{error}; the next replay begins again with the first record of {path}"
-                ))
-            })?;
-            replayed += file.records;
+        // One topic that cannot be written must not keep the others back.
+        for of_topic in export.files.chunk_by_mut(|a, b| a.topic == b.topic).filter(|_| args.replay) {
+            match replay(&node, &args.group, of_topic).await {
+                Ok(records) => replayed += records,
+                Err(failed) => failure = failure.or(Some(failed)),
+            }
         }
         reports.extend(export.files.iter().map(|file| ExportedFileReport::new(&export, file)));
     }
@@ -65,5 +190,30 @@ pub(crate) async fn run(KafkaCommand::Export(args): KafkaCommand, screen: Screen
             screen.line(&format!("records written to the active cluster now: {replayed}"))?;
         }
     }
-    Ok(())
+    failure.map_or(Ok(()), Err)
+}
+
+/// Replays the files of one topic that were not replayed before. Returns the number of their records.
+async fn replay(node: &NodeConfig, group: &GroupName, files: &mut [ExportFile]) -> Result<u64, Failure> {
+    let mut records = 0;
+    // The highest partition first, so that a topic with too few partitions gets nothing.
+    let mut due: Vec<_> = files.iter_mut().filter(|file| !file.is_replayed).collect();
+    due.sort_by_key(|file| Reverse(file.partition));
+    for file in due {
+        exports::replay(node, group, file).await.map_err(|error| {
+            let path = file.path.display();
+            Failure::failed(format!("{error}; the next replay begins again with the first record of {path}"))
+        })?;
+        records += file.records;
+    }
+    Ok(records)
+}
+
+fn load(config: &Path) -> Result<NodeConfig, Failure> {
+    NodeConfig::load(config).map_err(|problems| invalid_file(config, &problems))
+}
+
+fn unreadable(node: &NodeConfig, error: &io::Error) -> Failure {
+    let dir = node.node.data_dir.display();
+    Failure::failed(format!("cannot read {dir}: {error}; run this on the node's host, as the node's user"))
 }

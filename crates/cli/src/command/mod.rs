@@ -107,7 +107,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::RedisConf(args) => redis_conf::run(args, &ask()?).await,
         Command::ImportSentinel(args) => import_sentinel::run(args, global, screen).await,
         Command::Cluster(command) => cluster::run(command, &ask()?).await,
-        Command::Kafka(command) => kafka::run(command, screen).await,
+        Command::Kafka(command) => kafka::run(command, global, screen).await,
         Command::Demo(args) => demo::run(args, screen).await,
         // These connect to no node, and `run` has handled them before.
         Command::Check(args) => check::run(&args, screen),

@@ -32,6 +32,10 @@ pub(crate) struct SwitchoverArgs {
     #[arg(long, value_name = "MEMBER")]
     from: Option<String>,
 
+    /// Accept what clients of a Kafka group would find changed; the check `differences` names it
+    #[arg(long)]
+    allow_differences: bool,
+
     /// Only run the checks, and print them
     #[arg(long)]
     dry_run: bool,
@@ -62,6 +66,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
         reason: args.asked.reason,
         requested_by: requested_by(),
         failback: false,
+        allow_differences: args.allow_differences,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
     follow(&wanted, news, ask).await

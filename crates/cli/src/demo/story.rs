@@ -209,6 +209,7 @@ impl Stage {
             reason: Some("demo".to_owned()),
             requested_by: "primacy demo".to_owned(),
             failback,
+            allow_differences: false,
         };
         let news = self.client.admin().switchover(request).await?;
         let transition = ended(news).await?;

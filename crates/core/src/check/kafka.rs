@@ -22,6 +22,7 @@ pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) 
         healthy(&mut list, c, "candidate_healthy", &to.name);
         if let Some(report) = live_mirror(&mut list, c, &to.name) {
             copied(&mut list, c, &to.name, report);
+            unchanged(&mut list, c, &to.name, report, request.allow_differences);
         }
     }
     Ok(list.finish(|| {
@@ -57,6 +58,11 @@ pub(super) fn failover(
         let detail =
             format!("it would lose {} (max_lag {}){left_out}{verdict}", amount(estimate), mirror.max_lag);
         list.check("loss_over_budget", within || request.allow_data_loss, detail);
+        let report = chosen.and_then(|to| kafka::mirror(c.group, &to.name, c.view));
+        let changes = report.map(|(_, report)| [differences(c, report), report.notes.clone()].concat());
+        if let Some(changes) = changes.filter(|changes| !changes.is_empty()) {
+            list.check("differences", true, changes.join("; "));
+        }
         list.check("rejoin", true, cost_of_rejoin(c, &primary.member, mirror.rejoin));
     }
     Ok(list.finish(|| {
@@ -151,4 +157,30 @@ fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &Mirro
 
     let fine = || format!("no ACL of clients is known to be missing on {to}");
     list.check("rights", report.missing_rights.is_none(), report.missing_rights.clone().unwrap_or_else(fine));
+}
+
+/// Names what clients would find changed on `to`, and what stays behind.
+fn unchanged(
+    list: &mut Checklist,
+    c: &Context<'_>,
+    to: &MemberName,
+    report: &MirrorReport,
+    is_accepted: bool,
+) {
+    let found = differences(c, report);
+    let detail = match (found.is_empty(), is_accepted) {
+        (true, _) => format!("clients find nothing changed on {to}"),
+        (false, true) => format!("accepted on {to}: {}", found.join("; ")),
+        (false, false) => format!("on {to}: {}; or accept that with --allow-differences", found.join("; ")),
+    };
+    list.check("differences", found.is_empty() || is_accepted, detail);
+    if !report.notes.is_empty() {
+        list.check("left_behind", true, report.notes.join("; "));
+    }
+}
+
+fn differences(c: &Context<'_>, report: &MirrorReport) -> Vec<String> {
+    let spec = &c.group.spec;
+    let translated = spec.mirror.as_ref().and_then(|mirror| report.translated(&spec.name, mirror.gaps));
+    translated.into_iter().chain(report.differences.iter().cloned()).collect()
 }

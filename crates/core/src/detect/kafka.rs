@@ -1,11 +1,11 @@
 //! What the nodes know about the clusters of a Kafka group: whether the active one is down, what its standbys
 //! lack, and whether a mirror may still write.
 
-use super::{Health, candidates, current, verdict};
+use super::{Health, Verdict, candidates, current, of_primary, verdict};
 use crate::view::{ConnectFailure, MirrorEnding, MirrorReport, Reach, View, of_group};
 use crate::{
-    Entrance, Epoch, Estimate, Group, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, Moment, NodeId,
-    Transition,
+    Entrance, Epoch, Estimate, Finding, Group, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, Moment,
+    NodeId, Primary, Transition,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -58,6 +58,23 @@ pub fn is_unavailable(group: &Group, member: &MemberName, view: &View, now: Mome
         Reach::Up(_) | Reach::Down { .. } => None,
     });
     sites.collect::<BTreeSet<_>>().len() >= view.site_quorum()
+}
+
+/// The verdict `Restarted` if the active cluster answers without what it had. One node proves that a cluster was
+/// set back. Another cluster id needs a quorum of sites, because the addresses may lead one node astray.
+pub(super) fn reset(group: &Group, primary: &Primary, view: &View, now: Moment) -> Option<Verdict> {
+    let found = view.of(&group.spec.name, &primary.member).filter_map(|(_, site, seen)| {
+        let status = seen.status().filter(|_| current(seen.at, now))?;
+        Some((site, seen.at, status, status.as_cluster()?.reset.as_ref()?))
+    });
+    let found: Vec<_> = found.collect();
+    let sites: BTreeSet<_> = found.iter().map(|(site, ..)| site).collect();
+    let is_proven =
+        sites.len() >= view.site_quorum() || found.iter().any(|(.., reset)| !reset.is_other_cluster);
+    let all =
+        found.iter().map(|(_, at, status, reset)| (at.before(Duration::from_millis(reset.age_ms)), status));
+    let (since, status) = all.max_by_key(|(since, _)| *since).filter(|_| is_proven)?;
+    Some(of_primary(primary, Health::Restarted, Finding::Restarted { run_id: status.run_id.clone() }, since))
 }
 
 /// What a node was told by a cluster that runs and refuses it. Such a cluster may serve its clients.

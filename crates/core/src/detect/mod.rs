@@ -57,7 +57,8 @@ pub enum Health {
     Busy,
     /// Its process is certainly gone.
     Dead,
-    /// Only of a primary: it answers, but as another process than the one that was promoted.
+    /// Only of a primary: it answers, but as another process than the one that was promoted. A Kafka cluster
+    /// answers without what it had.
     Restarted,
     /// Only of a primary: it answers as a replica.
     Demoted,
@@ -104,6 +105,9 @@ pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
     let certain = (group.spec.kind == GroupKind::Redis).then(|| death::certain(group, member, view, now));
     if let Some(dead) = certain.flatten() {
         return dead;
+    }
+    if let Some(reset) = primary.and_then(|primary| kafka::reset(group, primary, view, now)) {
+        return reset;
     }
     let down_after = Duration::from_millis(group.spec.down_after_ms);
     let redis_primary = primary.filter(|_| group.spec.kind == GroupKind::Redis);

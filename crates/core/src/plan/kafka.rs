@@ -88,7 +88,7 @@ fn record_export(c: &Context<'_>) -> Option<Command> {
             epoch: replaced.epoch,
             member: m.name.clone(),
             bytes: exported.bytes,
-            records: Some(exported.records),
+            records: Some(exported.records).filter(|_| !exported.is_incomplete),
             partitions: exported.partitions.clone(),
             at: c.wall,
         })
@@ -107,7 +107,7 @@ fn watch(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Command)> 
                 Ok(start) => return Some(("fail_over", Command::StartTransition(Box::new(start)))),
                 Err(why) => {
                     c.wait(why, verdict.since.unwrap_or(c.now), None);
-                    down(c, primary)
+                    down(c, primary, verdict.health == Health::Restarted)
                 }
             }
         }
@@ -137,13 +137,16 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Result<StartTransition, Stri
 }
 
 /// Reports it once, with the lag of the standbys at that time. `primacy status` shows the present lag.
-fn down(c: &Context<'_>, primary: &Primary) -> Option<Command> {
+fn down(c: &Context<'_>, primary: &Primary, is_reset: bool) -> Option<Command> {
     let said = c.group.blocked.as_ref().map(|blocked| &blocked.reason);
-    if matches!(said, Some(BlockReason::ClusterDown { member, .. }) if *member == primary.member) {
+    if let Some(BlockReason::ClusterDown { member, is_reset: was_reset, .. }) = said
+        && *member == primary.member
+        && (*was_reset || !is_reset)
+    {
         return None;
     }
     let standbys = c.group.spec.members.iter().filter_map(|m| lag(c, &m.name)).collect();
-    block(c, BlockReason::ClusterDown { member: primary.member.clone(), standbys })
+    block(c, BlockReason::ClusterDown { member: primary.member.clone(), standbys, is_reset })
 }
 
 fn lag(c: &Context<'_>, member: &MemberName) -> Option<StandbyLag> {

@@ -240,6 +240,8 @@ pub enum BlockReason {
         member: MemberName,
         /// The lag of its standbys when it last answered.
         standbys: Vec<StandbyLag>,
+        /// Whether it answers, but has lost what it had. Then its gates pass no client on.
+        is_reset: bool,
     },
 }
 
@@ -338,8 +340,10 @@ impl fmt::Display for BlockReason {
             }
             BlockReason::NoFirstPrimary { detail } => write!(f, "no member is primary yet: {detail}"),
             BlockReason::PrimaryHindered { member, hindrance } => write!(f, "{member} {hindrance}"),
-            BlockReason::ClusterDown { member, standbys } => {
-                write!(f, "the active cluster {member} is down")?;
+            BlockReason::ClusterDown { member, standbys, is_reset } => {
+                let state =
+                    if *is_reset { "has lost what it had, and its gates are closed" } else { "is down" };
+                write!(f, "the active cluster {member} {state}")?;
                 standbys.iter().try_for_each(|standby| write!(f, "; {standby}"))
             }
         }
@@ -461,6 +465,12 @@ impl Group {
     pub fn promotion(&self) -> Option<&Transition> {
         let epoch = self.primary.as_ref()?.epoch;
         self.newest_first().find(|t| t.epoch == epoch)
+    }
+
+    /// Since when the group is blocked because its active Kafka cluster has lost what it had.
+    pub fn reset_since(&self) -> Option<WallTime> {
+        let blocked = self.blocked.as_ref()?;
+        matches!(blocked.reason, BlockReason::ClusterDown { is_reset: true, .. }).then_some(blocked.since)
     }
 
     /// The last transition that replaced a member as the primary, while the history contains it.

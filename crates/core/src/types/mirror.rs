@@ -86,7 +86,7 @@ pub enum GapPolicy {
     Translate,
     /// Report the topic as unaligned and do not copy it.
     Refuse,
-    /// Fill each gap with an empty record. Consumers will see it.
+    /// Fill each gap with an empty record. Gates hide it from their clients.
     Fill,
 }
 
@@ -183,6 +183,19 @@ pub struct MirrorSpec {
     pub entrance: Entrance,
     /// What a former active cluster gets of the topics that diverged.
     pub rejoin: Rejoin,
+    /// For how many milliseconds a standby keeps a topic that was deleted on the active cluster.
+    pub delete_after_ms: u64,
+}
+
+impl MirrorSpec {
+    /// The default of `delete_after_ms`: a day.
+    pub const DELETE_AFTER_MS: u64 = 24 * 3_600_000;
+
+    /// Whether clients of gates would keep offsets that mean other records on the next cluster.
+    pub fn translates_behind_gates(&self) -> bool {
+        (self.engine, self.entrance, self.gaps)
+            == (MirrorEngine::Builtin, Entrance::Gate, GapPolicy::Translate)
+    }
 }
 
 #[cfg(test)]

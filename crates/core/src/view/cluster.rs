@@ -33,6 +33,17 @@ impl PartitionList {
     }
 }
 
+/// The active cluster is another one than before, or was set back to an earlier state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reset {
+    /// Whether it has another cluster id. A wrong name service shows one node the same.
+    pub is_other_cluster: bool,
+    /// What shows it, as the end of a sentence about the cluster.
+    pub reason: String,
+    /// Milliseconds since the cluster may last have served with all that it had.
+    pub age_ms: u64,
+}
+
 /// What a cluster reported in one answer. Its id is the `run_id` of the status that contains this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterStatus {
@@ -55,6 +66,8 @@ pub struct ClusterStatus {
     pub unavailable_ms: u64,
     /// Missing rights and versions that are too old, each with its remedy.
     pub problems: Vec<String>,
+    /// Set while it is the active cluster, and lacks what it had.
+    pub reset: Option<Reset>,
 }
 
 impl ClusterStatus {
@@ -78,6 +91,12 @@ impl ClusterStatus {
                 "{member} has no controller, so nothing can be changed there; see its brokers' logs"
             ));
         }
+        troubles.extend(self.reset.iter().map(|reset| {
+            format!(
+                "{member} {}; correct its bootstrap addresses, give it its disks back, or fail over",
+                reset.reason
+            )
+        }));
         troubles.extend(self.problems.iter().map(|problem| format!("{member}: {problem}")));
         troubles
     }

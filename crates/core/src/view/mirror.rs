@@ -2,7 +2,7 @@
 
 use super::MirrorPeriod;
 use super::period::follow;
-use crate::{Epoch, Moment, OrphanedPartition};
+use crate::{Epoch, GapPolicy, GroupName, Moment, OrphanedPartition};
 
 /// The kind of synchronisation that a mirror does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub struct MirrorItem {
     pub lag: MirrorLag,
     /// Why it is not copied, with the remedy.
     pub problem: Option<String>,
-    /// One word for a topic: `aligned`, `verifying` or `unaligned`.
+    /// One word for a topic: `aligned`, `translated`, `verifying` or `unaligned`.
     pub state: String,
 }
 
@@ -88,6 +88,8 @@ pub struct Exported {
     pub diverged_topics: u64,
     /// How many of their records are copied anew.
     pub anew_records: u64,
+    /// Whether the standby has itself lost records that only it may have had. Then `records` may be too low.
+    pub is_incomplete: bool,
 }
 
 /// A mirror into one member at one moment.
@@ -121,6 +123,10 @@ pub struct MirrorReport {
     pub backlog_ms: u64,
     /// The ACLs in which the standby differs for clients, with the remedy.
     pub missing_rights: Option<String>,
+    /// What clients would find changed after a switchover, each with its remedy.
+    pub differences: Vec<String>,
+    /// What does not move with the clients, or is not compared.
+    pub notes: Vec<String>,
     /// Set once it has stopped for a transition.
     pub ending: Option<MirrorEnding>,
     /// Set once every partition of the standby is compared with the active cluster, after a change of that.
@@ -165,6 +171,8 @@ impl MirrorReport {
             sampled_records_per_second: 0,
             backlog_ms: 0,
             missing_rights: None,
+            differences: Vec::new(),
+            notes: Vec::new(),
             ending: None,
             exported: None,
             left_out_records: 0,
@@ -205,6 +213,23 @@ impl MirrorReport {
     /// Whether the leader may have waited for the difference.
     pub fn is_awaited_after(&self, before: &MirrorReport) -> bool {
         (&self.ending, &self.exported) != (&before.ending, &before.exported)
+    }
+
+    /// The topics whose records have other offsets on the standby, with the remedy. None without any.
+    pub fn translated(&self, group: &GroupName, gaps: GapPolicy) -> Option<String> {
+        let topics = self.topics.iter().filter(|topic| topic.state == "translated");
+        let names: Vec<&str> = topics.map(|topic| topic.name.as_str()).collect();
+        let first = match gaps {
+            GapPolicy::Fill => "",
+            GapPolicy::Translate | GapPolicy::Refuse => "apply the group with gaps = \"fill\", and then ",
+        };
+        (!names.is_empty()).then(|| {
+            format!(
+                "records of {} have other offsets there, so clients that keep offsets would miss some; {first}have \
+                 them copied anew: primacy kafka recopy {group} -c node.toml",
+                names.join(", ")
+            )
+        })
     }
 
     /// How much of the copy is done, in thousandths; all of it when nothing is left.

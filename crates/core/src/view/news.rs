@@ -60,7 +60,9 @@ fn role_differs(before: &MemberRole, after: &MemberRole) -> bool {
         (MemberRole::Primary { .. }, MemberRole::Primary { .. })
         | (MemberRole::Endpoint, MemberRole::Endpoint) => false,
         (MemberRole::Cluster(a), MemberRole::Cluster(b)) => {
-            let character = |c: &ClusterStatus| (c.brokers, c.leaderless.count, c.under_replicated.count);
+            let character = |c: &ClusterStatus| {
+                (c.brokers, c.leaderless.count, c.under_replicated.count, c.reset.is_some())
+            };
             character(a) != character(b) || a.problems != b.problems
         }
         (

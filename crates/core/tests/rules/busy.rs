@@ -136,6 +136,7 @@ fn a_failover_by_an_operator_needs_the_command_to_end() {
         requested_by: "ops".to_owned(),
         reason: None,
         allow_data_loss: true,
+        allow_differences: false,
         cause: Cause::Operator,
     };
     let starts = |may_kill| {

@@ -11,7 +11,15 @@ impl Scene {
     pub(crate) fn request(&self, to: Option<&str>, allow_data_loss: bool) -> Request {
         let (requested_by, reason) = ("ops".to_owned(), None);
         let to = to.map(member);
-        Request { group: self.name(), to, requested_by, reason, allow_data_loss, cause: Cause::Operator }
+        Request {
+            group: self.name(),
+            to,
+            requested_by,
+            reason,
+            allow_data_loss,
+            allow_differences: false,
+            cause: Cause::Operator,
+        }
     }
 
     pub(crate) fn failover(&self, to: Option<&str>, allow_data_loss: bool) -> Checked {

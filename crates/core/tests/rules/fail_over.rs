@@ -47,6 +47,7 @@ fn the_intent_names_the_time_of_detection_and_the_node_with_the_tail() {
         requested_by: "ops".to_owned(),
         reason: None,
         allow_data_loss: false,
+        allow_differences: false,
         cause: Cause::Operator,
     };
     let planned = switchover(&state, &scene.view, &request, NOW, WALL).unwrap().start.unwrap();

@@ -4,7 +4,7 @@ use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
 use primacy_core::check::{Checked, switchover};
 use primacy_core::view::{
     ConnectFailure, Exported, GateReport, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode,
-    MirrorReport, Reach,
+    MirrorReport, Reach, Reset,
 };
 use primacy_core::{
     Cause, Command, Entrance, Epoch, FailoverMode, GapPolicy, GroupKind, LagBudget, Loss, MirrorEngine,
@@ -20,6 +20,7 @@ fn kafka(max_lag: LagBudget) -> Scene {
         groups: vec![".*".to_owned()],
         rate_max_bytes: None,
         gaps: GapPolicy::Translate,
+        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
         max_lag,
         entrance: Entrance::Gate,
         rejoin: primacy_core::Rejoin::Whole,
@@ -105,6 +106,29 @@ fn each_check_of_a_switchover_can_refuse_it() {
     assert_eq!(after(|s| s.report().groups = item("", Some("why"))), "groups");
     assert_eq!(after(|s| s.report().missing_rights = Some("Write".to_owned())), "rights");
     assert_eq!(after(|s| s.report().left_out_records = 1), "topics");
+    assert_eq!(after(|s| s.report().topics = item("translated", None)), "differences");
+    assert_eq!(after(|s| s.report().differences = vec!["a quota".to_owned()]), "differences");
+    assert_eq!(after(|s| s.report().notes = vec!["a topic stays behind".to_owned()]), "none");
+}
+
+#[test]
+fn a_cluster_that_has_lost_its_data_is_closed_or_replaced() {
+    let reset = |max_lag, is_other_cluster, nodes: u64| {
+        let mut scene = kafka(max_lag);
+        let whole = scene.view.clone();
+        let reset = Reset { is_other_cluster, reason: "is shorter".to_owned(), age_ms: 50 };
+        scene.answers("east", NOW, |status| cluster(status).reset = Some(reset));
+        let key = (scene.name(), member("east"));
+        for node in (nodes + 1..=3).map(NodeId) {
+            scene.view.seen.get_mut(&key).unwrap().insert(node, whole.seen[&key][&node].clone());
+        }
+        scene.steps().concat()
+    };
+    let closed = "block: the active cluster east has lost what it had, and its gates are closed";
+    assert!(reset(LagBudget::Records(0), false, 1).starts_with(closed));
+    assert!(reset(LagBudget::Records(0), true, 2).starts_with(closed));
+    assert_eq!(reset(LagBudget::Any, true, 1), "", "an address may lead one node astray");
+    assert!(reset(LagBudget::Any, true, 2).starts_with("start east -> north"));
 }
 
 #[test]

@@ -98,6 +98,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
         groups: vec![".*".to_owned()],
         rate_max_bytes: None,
         gaps: GapPolicy::Translate,
+        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
         max_lag: LagBudget::Records(10),
         entrance: Entrance::Gate,
         rejoin: Rejoin::Whole,
@@ -220,6 +221,7 @@ fn operator(world: &mut World, verb: &str, args: &[&str]) {
         requested_by: "ops".to_owned(),
         reason: None,
         allow_data_loss: args.contains(&"--allow-data-loss"),
+        allow_differences: false,
         cause: if verb == "failback" { Cause::Failback } else { Cause::Operator },
     };
     let (now, wall) = (world.now, world.wall());

@@ -41,7 +41,7 @@ pub(super) fn compress(attributes: i16, records: &[u8], out: &mut BytesMut) -> R
     written.map_err(|_| BadBatch::Corrupt)
 }
 
-fn up_to(max: usize, attributes: i16, records: Bytes) -> Result<Bytes, BadBatch> {
+pub(super) fn up_to(max: usize, attributes: i16, records: Bytes) -> Result<Bytes, BadBatch> {
     match attributes & COMPRESSION {
         0 => Ok(records),
         1 => read(max, MultiGzDecoder::new(&*records)),

@@ -4,30 +4,48 @@
 //! Producers that do not linger make small batches, so a backlog of theirs costs more in requests than in
 //! bytes.
 
-use super::rebuild::finish;
+use super::compression::{COMPRESSION, decompress, up_to};
+use super::rebuild::{finish, pack_as};
 use super::varint::{Varint, get_varint};
 use super::{ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, HEADER_BYTES, MAX_TIMESTAMP, field, put};
 use bytes::{Bytes, BytesMut};
 
 /// Whether a batch has no compression, no transaction and the timestamps of its producer.
 pub(crate) fn is_plain(batch: &[u8]) -> bool {
-    i16::from_be_bytes(field(batch, ATTRIBUTES)) == 0
+    attributes(batch) == 0
 }
 
-/// Joins the records of all `batches` into one batch. The batches must be whole, plain and without gaps. The
-/// first one gives the header.
+/// The size of a whole batch without its compression. None if that is above `max`.
+pub(crate) fn plain_bytes(batch: &Bytes, max: usize) -> Option<usize> {
+    let records = batch.slice(HEADER_BYTES.min(batch.len())..);
+    let plain = (batch.len() <= max).then(|| up_to(max, attributes(batch), records).ok())??;
+    Some(HEADER_BYTES + plain.len()).filter(|bytes| *bytes <= max)
+}
+
+fn attributes(batch: &[u8]) -> i16 {
+    i16::from_be_bytes(field(batch, ATTRIBUTES))
+}
+
+/// Joins the records of all `batches` into one batch. They must be whole and without gaps. The first one gives the
+/// producer. The result is compressed if one of them was. The codec of records goes before that of fillers.
 pub(crate) fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Result<BytesMut, BadBatch> {
     let first = batches.clone().next().ok_or(BadBatch::Malformed)?;
-    let base = i64::from_be_bytes(field(first, BASE_TIMESTAMP));
+    let base_of = |batch: &Bytes| i64::from_be_bytes(field(batch, BASE_TIMESTAMP));
+    let base = batches.clone().map(base_of).find(|base| *base >= 0).unwrap_or(base_of(first));
+    let compressed = batches.clone().filter(|batch| attributes(batch) & COMPRESSION != 0);
+    let codec =
+        compressed.min_by_key(|batch| base_of(batch) < 0).map_or(0, |batch| attributes(batch) & COMPRESSION);
     let size: usize = batches.clone().map(Bytes::len).sum();
     // Offset deltas take more bytes in a larger batch.
     let mut out = BytesMut::with_capacity(size + size / 16);
     out.extend_from_slice(first.get(..HEADER_BYTES).ok_or(BadBatch::Malformed)?);
     let (mut count, mut latest) = (0_i32, i64::MIN);
     for batch in batches {
-        let later = i64::from_be_bytes(field::<8>(batch, BASE_TIMESTAMP)).wrapping_sub(base);
+        let later = base_of(batch).wrapping_sub(base);
         latest = latest.max(i64::from_be_bytes(field(batch, MAX_TIMESTAMP)));
-        let mut rest = batch.get(HEADER_BYTES..).ok_or(BadBatch::Malformed)?;
+        let records = batch.get(HEADER_BYTES..).ok_or(BadBatch::Malformed)?;
+        let records = decompress(attributes(batch), batch.slice_ref(records))?;
+        let mut rest = &*records;
         for delta in 0..i32::from_be_bytes(field(batch, COUNT)) {
             let length = usize::try_from(get_varint(&mut rest)?).map_err(|_| BadBatch::Malformed)?;
             let (mut record, behind) = rest.split_at_checked(length).ok_or(BadBatch::Malformed)?;
@@ -49,8 +67,10 @@ pub(crate) fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Resu
         }
     }
     put(&mut out, MAX_TIMESTAMP, latest.to_be_bytes());
+    put(&mut out, BASE_TIMESTAMP, base.to_be_bytes());
+    put(&mut out, ATTRIBUTES, 0_i16.to_be_bytes());
     finish(&mut out, count - 1)?;
-    Ok(out)
+    pack_as(codec, out)
 }
 
 #[cfg(test)]

@@ -6,18 +6,25 @@
 mod aborted;
 mod compression;
 mod filler;
+mod hide;
 mod join;
-mod keyless;
+mod producer;
 mod rebuild;
 mod records;
+mod retain;
 mod varint;
 
 pub(crate) use aborted::Aborted;
-pub(crate) use filler::{FILLER_KEY, filler, packed_filler};
-pub(crate) use join::{is_plain, join};
-pub(crate) use keyless::drop_keyless;
+#[cfg(test)]
+pub(crate) use filler::filler;
+pub(crate) use filler::{FILLER_KEY, Fillers};
+pub use hide::hide_fillers;
+pub(crate) use join::{is_plain, join, plain_bytes};
+pub use producer::{MARK_BYTES, may_have_fillers};
+pub(crate) use producer::{Producer, coordinator_id, is_of_mirror};
 pub(crate) use rebuild::{condense, cut, pack, rebuild};
 pub(crate) use records::{Placed, placed, records};
+pub(crate) use retain::{drop_before, drop_fillers, drop_keyless};
 
 use std::fmt;
 
@@ -140,13 +147,6 @@ pub(crate) fn verify(batch: &[u8]) -> Result<(), BadBatch> {
     if written.is_some() && written == actual { Ok(()) } else { Err(BadBatch::Corrupt) }
 }
 
-/// The producer that batches are written as.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Producer {
-    pub(crate) id: i64,
-    pub(crate) epoch: i16,
-}
-
 /// Turns a whole batch into one of the mirror's own: with the mirror's producer, without a transaction, and
 /// with timestamps as if a producer had set them.
 pub(crate) fn stamp(batch: &mut [u8], producer: Producer, sequence: i32) {
@@ -264,7 +264,7 @@ mod tests {
                 let batch = batch.freeze();
                 prop_assert!(header.end() > header.base_offset);
                 let _ = (records(&header, &batch), placed(&header, &batch), condense(&header, &batch));
-                if let Ok(dense) = rebuild(&header, &batch) {
+                if let Ok(dense) = rebuild(&header, &batch, Fillers::Hidden) {
                     prop_assert!(first(&dense).unwrap().unwrap().is_dense());
                 }
             }

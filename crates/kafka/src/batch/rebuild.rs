@@ -2,11 +2,10 @@
 //! existing records keep their bytes.
 
 use super::compression::{BATCH_BYTES_MAX, COMPRESSION, compress, decompress};
-use super::filler::put_filler;
 use super::varint::{get_varint, put_varint};
 use super::{
-    ATTRIBUTES, BadBatch, COUNT, FILLER_KEY, HEADER_BYTES, Header, LAST_OFFSET_DELTA, PREFIX_BYTES, field,
-    put, seal,
+    ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, FILLER_KEY, Fillers, HEADER_BYTES, Header,
+    LAST_OFFSET_DELTA, PREFIX_BYTES, field, put, seal,
 };
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -14,14 +13,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 const FILLER_BYTES_MIN: usize = 7 + FILLER_KEY.len();
 
 /// A copy of the batch with a record for each of its offsets, not compressed.
-pub(crate) fn rebuild(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBatch> {
+pub(crate) fn rebuild(header: &Header, batch: &Bytes, fillers: Fillers) -> Result<BytesMut, BadBatch> {
     let missing = i64::from(header.last_offset_delta) + 1 - i64::from(header.count);
     if usize::try_from(missing).is_ok_and(|missing| missing > BATCH_BYTES_MAX / FILLER_BYTES_MIN) {
         return Err(BadBatch::Malformed);
     }
     let mut out = BytesMut::from(batch.get(..HEADER_BYTES).ok_or(BadBatch::Malformed)?);
     let mut records = decompress(header.attributes, batch.slice(HEADER_BYTES..))?;
-    let mut next = 0;
+    let (mut next, base_timestamp) = (0, i64::from_be_bytes(field(batch, BASE_TIMESTAMP)));
     for _ in 0..header.count {
         let mut record = records.clone();
         let length = usize::try_from(get_varint(&mut record)?).map_err(|_| BadBatch::Malformed)?;
@@ -36,12 +35,12 @@ pub(crate) fn rebuild(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBat
         if delta < next || delta > i64::from(header.last_offset_delta) {
             return Err(BadBatch::Malformed);
         }
-        (next..delta).for_each(|delta| put_filler(&mut out, delta, Some(FILLER_KEY)));
+        (next..delta).for_each(|delta| fillers.put(&mut out, delta, base_timestamp));
         out.put_slice(&whole);
         next = delta + 1;
     }
     (next..=i64::from(header.last_offset_delta))
-        .for_each(|delta| put_filler(&mut out, delta, Some(FILLER_KEY)));
+        .for_each(|delta| fillers.put(&mut out, delta, base_timestamp));
     finish(&mut out, header.last_offset_delta)?;
     Ok(out)
 }
@@ -83,13 +82,17 @@ pub(crate) fn cut(header: &Header, batch: &Bytes, skipped: i32) -> Result<BytesM
 /// Compresses a rewritten batch in the codec of the original: a topic that accepted the original accepts this
 /// one.
 pub(crate) fn pack(header: &Header, plain: BytesMut) -> Result<BytesMut, BadBatch> {
-    if header.attributes & COMPRESSION == 0 {
+    pack_as(header.attributes & COMPRESSION, plain)
+}
+
+pub(super) fn pack_as(codec: i16, plain: BytesMut) -> Result<BytesMut, BadBatch> {
+    if codec == 0 {
         return Ok(plain);
     }
     let (head, records) = plain.split_at_checked(HEADER_BYTES).ok_or(BadBatch::Malformed)?;
     let mut out = BytesMut::from(head);
-    compress(header.attributes, records, &mut out)?;
-    let attributes = i16::from_be_bytes(field(&out, ATTRIBUTES)) | header.attributes & COMPRESSION;
+    compress(codec, records, &mut out)?;
+    let attributes = i16::from_be_bytes(field(&out, ATTRIBUTES)) | codec;
     put(&mut out, ATTRIBUTES, attributes.to_be_bytes());
     measure(&mut out)?;
     seal(&mut out);
@@ -102,7 +105,7 @@ pub(super) fn finish(batch: &mut BytesMut, last: i32) -> Result<(), BadBatch> {
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & !COMPRESSION;
     put(batch, ATTRIBUTES, attributes.to_be_bytes());
     put(batch, LAST_OFFSET_DELTA, last.to_be_bytes());
-    put(batch, COUNT, (last + 1).to_be_bytes());
+    put(batch, COUNT, last.saturating_add(1).to_be_bytes());
     seal(batch);
     Ok(())
 }
@@ -164,7 +167,7 @@ mod tests {
             let header = first(&bytes).unwrap().unwrap();
             assert!(!header.is_dense());
             let original = bytes.freeze();
-            let dense = rebuild(&header, &original).unwrap();
+            let dense = rebuild(&header, &original, Fillers::Visible).unwrap();
             assert_eq!(verify(&dense), Ok(()));
             let rebuilt = first(&dense).unwrap().unwrap();
             assert!(rebuilt.is_dense() && rebuilt.end() == 110 && rebuilt.size == dense.len());

@@ -2,7 +2,7 @@
 
 use super::compression::decompress;
 use super::varint::get_varint;
-use super::{BASE_TIMESTAMP, BadBatch, HEADER_BYTES, Header};
+use super::{BASE_TIMESTAMP, BadBatch, FILLER_KEY, HEADER_BYTES, Header};
 use bytes::{Buf, Bytes};
 
 /// Key and value of a record.
@@ -36,6 +36,14 @@ pub(crate) struct Placed {
     pub(crate) timestamp: i64,
     /// Key, value and headers, still encoded.
     pub(crate) body: Bytes,
+}
+
+impl Placed {
+    /// Whether it is one of the fillers that consumers see.
+    pub(crate) fn is_visible_filler(&self) -> bool {
+        let mut body = self.body.clone();
+        field(&mut body).is_ok_and(|key| key.as_deref() == Some(FILLER_KEY)) && field(&mut body) == Ok(None)
+    }
 }
 
 /// The records of a whole batch, with their offsets and timestamps.

@@ -1,16 +1,19 @@
-//! Single ACLs of topics and groups, to compare and copy them.
+//! Single ACLs of topics, groups and transactional ids, to compare and copy them.
 
-use super::acls::{ALL_OPERATIONS, ALL_USERS, DENY, EVERYWHERE, Pattern, TOPIC, all_of};
-use super::{WITHIN, text};
+use super::acls::{ALL_OPERATIONS, ALL_USERS, ALLOW, DENY, EVERYWHERE, LITERAL, Pattern, TOPIC, all_of};
+use super::{WITHIN, fingerprint, text};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// Numbers of the protocol: a resource type, and operations.
+/// Numbers of the protocol: resource types, and operations.
+const ANY_RESOURCE: i8 = 1;
 const GROUP: i8 = 3;
+const TRANSACTIONAL_ID: i8 = 5;
 const ANY_OPERATION: i8 = 1;
 const READ: i8 = 3;
 const DESCRIBE: i8 = 8;
@@ -30,7 +33,15 @@ const OPERATIONS: [(i8, &str); 10] = [
     (11, "AlterConfigs"),
 ];
 
-/// An ACL of a topic or a group.
+/// What an ACL is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Topic,
+    Group,
+    TransactionalId,
+}
+
+/// An ACL of a topic, a group or a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Acl {
     pub(crate) principal: String,
@@ -42,7 +53,27 @@ pub(crate) struct Acl {
 }
 
 impl Acl {
-    /// Whether it is about a topic, not a group.
+    /// An ACL that only stores the text of `principal`: it lets a user that does not exist describe `group`.
+    pub(crate) fn note(group: &str, principal: String) -> Acl {
+        let (pattern, host) = (Pattern { name: group.to_owned(), kind: LITERAL }, EVERYWHERE.to_owned());
+        Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
+    }
+
+    /// 16 hexadecimal digits that stand for it. They are stored, so they must not change.
+    pub(crate) fn fingerprint(&self) -> String {
+        let Acl { principal, pattern: Pattern { name, kind }, resource, operation, permission, host } = self;
+        fingerprint(&format!("{resource} {kind} {operation} {permission} {host} {principal}\n{name}"))
+    }
+
+    pub(crate) fn resource(&self) -> Resource {
+        match self.resource {
+            TOPIC => Resource::Topic,
+            GROUP => Resource::Group,
+            _ => Resource::TransactionalId,
+        }
+    }
+
+    /// Whether it is about a topic.
     pub(crate) fn is_of_topic(&self) -> bool {
         self.resource == TOPIC
     }
@@ -93,40 +124,69 @@ impl fmt::Display for Acl {
         let operation = OPERATIONS.iter().find(|(number, _)| *number == self.operation);
         let operation = operation.map_or("an operation", |(_, name)| name);
         let no = if self.denies() { "no " } else { "" };
-        let resource = if self.is_of_topic() { "topic" } else { "group" };
+        let resource = match self.resource() {
+            Resource::Topic => "topic",
+            Resource::Group => "group",
+            Resource::TransactionalId => "transactional id",
+        };
         let prefixed = if self.pattern.literal().is_none() && self.pattern.name != "*" { "*" } else { "" };
         write!(f, "{no}{operation} on {resource} {}{prefixed} for {}", self.pattern.name, self.principal)?;
         if self.host == EVERYWHERE { Ok(()) } else { write!(f, " from {}", self.host) }
     }
 }
 
-/// Reads all ACLs of topics and groups. None if the cluster has no authorizer.
+/// Reads all ACLs of topics, groups and transactional ids. None if the cluster has no authorizer.
 ///
 /// # Errors
 /// Those of the link; a missing right, which the error names.
 pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSet<Acl>>, LinkError> {
-    let connection = cluster.any().await?;
+    let answer = cluster.any().await?.call(&all_of(ANY_RESOURCE, ANY_OPERATION), WITHIN).await?;
+    if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
+        return Ok(None);
+    }
+    let doing = format!("reading ACLs {side}");
+    LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
     let mut found = BTreeSet::new();
-    for resource in [TOPIC, GROUP] {
-        let answer = connection.call(&all_of(resource, ANY_OPERATION), WITHIN).await?;
-        if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
-            return Ok(None);
-        }
-        let doing = format!("reading ACLs {side}");
-        LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
-        for of in answer.resources {
-            let pattern = Pattern { name: of.resource_name.to_string(), kind: of.pattern_type };
-            found.extend(of.acls.into_iter().map(|acl| Acl {
-                principal: acl.principal.to_string(),
-                pattern: pattern.clone(),
-                resource,
-                operation: acl.operation,
-                permission: acl.permission_type,
-                host: acl.host.to_string(),
-            }));
-        }
+    for of in
+        answer.resources.into_iter().filter(|of| [TOPIC, GROUP, TRANSACTIONAL_ID].contains(&of.resource_type))
+    {
+        let pattern = Pattern { name: of.resource_name.to_string(), kind: of.pattern_type };
+        found.extend(of.acls.into_iter().map(|acl| Acl {
+            principal: acl.principal.to_string(),
+            pattern: pattern.clone(),
+            resource: of.resource_type,
+            operation: acl.operation,
+            permission: acl.permission_type,
+            host: acl.host.to_string(),
+        }));
     }
     Ok(Some(found))
+}
+
+/// Deletes exactly these ACLs.
+///
+/// # Errors
+/// Those of the link; a missing right, which the error names.
+pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
+    if acls.is_empty() {
+        return Ok(());
+    }
+    let filters = acls.iter().map(|acl| {
+        DeleteAclsFilter::default()
+            .with_resource_type_filter(acl.resource)
+            .with_resource_name_filter(Some(text(&acl.pattern.name)))
+            .with_pattern_type_filter(acl.pattern.kind)
+            .with_principal_filter(Some(text(&acl.principal)))
+            .with_host_filter(Some(text(&acl.host)))
+            .with_operation(acl.operation)
+            .with_permission_type(acl.permission)
+    });
+    let request = DeleteAclsRequest::default().with_filters(filters.collect());
+    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+    answer.filter_results.iter().zip(acls).try_for_each(|(result, acl)| {
+        let doing = format!("deleting the ACL \"{acl}\" on the standby");
+        LinkError::check_right(result.error_code, doing, "Alter on cluster kafka-cluster")
+    })
 }
 
 /// Creates ACLs.
@@ -157,7 +217,6 @@ pub(crate) async fn create_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), 
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use super::super::acls::ALLOW;
     use super::*;
 
     /// An ACL from words like those that it is shown with: "no Write on topic clicks-* for User:app".

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Numbers of the protocol: a resource type, pattern types, operations and permissions.
 pub(super) const TOPIC: i8 = 2;
 const ANY_PATTERN: i8 = 1;
-const LITERAL: i8 = 3;
+pub(super) const LITERAL: i8 = 3;
 pub(super) const ALL_OPERATIONS: i8 = 2;
 const WRITE: i8 = 4;
 const ANY_PERMISSION: i8 = 1;

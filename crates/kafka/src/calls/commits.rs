@@ -6,7 +6,12 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use kafka_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use kafka_protocol::messages::{
+    DeleteGroupsRequest, GroupId, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -113,6 +118,44 @@ async fn commit_some(
         }
     }
     Ok(())
+}
+
+/// Deletes some offsets of a group.
+///
+/// # Errors
+/// Those of the link; a group that has active consumers; a missing right, which the error names.
+pub(crate) async fn delete_offsets(
+    cluster: &Cluster,
+    group: &str,
+    places: Vec<Place>,
+) -> Result<(), LinkError> {
+    let partition = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
+    let topics =
+        by_topic(places.into_iter().map(|place| (place, ()))).into_iter().map(|(topic, partitions)| {
+            let partitions = partitions.into_iter().map(partition).collect();
+            OffsetDeleteRequestTopic::default().with_name(topic_name(&topic)).with_partitions(partitions)
+        });
+    let request =
+        OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
+    let answer = cluster.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let codes =
+        answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
+    codes.chain([answer.error_code]).try_for_each(|code| check_deleted(cluster, group, code))
+}
+
+/// Deletes a group with all its offsets.
+///
+/// # Errors
+/// As [`delete_offsets`].
+pub(crate) async fn delete_group(cluster: &Cluster, group: &str) -> Result<(), LinkError> {
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
+    let answer = cluster.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    answer.results.iter().try_for_each(|result| check_deleted(cluster, group, result.error_code))
+}
+
+fn check_deleted(cluster: &Cluster, group: &str, code: i16) -> Result<(), LinkError> {
+    let doing = format!("deleting offsets of group {group} on the standby");
+    noticed(cluster, group, LinkError::check_right(code, doing, &format!("Delete on group {group}")))
 }
 
 /// After a transient error, makes the next call look for the coordinator again.

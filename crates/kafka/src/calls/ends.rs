@@ -1,7 +1,7 @@
 //! Where logs begin and end.
 
 use super::{Place, WITHIN, by_topic, topic_name};
-use crate::link::{Cluster, LinkError, Topology};
+use crate::link::{Cluster, Connection, LinkError, Topology};
 use futures::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
@@ -18,6 +18,8 @@ pub(crate) enum At {
     /// The end of the leader's log, including what its followers lack. The request poses as a debugging
     /// replica, because brokers tell consumers only the high watermark.
     LogEnd,
+    /// The first offset with this timestamp in milliseconds or a later one; -1 if there is none.
+    Time(i64),
 }
 
 /// Asks all partition leaders at once. Leaves out a partition that has no leader or whose leader refuses. A
@@ -31,15 +33,16 @@ pub(crate) async fn ends(
     places: &[Place],
     at: At,
 ) -> Result<BTreeMap<Place, i64>, LinkError> {
-    let mut by_leader: BTreeMap<i32, Vec<(Place, i32)>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
     for place in places {
-        let known = topology.topics.get(&*place.0).and_then(|topic| topic.partitions.get(&place.1));
-        if let Some((leader, epoch)) = known.and_then(|known| Some((known.leader?, known.leader_epoch))) {
-            by_leader.entry(leader).or_default().push((place.clone(), epoch));
+        if let Some(leader) = topology.leader(&place.0, place.1) {
+            by_leader.entry(leader).or_default().push(place.clone());
         }
     }
-    let answers =
-        join_all(by_leader.into_iter().map(|(leader, places)| ask(cluster, leader, places, at))).await;
+    let ask = |(leader, places)| async move {
+        ends_at(&*cluster.broker(leader).await?, topology, places, at).await
+    };
+    let answers = join_all(by_leader.into_iter().map(ask)).await;
     let mut found = BTreeMap::new();
     let mut failure = None;
     for answer in answers {
@@ -54,16 +57,25 @@ pub(crate) async fn ends(
     }
 }
 
-async fn ask(
-    cluster: &Cluster,
-    leader: i32,
-    places: Vec<(Place, i32)>,
+/// Asks one broker, and leaves out the partitions that it refuses.
+///
+/// # Errors
+/// Those of the link; a missing right.
+pub(crate) async fn ends_at(
+    broker: &Connection,
+    topology: &Topology,
+    places: Vec<Place>,
     at: At,
 ) -> Result<Vec<(Place, i64)>, LinkError> {
+    let with_epoch = |place: Place| {
+        let known = topology.topics.get(&*place.0).and_then(|topic| topic.partitions.get(&place.1));
+        (place, known.map_or(-1, |known| known.leader_epoch))
+    };
     let (timestamp, replica) = match at {
         At::Start => (-2, -1),
         At::End => (-1, -1),
         At::LogEnd => (-1, -2),
+        At::Time(ms) => (ms.max(0), -1),
     };
     let partition = |(index, leader_epoch): &(i32, i32)| {
         ListOffsetsPartition::default()
@@ -71,14 +83,14 @@ async fn ask(
             .with_current_leader_epoch(*leader_epoch)
             .with_timestamp(timestamp)
     };
-    let topics = by_topic(places).into_iter().map(|(topic, partitions)| {
+    let topics = by_topic(places.into_iter().map(with_epoch)).into_iter().map(|(topic, partitions)| {
         ListOffsetsTopic::default()
             .with_name(topic_name(&topic))
             .with_partitions(partitions.iter().map(partition).collect())
     });
     let request =
         ListOffsetsRequest::default().with_replica_id(BrokerId(replica)).with_topics(topics.collect());
-    let answer = cluster.broker(leader).await?.call(&request, WITHIN).await?;
+    let answer = broker.call(&request, WITHIN).await?;
     let mut found = Vec::new();
     for topic in answer.topics {
         let name: Arc<str> = topic.name.as_str().into();

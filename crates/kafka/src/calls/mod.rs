@@ -1,5 +1,6 @@
 //! Requests that each go to one broker: the leader of a partition, a coordinator or the controller.
 
+mod absence;
 mod acl;
 mod acls;
 mod append;
@@ -9,29 +10,37 @@ mod groups;
 mod members;
 mod permitted;
 mod producer;
+mod quorum;
+mod quotas;
 mod reader;
 mod shares;
 mod transactions;
 mod trim;
+mod users;
 
+pub(crate) use absence::is_denied;
 #[cfg(test)]
 pub(crate) use acl::tests::acl;
-pub(crate) use acl::{Acl, acls, create_acls};
+pub(crate) use acl::{Acl, Resource, acls, create_acls, delete_acls};
 pub(crate) use acls::{Pattern, WriteAcls, allow_write, deny_write};
 pub(crate) use append::append;
-pub(crate) use commits::{Committed, commit, committed};
-pub(crate) use ends::{At, ends};
+pub(crate) use commits::{Committed, commit, committed, delete_group, delete_offsets};
+pub(crate) use ends::{At, ends, ends_at};
 pub(crate) use groups::{GroupKind, create_consumer_group, groups};
 pub(crate) use members::remove_members;
 pub(crate) use permitted::permitted;
 pub(crate) use producer::{init_producer, is_superseded, renew_producer};
+pub(crate) use quorum::metadata_end;
+pub(crate) use quotas::{Quota, alter_quotas, quotas};
 pub(crate) use reader::{ReadError, Reader};
 pub(crate) use shares::{set_start_offsets, start_offsets};
 pub(crate) use transactions::end_transactions;
 pub(crate) use trim::{delete_records, delete_topics};
+pub(crate) use users::scram_users;
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
+use ring::digest::{SHA256, digest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +57,12 @@ pub(crate) fn text(text: &str) -> StrBytes {
 
 pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
+}
+
+/// Stands for a text, in 16 characters.
+fn fingerprint(text: &str) -> String {
+    let hash = digest(&SHA256, text.as_bytes()).as_ref().first_chunk().copied().unwrap_or_default();
+    format!("{:016x}", u64::from_be_bytes(hash))
 }
 
 /// Groups partitions by topic, as requests need them.

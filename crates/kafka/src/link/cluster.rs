@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time limit for opening a connection, login included.
-const OPEN: Duration = Duration::from_secs(10);
+pub(super) const OPEN: Duration = Duration::from_secs(10);
 
 /// The time limit for a request about the cluster.
 const ASK: Duration = Duration::from_secs(10);
@@ -256,7 +256,9 @@ impl Cluster {
 
     async fn open(&self, address: &str) -> Result<Arc<Connection>, LinkError> {
         let access = &self.shared.access;
-        dial::open(address, &access.security, &access.client_id, OPEN).await.map(Arc::new)
+        let connection = dial::open(address, &access.security, &access.client_id, OPEN).await?;
+        access.confirm(address).await?;
+        Ok(Arc::new(connection))
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -270,6 +272,10 @@ impl Known {
     }
 }
 
-async fn ask(connection: &Connection, wanted: Wanted<'_>, within: Duration) -> Result<Topology, LinkError> {
+pub(super) async fn ask(
+    connection: &Connection,
+    wanted: Wanted<'_>,
+    within: Duration,
+) -> Result<Topology, LinkError> {
     topology::read(connection.call(&topology::request(wanted), within).await?)
 }

@@ -47,6 +47,9 @@ pub enum LinkError {
     /// The broker does not know leaders that another broker has named before.
     #[error("{0} is cut off from its cluster, which has elected newer leaders")]
     Outdated(String),
+    /// The active cluster lacks what it had, for this reason.
+    #[error("the active cluster {0}")]
+    Reset(String),
     /// The answer is not in Kafka's protocol.
     #[error("{address} does not answer as Kafka does: {reason}")]
     Protocol {
@@ -108,7 +111,8 @@ impl LinkError {
             | LinkError::Unreachable { .. }
             | LinkError::Timeout(_)
             | LinkError::Closed { .. }
-            | LinkError::Outdated(_) => true,
+            | LinkError::Outdated(_)
+            | LinkError::Reset(_) => true,
             LinkError::Api { .. } => self.api().is_some_and(|e| e.is_retriable()),
             LinkError::Tls { .. }
             | LinkError::Authentication { .. }
@@ -134,6 +138,7 @@ impl LinkError {
             LinkError::Outdated(_) => {
                 "bring back the other brokers, and the network between them and this one"
             }
+            LinkError::Reset(_) => "correct its bootstrap addresses, give it its disks back, or fail over",
             LinkError::Protocol { .. } => {
                 "correct the address: it must be a Kafka listener, without TLS unless set"
             }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod connection;
+mod continuity;
 mod dial;
 mod error;
 mod guarded;
@@ -11,6 +12,8 @@ mod topology;
 
 pub use cluster::{Cluster, Coordinating, Lane};
 pub use connection::Connection;
+pub use continuity::{ActiveCluster, Continuity};
+pub(crate) use continuity::{Holding, Seen};
 pub use dial::secure;
 pub use error::LinkError;
 pub use guarded::Guarded;

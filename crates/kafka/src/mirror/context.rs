@@ -1,5 +1,6 @@
 //! What the parts of one mirror share.
 
+use super::deletions::DeletionState;
 use super::producers::Producers;
 use super::recent::Recent;
 use super::retention::{self, Repeats};
@@ -8,7 +9,7 @@ use super::writers::Writers;
 use super::{MirrorPlan, MirrorStatus};
 use crate::batch::Producer;
 use crate::calls::{Place, init_producer, renew_producer};
-use crate::link::{Cluster, LinkError, Topology};
+use crate::link::{Cluster, Holding, LinkError, Topology};
 use crate::pattern::OWN_PREFIX;
 use crate::rate::RateLimit;
 use parking_lot::Mutex;
@@ -39,6 +40,9 @@ pub(super) struct Context {
     /// Makes the next survey compare the settings of topics too.
     pub(super) compare_settings: AtomicBool,
     repeats: OnceCell<Repeats>,
+    pub(super) deletions: DeletionState,
+    /// Locked while rights are copied.
+    pub(super) copying_rights: tokio::sync::Mutex<()>,
     /// The topics of which the target refused records by a limit, and when it last did.
     pub(super) refused_by_limit: Mutex<BTreeMap<Arc<str>, Instant>>,
 }
@@ -80,6 +84,8 @@ impl Context {
             translations: Mutex::default(),
             compare_settings: AtomicBool::new(false),
             repeats: OnceCell::new(),
+            deletions: DeletionState::default(),
+            copying_rights: tokio::sync::Mutex::default(),
             refused_by_limit: Mutex::default(),
         }))
     }
@@ -126,6 +132,20 @@ impl Context {
         if self.plan.authority.holds() { Ok(()) } else { Err(refused()) }
     }
 
+    /// Whether the source has lost none of this. Ask it between finding that something is absent and deleting that.
+    pub(super) async fn source_has(&self, holding: Holding) -> Result<bool, LinkError> {
+        let Some(continuity) = &self.plan.source.continuity else { return Ok(true) };
+        continuity.has(&*self.source.any().await?, holding).await
+    }
+
+    /// Checks the same and the lease, right before the deletion of an ACL, a quota or a group.
+    pub(super) async fn may_delete(&self) -> Result<(), LinkError> {
+        let doubt =
+            || LinkError::Reset("has lost data or has no controller, so nothing is deleted".to_owned());
+        self.source_has(Holding::Metadata).await?.then_some(()).ok_or_else(doubt)?;
+        self.may_write()
+    }
+
     /// Reports in the status why an operation failed, or removes that report after a success.
     pub(super) fn tell(&self, doing: &str, error: Option<&LinkError>) {
         self.tell_words(doing, error.map(|e| format!("{e}; {}", e.remedy())));
@@ -133,14 +153,43 @@ impl Context {
 
     /// Does the same with a text.
     pub(super) fn tell_words(&self, doing: &str, told: Option<String>) {
-        self.status.send_if_modified(|status| match told {
-            Some(told) => status.problems.insert(doing.to_owned(), told.clone()) != Some(told),
-            None => status.problems.remove(doing).is_some(),
-        });
+        self.status.send_if_modified(|status| set(&mut status.problems, doing.to_owned(), told));
+    }
+
+    /// Reports what clients would find changed on the target, or removes that report.
+    pub(super) fn tell_difference(&self, subject: &'static str, told: Option<String>) {
+        self.status.send_if_modified(|status| set(&mut status.differences, subject, told));
+    }
+
+    /// Reports what does not move with the clients, or removes that report.
+    pub(super) fn tell_note(&self, subject: &'static str, told: Option<String>) {
+        self.status.send_if_modified(|status| set(&mut status.notes, subject, told));
     }
 
     /// The transactional id and the consumer group under which the mirror keeps its own state on the target.
     pub(super) fn own_name(&self) -> String {
-        format!("{OWN_PREFIX}{}", self.plan.group)
+        own_name(&self.plan.group)
+    }
+}
+
+/// The same for the mirrors of any group.
+pub(super) fn own_name(group: &str) -> String {
+    format!("{OWN_PREFIX}{group}")
+}
+
+/// Names the first few of some things. None if there are none.
+pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> Option<String> {
+    const NAMED_MAX: usize = 10;
+    let mut items = items.into_iter().fuse();
+    let named: Vec<String> = items.by_ref().take(NAMED_MAX).map(|item| item.to_string()).collect();
+    let more = Some(items.count()).filter(|more| *more > 0).map(|more| format!(", and {more} more"));
+    (!named.is_empty()).then(|| named.join(", ") + &more.unwrap_or_default())
+}
+
+/// Returns whether the report has changed.
+fn set<K: Ord>(reports: &mut BTreeMap<K, String>, subject: K, told: Option<String>) -> bool {
+    match told {
+        Some(told) => reports.insert(subject, told.clone()) != Some(told),
+        None => reports.remove(&subject).is_some(),
     }
 }

@@ -10,6 +10,9 @@ use crate::batch::{BadBatch, Header};
 use kafka_protocol::error::ResponseError;
 use uuid::Uuid;
 
+/// The most offsets of one gap that are filled. A broker takes about half an hour for them.
+pub(super) const GAP_MAX: i64 = 1_000_000_000;
+
 /// What both clusters hold of a partition before it is copied.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
@@ -66,7 +69,7 @@ pub(super) fn begin(partition: i32, facts: &Facts, gaps: Gaps) -> Beginning {
     }
     if let Some((kept, moved)) = kept.and_then(|kept| Some((kept, kept.moved.as_ref()?))).filter(|_| end > 0)
     {
-        if gaps != Gaps::Translate {
+        if matches!(gaps, Gaps::Refuse | Gaps::Fill) {
             return Beginning::Refuse(without_gaps(partition, moved.translation.first_gap()));
         }
         if moved.reached > facts.source_end {
@@ -110,7 +113,7 @@ pub(super) fn begin(partition: i32, facts: &Facts, gaps: Gaps) -> Beginning {
             Gaps::Translate => {
                 Beginning::Rejoin(Rejoin { source: from, target: from, to: end, translation: None })
             }
-            Gaps::Refuse | Gaps::Fill => Beginning::Verify { from, to: end },
+            Gaps::Refuse | Gaps::Fill | Gaps::Hide => Beginning::Verify { from, to: end },
         };
     }
     if facts.source_start > end {
@@ -177,7 +180,7 @@ pub(super) enum Take {
     FillBefore(i64),
     /// It has no records that consumers see: fill this many offsets instead.
     FillInstead(i64),
-    /// Some of its offsets have no record: rewrite it with fillers.
+    /// Some of its offsets have no record: rewrite it with fillers, without the offsets that the target has.
     Rebuild,
     /// Leave the topic alone.
     Refuse(Unaligned),
@@ -205,8 +208,8 @@ pub(super) fn take(
     if in_hand > 0 && plain && !moved {
         return i32::try_from(in_hand).map_or(Take::Copy, Take::CopyRest);
     }
-    if empty && in_hand > 0 && !moved && gaps == Gaps::Fill {
-        return Take::FillInstead(batch.end() - next);
+    if in_hand > 0 && !moved && gaps.fillers().is_some() {
+        return if empty { Take::FillInstead(batch.end() - next) } else { Take::Rebuild };
     }
     if in_hand > 0 && !(moved && gaps == Gaps::Translate) {
         return refuse(
@@ -232,10 +235,21 @@ pub(super) fn take(
         Gaps::Translate if empty => Take::LeaveOut(batch.end()),
         Gaps::Translate if missing > 0 => Take::LeaveOut(batch.base_offset),
         Gaps::Translate if !batch.is_dense() => Take::Condense,
-        Gaps::Fill if missing > 0 => Take::FillBefore(missing),
-        Gaps::Fill if empty => Take::FillInstead(count),
-        Gaps::Fill if !batch.is_dense() => Take::Rebuild,
-        Gaps::Translate | Gaps::Refuse | Gaps::Fill => Take::Copy,
+        Gaps::Hide if missing > GAP_MAX => Take::Refuse(too_wide(partition, next, missing)),
+        Gaps::Fill | Gaps::Hide if missing > 0 => Take::FillBefore(missing),
+        Gaps::Fill | Gaps::Hide if empty => Take::FillInstead(count),
+        Gaps::Fill | Gaps::Hide if !batch.is_dense() => Take::Rebuild,
+        Gaps::Translate | Gaps::Refuse | Gaps::Fill | Gaps::Hide => Take::Copy,
+    }
+}
+
+/// A gap has more than [`GAP_MAX`] offsets.
+pub(super) fn too_wide(partition: i32, offset: i64, missing: i64) -> Unaligned {
+    Unaligned {
+        partition: Some(partition),
+        offset: Some(offset),
+        reason: format!("{missing} offsets have no record, and at most {GAP_MAX} in a row are filled"),
+        remedy: Remedy::Translate,
     }
 }
 

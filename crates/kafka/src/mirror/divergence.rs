@@ -8,21 +8,20 @@
 //! are synced and read back, their records are counted in the history, and it has not grown since.
 
 use super::context::Context;
+use super::deletions::deleted_at_source;
 use super::inherit::{Inherited, inherit};
 use super::kept::Kept;
+use super::records::{NotSaved, Records, unread};
 use super::topics::is_compacted_at_source;
 use super::{Exports, ledger, words};
-use crate::batch::{self, Placed};
-use crate::calls::{
-    At, Place, ReadError, Reader, delete_topics, end_transactions, ends, groups, remove_members,
-};
-use crate::export::Writer;
+use crate::batch;
+use crate::calls::{At, Place, Reader, delete_topics, end_transactions, ends, groups, remove_members};
 use crate::link::{LinkError, Topology, Wanted};
 use futures::StreamExt;
 use primacy_core::OrphanedPartition;
 use primacy_core::view::Exported;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -45,6 +44,8 @@ struct Suspect {
     is_inherited: bool,
     /// Whether it must be copied anew, even without records of its own.
     is_unlike: bool,
+    /// Whether the source has its records at other offsets.
+    is_translated: bool,
 }
 
 /// The comparison of both clusters.
@@ -72,7 +73,10 @@ pub(super) async fn resolve(
     if !exports.is_counted.holds() {
         comparison.release_clients().await.map_err(words)?;
     }
-    let suspects = comparison.suspects(&at_source, kept);
+    comparison.exported.is_incomplete = comparison.lacks_a_topic(&at_source);
+    let deleted = deleted_at_source(context, &comparison.source, &comparison.target).await.map_err(words)?;
+    let mut suspects = comparison.suspects(&at_source, kept);
+    suspects.retain(|suspect| !deleted.contains(&*suspect.place.0));
     let places: Vec<Place> = suspects.iter().map(|suspect| suspect.place.clone()).collect();
     let (starts, log_ends) =
         tokio::try_join!(comparison.ends(&places, At::Start), comparison.ends(&places, At::LogEnd))?;
@@ -141,6 +145,7 @@ impl<'c> Comparison<'c> {
                         source_from: None,
                         is_inherited,
                         is_unlike: true,
+                        is_translated: true,
                     });
                 }
                 Some(Inherited::Equal(inherited)) => drop(kept.insert(place.clone(), inherited)),
@@ -151,7 +156,14 @@ impl<'c> Comparison<'c> {
             let equal_to = known.map_or(0, |kept| kept.offset);
             let moved = known.and_then(|kept| kept.moved.as_ref());
             let source_from = ids.map(|_| moved.map_or(equal_to, |moved| moved.reached));
-            Some(Suspect { place, equal_to, source_from, is_inherited, is_unlike: false })
+            Some(Suspect {
+                place,
+                equal_to,
+                source_from,
+                is_inherited,
+                is_unlike: false,
+                is_translated: moved.is_some(),
+            })
         });
         suspects.collect()
     }
@@ -186,34 +198,63 @@ impl<'c> Comparison<'c> {
     /// Exports the records from the first one on that the source lacks. Returns whether the partition has diverged.
     async fn examine(&mut self, suspect: &Suspect, (start, end): (i64, i64)) -> Result<bool, String> {
         let (place, from) = (&suspect.place, suspect.equal_to.max(start));
+        // Retention has deleted records that may never have been copied. The source has others at their offsets.
+        let has_expired =
+            suspect.is_inherited && start > suspect.equal_to && !self.was_copied(suspect, start).await?;
+        self.exported.is_incomplete |= has_expired || suspect.is_inherited && end < suspect.equal_to;
         if from >= end {
-            return Ok(false);
+            return Ok(has_expired);
         }
         let context = self.context;
         let leader = self.target.leader(&place.0, place.1).ok_or_else(|| no_leader(place))?;
-        let reader = |from| Reader::new(&context.target, leader, place, from).committed();
-        let mut target = Records::new(reader(from), from);
-        let mut source = self.source_records(suspect, from).await?;
-        while let Some((record, is_stamped)) = target.next().await? {
+        let records =
+            |from| Records::new(Reader::new(&context.target, leader, place, from).committed(), from);
+        let is_filled = context.plan.gaps.fillers().is_some() && !suspect.is_translated;
+        let (mut target, mut source) = (records(from), None);
+        if let Some((reader, from, end)) = self.read_source(suspect, from).await? {
+            source = Some((Records::new(reader, from), end));
+        }
+        while let Some(record) = target.next_before(end).await.map_err(unread)? {
             let copy = match &mut source {
-                Some(source) => source.next().await?,
+                Some((source, source_end)) => source.next_before(*source_end).await.map_err(unread)?,
                 None => None,
             };
-            let is_same = |(copy, stamped): (Placed, bool)| {
-                copy.body == record.body && (stamped || is_stamped || copy.timestamp == record.timestamp)
-            };
-            if !copy.is_some_and(is_same) {
-                self.export(place, Records::new(reader(record.offset), record.offset), end).await?;
+            if !copy
+                .is_some_and(|copy| copy.is_like(&record) && (!is_filled || copy.offset() == record.offset()))
+            {
+                self.export(place, records(record.offset()), record.offset(), end).await?;
                 return Ok(true);
             }
         }
         target.check_end(place, end)?;
-        // The source has other records where the target has markers.
-        Ok(target.has_hidden)
+        // The rest are markers and the like. The source must have nothing else at their offsets.
+        let is_rest_equal = match source {
+            Some((mut source, source_end)) if is_filled => {
+                source_end >= end && source.next_before(end).await.map_err(unread)?.is_none()
+            }
+            Some(_) | None => !is_filled && !target.has_hidden,
+        };
+        Ok(has_expired || !is_rest_equal)
     }
 
-    /// The source's records that follow the equal ones, if it still has them.
-    async fn source_records<'a>(&self, suspect: &'a Suspect, from: i64) -> Result<Option<Records<'a>>, String>
+    /// Whether a mirror wrote the source's record before this offset of the target.
+    async fn was_copied(&self, suspect: &Suspect, offset: i64) -> Result<bool, String> {
+        let read = self.read_source(suspect, offset - 1).await?.filter(|_| !suspect.is_translated);
+        let Some((mut reader, ..)) = read else { return Ok(false) };
+        Ok(reader
+            .peek()
+            .await
+            .map_err(unread)?
+            .is_some_and(|(header, _)| batch::is_of_mirror(header.producer_id)))
+    }
+
+    /// A reader at what the source has for the target's offset `from`, its position and the source's end. None if the
+    /// source has nothing there.
+    async fn read_source<'a>(
+        &self,
+        suspect: &'a Suspect,
+        from: i64,
+    ) -> Result<Option<(Reader<'a>, i64, i64)>, String>
     where
         'c: 'a,
     {
@@ -226,56 +267,39 @@ impl<'c> Comparison<'c> {
         let known = self.source.leader(&place.0, place.1).zip(starts.get(place).zip(log_ends.get(place)));
         let (leader, (start, end)) = known.ok_or_else(|| no_leader(place))?;
         let reader = Reader::new(&context.source, leader, place, source_from).committed();
-        Ok((*start..*end).contains(&source_from).then(|| Records::new(reader, source_from)))
+        Ok((*start..*end).contains(&source_from).then_some((reader, source_from, *end)))
     }
 
-    async fn export(&mut self, place: &Place, mut tail: Records<'_>, end: i64) -> Result<(), String> {
+    async fn export(&mut self, place: &Place, tail: Records<'_>, from: i64, end: i64) -> Result<(), String> {
         let dir = &self.exports.dir;
-        let failed = async |why: String| {
-            let why = format!(
-                "the records that only the standby has of {} cannot be saved in {} of the mirror's node: {why}; free \
-                 space there, or save them yourself and delete the topic on the standby",
-                place.0,
-                dir.display()
-            );
-            self.context.status.send_modify(|status| status.stopped = Some(why.clone()));
-            sleep(FAILED_FOR).await;
-            why
-        };
-        let (from, mut records, mut saved_bytes) = (tail.next, 0, self.exported.bytes);
-        let saving = async {
-            let mut file = Writer::create(dir, place, from).await?;
-            // The node needs the same disk for its log.
-            let disk = rustix::fs::statvfs(dir)?;
-            let bytes_max = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(saved_bytes) / 2;
-            loop {
-                let (header, bytes) = match tail.batch().await {
-                    Ok(Some(batch)) => batch,
-                    Ok(None) => break,
-                    Err(why) => return Ok(Err(why)),
-                };
-                let copied = if header.is_dense() { (from - header.base_offset).max(0) } else { 0 };
-                records += (i64::from(header.count) - copied).unsigned_abs();
-                saved_bytes += bytes.len() as u64;
-                if saved_bytes > bytes_max {
-                    return Err(std::io::Error::other("they need more than half of the free space"));
-                }
-                file.write(&header, &bytes).await?;
-            }
-            match tail.check_end(place, end) {
-                Ok(()) => file.finish().await.map(Ok),
-                Err(why) => Ok(Err(why)),
+        let records = match tail.save((dir, place), end, &mut self.exported.bytes, u64::MAX).await {
+            Ok(records) => records,
+            Err(NotSaved::Read(why)) => return Err(why),
+            Err(NotSaved::File(why)) => {
+                let why = format!(
+                    "the records that only the standby has of {} cannot be saved in {} of the mirror's node: {why}; \
+                     free space there, or save them yourself and delete the topic on the standby",
+                    place.0,
+                    dir.display()
+                );
+                self.context.status.send_modify(|status| status.stopped = Some(why.clone()));
+                sleep(FAILED_FOR).await;
+                return Err(why);
             }
         };
-        match saving.await {
-            Ok(read) => read?,
-            Err(e) => return Err(failed(e.to_string()).await),
-        }
         self.exported.records += records;
-        self.exported.bytes = saved_bytes;
         let (topic, partition) = (place.0.to_string(), place.1);
         self.exported.partitions.push(OrphanedPartition { topic, partition, offset: from, records });
         Ok(())
+    }
+
+    /// Whether the target has lost a topic that the source copied from it, and with it what was not copied.
+    fn lacks_a_topic(&self, at_source: &BTreeMap<Place, Kept>) -> bool {
+        let id_in = |topology: &Topology, topic: &str| topology.topics.get(topic).map(|topic| topic.id);
+        at_source.iter().any(|((topic, _), kept)| {
+            id_in(&self.source, topic) == Some(kept.target_id)
+                && id_in(&self.target, topic) != Some(kept.source_id)
+        })
     }
 
     async fn delete(
@@ -315,70 +339,8 @@ impl<'c> Comparison<'c> {
     }
 }
 
-/// The committed records of a partition, from an offset on.
-struct Records<'a> {
-    reader: Reader<'a>,
-    /// The offset behind the last batch that was read.
-    next: i64,
-    rest: VecDeque<(Placed, bool)>,
-    /// Whether a marker or an aborted batch was passed.
-    has_hidden: bool,
-}
-
-impl<'a> Records<'a> {
-    fn new(reader: Reader<'a>, from: i64) -> Records<'a> {
-        Records { reader, next: from, rest: VecDeque::new(), has_hidden: false }
-    }
-
-    /// The next record, and whether a broker set its timestamp.
-    async fn next(&mut self) -> Result<Option<(Placed, bool)>, String> {
-        while self.rest.is_empty() {
-            let from = self.next;
-            let Some((header, bytes)) = self.batch().await? else { break };
-            let records = batch::placed(&header, &bytes).map_err(|bad| unread(ReadError::Bad(bad, from)))?;
-            let records = records.into_iter().filter(|record| record.offset >= from);
-            self.rest.extend(records.map(|record| (record, header.is_stamped_by_broker())));
-        }
-        Ok(self.rest.pop_front())
-    }
-
-    async fn batch(&mut self) -> Result<Option<(batch::Header, bytes::Bytes)>, String> {
-        while let Some((header, bytes)) = self.reader.peek().await.map_err(unread)?.cloned() {
-            let is_hidden = header.is_control() || self.reader.is_hidden();
-            self.reader.advance();
-            self.next = header.end();
-            self.has_hidden |= is_hidden;
-            if !is_hidden && header.count > 0 {
-                return Ok(Some((header, bytes)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Readers get nothing behind an open transaction, and nothing that the followers lack.
-    fn check_end(&self, (topic, partition): &Place, end: i64) -> Result<(), String> {
-        if self.next >= end {
-            return Ok(());
-        }
-        Err(format!(
-            "{topic}-{partition} of the standby can be read to {} of {end}; wait for its open transactions to end, \
-             and bring back its replicas",
-            self.next
-        ))
-    }
-}
-
 fn no_leader((topic, partition): &Place) -> String {
     format!(
         "both clusters are compared first, and {topic}-{partition} has no leader that answers; bring it back"
     )
-}
-
-fn unread(error: ReadError) -> String {
-    match error {
-        ReadError::Link(e) => words(e),
-        ReadError::Bad(bad, offset) => {
-            format!("both clusters are compared first, and one has {bad} at {offset}")
-        }
-    }
 }

@@ -5,29 +5,28 @@
 //! new work and judges the results.
 
 mod deliver;
+mod fetched;
 mod log_starts;
 mod recognise;
 
 use super::context::{Context, Surveyed};
-use super::decisions::{self, Take};
+use super::decisions;
 use super::kept::Kept;
-use super::part::{Origin, Part, Phase};
+use super::part::{Part, Phase};
 use super::prepare::{self, Asked, Outcome, Prepared};
 use super::pull::{self, Pull, PullKey, Pulled};
 use super::push::{Push, Pushed};
 use super::{Gaps, Unaligned, ledger, report};
-use crate::batch::{self, Producer};
+use crate::batch::Producer;
 use crate::calls::Place;
 use crate::link::LinkError;
-use crate::wire::fetch::Fetched;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, future::BoxFuture};
-use kafka_protocol::error::ResponseError;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use uuid::Uuid;
 
 /// Connections to each source broker: while one response arrives, the next request is on its way.
@@ -222,7 +221,15 @@ impl Engine {
                 let (generation, kept) = (part.generation, part.kept.clone());
                 let (leader_epoch, refusals) = (part.source_epoch, part.refusals);
                 let place = part.place.clone();
-                asked.push(Asked { part: index, generation, place, kept, leader_epoch, refusals });
+                asked.push(Asked {
+                    part: index,
+                    generation,
+                    place,
+                    kept,
+                    leader_epoch,
+                    refusals,
+                    has_met_cleaned: part.has_met_cleaned,
+                });
             }
         }
         if asked.is_empty() {
@@ -260,10 +267,19 @@ impl Engine {
             return;
         }
         match outcome {
-            Outcome::Ready { source_start, source_end, first_copy, drops_keyless, kept } => {
+            Outcome::Ready {
+                source_start,
+                source_end,
+                first_copy,
+                drops_keyless,
+                cleaned_is_safe_for,
+                kept,
+            } => {
                 self.troubles.remove(&(PREPARING, index));
                 part.catches_up_to = source_end;
                 part.first_copy = first_copy;
+                part.has_met_cleaned = false;
+                part.cleaned_is_safe_until = cleaned_is_safe_for.map(|time| Instant::now() + time);
                 if drops_keyless {
                     part.keyless_before = source_end;
                 }
@@ -276,6 +292,7 @@ impl Engine {
                 if let Some(topic) = self.topics.get_mut(&place.0) {
                     topic.copy_of = Some(kept.source_id);
                 }
+                self.context.deletions.note_copy(&place.0, kept.source_id, kept.target_id);
                 self.ledger.note(&place, kept);
                 self.publish_translation(index);
             }
@@ -399,124 +416,6 @@ impl Engine {
             let used = ((fetched.records.len() >> 10) + 1).min(share.num_permits());
             if let Some(own) = share.split(used).filter(|_| fresh) {
                 self.on_fetched(part, fetched, &Arc::new(own), now);
-            }
-        }
-    }
-
-    fn on_fetched(
-        &mut self,
-        index: usize,
-        fetched: Fetched,
-        share: &Arc<OwnedSemaphorePermit>,
-        now: Instant,
-    ) {
-        let Fetched { error, end, stable_end, start, aborted, mut records, .. } = fetched;
-        let part = &mut self.parts[index];
-        match ResponseError::try_from_code(error) {
-            None => {
-                part.heard(end, now);
-                part.open_from = (0..end).contains(&stable_end).then_some(stable_end);
-            }
-            // Retention deleted the records, or the topic was created again: prepare the partition again.
-            Some(ResponseError::OffsetOutOfRange) => {
-                tracing::info!(topic = %part.place.0, partition = part.place.1, next = part.next, start, "out of range");
-                part.restart(now);
-                return;
-            }
-            Some(error) => {
-                if let (ResponseError::FencedLeaderEpoch, Some(leader)) = (error, part.source_leader) {
-                    self.context.source.compare_with(leader);
-                }
-                part.restart(now + REST);
-                self.suffer(READING, index, error);
-                self.context.look.notify_one();
-                return;
-            }
-        }
-        self.troubles.remove(&(READING, index));
-        let gaps = self.context.plan.gaps;
-        let mut transactions = batch::Aborted::new(aborted);
-        loop {
-            let part = &mut self.parts[index];
-            let partition = part.place.1;
-            let header = match batch::first(&records) {
-                Ok(Some(header)) => header,
-                Ok(None) => return,
-                Err(bad) => {
-                    let why = decisions::unreadable(partition, part.next, bad);
-                    return self.refuse_part(index, why);
-                }
-            };
-            let bytes = records.split_to(header.size);
-            let read = batch::verify(&bytes).and_then(|()| {
-                let is_old = header.base_offset < part.keyless_before;
-                if is_old { batch::drop_keyless(header, bytes) } else { Ok((header, bytes)) }
-            });
-            let (header, bytes) = match read {
-                Ok(read) => read,
-                Err(bad) => {
-                    let why = decisions::unreadable(partition, part.next, bad);
-                    return self.refuse_part(index, why);
-                }
-            };
-            let hidden = transactions.covers(&header);
-            let is_moved = part.translation.is_some();
-            let take = |part: &Part| {
-                decisions::take(partition, part.next, &header, gaps, hidden, part.translation.is_some())
-            };
-            let taken = match take(part) {
-                // There is no room: the next fetch asks for the rest again.
-                Take::FillBefore(count) if !part.fill(count, header.max_timestamp, share) => return,
-                Take::Rebuild if !part.has_room() => return,
-                Take::FillBefore(_) => take(part),
-                Take::LeaveOut(end) if end < header.end() => {
-                    part.leave_out(end);
-                    take(part)
-                }
-                taken => taken,
-            };
-            let mut origin = Origin { from: header.base_offset, end: header.end(), thinned: false };
-            let pack = |dense| batch::pack(&header, dense);
-            let done = match taken {
-                Take::Skip | Take::FillBefore(_) => Ok(()),
-                Take::LeaveOut(end) => {
-                    part.leave_out(end);
-                    Ok(())
-                }
-                Take::Copy => {
-                    self.meter.copied(header.count, header.size);
-                    part.enqueue(bytes, header.count, origin, share);
-                    Ok(())
-                }
-                Take::CopyRest(there) => {
-                    batch::cut(&header, &bytes.freeze(), there).and_then(pack).map(|rest| {
-                        origin.from = part.next;
-                        part.enqueue(rest, header.count - there, origin, share);
-                    })
-                }
-                Take::FillInstead(count) => {
-                    if !part.fill(count, header.max_timestamp, share) {
-                        return;
-                    }
-                    Ok(())
-                }
-                Take::Rebuild => batch::rebuild(&header, &bytes.freeze())
-                    .and_then(pack)
-                    .map(|dense| part.enqueue(dense, header.last_offset_delta + 1, origin, share)),
-                Take::Condense => batch::condense(&header, &bytes.freeze()).and_then(pack).map(|dense| {
-                    // From its first gap on, offsets differ.
-                    part.leave_out(header.base_offset);
-                    origin.thinned = true;
-                    part.enqueue(dense, header.count, origin, share);
-                }),
-                Take::Refuse(why) => return self.refuse_part(index, why),
-            };
-            if let Err(bad) = done {
-                let why = decisions::unreadable(partition, self.parts[index].next, bad);
-                return self.refuse_part(index, why);
-            }
-            if !is_moved && self.parts[index].translation.is_some() {
-                self.publish_translation(index);
             }
         }
     }

@@ -3,18 +3,15 @@
 
 use super::context::{Context, Surveyed};
 use super::{Remedy, Unaligned};
-use crate::batch::packed_filler;
+use crate::batch::{self, Fillers, Producer};
 use crate::calls::{self, Place, ReadError, Reader, delete_records};
 use crate::link::LinkError;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 
-/// The most offsets in one batch: 1 MB, and a fraction of that compressed.
-const BATCH_MAX: i64 = 40_000;
-
 /// After this many offsets the fillers are deleted. A log may begin at a high offset, and the standby's disk
 /// must never hold fillers for all offsets before it.
-const DELETED_EVERY: i64 = 50 * BATCH_MAX;
+const DELETED_EVERY: i64 = 2_000_000;
 
 /// Why a partition could not be filled.
 pub(super) enum Failure {
@@ -68,21 +65,17 @@ pub(super) async fn fill(
     let delete_before = |offset| delete_records(&context.target, target, [(place.clone(), offset)]);
     delete_before(0).await.map_err(refused)?;
     let (mut next, mut deleted) = (from, from);
-    let mut batch = Bytes::new();
-    let mut size = 0;
+    // A failover may come before they are deleted, so gates must know them. The sequence is one of their own.
+    let (producer, mut sequence) = (Producer { id: rand::random(), epoch: 0 }.of_mirror().marked(), 0);
     while next < to {
-        let count = (to - next).min(BATCH_MAX);
-        if count != size {
-            let now = primacy_runtime::wall().0;
-            let count = i32::try_from(count).unwrap_or(1);
-            batch = packed_filler(count, i64::try_from(now / 1000).unwrap_or(0)).freeze();
-            size = i64::from(count);
-        }
         if !context.plan.authority.holds() {
             return Err(Failure::Later("this mirror may not write now".into()));
         }
-        append(context, target, place, next, batch.clone()).await?;
-        next += size;
+        let count = i32::try_from((to - next).min(Fillers::BATCH_MAX.into())).unwrap_or(1);
+        let mut fillers = Fillers::Hidden.batch(count, 0);
+        batch::stamp(&mut fillers, producer, sequence);
+        append(context, target, place, next, fillers.freeze()).await?;
+        (next, sequence) = (next + i64::from(count), batch::next_sequence(sequence, count));
         if next - deleted >= DELETED_EVERY {
             delete_before(next).await.map_err(refused)?;
             deleted = next;

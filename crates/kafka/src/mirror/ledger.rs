@@ -2,7 +2,7 @@
 //! of logs. It also asks for a producer from time to time: otherwise the target would forget the mirror's
 //! transactional id, and with it the order of its owners.
 
-use super::context::{Context, Surveyed};
+use super::context::{Context, Surveyed, own_name};
 use super::kept::Kept;
 use super::part::Part;
 use super::prepare::Asked;
@@ -11,7 +11,7 @@ use crate::calls::{At, Committed, Place, commit, committed, ends};
 use crate::link::{Cluster, LinkError, Wanted};
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -61,7 +61,20 @@ pub(super) struct Ledger {
 
 /// The progress that mirrors saved on a cluster.
 pub(super) async fn saved(context: &Context, cluster: &Cluster) -> Result<BTreeMap<Place, Kept>, LinkError> {
-    let found = committed(cluster, &context.own_name()).await?;
+    saved_of(&context.plan.group, cluster).await
+}
+
+/// The topics that mirrors of a group have copied to a cluster with other offsets.
+///
+/// # Errors
+/// Those of the link.
+pub async fn translated_topics(group: &str, cluster: &Cluster) -> Result<BTreeSet<String>, LinkError> {
+    let translated = saved_of(group, cluster).await?.into_iter().filter(|(_, kept)| kept.moved.is_some());
+    Ok(translated.map(|((topic, _), _)| topic.to_string()).collect())
+}
+
+async fn saved_of(group: &str, cluster: &Cluster) -> Result<BTreeMap<Place, Kept>, LinkError> {
+    let found = committed(cluster, &own_name(group)).await?;
     let read = |c: Committed| Kept::read(c.offset, &c.metadata);
     Ok(found.into_iter().filter_map(|(place, c)| Some((place, read(c)?))).collect())
 }

@@ -11,6 +11,7 @@
 mod clock;
 mod context;
 mod decisions;
+mod deletions;
 mod divergence;
 mod drain;
 mod engine;
@@ -27,19 +28,23 @@ mod pull;
 mod push;
 mod recent;
 mod recheck;
+mod records;
 mod remedy;
 mod report;
 mod retention;
 mod rights;
 mod status;
 mod survey;
+mod tombstones;
 mod topics;
 mod translation;
 mod verify;
 mod writers;
 
+pub use deletions::recopy;
 pub use engine::COPYING;
-pub use plan::{Authority, Exports, Gaps, MirrorPlan};
+pub use ledger::translated_topics;
+pub use plan::{Authority, Deletions, Exports, Gaps, MirrorPlan};
 pub use remedy::Remedy;
 pub use rights::CLIENT_RIGHTS;
 pub use status::{
@@ -115,12 +120,25 @@ impl Mirror {
     }
 
     /// Copies everything that the source has, when no client writes there any more. It aborts the transactions
-    /// that clients have left open.
+    /// that clients have left open. For a planned switch it also carries out every deletion, and copies every right.
     ///
     /// # Errors
     /// What the target may still lack after `within`, in words.
-    pub async fn drain(&self, within: Duration) -> Result<(), String> {
-        drain::run(self, self.context.as_ref().ok_or("the mirror has not started")?, within).await
+    pub async fn drain(&self, within: Duration, is_planned: bool) -> Result<(), String> {
+        drain::run(self, self.context.as_ref().ok_or("the mirror has not started")?, within, is_planned).await
+    }
+
+    /// Deletes the topics now that wait for their deletion and are saved, because the target becomes active. If this
+    /// fails, the next mirror does it.
+    pub async fn delete_saved_topics(&self) {
+        if let Some(context) = self.context.as_ref().filter(|context| context.deletions.has_saved())
+            && let Err(e) = deletions::delete_saved(context, &context.target).await
+        {
+            tracing::debug!(
+                group = context.plan.group,
+                "deleting the topics that the source has deleted: {e}"
+            );
+        }
     }
 
     /// Stops the mirror, and saves its progress on the target.
@@ -136,6 +154,7 @@ async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Re
     let _offsets = primacy_runtime::spawn(offsets::run(context.clone(), asked));
     let _rights = primacy_runtime::spawn(rights::run(context.clone()));
     let _survey = primacy_runtime::spawn(survey::run(context.clone(), found));
+    let _renewal = primacy_runtime::spawn(retention::renew(context.clone()));
     loop {
         let mut stopping = stop.clone();
         let opened = tokio::select! {
@@ -143,6 +162,8 @@ async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Re
             opened = open(&context) => opened,
         };
         let Some((producer, ledger)) = opened else { return end(&context) };
+        // Not before: what only the target has must be exported first.
+        let _deletions = primacy_runtime::spawn(deletions::run(context.clone()));
         let mut engine = Engine::new(context.clone(), surveyed.clone(), producer, ledger);
         let ended = tokio::select! {
             ended = engine.run(stop.clone()) => ended,

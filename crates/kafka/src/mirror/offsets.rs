@@ -1,20 +1,21 @@
 //! Copies the offsets of consumer groups, twice a second and on request.
 //!
 //! Records have the same offsets on both clusters, so a group's offset is valid on both. It must not lie
-//! beyond the target's end, or consumers would start over. Behind gaps, offsets are translated. When a group
-//! is deleted at the source, the mirror stops writing its offsets and leaves them to the retention of the
-//! target. Kafka deletes the offsets of a topic with the topic. So the mirror reads back what it wrote every
+//! beyond the target's end, or consumers would start over. Behind gaps, offsets are translated. What the source
+//! deletes of a group is left to `deletions`. Kafka deletes the offsets of a topic with the topic. So the mirror reads back what it wrote every
 //! few seconds, and writes again what is missing. Offsets that do not change are written again long before the
 //! target would forget them, even while the source is lost.
 
 mod protocols;
 
 use super::context::Context;
+use super::deletions::Readers;
 use super::{GroupStatus, MirrorStatus};
 use crate::calls::{Committed, GroupKind, Place, commit, committed};
 use crate::link::LinkError;
 use futures::StreamExt;
-use protocols::{describe, is_at_work, list, read, uncopied, write};
+pub(super) use protocols::list;
+use protocols::{describe, is_at_work, read, uncopied, write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -174,6 +175,7 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
     }
     found.retain(|name, _| !statuses.contains_key(name));
     copied.offsets.retain(|name, _| found.contains_key(name));
+    copied.made.retain(|name| found.contains_key(name));
     copied.renewed.retain(|name, _| found.get(name).is_some_and(|kind| *kind != GroupKind::Share));
     let reads_back = thoroughly || copied.read_back.is_none_or(|at| at.elapsed() >= READ_BACK_EVERY);
     let written: BTreeSet<String> = copied.offsets.keys().filter(|_| reads_back).cloned().collect();
@@ -188,7 +190,7 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
         (name, kind, offsets)
     });
     let mut reading = std::pin::pin!(reading.buffer_unordered(AT_ONCE));
-    let mut wanted = Vec::new();
+    let (mut wanted, mut readers) = (Vec::new(), Readers::default());
     while let Some((name, kind, offsets)) = reading.next().await {
         match offsets {
             Ok((offsets, at_target)) => {
@@ -196,6 +198,7 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
                     copied.found(&name, &there);
                 }
                 copied.keep(&name, &offsets);
+                readers.add(&name, offsets.keys());
                 let translate = |place: &Place, offset| {
                     let translation = context.translation(place)?;
                     Some(translation.lock().floor(offset))
@@ -210,6 +213,7 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
             }
         }
     }
+    context.deletions.note_readers(readers);
     if reads_back && failure.is_none() {
         copied.read_back = Some(Instant::now());
     }

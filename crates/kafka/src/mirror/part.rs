@@ -1,19 +1,21 @@
 //! The state of one partition: what is fetched, sent and acknowledged. It is pure: time is an argument.
 
+mod queue;
+
 use super::Lag;
 use super::clock::LagClock;
 use super::context::SharedTranslation;
 use super::kept::{Kept, Moved};
 use super::translation::Translation;
-use crate::batch::{self, Producer};
+use crate::batch::{Fillers, Producer};
 use crate::calls::Place;
 use crate::wire::fetch::Position;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
+use queue::Queued;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::OwnedSemaphorePermit;
 
 /// The most batches of one partition in flight. Brokers remember this many batches of a producer, and
 /// recognise a repeated batch only among them.
@@ -28,9 +30,6 @@ const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// How long a partition first pauses after it released its share of the buffer.
 const GIVEN_BACK_FOR: Duration = Duration::from_secs(3);
-
-/// Small batches that wait are joined up to this size. Every topic accepts it by default.
-const JOINED_BYTES_MAX: usize = 256 << 10;
 
 /// What happens with a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,24 +51,6 @@ pub(super) struct Origin {
     pub(super) end: i64,
     /// Whether compaction removed some of its records.
     pub(super) thinned: bool,
-}
-
-/// A batch for the offset `base` of the target.
-#[derive(Debug)]
-struct Queued {
-    base: i64,
-    count: i32,
-    origin: Origin,
-    /// The source offset up to which no records follow this batch.
-    end: i64,
-    bytes: Bytes,
-    /// Whether it may be joined with others: it is plain, and was not sent yet. A batch that is sent again
-    /// must be unchanged.
-    joinable: bool,
-    /// Its share of the buffer. It is free again with the last batch of a fetch.
-    share: Arc<OwnedSemaphorePermit>,
-    /// The shares of the batches that were joined to it.
-    joined_shares: Vec<Arc<OwnedSemaphorePermit>>,
 }
 
 /// A partition.
@@ -96,6 +77,12 @@ pub(super) struct Part {
     pub(super) is_missing: bool,
     /// Whether small batches are joined.
     pub(super) joins: bool,
+    /// What fills its gaps, if they are filled.
+    pub(super) fillers: Fillers,
+    /// Whether copying stopped at offsets that the source's cleaner has emptied. They may have held a tombstone.
+    pub(super) has_met_cleaned: bool,
+    /// Until when no tombstone that the target needs can be missing in such offsets.
+    pub(super) cleaned_is_safe_until: Option<Instant>,
     /// The source offset before which records without a key are left out. They are older than the compaction of
     /// the topic, and the target refuses them.
     pub(super) keyless_before: i64,
@@ -118,6 +105,8 @@ pub(super) struct Part {
     /// Where an open transaction of the source begins. Nothing behind it can be copied yet.
     pub(super) open_from: Option<i64>,
     pub(super) kept: Option<Kept>,
+    /// The producer that the coordinator gave.
+    claimed: Producer,
     /// The producer that it is written with, and the sequence number of the next batch.
     producer: Producer,
     sequence: i32,
@@ -155,6 +144,9 @@ impl Part {
             translation: None,
             is_missing: false,
             joins: true,
+            fillers: Fillers::Visible,
+            has_met_cleaned: false,
+            cleaned_is_safe_until: None,
             keyless_before: 0,
             refusals: 0,
             catches_up_to: 0,
@@ -166,6 +158,7 @@ impl Part {
             source_end: None,
             open_from: None,
             kept: None,
+            claimed: Producer { id: -1, epoch: -1 },
             producer: Producer { id: -1, epoch: -1 },
             sequence: 0,
             queue: VecDeque::new(),
@@ -183,7 +176,7 @@ impl Part {
 
     /// Whether it has written with this producer already, so that sequence numbers cannot restart.
     pub(super) fn has_written_as(&self, producer: Producer) -> bool {
-        self.producer.id == producer.id && self.producer.epoch >= producer.epoch && self.sequence != 0
+        self.claimed.id == producer.id && self.claimed.epoch >= producer.epoch && self.sequence != 0
     }
 
     /// Drops everything in flight. The mirror then finds out again where copying starts.
@@ -245,7 +238,11 @@ impl Part {
         self.target_next = target_next;
         self.acked = target_next;
         self.translation = translation;
-        self.producer = producer;
+        self.claimed = producer;
+        self.producer = match self.fillers {
+            Fillers::Visible => producer,
+            Fillers::Hidden => producer.of_mirror(),
+        };
         self.sequence = 0;
         self.known = false;
         self.clock = LagClock::default();
@@ -263,6 +260,12 @@ impl Part {
 
     fn sent_max(&self) -> usize {
         if self.known { SENT_MAX } else { 1 }
+    }
+
+    /// Whether offsets that the source's cleaner has emptied may have held a tombstone for a record of the target.
+    pub(super) fn may_miss_tombstone(&self, now: Instant) -> bool {
+        let is_first_copy = self.first_copy && self.next < self.catches_up_to;
+        !is_first_copy && self.cleaned_is_safe_until.is_none_or(|until| now >= until)
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -295,47 +298,6 @@ impl Part {
         self.given_back += 1;
     }
 
-    /// Queues the next batch.
-    pub(super) fn enqueue(
-        &mut self,
-        mut bytes: BytesMut,
-        count: i32,
-        origin: Origin,
-        share: &Arc<OwnedSemaphorePermit>,
-    ) {
-        let joinable = batch::is_plain(&bytes);
-        batch::stamp(&mut bytes, self.producer, self.sequence);
-        self.sequence = batch::next_sequence(self.sequence, count);
-        self.queued_bytes += bytes.len();
-        self.queue.push_back(Queued {
-            base: self.target_next,
-            count,
-            origin,
-            end: origin.end,
-            bytes: bytes.freeze(),
-            joinable,
-            share: share.clone(),
-            joined_shares: Vec::new(),
-        });
-        self.target_next += i64::from(count);
-        self.next = origin.end;
-    }
-
-    /// Fills `count` offsets that have no record with empty records. Returns false when there was no room for
-    /// all of them.
-    pub(super) fn fill(&mut self, count: i64, timestamp_ms: i64, share: &Arc<OwnedSemaphorePermit>) -> bool {
-        const AT_ONCE: i64 = 10_000;
-        let mut left = count;
-        while left > 0 && self.has_room() {
-            let some = i32::try_from(left.min(AT_ONCE)).unwrap_or(1);
-            let records = batch::filler(0, some, Some(batch::FILLER_KEY), timestamp_ms.max(0));
-            let origin = Origin { from: self.next, end: self.next + i64::from(some), thinned: false };
-            self.enqueue(records, some, origin, share);
-            left -= i64::from(some);
-        }
-        left == 0
-    }
-
     /// Skips offsets without a record. From here on, the target has other offsets.
     pub(super) fn leave_out(&mut self, end: i64) {
         self.next = self.next.max(end);
@@ -363,57 +325,24 @@ impl Part {
         if self.outstanding == 0 && now.saturating_duration_since(self.sent_at) >= REMEMBERED_FOR {
             self.known = false;
         }
-        if self.failed.is_some() || self.outstanding >= self.sent_max() {
+        if self.failed.is_some() || !self.may_send_next() {
             return None;
         }
         self.join();
         let queued = self.queue.get_mut(self.sent)?;
         self.sent_at = now;
-        queued.joinable = false;
+        queued.was_sent = true;
         self.sent += 1;
         self.outstanding += 1;
         self.unanswered += 1;
         Some((queued.base, queued.bytes.clone()))
     }
 
-    /// Joins the next batches, if they wait behind each other and are small. Before a slow target, each comes from another fetch.
-    fn join(&mut self) {
-        // Behind a gap, the next owner compares batch by batch.
-        if !self.joins || self.translation.is_some() {
-            return;
-        }
-        let mut waiting = self.queue.iter().skip(self.sent);
-        let Some(first) = waiting.next().filter(|first| first.joinable) else { return };
-        let mut bytes = first.bytes.len();
-        let fits = |next: &&Queued| {
-            bytes += next.bytes.len();
-            next.joinable && bytes <= JOINED_BYTES_MAX
-        };
-        let more = waiting.take_while(fits).count();
-        if more == 0 {
-            return;
-        }
-        let together = self.queue.range(self.sent..=self.sent + more);
-        // Batches that cannot be decoded are sent as they are.
-        let Ok(joined) = batch::join(together.clone().map(|queued| &queued.bytes)) else { return };
-        let (before, count) =
-            together.fold((0, 0), |(bytes, count), q| (bytes + q.bytes.len(), count + q.count));
-        self.queued_bytes = self.queued_bytes - before + joined.len();
-        let others: Vec<Queued> = self.queue.drain(self.sent + 1..=self.sent + more).collect();
-        if let Some((first, last)) = self.queue.get_mut(self.sent).zip(others.last()) {
-            first.count = count;
-            first.origin.end = last.origin.end;
-            first.end = last.end;
-            first.bytes = joined.freeze();
-            first.joined_shares = others.into_iter().map(|other| other.share).collect();
-        }
-    }
-
     /// Whether [`send`](Self::send) would return a batch.
     pub(super) fn can_send(&self, now: Instant) -> bool {
         let ready = match self.failed {
             Some(until) => self.outstanding == 0 && until <= now && !self.queue.is_empty(),
-            None => self.outstanding < self.sent_max() && self.sent < self.queue.len(),
+            None => self.may_send_next(),
         };
         ready && self.is_running()
     }

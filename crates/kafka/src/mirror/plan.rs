@@ -1,9 +1,11 @@
 //! The configuration of a mirror.
 
+use crate::batch::Fillers;
 use crate::{ClusterAccess, Patterns, RateLimit};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// One mirror: from the active cluster of a group to one standby.
 #[derive(Clone, Debug)]
@@ -30,6 +32,17 @@ pub struct MirrorPlan {
     pub buffer_bytes_max: usize,
     /// Set once another cluster than the source has been the active one.
     pub exports: Option<Exports>,
+    /// What to do with topics that are deleted at the source. Without it, the target keeps them.
+    pub deletions: Option<Deletions>,
+}
+
+/// How the deletion of a topic reaches the target.
+#[derive(Clone, Debug)]
+pub struct Deletions {
+    /// The directory that its records are saved in.
+    pub dir: PathBuf,
+    /// How long the target keeps it.
+    pub after: Duration,
 }
 
 /// What to do with records that the target has from an earlier active cluster, and the source lacks.
@@ -60,6 +73,19 @@ pub enum Gaps {
     Refuse,
     /// Fills each such offset with an empty record, which consumers see.
     Fill,
+    /// Fills each such offset with an empty record that gates hide. A copy that is translated stays so.
+    Hide,
+}
+
+impl Gaps {
+    /// What fills the gaps, if they are filled.
+    pub(super) fn fillers(self) -> Option<Fillers> {
+        match self {
+            Gaps::Translate | Gaps::Refuse => None,
+            Gaps::Fill => Some(Fillers::Visible),
+            Gaps::Hide => Some(Fillers::Hidden),
+        }
+    }
 }
 
 /// Whether this mirror may write. The answer can change while the mirror runs.

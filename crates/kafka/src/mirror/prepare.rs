@@ -6,11 +6,12 @@ use super::decisions::{self, Beginning, Facts, Rejoin};
 use super::fill;
 use super::kept::{Kept, Moved};
 use super::recent::{self, Leap};
-use super::recheck;
+use super::records::Records;
 use super::topics::{is_compacted_at_source, is_compacted_on_standby, settle};
 use super::translation::{Both, Translation};
 use super::verify::{self, Difference, Rejoined};
 use super::{Gaps, TopicState, Unaligned};
+use super::{recheck, tombstones};
 use crate::batch::Producer;
 use crate::calls::{At, Place, ReadError, Reader, ends};
 use crate::link::LinkError;
@@ -18,6 +19,7 @@ use futures::StreamExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 
 /// How many partitions to prepare at once. Most need one round trip.
@@ -37,6 +39,8 @@ pub(super) struct Asked {
     pub(super) leader_epoch: Option<i32>,
     /// How often the target refused a record, as a compacted topic refuses those without a key.
     pub(super) refusals: u32,
+    /// Whether copying stopped at offsets that the source's cleaner has emptied.
+    pub(super) has_met_cleaned: bool,
 }
 
 /// The result for one partition.
@@ -57,6 +61,8 @@ pub(super) enum Outcome {
         first_copy: bool,
         /// Whether to leave out the records without a key that the source has now.
         drops_keyless: bool,
+        /// For how long no tombstone can be missing in such offsets, if that was asked.
+        cleaned_is_safe_for: Option<Duration>,
         kept: Kept,
     },
     /// Leave the topic alone.
@@ -162,6 +168,10 @@ async fn prepare(
         Ok(drops_keyless) => drops_keyless,
         Err(outcome) => return outcome,
     };
+    let cleaned_is_safe_for = match tombstones::safe_for(context, surveyed, asked, &facts).await {
+        Ok(time) => time,
+        Err(outcome) => return outcome,
+    };
     let (mut moved, mut first) = (None, recent::first(context, &facts));
     let leap = context.recent.take(&asked.place, &facts);
     let beginning = match leap {
@@ -212,6 +222,8 @@ async fn prepare(
                 moved = Some(Moved { reached: start, translation });
                 from
             }
+            // They are filled like any other gap, and stay.
+            Err(fill::Failure::NoFillers(..)) if gaps == Gaps::Hide => from,
             Err(fill::Failure::Refused(why) | fill::Failure::NoFillers(_, why)) => {
                 return Outcome::Refused(why);
             }
@@ -224,7 +236,7 @@ async fn prepare(
     let kept = Kept { source_id: facts.source_id, target_id: facts.target_id, offset: next, moved, first };
     let first_copy = facts.target_log_end == 0;
     let (source_start, source_end) = (facts.source_start, facts.source_end);
-    Outcome::Ready { source_start, source_end, first_copy, drops_keyless, kept }
+    Outcome::Ready { source_start, source_end, first_copy, drops_keyless, cleaned_is_safe_for, kept }
 }
 
 /// Why the target refused a record. True if both clusters compact the topic: then the record has no key, and is
@@ -302,12 +314,14 @@ async fn compare(
     range: (i64, i64),
 ) -> Result<(), Difference> {
     let (at_source, at_target) = leaders(surveyed, &asked.place)?;
-    let source = Reader::new(&context.source, at_source, &asked.place, range.0);
-    // Fillers replace the records of aborted transactions.
-    let source = if context.plan.gaps == Gaps::Fill { source.committed() } else { source };
-    let target = Reader::new(&context.target, at_target, &asked.place, range.0);
-    let (mut source, mut target) = as_compacted(context, asked, source, target).await?;
-    verify::compare(&mut source, &mut target, asked.place.1, range, context.plan.gaps).await
+    let mut source = Reader::new(&context.source, at_source, &asked.place, range.0);
+    let mut target = Reader::new(&context.target, at_target, &asked.place, range.0);
+    if context.plan.gaps == Gaps::Refuse {
+        return verify::compare(&mut source, &mut target, asked.place.1, range).await;
+    }
+    let is_compacted = is_compacted_on_standby(context, &asked.place.0).await.map_err(ReadError::from)?;
+    let [source, target] = [source, target].map(|reader| Records::new(reader.committed(), range.0));
+    verify::compare_filled(source, target, asked.place.1, range.1, is_compacted).await
 }
 
 /// Makes readers leave out records without a key, if the standby compacts the topic. It has refused those that
@@ -318,8 +332,7 @@ async fn as_compacted<'a>(
     source: Reader<'a>,
     target: Reader<'a>,
 ) -> Result<(Reader<'a>, Reader<'a>), ReadError> {
-    let may_have_gaps = context.plan.gaps != Gaps::Refuse;
-    let is_compacted = may_have_gaps && is_compacted_on_standby(context, &asked.place.0).await?;
+    let is_compacted = is_compacted_on_standby(context, &asked.place.0).await?;
     Ok(if is_compacted { (source.without_keyless(), target.without_keyless()) } else { (source, target) })
 }
 

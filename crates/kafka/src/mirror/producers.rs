@@ -6,7 +6,7 @@
 //! the standby may have forgotten the progress as well. A cluster never gives an id to two programs.
 
 use super::context::Context;
-use crate::batch::{Header, Producer};
+use crate::batch::{Header, Producer, coordinator_id};
 use crate::calls::{Committed, Place, commit, committed};
 use crate::link::LinkError;
 use kafka_protocol::error::ResponseError;
@@ -44,12 +44,12 @@ impl Producers {
 
     /// Notes the producer of a batch that this mirror has copied.
     pub(super) fn note_copy(&self, batch: &Header) {
-        self.note_id(batch.producer_id);
+        self.note_id(coordinator_id(batch.producer_id));
     }
 
     /// Whether this mirror wrote a batch of the standby, as far as is known.
     pub(super) fn wrote(&self, batch: &Header) -> bool {
-        self.0.lock().ids.contains(&batch.producer_id)
+        self.0.lock().ids.contains(&coordinator_id(batch.producer_id))
     }
 
     /// Saves the ids on the target, as the metadata of an offset of this partition. If the user may not, the next

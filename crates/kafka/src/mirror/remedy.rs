@@ -29,6 +29,10 @@ pub enum Remedy {
     LeaveOut,
     /// The standby refuses a batch for a reason that its log names.
     ReadStandbyLog,
+    /// A gap is too wide to be filled: translate offsets.
+    Translate,
+    /// Nothing: the mirror deletes the copy by itself.
+    Wait,
 }
 
 const COPY_ANEW: &str = "delete the topic on the standby, and the mirror copies it anew";
@@ -62,6 +66,10 @@ impl fmt::Display for Remedy {
             Remedy::LeaveOut => f.write_str(
                 "find the producer of such batches, and leave the topic out of `topics` until it holds none",
             ),
+            Remedy::Translate => {
+                f.write_str("write gaps = \"translate\", or leave the topic out of `topics`")
+            }
+            Remedy::Wait => f.write_str("the mirror copies the topic anew"),
             Remedy::ReadStandbyLog => {
                 write!(f, "look into the standby's log, and remove the cause; then {COPY_ANEW}")
             }

@@ -5,11 +5,15 @@
 //! they could expire soon after the active cluster is lost. The idea: the mirror writes them again long before
 //! that. It reads from a broker how long this cluster keeps them.
 
-use crate::calls::{WITHIN, text};
+use super::context::Context;
+use super::deletions::pairings_group;
+use crate::calls::{WITHIN, commit, committed, text};
 use crate::link::{Cluster, LinkError, Wanted};
+use futures::future::OptionFuture;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The resource type of a broker.
@@ -24,6 +28,9 @@ const DEFAULT: Duration = Duration::from_hours(7 * 24);
 /// After an outage of both sites, a standby must still keep nearly as long as it is configured to.
 const TIMES: u32 = 10;
 
+/// The pause before the first renewal, and after one that failed.
+const RENEW_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
 /// Intervals, each a small part of the time after which the standby forgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Repeats {
@@ -31,6 +38,32 @@ pub(super) struct Repeats {
     pub(super) offsets: Duration,
     /// How often to ask for a producer.
     pub(super) producer: Duration,
+}
+
+/// Writes again what the mirror saves once, until it is dropped: the pairings on both clusters, and the progress from
+/// the time when the source was a standby. A replaced cluster needs that progress, however long it is away.
+pub(super) async fn renew(context: Arc<Context>) {
+    let (pairings, progress) = (pairings_group(&context.plan.group), context.own_name());
+    let has_progress = context.plan.exports.is_some();
+    tokio::join!(
+        renew_group(&context, &context.target, &pairings),
+        renew_group(&context, &context.source, &pairings),
+        OptionFuture::from(has_progress.then(|| renew_group(&context, &context.source, &progress))),
+    );
+}
+
+async fn renew_group(context: &Context, cluster: &Cluster, group: &str) {
+    let mut pause = RENEW_AGAIN_AFTER;
+    loop {
+        tokio::time::sleep(pause).await;
+        let renewing = async {
+            let (repeats, offsets) = tokio::try_join!(repeats(cluster), committed(cluster, group))?;
+            context.may_write()?;
+            commit(cluster, group, &offsets).await.map(|()| repeats.offsets)
+        };
+        let renewed = renewing.await.inspect_err(|e| tracing::debug!(group, "renewing its offsets: {e}"));
+        pause = renewed.unwrap_or(RENEW_AGAIN_AFTER);
+    }
 }
 
 /// Reads the settings of a broker. If our user may not read them, or this node does not reach that broker, the

@@ -31,6 +31,10 @@ pub struct MirrorStatus {
     pub writes_as: Option<String>,
     /// Other problems by operation, each with its remedy.
     pub problems: BTreeMap<String, String>,
+    /// What clients would find changed on the target, by subject, each with its remedy.
+    pub differences: BTreeMap<&'static str, String>,
+    /// What does not move with the clients, or is not compared, by subject.
+    pub notes: BTreeMap<&'static str, String>,
     /// Its topics.
     pub topics: BTreeMap<String, TopicStatus>,
     /// The consumer groups whose offsets it copies.
@@ -218,6 +222,8 @@ impl MirrorStatus {
             superseded: false,
             writes_as: None,
             problems: BTreeMap::new(),
+            differences: BTreeMap::new(),
+            notes: BTreeMap::new(),
             topics: BTreeMap::new(),
             groups: BTreeMap::new(),
             lag: Lag::default(),

@@ -1,6 +1,7 @@
 //! Surveys both clusters repeatedly: their topics, partitions and leaders.
 
 use super::context::{Context, Surveyed};
+use super::deletions;
 use super::topics::Topics;
 use super::writers::Prover;
 use crate::link::{Cluster, LinkError, Topology, Wanted};
@@ -24,7 +25,14 @@ pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<S
     let mut topics = Topics::default();
     let mut prover = Prover::default();
     let mut known = BTreeSet::new();
+    // Only a cluster that was a standby can have topics that wait for their deletion.
+    let mut has_leftovers = context.plan.exports.is_some();
     loop {
+        if has_leftovers {
+            let deleted =
+                tokio::time::timeout(EVERY, deletions::delete_saved(&context, &context.source)).await;
+            has_leftovers = deleted.ok().is_none_or(|deleted| deleted.is_err_and(|e| !e.is_refused_right()));
+        }
         let (source, target) = tokio::join!(look_again(&context, &mut known), look(&context.target));
         context.status.send_modify(|status| {
             note(&mut status.source, &source);

@@ -1,5 +1,5 @@
 //! Keeps the topics of the target like those of the source: it creates topics, adds partitions and copies
-//! settings. It never deletes a topic.
+//! settings. `deletions` deletes topics.
 
 mod configs;
 mod empty;
@@ -37,8 +37,8 @@ const DIFFERENCES_NAMED: usize = 8;
 const TOPICS_NAMED: usize = 3;
 
 /// The names of the clusters in these messages.
-const SOURCE: &str = "at the source";
-const STANDBY: &str = "on the standby";
+pub(super) const SOURCE: &str = "at the source";
+pub(super) const STANDBY: &str = "on the standby";
 
 /// Brokers do not say which topics they hide.
 const NOTHING: &str = "no topic that our user may see at the source matches `topics`; create one, correct `topics`, or \
@@ -174,9 +174,12 @@ async fn create(context: &Context, surveyed: &Surveyed, names: &[&str]) -> Resul
     let mut created = Vec::new();
     let mut failure = Ok(());
     for answer in answers {
-        let name = answer.name.to_string();
+        let (name, id) = (answer.name.to_string(), answer.topic_id);
         match check_created(answer) {
             Ok(()) => {
+                if let Some(source) = surveyed.source.topics.get(&name) {
+                    context.deletions.note_copy(&name, source.id, id);
+                }
                 tracing::info!(group = context.plan.group, topic = name, "created on the standby");
                 created.push(name);
             }
@@ -315,6 +318,15 @@ pub(super) async fn is_compacted_on_standby(context: &Context, topic: &str) -> R
 /// Whether the source compacts a topic.
 pub(super) async fn is_compacted_at_source(context: &Context, topic: &str) -> Result<bool, LinkError> {
     is_compacted(&context.source, SOURCE, topic).await
+}
+
+/// How long the source keeps a tombstone at least. None if it does not compact the topic.
+pub(super) async fn tombstone_life(context: &Context, topic: &str) -> Result<Option<Duration>, LinkError> {
+    let settings = configs::describe(&context.source, SOURCE, &[topic]).await?;
+    let value = |key: &str| Some(settings.get(topic)?.get(key)?.value.as_str());
+    let is_compacted = value(settings::CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"));
+    let life_ms = value("delete.retention.ms").and_then(|ms| ms.parse().ok());
+    Ok(life_ms.filter(|_| is_compacted).map(Duration::from_millis))
 }
 
 async fn is_compacted(cluster: &Cluster, side: &str, topic: &str) -> Result<bool, LinkError> {

@@ -2,6 +2,7 @@
 
 use super::decisions::{self, Rejoin, Take};
 use super::producers::Producers;
+use super::records::Records;
 use super::translation::Translation;
 use super::{Gaps, Unaligned};
 use crate::batch::{self, Header, Placed};
@@ -24,41 +25,30 @@ impl From<ReadError> for Difference {
     }
 }
 
-/// Compares up to the offset `to`. Where gaps are filled, offsets without a record at the source are not
-/// compared.
+/// Compares a topic that may have no gaps, up to the offset `to`.
 pub(super) async fn compare(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
     partition: i32,
     (from, to): (i64, i64),
-    gaps: Gaps,
 ) -> Result<(), Difference> {
+    let differs = |offset, what: &str| Difference::Found(decisions::differs(partition, offset, what));
     let mut next = from;
     while next < to {
         let Some((original, bytes)) = source.peek().await?.cloned() else {
-            let what = "the source holds nothing there";
-            return Err(Difference::Found(decisions::differs(partition, next, what)));
+            return Err(differs(next, "the source holds nothing there"));
         };
         match decisions::take(
             partition,
             original.base_offset.max(next),
             &original,
-            gaps,
-            source.is_hidden(),
+            Gaps::Refuse,
+            false,
             false,
         ) {
-            Take::Copy | Take::CopyRest(_) | Take::Skip if gaps == Gaps::Refuse || original.is_dense() => {
-                if gaps == Gaps::Fill {
-                    // Skips fillers, and records that compaction has removed at the source since.
-                    skip_before(target, original.base_offset, |_| {}).await?;
-                }
-                let Some(copy) = target.peek().await? else {
-                    return Err(Difference::Found(decisions::differs(
-                        partition,
-                        next,
-                        "the standby holds nothing there",
-                    )));
-                };
+            Take::Copy | Take::CopyRest(_) | Take::Skip => {
+                let copy =
+                    target.peek().await?.ok_or_else(|| differs(next, "the standby holds nothing there"))?;
                 if !same(&original, &bytes, copy) {
                     next = by_record(source, target, partition, next, to).await?;
                     continue;
@@ -72,6 +62,40 @@ pub(super) async fn compare(
         source.advance();
     }
     Ok(())
+}
+
+/// Compares the records that consumers get before the offset `to`. Markers, aborted records and fillers stand for each
+/// other. Of a compacted topic, either cluster may have removed a record already.
+pub(super) async fn compare_filled(
+    mut source: Records<'_>,
+    mut target: Records<'_>,
+    partition: i32,
+    to: i64,
+    is_compacted: bool,
+) -> Result<(), Difference> {
+    let differs = |offset, what: &str| Err(Difference::Found(decisions::differs(partition, offset, what)));
+    let (mut original, mut copy) = (source.next_before(to).await?, target.next_before(to).await?);
+    loop {
+        match (&original, &copy) {
+            (None, None) => return Ok(()),
+            (Some(a), Some(b)) if a.offset() == b.offset() => {
+                if !a.is_like(b) {
+                    return differs(a.offset(), "its records differ");
+                }
+                (original, copy) = (source.next_before(to).await?, target.next_before(to).await?);
+            }
+            (Some(a), b) if b.as_ref().is_none_or(|b| a.offset() < b.offset()) => {
+                if !is_compacted && !a.is_visible_filler() {
+                    return differs(a.offset(), "the standby holds nothing there");
+                }
+                original = source.next_before(to).await?;
+            }
+            (_, Some(b)) if !is_compacted && !b.is_visible_filler() => {
+                return differs(b.offset(), "the source holds nothing there");
+            }
+            _ => copy = target.next_before(to).await?,
+        }
+    }
 }
 
 /// The result of [`rejoin`].

@@ -11,9 +11,10 @@
 mod controller;
 mod rights;
 
-use crate::calls::{At, ends};
-use crate::link::{Cluster, Topology, Wanted};
+use crate::calls::{At, Place, ends};
+use crate::link::{Cluster, Continuity, Seen, Topology, Wanted};
 use crate::{ClusterAccess, LinkError, Patterns};
+use controller::Controller;
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_core::view::ClusterStatus;
@@ -40,6 +41,7 @@ pub struct ClusterAnswer {
 /// Probes one cluster repeatedly.
 pub struct ClusterProbe {
     access: ClusterAccess,
+    continuity: Continuity,
     topics: Option<Patterns>,
     cluster: Option<Cluster>,
     partitions: ClusterStatus,
@@ -48,14 +50,18 @@ pub struct ClusterProbe {
     unavailable_since: Option<Moment>,
     /// Whether no controller answered the last question.
     lacks_controller: bool,
+    /// Whether a question has failed since the last answer.
+    is_interrupted: bool,
     rights: Vec<String>,
     rights_at: Option<Moment>,
 }
 
 impl ClusterProbe {
     /// Sends nothing yet. Rights are checked on the topics that `topics` selects, or on none.
-    pub fn new(access: ClusterAccess, topics: Option<Patterns>) -> ClusterProbe {
+    pub fn new(mut access: ClusterAccess, topics: Option<Patterns>) -> ClusterProbe {
         ClusterProbe {
+            // The probe must go on asking a cluster that was reset, and tells what it finds.
+            continuity: access.continuity.take().unwrap_or_default(),
             access,
             topics,
             cluster: None,
@@ -63,6 +69,7 @@ impl ClusterProbe {
             partitions_at: None,
             unavailable_since: None,
             lacks_controller: false,
+            is_interrupted: false,
             rights: Vec::new(),
             rights_at: None,
         }
@@ -81,6 +88,8 @@ impl ClusterProbe {
         if let Some(cluster) = &self.cluster {
             cluster.turn();
         }
+        // The brokers may be restarting, and may come back with less than they had.
+        self.is_interrupted = true;
     }
 
     /// Checks with the cheapest request whether the cluster answers.
@@ -93,11 +102,16 @@ impl ClusterProbe {
             None => self.cluster.insert(Cluster::new(self.access.clone())?).clone(),
         };
         let (connection, topology) = cluster.greet().await?;
+        self.continuity.see_id(&topology.cluster_id);
+        if std::mem::take(&mut self.is_interrupted) {
+            self.partitions_at = None;
+        }
         let produce = connection.versions_of(ApiKey::Produce).map_or(0, |(_, highest)| highest);
         let old = connection.versions_of(ApiKey::DescribeCluster).is_none();
         let mut status = ClusterStatus {
             brokers: topology.brokers.len() as u64,
             controller: topology.controller.filter(|_| !self.lacks_controller),
+            reset: self.continuity.reset(),
             ..self.partitions.clone()
         };
         if old {
@@ -122,15 +136,25 @@ impl ClusterProbe {
         if patterns.is_some() {
             self.rights_at = Some(now);
         }
+        let continuity = self.continuity.clone();
         Some(async move {
             let topology = cluster.topology(Wanted::All).await.ok()?;
             let mut status = partitions(&topology);
-            let places = topology.places(|_, topic| !topic.internal);
-            let (ends, lacks_controller) = tokio::join!(
+            // Kafka's own topics too: a backup may lack only the offsets of groups.
+            let mut places = topology.places(|_, _| true);
+            let (ends, controller) = tokio::join!(
                 ends(&cluster, &topology, &places, At::End),
-                controller::is_missing(&cluster, &topology)
+                controller::find(&cluster, &topology)
             );
-            let ends = ends.unwrap_or_default();
+            let mut ends = ends.unwrap_or_default();
+            let lacks_controller = controller == Controller::Missing;
+            if let Controller::Present(metadata_end) = controller {
+                continuity.see(&Seen { asked_at: now, topology: &topology, ends: &ends, metadata_end });
+                continuity.save().await;
+            }
+            let is_of_users = |(name, _): &Place| topology.topics.get(&**name).is_some_and(|t| !t.internal);
+            places.retain(is_of_users);
+            ends.retain(|place, _| is_of_users(place));
             let is_unavailable = lacks_controller || 2 * ends.len() < places.len();
             status.end_records = ends.into_values().filter_map(|end| u64::try_from(end).ok()).sum();
             let rights = match patterns {

@@ -80,6 +80,7 @@ impl Pair {
             rate: None,
             authority: Authority::always(),
             exports: None,
+            deletions: None,
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
         }
     }

@@ -308,14 +308,24 @@ pub(super) fn duration(value: &Value, example: &str) -> Result<Duration, Wrong> 
 }
 
 pub(super) fn duration_of(text: &str, example: &str) -> Result<Duration, Wrong> {
-    let remedy = || format!("write a number with its unit, such as {example}");
-    let parsed = humantime::parse_duration(text)
-        .map_err(|e| Wrong::new(format!("{text:?} is not a duration: {e}"), remedy()))?;
+    duration_up_to(text, example, (DURATION_MAX, "a day"))
+}
+
+/// The same with another limit, which comes with its words.
+pub(super) fn duration_up_to(
+    text: &str,
+    example: &str,
+    (max, max_words): (Duration, &str),
+) -> Result<Duration, Wrong> {
+    let remedy = |what| format!("write {what}, such as {example}");
+    let parsed = humantime::parse_duration(text).map_err(|e| {
+        Wrong::new(format!("{text:?} is not a duration: {e}"), remedy("a number with its unit"))
+    })?;
     if parsed.is_zero() {
-        return Err(Wrong::new("it is zero", remedy()));
+        return Err(Wrong::new("it is zero", remedy("a longer time")));
     }
-    if parsed > DURATION_MAX {
-        return Err(Wrong::new(format!("{text} is longer than a day"), remedy()));
+    if parsed > max {
+        return Err(Wrong::new(format!("{text} is longer than {max_words}"), remedy("a shorter time")));
     }
     Ok(parsed)
 }

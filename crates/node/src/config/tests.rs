@@ -330,12 +330,12 @@ fn every_bad_key_of_the_cluster_is_named() {
             (
                 "profile = \"lan\"",
                 "heartbeat = \"0s\"",
-                "cluster.heartbeat: it is zero; write a number with its unit, such as \"100ms\"",
+                "cluster.heartbeat: it is zero; write a longer time, such as \"100ms\"",
             ),
             (
                 "profile = \"lan\"",
                 "stale_max = \"2days\"",
-                "cluster.stale_max: 2days is longer than a day; write a number with its unit, such as \"60s\"",
+                "cluster.stale_max: 2days is longer than a day; write a shorter time, such as \"60s\"",
             ),
             (
                 "profile = \"lan\"",

@@ -7,6 +7,7 @@
 //!
 //! This module must not plan and reads no clock: every moment is an argument.
 
+use crate::active_clusters::ActiveClusters;
 use leader_state::LeaderState;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::Consensus;
@@ -69,6 +70,7 @@ pub(crate) struct ClusterView {
     view_state: Mutex<ViewState>,
     wake: Notify,
     may_pause: AtomicBool,
+    pub(crate) kafka: ActiveClusters,
 }
 
 #[derive(Default)]
@@ -98,6 +100,7 @@ impl ClusterView {
             view_state: Mutex::default(),
             wake: Notify::new(),
             may_pause: AtomicBool::new(true),
+            kafka: ActiveClusters::default(),
         }
     }
 

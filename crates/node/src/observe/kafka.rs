@@ -96,7 +96,9 @@ fn meaning(error: &LinkError) -> (Option<LinkEnd>, Option<ConnectFailure>) {
     match error {
         LinkError::Refused(_) => (None, Some(ConnectFailure::Refused)),
         LinkError::Unreachable { .. } => (None, Some(ConnectFailure::Unreachable)),
-        LinkError::Timeout(_) | LinkError::Outdated(_) => (Some(LinkEnd::Unanswered), None),
+        LinkError::Timeout(_) | LinkError::Outdated(_) | LinkError::Reset(_) => {
+            (Some(LinkEnd::Unanswered), None)
+        }
         LinkError::Closed { .. } => (Some(LinkEnd::Reset), None),
         LinkError::Tls { .. }
         | LinkError::Authentication { .. }

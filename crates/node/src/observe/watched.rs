@@ -52,10 +52,11 @@ impl Watched {
             let member = self.members.entry(spec.name.clone()).or_insert_with(|| Member {
                 address: spec.address.clone(),
                 probe: spec.probe.clone(),
-                prober: start(observer, &group.spec.name, spec, &topics, sink.clone()),
+                prober: start(observer, group, spec, &topics, sink.clone()),
                 growth: Growth::default(),
             });
             if let Watcher::Kafka(_, told) = &member.prober {
+                observer.cluster_view.kafka.follow(group, &spec.name);
                 told.send_if_modified(|known| std::mem::replace(known, topics.clone()) != topics);
             }
         }
@@ -139,12 +140,12 @@ impl Watched {
 
 fn start(
     observer: &Observer,
-    group: &GroupName,
+    of: &Group,
     spec: &MemberSpec,
     topics: &[String],
     sink: mpsc::Sender<Sighting>,
 ) -> Watcher {
-    let (group, name) = (group.clone(), spec.name.clone());
+    let (group, name) = (of.spec.name.clone(), spec.name.clone());
     match &spec.probe {
         Probe::Native => {
             Watcher::Redis(Prober::spawn(&observer.links, group, name, &spec.address, PROBE_EVERY, sink))
@@ -153,7 +154,8 @@ fn start(
             Watcher::Other(endpoint::watch((group, name), spec.address.clone(), spec.probe.clone(), sink))
         }
         Probe::Cluster { bootstrap } => {
-            let access = cluster_access(&observer.kafka, &group, bootstrap);
+            let mut access = cluster_access(&observer.kafka, &group, bootstrap);
+            access.continuity = Some(observer.cluster_view.kafka.follow(of, &name));
             let (told, topics) = watch::channel(topics.to_vec());
             Watcher::Kafka(kafka::watch((group, name), access, topics, sink), told)
         }

@@ -39,5 +39,6 @@ pub(crate) fn cluster_access(kafka: &KafkaAccess, group: &GroupName, bootstrap: 
         bootstrap: bootstrap.iter().map(Address::authority).collect(),
         security: kafka.of(group).clone(),
         client_id: "primacy".to_owned(),
+        continuity: None,
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! This module must not know how records are copied: that is the task of `primacy_kafka`.
 
+mod deleted;
 mod ending;
 mod external;
 mod figures;
@@ -20,11 +21,13 @@ use figures::report_of;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
-    Address, Epoch, GapPolicy, Group, GroupKind, GroupName, MemberName, MirrorEngine, MirrorSpec, Moment,
-    Transition,
+    Address, Entrance, Epoch, GapPolicy, Group, GroupKind, GroupName, LagBudget, MemberName, MirrorEngine,
+    MirrorSpec, Moment, Transition,
 };
 use primacy_kafka::external::ExternalPlan;
-use primacy_kafka::{Authority, Exports, Gaps, Mirror, MirrorPlan, Patterns, RateLimit};
+use primacy_kafka::{
+    Authority, ClusterAccess, Continuity, Deletions, Exports, Gaps, Mirror, MirrorPlan, Patterns, RateLimit,
+};
 use primacy_runtime::{Task, now, sleep, spawn};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -44,6 +47,7 @@ pub(super) struct Mirrors {
     /// One limit for all mirrors of a group, so that they share the rate fairly.
     limits: Mutex<BTreeMap<GroupName, (u64, RateLimit)>>,
     gauges: Mutex<Gauges>,
+    deleted: deleted::Sweeper,
 }
 
 /// The parameters of a mirror. When they change, a new mirror replaces it.
@@ -58,6 +62,8 @@ struct Job {
     source_id: String,
     /// Whether another cluster was the active one before.
     is_after_change: bool,
+    /// Whether the leader has found that the active cluster has lost its data. This node may know less.
+    is_source_reset: bool,
 }
 
 /// Until when a mirror may write, shared with its writers: in microseconds of this node's clock.
@@ -104,6 +110,8 @@ struct Wanted {
     /// The transition away from the source. No mirror starts during it.
     transition: Option<Transition>,
     is_counted: bool,
+    /// What this node knows of the state of the source.
+    continuity: Continuity,
 }
 
 /// The program that copies.
@@ -139,12 +147,14 @@ impl SiteServices {
         let wanted = self.consensus.read(|state| {
             let of = |group: &Group| {
                 let of_member = |member: MemberName| {
-                    wanted(group, &member).map(|wanted| ((group.spec.name.clone(), member), wanted))
+                    wanted(self, group, &member).map(|wanted| ((group.spec.name.clone(), member), wanted))
                 };
                 mirrored_to(group).into_iter().filter_map(of_member).collect::<Vec<_>>()
             };
             state.groups.values().flat_map(of).collect::<BTreeMap<Key, Wanted>>()
         });
+        let delays = wanted.iter().map(|((group, _), wanted)| (group, wanted.job.spec.delete_after_ms));
+        self.mirrors.deleted.sweep(&self.config.node.data_dir, delays, at);
         let mut running = self.mirrors.running();
         running.retain(|key, mirror| {
             let leased = self.leases.mirror(&key.0, &key.1, mirror.job.epoch, at).is_some();
@@ -161,7 +171,7 @@ impl SiteServices {
             goes_on
         });
         self.cluster_view.keep_mirrors(|group, member| wanted.contains_key(&(group.clone(), member.clone())));
-        for (key, Wanted { job, transition, is_counted }) in wanted {
+        for (key, Wanted { job, transition, is_counted, continuity }) in wanted {
             let Some(until) = self.leases.mirror(&key.0, &key.1, job.epoch, at) else { continue };
             if let Some(mirror) = running.get_mut(&key) {
                 mirror.is_counted.store(is_counted, Ordering::Release);
@@ -180,7 +190,7 @@ impl SiteServices {
                 self.tell_mirror(&key, MirrorReport { trouble: Some(trouble), ..idle });
                 continue;
             }
-            if let Some(mirror) = self.start_mirror(&key, job, until, is_counted) {
+            if let Some(mirror) = self.start_mirror(&key, job, until, is_counted, continuity) {
                 running.insert(key, mirror);
             }
         }
@@ -194,9 +204,16 @@ impl SiteServices {
         };
         if !job.source_id.is_empty() && source.run_id != job.source_id {
             return Some(format!(
-                "{} answers as cluster {}, and cluster {} was made active; correct its bootstrap addresses",
+                "nothing is copied, because {} answers as cluster {}, and cluster {} was made active; correct its \
+                 bootstrap addresses",
                 job.from, source.run_id, job.source_id
             ));
+        }
+        if let Some(reset) = source.as_cluster().and_then(|cluster| cluster.reset.as_ref()) {
+            return Some(format!("nothing is copied, because {} {}", job.from, reset.reason));
+        }
+        if job.is_source_reset {
+            return Some(format!("nothing is copied, because {} has lost what it had", job.from));
         }
         let target = self.cluster_view.own_answer(group, member);
         target.is_some_and(|(_, target)| target.run_id == source.run_id).then(|| {
@@ -213,13 +230,18 @@ impl SiteServices {
         job: Job,
         until: Moment,
         is_counted: bool,
+        continuity: Continuity,
     ) -> Option<Running> {
         let (group, member) = key;
         let (until, is_counted) = (Until::new(until), Arc::new(AtomicBool::new(is_counted)));
+        let mut source = cluster_access(&self.config.kafka, group, &job.source);
+        source.continuity = Some(continuity);
         let work = match job.spec.engine {
-            MirrorEngine::Builtin => Work::Ours(self.start_ours(key, &job, &until, is_counted.clone())?),
+            MirrorEngine::Builtin => {
+                Work::Ours(self.start_ours(key, &job, source, &until, is_counted.clone())?)
+            }
             MirrorEngine::External => Work::Others(Watched::start(ExternalPlan {
-                source: cluster_access(&self.config.kafka, group, &job.source),
+                source,
                 target: cluster_access(&self.config.kafka, group, &job.target),
                 topics: patterns(key, &job.spec.topics)?,
                 source_name: job.from.to_string(),
@@ -235,6 +257,7 @@ impl SiteServices {
         &self,
         key: &Key,
         job: &Job,
+        source: ClusterAccess,
         until: &Until,
         is_counted: Arc<AtomicBool>,
     ) -> Option<Arc<Mirror>> {
@@ -243,18 +266,23 @@ impl SiteServices {
         let plan = MirrorPlan {
             group: group.to_string(),
             epoch: job.epoch.0,
-            source: cluster_access(&self.config.kafka, group, &job.source),
+            source,
             target: cluster_access(&self.config.kafka, group, &job.target),
             topics: patterns(key, &job.spec.topics)?,
             groups: patterns(key, &job.spec.groups)?,
             gaps: match job.spec.gaps {
                 GapPolicy::Translate => Gaps::Translate,
                 GapPolicy::Refuse => Gaps::Refuse,
+                GapPolicy::Fill if job.spec.entrance == Entrance::Gate => Gaps::Hide,
                 GapPolicy::Fill => Gaps::Fill,
             },
             rate: job.spec.rate_max_bytes.map(|rate| self.mirrors.limit(group, rate)),
             authority: Authority::new(move || holds.holds(now())),
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
+            deletions: Some(Deletions {
+                dir: exports::deleted_dir(&self.config.node.data_dir, group),
+                after: Duration::from_millis(job.spec.delete_after_ms),
+            }),
             exports: job.is_after_change.then(|| Exports {
                 dir: exports::dir(&self.config.node.data_dir, group, member, job.epoch),
                 is_counted: Authority::new(move || is_counted.load(Ordering::Acquire)),
@@ -322,7 +350,7 @@ fn is_mirrored(group: &Group) -> bool {
     group.spec.mirror.is_some() && group.spec.kind == GroupKind::Kafka
 }
 
-fn wanted(group: &Group, member: &MemberName) -> Option<Wanted> {
+fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option<Wanted> {
     let primary = group.primary.as_ref()?;
     let replaced = group.replacement_of(member);
     let is_first = group.promotion().is_some_and(|t| t.from.is_none());
@@ -330,13 +358,17 @@ fn wanted(group: &Group, member: &MemberName) -> Option<Wanted> {
         epoch: primary.epoch,
         source: group.spec.member(&primary.member)?.addresses().to_vec(),
         target: group.spec.member(member)?.addresses().to_vec(),
-        spec: group.spec.mirror.clone()?,
+        // A mirror that starts anew does not know its lag for a moment, and the budget is not its concern.
+        spec: MirrorSpec { max_lag: LagBudget::Any, ..group.spec.mirror.clone()? },
         from: primary.member.clone(),
         source_id: primary.lineage.run_id.clone(),
         is_after_change: !is_first,
+        is_source_reset: group.reset_since().is_some(),
     };
     let transition = group.transition.clone().filter(|_| intent(group) != Intent::None);
-    Some(Wanted { job, transition, is_counted: replaced.is_none_or(|t| t.orphaned_bytes.is_some()) })
+    let is_counted = replaced.is_none_or(|t| t.orphaned_bytes.is_some());
+    let continuity = services.cluster_view.kafka.follow(group, &primary.member);
+    Some(Wanted { job, transition, is_counted, continuity })
 }
 
 fn patterns((group, member): &Key, texts: &[String]) -> Option<Patterns> {

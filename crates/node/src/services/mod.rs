@@ -221,6 +221,7 @@ impl SiteServices {
             let Some((_, epoch, leads)) = found else {
                 self.gates.close(name);
                 self.cluster_view.forget_gates(name);
+                self.cluster_view.kafka.forget(name);
                 continue;
             };
             let is_told = self.gates.has(name) || changed.contains(name);

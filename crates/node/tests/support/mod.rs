@@ -213,6 +213,7 @@ impl Deployment {
             reason: Some("test".into()),
             requested_by: "test".into(),
             failback,
+            allow_differences: false,
         };
         let mut stream = self.admin(2).await.switchover(request).await?.into_inner();
         let mut news = Vec::new();

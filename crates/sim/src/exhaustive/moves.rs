@@ -212,6 +212,7 @@ impl World {
             requested_by: "ops".to_owned(),
             reason: None,
             allow_data_loss: to.is_none(),
+            allow_differences: false,
             cause: Cause::Operator,
         };
         let (now, wall) = (self.now, self.wall());

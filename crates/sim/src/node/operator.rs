@@ -31,6 +31,7 @@ impl World {
             requested_by: "op".to_owned(),
             reason: None,
             allow_data_loss,
+            allow_differences: false,
             cause,
         };
         let checked = match wanted {

@@ -42,7 +42,12 @@ impl Application {
         Self::start_with(library, dir, at, per_second, "")
     }
 
-    /// The same, with these properties for a Java consumer.
+    /// Starts reading a topic that may be compacted. A library that cannot do without writes one record a second.
+    pub fn start_reading(library: &'static str, dir: &Path, at: (&str, &str)) -> Result<Self> {
+        Self::start(library, dir, at, u32::from(java(library).is_none()))
+    }
+
+    /// As [`Application::start`], with these properties for a Java consumer.
     pub fn start_with(
         library: &'static str,
         dir: &Path,
@@ -58,10 +63,10 @@ impl Application {
             let more = format!(
                 "--group-protocol {protocol} --enable-autocommit --consumer.config consumer.properties"
             );
-            vec![
-                Client::producer(version, &dir, (bootstrap, topic), 1, per_second)?,
-                Client::consumer(version, &dir, (bootstrap, topic), library, &more)?,
-            ]
+            let producer =
+                (per_second > 0).then(|| Client::producer(version, &dir, (bootstrap, topic), 1, per_second));
+            let consumer = Client::consumer(version, &dir, (bootstrap, topic), library, &more);
+            producer.into_iter().chain([consumer]).collect::<Result<_>>()?
         } else {
             let args = [bootstrap, topic, library, library, &per_second.to_string()];
             vec![programs::spec(&format!("kafka-{library}"), &args, &dir)?]

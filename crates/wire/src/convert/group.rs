@@ -154,6 +154,7 @@ impl From<&MirrorSpec> for v1::MirrorSpec {
             max_lag: Some(mirror.max_lag.into()),
             direct: mirror.entrance == Entrance::Direct,
             rejoin_recent: mirror.rejoin == Rejoin::Recent,
+            delete_after_ms: Some(mirror.delete_after_ms).filter(|ms| *ms != MirrorSpec::DELETE_AFTER_MS),
         }
     }
 }
@@ -171,6 +172,7 @@ impl TryFrom<v1::MirrorSpec> for MirrorSpec {
             max_lag: required(mirror.max_lag, "max_lag")?,
             entrance: if mirror.direct { Entrance::Direct } else { Entrance::Gate },
             rejoin: if mirror.rejoin_recent { Rejoin::Recent } else { Rejoin::Whole },
+            delete_after_ms: mirror.delete_after_ms.unwrap_or(MirrorSpec::DELETE_AFTER_MS),
         })
     }
 }
@@ -292,14 +294,18 @@ impl From<&BlockReason> for v1::BlockReason {
                 Kind::ManualFailover(OfMember { member: member.as_str().to_owned() })
             }
             BlockReason::NoFirstPrimary { detail } => Kind::NoFirstPrimary(OfAll { detail: detail.clone() }),
-            BlockReason::ClusterDown { member, standbys } => {
+            BlockReason::ClusterDown { member, standbys, is_reset } => {
                 let standby = |lag: &StandbyLag| v1::StandbyLag {
                     member: lag.member.as_str().to_owned(),
                     records: lag.records,
                     sample_age_ms: lag.sample_age_ms,
                 };
                 let standbys = standbys.iter().map(standby).collect();
-                Kind::ClusterDown(ClusterDown { member: member.as_str().to_owned(), standbys })
+                Kind::ClusterDown(ClusterDown {
+                    member: member.as_str().to_owned(),
+                    standbys,
+                    reset: *is_reset,
+                })
             }
         };
         Self { kind: Some(kind), hindrance }
@@ -336,6 +342,7 @@ impl TryFrom<v1::BlockReason> for BlockReason {
                 BlockReason::ClusterDown {
                     member: parsed(&of.member, "cluster_down.member")?,
                     standbys: of.standbys.into_iter().map(standby).collect::<Result<_, _>>()?,
+                    is_reset: of.reset,
                 }
             }
         })

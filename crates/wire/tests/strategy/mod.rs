@@ -246,6 +246,7 @@ prop_compose! {
             groups,
             rate_max_bytes,
             gaps,
+            delete_after_ms: rate_max_bytes.unwrap_or(MirrorSpec::DELETE_AFTER_MS),
             max_lag,
             entrance,
             rejoin: if builtin { primacy_core::Rejoin::Recent } else { primacy_core::Rejoin::Whole },
@@ -350,8 +351,11 @@ fn block_reason() -> impl Strategy<Value = BlockReason> {
         text().prop_map(|detail| BlockReason::NoFirstPrimary { detail }),
         (member_name(), hindrance())
             .prop_map(|(member, hindrance)| BlockReason::PrimaryHindered { member, hindrance }),
-        (member_name(), vec(standby_lag(), 0..3))
-            .prop_map(|(member, standbys)| BlockReason::ClusterDown { member, standbys }),
+        (member_name(), vec(standby_lag(), 0..3)).prop_map(|(member, standbys)| BlockReason::ClusterDown {
+            is_reset: standbys.len() == 1,
+            member,
+            standbys
+        }),
     ]
 }
 

@@ -21,6 +21,7 @@ pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {
         rate: None,
         authority: Authority::always(),
         exports: None,
+        deletions: None,
         buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
     });
     // The benchmark reads these lines in the log of the process.

@@ -1,4 +1,5 @@
-//! The cost of the Kafka gate: Kafka's own benchmarks through a gate and directly, in turns. Nothing is mirrored.
+//! The cost of the Kafka gate: Kafka's own benchmarks through a gate and directly, in turns. Only the last topic is
+//! mirrored.
 
 use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -8,6 +9,7 @@ use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_testbed::kafka::{Jvm, KafkaDeployment, KafkaDeploymentOptions, java};
 use primacy_testbed::programs::now_ms;
 use primacy_testbed::{KafkaVersion, Process};
+use std::fmt::Display;
 use std::path::Path;
 use std::time::Instant;
 
@@ -24,8 +26,8 @@ const REQUESTS: usize = 2_000;
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("kafka-gate: starting two clusters and three nodes");
     let mut options = KafkaDeploymentOptions::new(binary)?;
-    "topics = [\"none\"]\ngroups = [\"none\"]".clone_into(&mut options.group);
-    options.east.jvm = Jvm::fast(768);
+    "topics = [\"filled\"]\ngroups = [\"none\"]".clone_into(&mut options.group);
+    (options.east.jvm, options.west.jvm) = (Jvm::fast(768), Jvm::fast(768));
     let d = KafkaDeployment::start(options).await?;
     let sides = [d.gates(&[1])?, d.east.bootstrap().join(",")];
     let mut figures = Vec::new();
@@ -39,10 +41,11 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
             for (side, bootstrap) in sides.iter().enumerate() {
                 let topic = format!("t{size}-{round}-{side}");
                 ends::create(&d.east, &topic, 3).await?;
-                let rates = rates(d.dir.path(), bootstrap, &topic, records, size).await?;
+                let write_rate = write_rate(d.dir.path(), bootstrap, &topic, records, size).await?;
+                let read_rate = read_rate(d.dir.path(), bootstrap, &topic, records).await?;
                 ends::delete(&d.east, &[&topic]).await?;
-                written[side].extend((round > 0).then_some(rates.0));
-                read[side].extend((round > 0).then_some(rates.1));
+                written[side].extend((round > 0).then_some(write_rate));
+                read[side].extend((round > 0).then_some(read_rate));
             }
         }
         for ((name, what), [ours, direct]) in names.into_iter().zip(["written", "read"]).zip([written, read])
@@ -73,11 +76,44 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         p99,
         Goal::MedianAtMost(1.0),
     )?);
+    figures.push(with_fillers(&d, plan).await?);
     Ok(figures)
 }
 
-/// The records a second that are written with `acks=all`, and then read.
-async fn rates(dir: &Path, bootstrap: &str, topic: &str, records: u64, size: u32) -> Result<(f64, f64)> {
+/// A topic with a transaction every 10 ms is read from the cluster that has got fillers for their markers.
+async fn with_fillers(d: &KafkaDeployment, plan: &Plan) -> Result<Figure> {
+    let (dir, records) = (d.dir.path(), plan.kafka.records);
+    let sides = [d.gates(&[1])?, d.west.bootstrap().join(",")];
+    ends::create(&d.east, "filled", 3).await?;
+    write_rate(
+        dir,
+        &sides[0],
+        "filled",
+        records,
+        "100 --transactional-id bench --transaction-duration-ms 10",
+    )
+    .await?;
+    d.switch_to("west").await?;
+    let mut read = [vec![], vec![]];
+    for round in 0..=plan.kafka.rounds {
+        for (rates, bootstrap) in read.iter_mut().zip(&sides) {
+            let rate = read_rate(dir, bootstrap, "filled", records).await?;
+            rates.extend((round > 0).then_some(rate));
+        }
+    }
+    let ([ours, direct], title) = (read, "records read a second through a gate that hides fillers, 100 B");
+    Ok(Figure::of("kafka.gate_read_fillers", title, "1/s", ours, Goal::RatioAtLeast(0.7))?
+        .beside(DIRECT, direct))
+}
+
+/// The records a second that are written with `acks=all`. Further options may follow the size.
+async fn write_rate(
+    dir: &Path,
+    bootstrap: &str,
+    topic: &str,
+    records: u64,
+    size: impl Display,
+) -> Result<f64> {
     let words = format!(
         "--topic {topic} --num-records {records} --record-size {size} --throughput -1 --producer-props acks=all \
          bootstrap.servers={bootstrap}"
@@ -86,11 +122,15 @@ async fn rates(dir: &Path, bootstrap: &str, topic: &str, records: u64, size: u32
     let sum = told
         .lines()
         .find(|line| line.starts_with(&format!("{records} records sent")) && line.contains("99th"));
-    let written = sum.and_then(|line| line.split(' ').nth(3)?.parse().ok());
+    sum.and_then(|line| line.split(' ').nth(3)?.parse().ok())
+        .with_context(|| format!("no rate is in:\n{told}"))
+}
+
+async fn read_rate(dir: &Path, bootstrap: &str, topic: &str, records: u64) -> Result<f64> {
     let words = format!("--topic {topic} --messages {records} --bootstrap-server {bootstrap}");
-    let told_of_reading = tool(dir, "ConsumerPerformance", &words, topic).await?;
-    let read = told_of_reading.lines().rev().find_map(|line| line.rsplit_once(", ")?.1.parse().ok());
-    written.zip(read).with_context(|| format!("no rate is in:\n{told}{told_of_reading}"))
+    let told = tool(dir, "ConsumerPerformance", &words, topic).await?;
+    let read = told.lines().rev().find_map(|line| line.rsplit_once(", ")?.1.parse().ok());
+    read.with_context(|| format!("no rate is in:\n{told}"))
 }
 
 async fn tool(dir: &Path, class: &str, words: &str, topic: &str) -> Result<String> {

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The libraries of RedisClients.java. scripts/lib/clients.sh copies the jars into a cache outside the checkout. -->
+<!-- The libraries of the programs here. scripts/lib/clients.sh copies the jars into a cache outside the checkout. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>primacy.test</groupId>
@@ -39,6 +39,11 @@
       <groupId>org.redisson</groupId>
       <artifactId>redisson</artifactId>
       <version>4.7.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>4.1.1</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

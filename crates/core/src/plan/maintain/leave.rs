@@ -37,6 +37,7 @@ pub(super) fn start(c: &Context<'_>) -> Option<StartTransition> {
         requested_by: String::new(),
         reason: Some(format!("{} {}", primary.member, Hindrance::RefusesWrites(obstacle))),
         allow_data_loss: false,
+        allow_differences: false,
         cause: Cause::Refusal,
     };
     let start = check::redis_switchover(c, primary, &request).start.ok()?;

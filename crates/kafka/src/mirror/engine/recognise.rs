@@ -43,7 +43,7 @@ impl Engine {
                 part.target_leader = surveyed.target.leader(&name, *partition);
             }
         }
-        // A topic that is gone on either cluster is no longer copied. The target keeps its records.
+        // A topic that is gone on either cluster is no longer copied. The target keeps its records meanwhile.
         for (name, topic) in &self.topics {
             if seen.contains(name) {
                 continue;
@@ -117,8 +117,9 @@ impl Engine {
         let place = (name.clone(), partition);
         let mut new = Part::new(place.clone(), now);
         new.kept = self.ledger.kept(&place);
-        // A later comparison tells fillers from records by their batches, so these must not be joined.
+        // An owner of version 0.3.0 tells such fillers from records by their batches.
         new.joins = self.context.plan.gaps != Gaps::Fill;
+        new.fillers = self.context.plan.gaps.fillers().unwrap_or(new.fillers);
         self.parts.push(new);
         if let Some(topic) = self.topics.get_mut(name) {
             topic.parts.insert(partition, part);

@@ -27,7 +27,7 @@ const OTHER_PROTOCOL: &str =
     "the standby has a group of this name with another protocol; delete that group there";
 
 /// All groups of a cluster that have offsets.
-pub(super) async fn list(cluster: &Cluster) -> Result<BTreeMap<String, GroupKind>, LinkError> {
+pub(in crate::mirror) async fn list(cluster: &Cluster) -> Result<BTreeMap<String, GroupKind>, LinkError> {
     let brokers = cluster.topology(Wanted::None).await?.brokers;
     groups(cluster, brokers.into_keys()).await
 }

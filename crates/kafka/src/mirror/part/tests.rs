@@ -1,5 +1,5 @@
 use super::*;
-use crate::batch::filler;
+use crate::batch::{self, filler};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
@@ -32,6 +32,25 @@ fn a_gap_of_any_length_is_filled_as_far_as_there_is_room() {
         }
     }
     assert_eq!((part.next, part.target_next), (1_000_001, 1_000_001));
+}
+
+#[test]
+fn fillers_join_the_records_behind_them_once_the_unmarked_batches_are_acknowledged() {
+    let (other, now) = running(0, &[1]);
+    let (share, mut part) = (other.queue[0].share.clone(), Part::new(other.place, now));
+    part.fillers = Fillers::Hidden;
+    part.run(0, 0, None, OURS);
+    part.known = true;
+    for _ in 0..3 {
+        let origin = Origin { from: part.next, end: part.next + 1, thinned: false };
+        part.enqueue(filler(0, 1, None, 0), 1, origin, &share);
+        part.fill(1, 0, &share);
+    }
+    assert!(sent(&mut part, now) == [0] && !part.can_send(now));
+    part.taken(0);
+    let sent =
+        std::iter::from_fn(|| part.send(now)).map(|(base, bytes)| (base, batch::may_have_fillers(&bytes)));
+    assert_eq!(sent.collect::<Vec<_>>(), [(1, true), (5, true)]);
 }
 
 fn sent(part: &mut Part, now: Instant) -> Vec<i64> {

@@ -1,12 +1,13 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
 
 use super::{Shape, read_common, read_members, texts};
-use crate::config::section::{Section, Wrong, parsed, string, word};
+use crate::config::section::{Section, Wrong, duration_up_to, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget,
     LossBudget, MaxLoss, MirrorEngine, MirrorSpec, OnNoSite, Probe, Rejoin,
 };
 use primacy_kafka::Patterns;
+use std::time::Duration;
 use toml::Value;
 
 /// Where an operator starts each failover, no record may be lost unless that operator permits it.
@@ -49,7 +50,6 @@ fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSp
     let engine = section.optional("mirror", |v| word(v, &engines)).unwrap_or(MirrorEngine::Builtin);
     let policies =
         [("translate", GapPolicy::Translate), ("refuse", GapPolicy::Refuse), ("fill", GapPolicy::Fill)];
-    let gaps = section.optional("gaps", |v| word(v, &policies)).unwrap_or(GapPolicy::Translate);
     let budget = |v: &Value| parsed::<LagBudget>(v, "a number of records or a duration", "\"0 records\"");
     let max_lag = section.optional("max_lag", budget).unwrap_or(match failover {
         FailoverMode::Automatic => LagBudget::Auto,
@@ -60,9 +60,33 @@ fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSp
     let groups = section.optional("groups", patterns).unwrap_or_else(|| vec![ALL.to_owned()]);
     let entrances = [("gate", Entrance::Gate), ("direct", Entrance::Direct)];
     let entrance = section.optional("entrance", |v| word(v, &entrances)).unwrap_or(Entrance::Gate);
+    // Only a gate can hide fillers.
+    let gaps = section.optional("gaps", |v| word(v, &policies)).unwrap_or(match entrance {
+        Entrance::Gate => GapPolicy::Fill,
+        Entrance::Direct => GapPolicy::Translate,
+    });
+    let delete_after = section.optional("delete_after", |v| {
+        let example = "\"24h\"";
+        duration_up_to(
+            string(v, "a duration", example)?.trim(),
+            example,
+            (Duration::from_hours(30 * 24), "30 days"),
+        )
+    });
+    let delete_after_ms = delete_after.map_or(MirrorSpec::DELETE_AFTER_MS, |after| after.as_millis() as u64);
     let rejoins = [("whole", Rejoin::Whole), ("recent", Rejoin::Recent)];
     let rejoin = section.optional("rejoin", |v| word(v, &rejoins)).unwrap_or(Rejoin::Whole);
-    Some(MirrorSpec { engine, topics: topics?, groups, rate_max_bytes, gaps, max_lag, entrance, rejoin })
+    Some(MirrorSpec {
+        engine,
+        topics: topics?,
+        groups,
+        rate_max_bytes,
+        gaps,
+        max_lag,
+        entrance,
+        rejoin,
+        delete_after_ms,
+    })
 }
 
 /// The addresses of some brokers of the cluster.

@@ -30,7 +30,10 @@ impl Shared {
         };
         within_limit(request.groups.len() + self.consensus.read(kept))?;
         let mut groups = specs(request.groups.clone())?;
-        let (fitted, unfit) = self.fit_budgets_to_versions(&mut groups);
+        let (mut fitted, mut unfit) = self.fit_budgets_to_versions(&mut groups);
+        for group in &mut groups {
+            self.fit_mirror_to_versions(group, &mut fitted, &mut unfit);
+        }
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);

@@ -93,6 +93,7 @@ fn mirror_lines(known: Option<&MirrorSpec>, wanted: Option<&MirrorSpec>) -> Vec<
             ("max_lag", m.max_lag.to_string()),
             ("entrance", m.entrance.word().to_owned()),
             ("rejoin", m.rejoin.word().to_owned()),
+            ("delete_after", time(m.delete_after_ms)),
         ]
     };
     let (Some(known), Some(wanted)) = (known, wanted) else { return vec![] };

@@ -53,6 +53,7 @@ pub(super) fn switchover(
         requested_by: requester.by.clone(),
         reason: message.reason,
         allow_data_loss: false,
+        allow_differences: message.allow_differences,
         cause: if message.failback { Cause::Failback } else { Cause::Operator },
     };
     Ok(run(shared, requester, Kind::Switchover, request, message.dry_run))
@@ -69,6 +70,7 @@ pub(super) fn failover(
         requested_by: requester.by.clone(),
         reason: message.reason.clone(),
         allow_data_loss: message.allow_data_loss,
+        allow_differences: false,
         cause: Cause::Operator,
     };
     let dry_run = message.dry_run;

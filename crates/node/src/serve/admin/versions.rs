@@ -7,7 +7,10 @@
 use super::super::Shared;
 use super::super::refuse;
 use crate::config::Problem;
-use primacy_core::{FailoverMode, GroupKind, GroupName, GroupSpec, NodeId, Oversight, Policy, Rejoin, check};
+use primacy_core::{
+    Entrance, FailoverMode, GapPolicy, GroupKind, GroupName, GroupSpec, MirrorSpec, NodeId, Oversight,
+    Policy, Rejoin, check,
+};
 use primacy_runtime::{now, sleep, wall};
 use primacy_wire::Refusal;
 use std::time::Duration;
@@ -16,6 +19,7 @@ use std::time::Duration;
 const WITHOUT_KAFKA_TRANSITIONS: [&str; 2] = ["", "0.1.0"];
 pub(super) const WITHOUT_OVERSIGHT: [&str; 3] = ["", "0.1.0", "0.2.0"];
 pub(super) const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
+const WITHOUT_HIDDEN_FILLERS: [&str; 4] = WITHOUT_TIME_BUDGETS;
 
 /// Each node that runs reports to a new leader within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
@@ -86,6 +90,38 @@ impl Shared {
                 });
             }
             sleep(REPORTED_WITHIN / 50).await;
+        }
+    }
+
+    /// Gates before version 0.4.0 would show fillers to their clients. So a group does not begin to fill gaps while
+    /// such a node reports, and one that exists not until every node has reported.
+    pub(super) fn fit_mirror_to_versions(
+        &self,
+        group: &mut GroupSpec,
+        notes: &mut Vec<(GroupName, String)>,
+        problems: &mut Vec<Problem>,
+    ) {
+        let Some(mirror) = &mut group.mirror else { return };
+        let kept = self.consensus.read(|state| state.groups.get(&group.name)?.spec.mirror.clone());
+        let Some(node) = self.old_node(&WITHOUT_HIDDEN_FILLERS, kept.is_some()) else { return };
+        let (gaps, delete_after_ms) = kept
+            .map_or((GapPolicy::Translate, MirrorSpec::DELETE_AFTER_MS), |kept| {
+                (kept.gaps, kept.delete_after_ms)
+            });
+        if (mirror.gaps, mirror.entrance) == (GapPolicy::Fill, Entrance::Gate) && gaps != GapPolicy::Fill {
+            mirror.gaps = gaps;
+            let note = format!(
+                "note: gaps is {} until n{node} reports version 0.4.0; apply this file again then",
+                gaps.word()
+            );
+            notes.push((group.name.clone(), note));
+        }
+        if mirror.delete_after_ms != delete_after_ms {
+            problems.push(Problem {
+                key: format!("kafka.{}.delete_after", group.name),
+                reason: format!("n{node} has not reported a version that knows this key"),
+                remedy: "start, upgrade or remove that node first".to_owned(),
+            });
         }
     }
 

@@ -44,16 +44,19 @@ pub(super) fn follow(gate: &KafkaGate, services: &SiteServices, group: &Group, a
         }
     };
     let leads = route.is_some();
-    gate.lead(route);
+    // The group still has its gates, so that a failover can start.
+    gate.lead(route.filter(|_| group.reset_since().is_none()));
     leads
 }
 
 fn route(services: &SiteServices, group: &Group, at: Moment) -> Option<Route> {
     let (name, primary) = (&group.spec.name, group.primary.as_ref()?);
     let until = services.leases.until(name, primary.epoch, at)?;
-    let cluster =
+    let mut cluster =
         cluster_access(&services.config.kafka, name, group.spec.member(&primary.member)?.addresses());
-    Some(Route { epoch: primary.epoch, cluster, until })
+    let shared = &services.cluster_view.kafka;
+    cluster.continuity = Some(shared.follow(group, &primary.member));
+    Some(Route { epoch: primary.epoch, cluster, until, tags_producers: shared.tags_producers() })
 }
 
 /// The certificate that brokers get, if any.

@@ -34,13 +34,21 @@ impl SiteServices {
         if t.phase != Phase::Rescue && !(t.phase == Phase::Fence && is_lost) {
             return None;
         }
-        let (services, key, handle, epoch) = (Arc::downgrade(self), key.clone(), handle.clone(), t.epoch);
+        let (services, key, handle) = (Arc::downgrade(self), key.clone(), handle.clone());
+        let (epoch, is_planned) = (t.epoch, t.planned);
         let ending = async move {
             let failure = match &handle.work {
                 Work::Others(_) => Some("an external mirror copies the records".to_owned()),
                 Work::Ours(mirror) => {
                     let lost = || "the old cluster does not answer".to_owned();
-                    let failure = if is_lost { Some(lost()) } else { mirror.drain(DRAIN_WITHIN).await.err() };
+                    let failure = if is_lost {
+                        Some(lost())
+                    } else {
+                        mirror.drain(DRAIN_WITHIN, is_planned).await.err()
+                    };
+                    if !is_planned {
+                        let _ = timeout(SAVE_WITHIN, mirror.delete_saved_topics()).await;
+                    }
                     let _ = timeout(SAVE_WITHIN, mirror.stop()).await;
                     failure
                 }

@@ -39,6 +39,8 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         sampled_records_per_second: status.sampled_records_per_second.round() as u64,
         backlog_ms: (status.backlog_seconds * 1e3).round() as u64,
         missing_rights: status.problems.get(CLIENT_RIGHTS).cloned(),
+        differences: status.differences.values().cloned().collect(),
+        notes: status.notes.values().cloned().collect(),
         ending: None,
         exported: status.exported.clone(),
         left_out_records: status.left_out_records,

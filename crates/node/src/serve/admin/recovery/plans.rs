@@ -88,6 +88,7 @@ impl<'a> Facts<'a> {
             requested_by,
             reason: Some(reason),
             allow_data_loss: false,
+            allow_differences: false,
             cause: Cause::Operator,
         };
         let planned = check::switchover(self.state, self.view, &request, self.at, wall())

@@ -3,7 +3,8 @@
 use super::Seen;
 use primacy_core::view::{MemberStatus, MirrorMode, MirrorReport};
 use primacy_core::{
-    Estimate, GroupKind, LagBudget, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, MirrorSpec, detect,
+    Entrance, Estimate, GroupKind, LagBudget, Loss, LossTime, MemberName, MemberSpec, MirrorEngine,
+    MirrorSpec, detect,
 };
 use primacy_wire::v1::server_status::Cluster;
 use primacy_wire::{mirror, v1};
@@ -45,7 +46,13 @@ impl Seen<'_> {
             }
             notes.extend(status.as_cluster().into_iter().flat_map(|c| c.troubles(&m.name)));
         }
-        notes.extend(self.wrong_cluster());
+        if mirror.translates_behind_gates() {
+            notes.push(
+                "gaps is translate, so clients that keep offsets can miss records after a switch; apply the group \
+                 again, without gaps = \"translate\""
+                    .to_owned(),
+            );
+        }
         if mirror.engine == MirrorEngine::External {
             notes.push(
                 "mirror = \"external\": lag is the most that a standby may lack, by what that mirror wrote down last"
@@ -54,21 +61,6 @@ impl Seen<'_> {
         }
         notes.extend(self.mirror_notes(mirror));
         notes
-    }
-
-    /// Reports that the active cluster's addresses lead to another cluster than the one that was made active.
-    fn wrong_cluster(&self) -> Option<String> {
-        let primary = self.group.primary.as_ref()?;
-        let member = self.group.spec.member(&primary.member)?;
-        let found = &self.last_answer(member)?.run_id;
-        let committed = &primary.lineage.run_id;
-        (!committed.is_empty() && found != committed).then(|| {
-            format!(
-                "{} answers as cluster {found}, and cluster {committed} was made active: nothing is mirrored from \
-                 it; correct its bootstrap addresses",
-                member.name
-            )
-        })
     }
 
     fn mirror_notes(&self, mirror: &MirrorSpec) -> Vec<String> {
@@ -85,6 +77,10 @@ impl Seen<'_> {
             if let Some(trouble) = &report.trouble {
                 notes.push(format!("mirror to {}: {trouble}", m.name));
             }
+            let translated = report.translated(&self.group.spec.name, mirror.gaps);
+            let translated = translated.filter(|_| mirror.entrance == Entrance::Gate);
+            let others = translated.iter().chain(&report.differences).chain(&report.notes);
+            notes.extend(others.map(|note| format!("mirror to {}: {note}", m.name)));
             for item in report.topics.iter().chain(&report.groups) {
                 let Some(problem) = &item.problem else { continue };
                 let what = if item.state.is_empty() { "group" } else { "topic" };

@@ -1,0 +1,129 @@
+//! Fences every transactional producer that began before the present epoch.
+//!
+//! The problem: only the cluster that a producer began on knows whether a successor has fenced it. A broker that does
+//! not verify transactions even takes the records of a producer that no coordinator knows, and the transaction hangs.
+//! The idea: the producer id that a client gets carries the epoch. The gate removes that tag for the brokers, and
+//! refuses an id with the tag of another epoch.
+
+use crate::ids::{self, Tagged};
+use crate::message::{Message, refuse};
+use crate::requests::Request;
+use crate::session::Session;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
+};
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+    ApiKey, EndTxnRequest, EndTxnResponse, InitProducerIdRequest, InitProducerIdResponse, ProducerId,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use kafka_protocol::protocol::Encodable;
+use std::io;
+
+/// The error of a fenced producer that clients of every version know.
+pub(crate) fn fenced() -> i16 {
+    ResponseError::InvalidProducerEpoch.code()
+}
+
+/// Whether the request names a producer. Only brokers send later versions of `AddPartitionsToTxn`.
+pub(crate) fn names_producer(request: &Request) -> bool {
+    matches!(
+        (request.key, request.version),
+        (ApiKey::InitProducerId | ApiKey::AddOffsetsToTxn | ApiKey::EndTxn | ApiKey::TxnOffsetCommit, _)
+            | (ApiKey::AddPartitionsToTxn, ..=3)
+    )
+}
+
+/// The new frame of a request that names a producer.
+pub(crate) fn request(mut message: Message, request: &mut Request, session: &Session) -> io::Result<Vec<u8>> {
+    let mut untag = |id: &mut ProducerId| match ids::untag(session.epoch, id.0) {
+        Tagged::No => true,
+        Tagged::Present(real) => {
+            (id.0, request.is_tagged) = (real, true);
+            true
+        }
+        Tagged::Stale => false,
+    };
+    match message.key() {
+        ApiKey::InitProducerId => {
+            let mut body: InitProducerIdRequest = message.body()?;
+            let passes = untag(&mut body.producer_id);
+            request.is_transactional = body.transactional_id.is_some();
+            let refusal = InitProducerIdResponse::default().with_error_code(fenced()).with_producer_epoch(-1);
+            pass_if(passes, message, &body, request, &refusal)
+        }
+        ApiKey::AddOffsetsToTxn => {
+            let mut body: AddOffsetsToTxnRequest = message.body()?;
+            let refusal = AddOffsetsToTxnResponse::default().with_error_code(fenced());
+            pass_if(untag(&mut body.producer_id), message, &body, request, &refusal)
+        }
+        ApiKey::EndTxn => {
+            let mut body: EndTxnRequest = message.body()?;
+            let refusal = EndTxnResponse::default().with_error_code(fenced());
+            pass_if(untag(&mut body.producer_id), message, &body, request, &refusal)
+        }
+        ApiKey::TxnOffsetCommit => {
+            let mut body: TxnOffsetCommitRequest = message.body()?;
+            pass_if(untag(&mut body.producer_id), message, &body, request, &refused_offsets(&body))
+        }
+        _ => {
+            let mut body: AddPartitionsToTxnRequest = message.body()?;
+            pass_if(
+                untag(&mut body.v3_and_below_producer_id),
+                message,
+                &body,
+                request,
+                &refused_partitions(&body),
+            )
+        }
+    }
+}
+
+/// The new frame of the answer to `InitProducerId` or `EndTxn`.
+pub(crate) fn answer(message: Message, request: &Request, session: &Session) -> io::Result<Vec<u8>> {
+    let tag = |id: &mut ProducerId| id.0 = ids::tag(session.epoch, id.0);
+    if request.key == ApiKey::EndTxn {
+        return message.change(|body: &mut EndTxnResponse| tag(&mut body.producer_id));
+    }
+    message.change(|body: &mut InitProducerIdResponse| match body.error_code {
+        0 if !request.is_transactional => body.producer_id = ProducerId(ids::new_producer_id()),
+        0 if request.is_tagged || session.tags_producers() => tag(&mut body.producer_id),
+        _ => {}
+    })
+}
+
+fn pass_if(
+    passes: bool,
+    message: Message,
+    body: &impl Encodable,
+    request: &mut Request,
+    refusal: &impl Encodable,
+) -> io::Result<Vec<u8>> {
+    if passes { message.with(body) } else { refuse(request, refusal) }
+}
+
+fn refused_offsets(request: &TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    let partition = TxnOffsetCommitResponsePartition::default().with_error_code(fenced());
+    let topics = request.topics.iter().map(|topic| {
+        let partitions =
+            topic.partitions.iter().map(|p| partition.clone().with_partition_index(p.partition_index));
+        TxnOffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect())
+    });
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
+}
+
+fn refused_partitions(request: &AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
+    let partition = AddPartitionsToTxnPartitionResult::default().with_partition_error_code(fenced());
+    let topics = request.v3_and_below_topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|index| partition.clone().with_partition_index(*index));
+        let result = AddPartitionsToTxnTopicResult::default().with_name(topic.name.clone());
+        result.with_results_by_partition(partitions.collect())
+    });
+    AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
+}

@@ -1,0 +1,79 @@
+//! The producer fields of the mirror's batches, which also tell a gate where fillers may be.
+//!
+//! The problem: a gate must find the batches with fillers without decoding any other. The cleaner, and a broker that
+//! compresses, keep nothing of a header but the producer fields. The idea: the mirror writes with an id from a range
+//! of its own, and with twice its epoch. From the first filler of a partition on it adds one to that epoch. So a
+//! partition keeps one producer, and a newer owner still fences an older one.
+
+use super::{PRODUCER_EPOCH, PRODUCER_ID, get};
+
+/// The first bytes of a batch that [`may_have_fillers`] needs.
+pub const MARK_BYTES: usize = PRODUCER_EPOCH + 2;
+
+/// The bit of the mirror's range. Brokers count their ids from zero, and those of gates have the next bit.
+const RANGE_BIT: u32 = 61;
+
+/// The bits of an epoch that are doubled. The two higher ones go into the id.
+const EPOCH_BITS: u32 = 13;
+
+/// The producer that batches are written as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Producer {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+}
+
+impl Producer {
+    /// The producer in the mirror's range that stands for this one of a coordinator.
+    pub(crate) fn of_mirror(self) -> Producer {
+        let id = (self.id << 2 | i64::from(self.epoch >> EPOCH_BITS)) & ((1 << RANGE_BIT) - 1);
+        Producer { id: 1 << RANGE_BIT | id, epoch: (self.epoch & ((1 << EPOCH_BITS) - 1)) << 1 }
+    }
+
+    /// The same producer of the mirror's range, for batches that may have fillers.
+    pub(crate) fn marked(self) -> Producer {
+        Producer { epoch: self.epoch | 1, ..self }
+    }
+
+    pub(crate) fn is_marked(self) -> bool {
+        is_of_mirror(self.id) && self.epoch & 1 == 1
+    }
+}
+
+/// Whether a mirror that hides its fillers wrote with this id.
+pub(crate) fn is_of_mirror(id: i64) -> bool {
+    id >> RANGE_BIT == 1
+}
+
+/// The id that a coordinator gave the producer of a batch.
+pub(crate) fn coordinator_id(id: i64) -> i64 {
+    if is_of_mirror(id) { (id ^ 1 << RANGE_BIT) >> 2 } else { id }
+}
+
+/// Whether a batch of format 2 may have fillers that no client of a gate may see. Its first [`MARK_BYTES`] suffice.
+pub fn may_have_fillers(batch: &[u8]) -> bool {
+    get(batch, PRODUCER_ID).zip(get(batch, PRODUCER_EPOCH)).is_some_and(|(id, epoch)| {
+        Producer { id: i64::from_be_bytes(id), epoch: i16::from_be_bytes(epoch) }.is_marked()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_newer_owner_has_a_higher_epoch_or_another_id() {
+        for epoch in 0..i16::MAX {
+            let [older, newer] = [epoch, epoch + 1].map(|epoch| Producer { id: 4_001, epoch }.of_mirror());
+            assert!(!older.is_marked() && older.marked().is_marked() && coordinator_id(older.id) == 4_001);
+            assert!(older.marked().epoch < newer.epoch || older.id < newer.id && epoch % 8_192 == 8_191);
+        }
+    }
+
+    #[test]
+    fn no_id_of_a_client_is_marked() {
+        for id in [-1, 0, 4_001, 1 << 60, 1 << 62, 3 << 61, i64::MAX] {
+            assert!(!Producer { id, epoch: 1 }.is_marked() && coordinator_id(id) == id, "{id}");
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! The users that log in with SCRAM. Brokers tell their names, and never their secrets.
+
+use super::WITHIN;
+use crate::link::{Cluster, LinkError};
+use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
+use std::collections::BTreeSet;
+
+/// The names of all users.
+///
+/// # Errors
+/// Those of the link; a missing right, which the error names.
+pub(crate) async fn scram_users(cluster: &Cluster, side: &str) -> Result<BTreeSet<String>, LinkError> {
+    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+    let answer = cluster.any().await?.call(&request, WITHIN).await?;
+    let doing = format!("listing SCRAM users {side}");
+    LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
+    Ok(answer.results.into_iter().map(|result| result.user.to_string()).collect())
+}

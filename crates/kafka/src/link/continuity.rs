@@ -1,0 +1,191 @@
+//! Makes sure that the active cluster is still the one that was made active, with all that it had.
+//!
+//! The problem: a cluster that was formatted again, or restored from a backup, answers like a healthy one. Clients
+//! would write from old offsets on, and the mirror would take the loss for deletions. The idea: a node remembers how
+//! far the cluster had come. Every such change restarts the brokers. So the node keeps a connection to each broker,
+//! and examines one whose connection has ended before a gate or the mirror uses it. The node may restart with the
+//! brokers, so it keeps what it remembers in a file.
+
+mod baseline;
+
+pub(crate) use baseline::{Holding, Seen};
+
+use super::cluster::{OPEN, ask};
+use super::{Connection, LinkError, Wanted, dial};
+use crate::ClusterAccess;
+use crate::calls::{At, ends_at, metadata_end};
+use baseline::Baseline;
+use parking_lot::Mutex;
+use primacy_core::view::Reset;
+use primacy_core::{Epoch, Moment, WallTime};
+use primacy_runtime::now;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a client waits for a controller's answer. Brokers serve without a controller too.
+const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
+
+/// A connection to a broker that was examined, and when its last answered question was asked.
+type Examined = Arc<tokio::sync::Mutex<Option<(Connection, Moment)>>>;
+
+/// What a node knows of the state of one cluster. Cheap to clone; clones share it.
+#[derive(Clone, Default)]
+pub struct Continuity(Arc<Mutex<Option<Active>>>);
+
+/// What the committed state says of the active cluster.
+#[derive(Debug)]
+pub struct ActiveCluster<'a> {
+    /// Under which it is active.
+    pub epoch: Epoch,
+    /// Its id when it was made active. Empty if that is not known.
+    pub cluster_id: &'a str,
+    /// Since when the group is blocked because the cluster has lost its data.
+    pub reset_since: Option<WallTime>,
+    /// Where this node remembers how far the cluster had come.
+    pub file: PathBuf,
+}
+
+struct Active {
+    epoch: Epoch,
+    baseline: Baseline,
+    brokers: BTreeMap<String, Examined>,
+    reset_since: Option<WallTime>,
+    file: PathBuf,
+    /// What was last written to the file.
+    saved: String,
+}
+
+impl Active {
+    /// The first line of the file is the epoch.
+    fn open(cluster: ActiveCluster<'_>) -> Active {
+        let ActiveCluster { epoch, cluster_id, file, .. } = cluster;
+        let mut baseline = Baseline::new(cluster_id, now());
+        let saved = std::fs::read_to_string(&file).unwrap_or_default();
+        baseline.recall(saved.strip_prefix(&format!("{epoch}\n")).unwrap_or_default());
+        Active { epoch, baseline, brokers: BTreeMap::new(), reset_since: None, file, saved }
+    }
+}
+
+impl Continuity {
+    /// Says that the cluster is active. None for a standby, which may lose what it likes. Another epoch begins without
+    /// any memory.
+    pub fn expect(&self, cluster: Option<ActiveCluster<'_>>) {
+        let mut known = self.0.lock();
+        let reset_since = cluster.as_ref().and_then(|cluster| cluster.reset_since);
+        if known.as_ref().map(|known| known.epoch) != cluster.as_ref().map(|cluster| cluster.epoch) {
+            *known = cluster.map(Active::open);
+        }
+        // The metadata of a restored cluster grows by itself, so a node that starts later might take it for whole.
+        if let Some(active) = known.as_mut().filter(|active| active.reset_since != reset_since) {
+            active.reset_since = reset_since;
+            active.baseline.doubt(reset_since.is_some());
+        }
+    }
+
+    /// Set while the active cluster lacks what it had.
+    pub fn reset(&self) -> Option<Reset> {
+        self.with(|baseline| baseline.reset(now()))?
+    }
+
+    pub(crate) fn see_id(&self, cluster_id: &str) {
+        self.with(|baseline| baseline.see_id(cluster_id));
+    }
+
+    pub(crate) fn see(&self, seen: &Seen<'_>) {
+        self.with(|baseline| baseline.see(seen, now()));
+    }
+
+    /// Writes the file if it is outdated. Without a sync: the other nodes remember the same.
+    pub(crate) async fn save(&self) {
+        let outdated = |active: &mut Active| {
+            let text = format!("{}\n{}", active.epoch, active.baseline.text());
+            let is_new = active.saved != text;
+            active.saved.clone_from(&text);
+            is_new.then(|| (active.file.clone(), text))
+        };
+        let Some((file, text)) = self.0.lock().as_mut().and_then(outdated) else { return };
+        let writing = async {
+            let part = file.with_added_extension("part");
+            tokio::fs::create_dir_all(file.parent().unwrap_or(&file)).await?;
+            tokio::fs::write(&part, text).await?;
+            tokio::fs::rename(part, &file).await
+        };
+        if let Err(error) = writing.await {
+            tracing::debug!(file = %file.display(), %error, "cannot note how far the active cluster has come");
+        }
+    }
+
+    /// Examines a broker now. Returns whether the cluster has lost none of this.
+    pub(crate) async fn has(&self, broker: &Connection, holding: Holding) -> Result<bool, LinkError> {
+        let is_current = self.examine(broker).await?;
+        Ok(self.with(|baseline| is_current && baseline.has(holding)).unwrap_or(true))
+    }
+
+    async fn confirm(&self, access: &ClusterAccess, address: &str) -> Result<(), LinkError> {
+        let wanted_at = now();
+        let broker = self
+            .0
+            .lock()
+            .as_mut()
+            .map(|active| active.brokers.entry(address.to_owned()).or_default().clone());
+        let Some(broker) = broker else { return Ok(()) };
+        let mut examined = broker.lock().await;
+        if examined.as_ref().is_none_or(|(_, asked_at)| *asked_at <= wanted_at) {
+            let (asked_at, former) = (now(), examined.take());
+            let connection = match former {
+                Some((same, _)) if ask(&same, Wanted::None, CONTROLLER_WITHIN).await.is_ok() => same,
+                Some(_) | None => {
+                    let new = dial::open(address, &access.security, &access.client_id, OPEN).await?;
+                    self.examine(&new).await?;
+                    new
+                }
+            };
+            *examined = Some((connection, asked_at));
+        }
+        self.reset().map_or(Ok(()), |reset| Err(LinkError::Reset(reset.reason)))
+    }
+
+    /// Asks one broker alone, so that no other one can delay a client. Returns false if the broker reaches no
+    /// controller: then its partitions may be outdated, and only its cluster id counts.
+    async fn examine(&self, broker: &Connection) -> Result<bool, LinkError> {
+        let asked_at = now();
+        let knows_nothing = self.with(|baseline| baseline.is_empty()).unwrap_or(true);
+        let topology = ask(broker, if knows_nothing { Wanted::None } else { Wanted::All }, OPEN).await?;
+        self.see_id(&topology.cluster_id);
+        if knows_nothing {
+            return Ok(true);
+        }
+        let own = topology.brokers.iter().find(|(_, known)| known.address == broker.address());
+        let mut places = topology.places(|_, _| true);
+        // A bootstrap address may be no broker's own. Then the broker refuses what it does not lead.
+        places.retain(|place| own.is_none_or(|(id, _)| topology.leader(&place.0, place.1) == Some(*id)));
+        let ends = ends_at(broker, &topology, places, At::End).await?.into_iter().collect();
+        let Ok(metadata_end) = metadata_end(broker, CONTROLLER_WITHIN).await else { return Ok(false) };
+        self.see(&Seen { asked_at, topology: &topology, ends: &ends, metadata_end });
+        Ok(true)
+    }
+
+    fn with<T>(&self, use_it: impl FnOnce(&mut Baseline) -> T) -> Option<T> {
+        self.0.lock().as_mut().map(|active| use_it(&mut active.baseline))
+    }
+}
+
+impl ClusterAccess {
+    /// Confirms that a connection which was opened to `address` before this call leads to the active cluster.
+    ///
+    /// # Errors
+    /// [`LinkError::Reset`] if it lacks what it had; those of the link if that is not known.
+    pub async fn confirm(&self, address: &str) -> Result<(), LinkError> {
+        let Some(continuity) = &self.continuity else { return Ok(()) };
+        continuity.confirm(self, address).await
+    }
+}
+
+impl fmt::Debug for Continuity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Continuity").field(&self.reset()).finish()
+    }
+}

@@ -1,0 +1,341 @@
+//! How far the active cluster had come, and whether it has gone back. It is pure: time is an argument.
+//!
+//! Two things only grow: the log of a KRaft cluster's metadata, and each partition. A cluster was set back if its
+//! metadata is shorter and a partition is missing or shorter. It also was if most of the partitions that were written
+//! last are shorter. One partition that loses its end, as in an unclean election, is left to the mirror.
+
+use crate::calls::Place;
+use crate::link::Topology;
+use primacy_core::Moment;
+use primacy_core::view::Reset;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The partitions that grew within this time before the last one did were written last.
+const RECENT: Duration = Duration::from_secs(5);
+
+/// A cluster may serve for this long after it was examined, until the next probe of its partitions.
+const EXAMINED_EVERY: Duration = Duration::from_secs(2);
+
+/// The text of a baseline has the end of the metadata in these steps. An idle cluster adds two records a second.
+const METADATA_STEP: i64 = 32;
+
+/// One look at a cluster.
+pub(crate) struct Seen<'a> {
+    /// What was known only after this moment may be newer than this look.
+    pub(crate) asked_at: Moment,
+    /// With all topics.
+    pub(crate) topology: &'a Topology,
+    /// The ends of some partitions.
+    pub(crate) ends: &'a BTreeMap<Place, i64>,
+    pub(crate) metadata_end: Option<i64>,
+}
+
+/// What a cluster must still have, so that something that it lacks counts as deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Holding {
+    /// Its log of metadata, and so much else that it does not count as set back.
+    Metadata,
+    /// Each partition too.
+    Everything,
+}
+
+pub(super) struct Baseline {
+    /// Empty if it is not known.
+    cluster_id: String,
+    /// The id that the cluster answers with instead.
+    other_id: Option<String>,
+    /// The highest end of the metadata, and when it was seen.
+    metadata: Option<(i64, Moment)>,
+    is_metadata_shorter: bool,
+    partitions: BTreeMap<(Uuid, i32), Partition>,
+    /// It stays set until every partition is back, because the metadata grows by itself.
+    is_set_back: bool,
+    /// When the cluster was last seen with all that it had.
+    whole_at: Moment,
+}
+
+struct Partition {
+    end: i64,
+    leader_epoch: i32,
+    seen_at: Moment,
+    grew_at: Option<Moment>,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Whole,
+    Shorter,
+    /// Its topic is not listed, and the metadata does not show that it was deleted. Or it must be seen again.
+    Missing,
+}
+
+impl Baseline {
+    pub(super) fn new(cluster_id: &str, now: Moment) -> Baseline {
+        Baseline {
+            cluster_id: cluster_id.to_owned(),
+            other_id: None,
+            metadata: None,
+            is_metadata_shorter: false,
+            partitions: BTreeMap::new(),
+            is_set_back: false,
+            whole_at: now,
+        }
+    }
+
+    pub(super) fn see_id(&mut self, cluster_id: &str) {
+        let is_other = !self.cluster_id.is_empty() && cluster_id != self.cluster_id;
+        self.other_id = is_other.then(|| cluster_id.to_owned());
+    }
+
+    pub(super) fn see(&mut self, seen: &Seen<'_>, now: Moment) {
+        self.see_id(&seen.topology.cluster_id);
+        if self.other_id.is_some() {
+            return;
+        }
+        if let Some((end, (known, at))) = seen.metadata_end.zip(self.metadata) {
+            self.is_metadata_shorter = end < known && (self.is_metadata_shorter || at <= seen.asked_at);
+        }
+        self.compare_topics(seen);
+        self.compare_ends(seen);
+        let lacks_any = self.partitions.values().any(|partition| partition.state != State::Whole);
+        self.is_set_back =
+            lacks_any && (self.is_set_back || self.is_metadata_shorter || self.lacks_last_writes());
+        // A backup may have topics that the right disks lack.
+        if !self.is_set_back {
+            self.whole_at = now;
+            self.learn(seen, now);
+        }
+    }
+
+    /// Takes the cluster for set back until each of its partitions was seen whole, or ends that.
+    pub(super) fn doubt(&mut self, doubts: bool) {
+        if self.is_set_back != doubts {
+            let state = if doubts { State::Missing } else { State::Whole };
+            self.partitions.values_mut().for_each(|partition| partition.state = state);
+            self.is_set_back = doubts && !self.partitions.is_empty();
+        }
+    }
+
+    /// The end of the metadata, and a line for each partition: topic id, number, end, leader epoch, and whether it
+    /// was written last.
+    pub(super) fn text(&self) -> String {
+        let metadata = self.metadata.map(|(end, _)| (end - end % METADATA_STEP).to_string());
+        let (mut text, last) = (metadata.unwrap_or_default(), self.last_growth());
+        for ((id, number), known) in &self.partitions {
+            let is_recent = last.is_some() && known.is_recent(last);
+            // A string takes every write.
+            let _ = write!(text, "\n{id} {number} {} {} {is_recent}", known.end, known.leader_epoch);
+        }
+        text
+    }
+
+    /// Takes in the text of an earlier process, as far as it can be read.
+    pub(super) fn recall(&mut self, text: &str) {
+        let partition = |line: &str| {
+            let [id, number, end, leader_epoch, is_recent] = line.split(' ').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let known = Partition {
+                end: end.parse().ok()?,
+                leader_epoch: leader_epoch.parse().ok()?,
+                seen_at: Moment(0),
+                grew_at: is_recent.parse::<bool>().ok()?.then_some(Moment(0)),
+                state: State::Whole,
+            };
+            Some(((id.parse().ok()?, number.parse().ok()?), known))
+        };
+        let mut lines = text.lines();
+        self.metadata = lines.next().and_then(|end| Some((end.parse().ok()?, Moment(0))));
+        self.partitions = lines.filter_map(partition).collect();
+    }
+
+    pub(super) fn reset(&self, now: Moment) -> Option<Reset> {
+        let reason = if let Some(other) = &self.other_id {
+            format!("answers as cluster {other}, and cluster {} was made active", self.cluster_id)
+        } else if self.is_set_back {
+            let lacking =
+                self.partitions.values().filter(|partition| partition.state != State::Whole).count();
+            format!("was set back to an earlier state: {lacking} of its partitions are shorter or missing")
+        } else {
+            return None;
+        };
+        let age_ms = now.since(self.whole_at.after(EXAMINED_EVERY)).as_millis() as u64;
+        Some(Reset { is_other_cluster: self.other_id.is_some(), reason, age_ms })
+    }
+
+    pub(super) fn has(&self, holding: Holding) -> bool {
+        let is_whole = |partition: &Partition| partition.state == State::Whole;
+        let has_metadata = self.other_id.is_none() && !self.is_metadata_shorter && !self.is_set_back;
+        has_metadata && (holding == Holding::Metadata || self.partitions.values().all(is_whole))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty() && self.metadata.is_none()
+    }
+
+    /// Forgets the topics that were deleted.
+    fn compare_topics(&mut self, seen: &Seen<'_>) {
+        let listed: BTreeSet<Uuid> = seen.topology.topics.values().map(|topic| topic.id).collect();
+        let is_current = !self.is_set_back
+            && !self.is_metadata_shorter
+            && (seen.metadata_end.is_some() || self.metadata.is_none());
+        self.partitions.retain(|(id, _), known| {
+            let is_missing = !listed.contains(id) && known.seen_at <= seen.asked_at;
+            if is_missing {
+                known.state = State::Missing;
+            }
+            !(is_missing && is_current)
+        });
+    }
+
+    fn compare_ends(&mut self, seen: &Seen<'_>) {
+        for (place, end, leader_epoch) in seen.partitions() {
+            let Some(known) = self.partitions.get_mut(&place) else { continue };
+            if end >= known.end {
+                known.state = State::Whole;
+            } else if known.seen_at <= seen.asked_at
+                // A former leader that does not know of its successor yet has an earlier end too.
+                && (leader_epoch >= known.leader_epoch || self.is_metadata_shorter)
+            {
+                known.state = State::Shorter;
+            }
+        }
+    }
+
+    fn learn(&mut self, seen: &Seen<'_>, now: Moment) {
+        self.metadata = self.metadata.max(seen.metadata_end.map(|end| (end, now)));
+        for (place, end, leader_epoch) in seen.partitions() {
+            let new = |grew_at| Partition { end, leader_epoch, seen_at: now, grew_at, state: State::Whole };
+            let known = self.partitions.entry(place).or_insert_with(|| new(None));
+            if end >= known.end {
+                *known = new(if end > known.end { Some(now) } else { known.grew_at });
+            }
+        }
+    }
+
+    fn written(&self) -> impl Iterator<Item = &Partition> + Clone {
+        self.partitions.values().filter(|known| known.end > 0 && known.state != State::Missing)
+    }
+
+    fn last_growth(&self) -> Option<Moment> {
+        self.written().filter_map(|known| known.grew_at).max()
+    }
+
+    fn lacks_last_writes(&self) -> bool {
+        let last = self.last_growth();
+        let recent = self.written().filter(|known| known.is_recent(last));
+        2 * recent.clone().filter(|known| known.state == State::Shorter).count() > recent.count()
+    }
+}
+
+impl Partition {
+    /// Whether it is among those that were written last. If none was seen to grow, all are.
+    fn is_recent(&self, last_growth: Option<Moment>) -> bool {
+        self.grew_at.map(|at| at.after(RECENT)) >= last_growth
+    }
+}
+
+impl Seen<'_> {
+    /// The topic id and the number of each partition, its end, and the epoch of its leader. Without an id, a topic
+    /// that was created again would look like one that lost its records.
+    fn partitions(&self) -> impl Iterator<Item = ((Uuid, i32), i64, i32)> {
+        self.ends.iter().filter_map(|((topic, number), end)| {
+            let topic = self.topology.topics.get(&**topic).filter(|topic| !topic.id.is_nil())?;
+            let leader_epoch = topic.partitions.get(number).map_or(-1, |partition| partition.leader_epoch);
+            Some(((topic.id, *number), *end, leader_epoch))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::link::{self, Topic};
+
+    /// A cluster whose topics have one partition each. Looks are 10 s apart.
+    struct Looks(Baseline, Moment);
+
+    impl Looks {
+        fn new() -> Looks {
+            Looks(Baseline::new("a", Moment(0)), Moment(0))
+        }
+
+        /// Topics come as id, end and leader epoch. Returns whether the cluster counts as reset.
+        fn see(&mut self, metadata_end: Option<i64>, topics: &[(u128, i64, i32)]) -> bool {
+            let topic = |(id, _, leader_epoch): &(u128, i64, i32)| {
+                let (replicas, in_sync, offline, leader_epoch) = (vec![], vec![], vec![], *leader_epoch);
+                let partition = link::Partition { leader: Some(1), leader_epoch, replicas, in_sync, offline };
+                let partitions = [(0, partition)].into();
+                (id.to_string(), Topic { id: Uuid::from_u128(*id), internal: false, partitions })
+            };
+            let ends = topics.iter().map(|(id, end, _)| ((id.to_string().into(), 0), *end)).collect();
+            let topics = topics.iter().map(topic).collect();
+            let topology = Topology { cluster_id: "a".to_owned(), topics, ..Topology::default() };
+            self.1 = self.1.after(Duration::from_secs(10));
+            self.0.see(&Seen { asked_at: self.1, topology: &topology, ends: &ends, metadata_end }, self.1);
+            self.0.reset(self.1).is_some()
+        }
+    }
+
+    #[test]
+    fn deleted_topics_are_no_reset_and_a_formatted_cluster_is_one_for_good() {
+        let mut looks = Looks::new();
+        assert!(!looks.see(Some(100), &[(1, 50, 0), (2, 50, 0)]));
+        assert!(!looks.see(Some(120), &[(3, 0, 0)]) && looks.0.has(Holding::Everything));
+        assert!(!looks.see(None, &[]) && !looks.0.has(Holding::Everything));
+        assert!(looks.see(Some(10), &[]));
+        assert!(looks.see(Some(500), &[]));
+        assert!(!looks.see(Some(600), &[(3, 0, 1)]), "it has its disks back");
+    }
+
+    #[test]
+    fn a_backup_lacks_the_last_writes_whatever_its_metadata_says() {
+        let mut looks = Looks::new();
+        looks.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
+        looks.see(Some(110), &[(1, 60, 0), (2, 50, 0), (3, 50, 0)]);
+        assert!(!looks.see(Some(120), &[(1, 55, -1), (2, 50, 0), (3, 50, 0)]), "a former leader answers");
+        assert!(looks.see(Some(130), &[(1, 50, 1), (2, 50, 1), (3, 50, 1)]));
+    }
+
+    #[test]
+    fn one_partition_of_several_that_loses_its_end_is_no_reset_and_stops_deletions() {
+        let mut looks = Looks::new();
+        looks.see(None, &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
+        assert!(!looks.see(None, &[(1, 40, 1), (2, 50, 0), (3, 50, 0)]) && !looks.0.has(Holding::Everything));
+        assert!(looks.0.has(Holding::Metadata));
+    }
+
+    #[test]
+    fn a_node_that_has_restarted_knows_what_was_written_last() {
+        let (mut before, mut after) = (Looks::new(), Looks::new());
+        before.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
+        before.see(Some(110), &[(1, 60, 0), (2, 50, 0), (3, 50, 0)]);
+        after.0.recall(&before.0.text());
+        assert_eq!(after.0.text(), before.0.text());
+        assert!(after.see(Some(500), &[(1, 50, 1), (2, 50, 1), (3, 50, 1)]));
+    }
+
+    #[test]
+    fn a_cluster_that_was_found_set_back_must_show_every_partition_again() {
+        let mut looks = Looks::new();
+        looks.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
+        looks.0.doubt(true);
+        assert!(looks.0.reset(looks.1).is_some());
+        assert!(looks.see(Some(500), &[(1, 50, 1), (2, 50, 1), (4, 50, 1)]));
+        assert!(!looks.see(Some(120), &[(1, 50, 1), (2, 50, 1), (3, 50, 1)]), "only the backup had topic 4");
+        assert!(looks.0.has(Holding::Everything));
+    }
+
+    #[test]
+    fn another_cluster_id_is_a_reset_while_it_lasts() {
+        let mut baseline = Baseline::new("a", Moment(0));
+        baseline.see_id("b");
+        assert!(baseline.reset(Moment(0)).is_some_and(|reset| reset.is_other_cluster));
+        baseline.see_id("a");
+        assert_eq!(baseline.reset(Moment(0)), None);
+    }
+}

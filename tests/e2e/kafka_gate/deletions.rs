@@ -1,0 +1,136 @@
+//! What was deleted stays deleted, and a cluster that has lost its data is not taken for one that deleted it.
+
+use super::*;
+use primacy_testbed::kafka::GROUP;
+use rdkafka::consumer::CommitMode;
+use std::path::Path;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_topics_and_groups_do_not_come_back_and_a_mistake_can_be_undone() {
+    let mut d = deployment(|_| {}).await;
+    let gates = d.gates(&[2]).unwrap();
+    let producer: FutureProducer = client(&gates).create().unwrap();
+    for topic in [TOPIC, "gone", "mistake", "__own"] {
+        create(&gates, topic).await;
+        send_all(&producer, topic, "old", 30).await;
+    }
+    let reader = assigned(&gates, "__own");
+    let own = read_to_the_end(&reader);
+    reader.commit(&reader.position().unwrap(), CommitMode::Sync).unwrap();
+    drop((producer, reader));
+    d.switch_to("west").await.unwrap();
+    d.switch_to("east").await.unwrap();
+    d.wait_checks("west").await.unwrap();
+    assert!(has_offsets(&d.west.bootstrap().join(",")));
+
+    // The node of the mirror does not see this happen.
+    d.nodes.node(3).unwrap().kill().unwrap();
+    let admin: AdminClient<DefaultClientContext> = client(&d.east.bootstrap().join(",")).create().unwrap();
+    let deleted = admin.delete_topics(&[TOPIC, "gone"], &AdminOptions::new()).await.unwrap();
+    assert!(deleted.iter().all(Result::is_ok), "{deleted:?}");
+    admin.delete_groups(&["judge"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    create(&gates, TOPIC).await;
+    let new = send_all(&client(&gates).create().unwrap(), TOPIC, "new", 9).await;
+    d.nodes.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
+    d.wait_checks("west").await.unwrap();
+
+    admin.delete_topics(&["mistake"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    let is_named = |group: &serde_json::Value| {
+        ensure!(group.to_string().contains("gone, mistake; to undo that"), "not yet");
+        Ok(())
+    };
+    d.wait_status("the deleted topics to be named", is_named).await.unwrap();
+    assert_eq!(records(&d.west, "mistake").await.len(), 30, "the standby does not wait for delete_after");
+    create(&gates, "mistake").await;
+    let mut restored = Vec::new();
+    for node in d.nodes.nodes() {
+        let config = node.dir().join("node.toml").display().to_string();
+        let told = d.nodes.cli().run(["kafka", "restore", GROUP, "mistake", "-c", &config]).await.unwrap();
+        restored.extend(told.success().ok().map(|told| told.stdout));
+    }
+    assert_eq!(restored, ["records written to mistake now: 30\n"]);
+
+    for to in ["west", "east"] {
+        d.switch_to(to).await.unwrap();
+        let found = read_all(&gates, TOPIC).await;
+        assert_eq!((found.len(), missing(&new, &found)), (9, vec![]), "at {to}");
+        assert_eq!((read_all(&gates, "mistake").await.len(), &read_all(&gates, "__own").await), (30, &own));
+        let topics = topics_of(&gates);
+        assert!(!topics.contains("gone") && !has_offsets(&gates), "{topics:?} at {to}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole() {
+    let mut d = deployment(|_| {}).await;
+    let gates = d.gates(&[2]).unwrap();
+    let producer: FutureProducer = client(&gates).set("enable.idempotence", "true").create().unwrap();
+    let mut acknowledged = send_all(&producer, TOPIC, "before-the-backup", 30).await;
+    d.wait_checks("west").await.unwrap();
+    let (data, backup) = (d.east.brokers()[0].data(), d.dir.path().join("backup"));
+    d.east.freeze().unwrap();
+    copy(&data, &backup);
+    d.east.thaw().unwrap();
+
+    // East is restored from its backup. Then west gets empty disks and another cluster id.
+    for (lost, standby) in [("east", "west"), ("west", "east")] {
+        create(&gates, lost).await;
+        let written = send_all(&producer, lost, lost, 30).await;
+        acknowledged.extend(send_all(&producer, TOPIC, lost, 30).await);
+        tokio::join!(records_of_both(&d, TOPIC), records_of_both(&d, lost));
+        d.wait_checks(standby).await.unwrap();
+        let cluster = if lost == "east" { &mut d.east } else { &mut d.west };
+        cluster.kill().unwrap();
+        let data = cluster.brokers()[0].data();
+        std::fs::rename(&data, d.dir.path().join(format!("lost-{lost}"))).unwrap();
+        if lost == "east" {
+            copy(&backup, &data);
+        } else {
+            std::fs::create_dir(&data).unwrap();
+            copy(&backup.join("bootstrap.checkpoint"), &data);
+            let meta = "version=1\ncluster.id=AnotherClusterIdAAAAAQ\nnode.id=1\n";
+            std::fs::write(data.join("meta.properties"), meta).unwrap();
+        }
+        // This record waits at the gate, which must not pass it to the cluster that comes back.
+        let waiting = producer.clone();
+        let waiting = tokio::spawn(async move { send(&waiting, TOPIC, format!("waiting-{lost}")).await });
+        cluster.restart().await.unwrap();
+        let is_closed = |group: &serde_json::Value| {
+            ensure!(group["blocked"].to_string().contains("has lost what it had"), "not yet");
+            ensure!(group.to_string().contains("nothing is copied, because"), "the mirror has not looked");
+            Ok(())
+        };
+        d.wait_status("the gates to close", is_closed).await.unwrap();
+        // Nodes that start later must not take the cluster for whole.
+        d.nodes.nodes().iter().for_each(|node| node.kill().unwrap());
+        (1..=3).for_each(|id| d.nodes.node_mut(id).unwrap().respawn().unwrap());
+        d.wait_status("the gates to stay closed", is_closed).await.unwrap();
+        assert!(!waiting.is_finished(), "{:?}", waiting.await);
+
+        let cli = d.nodes.cli();
+        let failover = async || cli.run(["failover", GROUP, "--allow-data-loss"]).await?.success();
+        wait_for("a failover", PATIENCE, failover).await.unwrap();
+        acknowledged.push(waiting.await.unwrap().unwrap());
+        assert_eq!(missing(&acknowledged, &read_all(&gates, TOPIC).await), Vec::<&Seen>::new());
+        assert_eq!(missing(&written, &read_all(&gates, lost).await), Vec::<&Seen>::new());
+        d.wait_checks(lost).await.unwrap();
+    }
+    assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(std::process::Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
+}
+
+fn topics_of(bootstrap: &str) -> BTreeSet<String> {
+    let metadata = assigned(bootstrap, TOPIC).fetch_metadata(None, PATIENCE).unwrap();
+    metadata.topics().iter().map(|topic| topic.name().to_owned()).collect()
+}
+
+/// Whether the group of [`assigned`] has offsets.
+fn has_offsets(bootstrap: &str) -> bool {
+    // A consumer that is dropped before its list of partitions waits for ever.
+    let consumer = assigned(bootstrap, "__own");
+    let committed = consumer.committed(PATIENCE).unwrap();
+    committed.elements().iter().any(|at| at.offset() != Offset::Invalid)
+}
