@@ -138,7 +138,9 @@ pub(super) fn estimate_until(
     let records = report.lag.records.saturating_add(unseen_records).max(was_unwatched.into());
     // A mirror that takes no sample copies nothing either.
     let stalled = sample_age.saturating_sub(FRESH);
-    let time = LossTime::new(Duration::from_millis(report.lag.ms) + stalled, unseen.saturating_sub(stalled));
+    // The uncopied records of a dead cluster grow older, but not more.
+    let lag = Duration::from_millis(report.lag.ms.saturating_sub(report.lag_since_sample_ms));
+    let time = LossTime::new(lag + stalled, unseen.saturating_sub(stalled));
     Estimate { lost: Loss::AboutRecords(records), time: Some(time) }
 }
 

@@ -119,6 +119,8 @@ pub struct MirrorReport {
     pub sampled_at: Option<Moment>,
     /// The rate at that time.
     pub sampled_records_per_second: u64,
+    /// By how many milliseconds the lag has grown since then, at most.
+    pub lag_since_sample_ms: u64,
     /// The milliseconds of the lag, without the partitions that wait for the end of a transaction.
     pub backlog_ms: u64,
     /// The ACLs in which the standby differs for clients, with the remedy.
@@ -169,6 +171,7 @@ impl MirrorReport {
             lag: MirrorLag::default(),
             sampled_at: None,
             sampled_records_per_second: 0,
+            lag_since_sample_ms: 0,
             backlog_ms: 0,
             missing_rights: None,
             differences: Vec::new(),
@@ -195,6 +198,7 @@ impl MirrorReport {
         {
             (self.sampled_at, self.lag) = (before.sampled_at, before.lag);
             self.sampled_records_per_second = before.sampled_records_per_second;
+            self.lag_since_sample_ms = before.lag_since_sample_ms;
             self.left_out_records = before.left_out_records;
             if self.topics.is_empty() {
                 (self.topics, self.topic_count) = (before.topics.clone(), before.topic_count);

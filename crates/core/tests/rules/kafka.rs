@@ -250,6 +250,7 @@ fn the_default_budget_allows_any_rate_and_no_mirror_that_is_behind_or_stalls() {
     assert!(starts(|report| report.sampled_records_per_second = 10_000_000));
     assert!(starts(|report| report.lag.ms = 5_000));
     assert!(!starts(|report| report.lag.ms = 5_001));
+    assert!(starts(|report| (report.lag.ms, report.lag_since_sample_ms) = (7_000, 2_000)));
     assert!(!starts(|report| report.sampled_at = Some(ago(10_000))));
 }
 

@@ -84,6 +84,7 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
             status.sampled_records_per_second = progress.records_per_second;
         }
         status.sampled = sampled.or(status.sampled);
+        status.lag_since_sample = now.saturating_duration_since(status.sampled.unwrap_or(now));
         status.problems.retain(|doing, _| !COPYING.iter().any(|ours| doing.starts_with(ours)));
         status.problems.extend(troubles);
     });

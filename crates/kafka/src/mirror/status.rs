@@ -47,6 +47,8 @@ pub struct MirrorStatus {
     pub sampled: Option<Instant>,
     /// The records a second at that time.
     pub sampled_records_per_second: f64,
+    /// By how much the lag has grown since then, at most.
+    pub lag_since_sample: Duration,
     /// What only the target had, once all its partitions are compared after a change of the active cluster.
     pub exported: Option<Exported>,
     /// Old records that the source still has, and that copies from the present end have left out.
@@ -230,6 +232,7 @@ impl MirrorStatus {
             backlog_seconds: 0.0,
             sampled: None,
             sampled_records_per_second: 0.0,
+            lag_since_sample: Duration::ZERO,
             exported: None,
             left_out_records: 0,
         }

@@ -37,6 +37,7 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         lag: of_lag(&status.lag),
         sampled_at: status.age().map(|age| at.before(age)),
         sampled_records_per_second: status.sampled_records_per_second.round() as u64,
+        lag_since_sample_ms: status.lag_since_sample.as_millis() as u64,
         backlog_ms: (status.backlog_seconds * 1e3).round() as u64,
         missing_rights: status.problems.get(CLIENT_RIGHTS).cloned(),
         differences: status.differences.values().cloned().collect(),
