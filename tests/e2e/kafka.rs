@@ -204,7 +204,7 @@ async fn status_shows_clusters_and_bad_groups_are_refused() {
     .await;
     create_topic(&w.east).await;
     let writer = Writer::start(&w.east);
-    let _maker = mirror_maker(&w);
+    let _maker = mirror_maker(&w).await;
     w.wait_status("the mirror of others to be watched", |group| {
         let mirror = &member(group, "west")["mirror"];
         ensure!(mirror["mode"] == "live" && mirror["trouble"].is_null(), "not yet");
@@ -220,8 +220,8 @@ async fn status_shows_clusters_and_bad_groups_are_refused() {
     assert!(w.cli(&format!("history {GROUP}")).await.unwrap().contains("initial"));
 }
 
-/// A real MirrorMaker 2 between the two clusters.
-fn mirror_maker(w: &World) -> Process {
+/// Starts a real MirrorMaker 2 between the two clusters, and waits until it runs.
+async fn mirror_maker(w: &World) -> Process {
     let properties = format!(
         "clusters = a, b\na.bootstrap.servers = {}\nb.bootstrap.servers = {}\na->b.enabled = true\n\
          a->b.topics = {TOPIC}\nb->a.enabled = false\nreplication.factor = 1\n\
@@ -234,7 +234,15 @@ fn mirror_maker(w: &World) -> Process {
     );
     let file = w.dir.path().join("mm2.properties");
     std::fs::write(&file, properties).unwrap();
-    w.program("org.apache.kafka.connect.mirror.MirrorMaker", &[&file.display().to_string()], "mm2.log")
+    let main_class = "org.apache.kafka.connect.mirror.MirrorMaker";
+    let maker = w.program(main_class, &[&file.display().to_string()], "mm2.log");
+    wait_for("MirrorMaker to start", PATIENCE, async || {
+        ensure!(std::fs::read_to_string(maker.log())?.contains("Kafka MirrorMaker started"), "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    maker
 }
 
 /// The test's clients use the listener between brokers, which needs no login.
