@@ -37,7 +37,7 @@ pub(crate) fn writable_first(group: &Group, view: &View, found: &mut [Candidate<
         let heard_at = view.last_of_primary(group).map_or(now, |(at, _)| at);
         let lacks = || Estimate { lost, ..detect::estimate(group, view, c.reach_bytes, heard_at) };
         lost == Loss::Exact(0)
-            || group.spec.max_loss.allows(lacks())
+            || group.spec.max_loss().allows(lacks())
             || detect::tail(group, view, &c.member.name, now) != Tail::None
     };
     found.sort_by_key(|c| {

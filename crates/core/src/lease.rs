@@ -66,7 +66,7 @@ pub fn may_come(group: &Group, epoch: Epoch) -> bool {
 /// [`NoLease`] says why not.
 pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Result<(), NoLease> {
     let appointed = group.primary.as_ref().and_then(|p| p.witness) == Some(node);
-    if !appointed || group.spec.fence == FencePolicy::None {
+    if !appointed || group.spec.fence() == FencePolicy::None {
         return Err(NoLease::NotWitness);
     }
     let settled = now >= view.times.lease_over(view.leading_since);
@@ -130,7 +130,7 @@ pub fn may_mirror(
         let own = rank(node);
         heard().any(|id| rank(id) < own)
     };
-    if group.spec.mirror.is_none() || *member == primary.member || better() {
+    if !group.spec.is_kafka() || *member == primary.member || better() {
         return Err(NoLease::NotMirror);
     }
     match view.mirror_granted.get(&key) {
@@ -226,17 +226,9 @@ mod tests {
         Group {
             spec: GroupSpec {
                 name: crate::GroupName::new("events").unwrap(),
-                kind: GroupKind::Kafka,
+                kind: GroupKind::Kafka(crate::KafkaSpec { durability: Durability::Local, mirror }),
                 failover: FailoverMode::Manual,
                 down_after_ms: 1_000,
-                max_loss: MaxLoss::Any,
-                fence: FencePolicy::Witness,
-                tail_max_bytes: 0,
-                may_kill: false,
-                busy_max_ms: GroupSpec::BUSY_MAX_MS,
-                durability: Durability::Local,
-                on_no_site: OnNoSite::Refuse,
-                mirror: Some(mirror),
                 members: vec![member("east", 1), member("west", 2)],
                 policy: crate::Policy::default(),
             },
@@ -375,7 +367,6 @@ mod tests {
     #[test]
     fn closing_the_witness_of_an_earlier_primary_ends_no_present_lease() {
         let (mut group, mut view) = (group(7), view());
-        group.spec.fence = FencePolicy::Witness;
         group.primary.as_mut().unwrap().witness = Some(NodeId(3));
         let name = group.spec.name.clone();
         let key = (name.clone(), NodeId(2));

@@ -53,7 +53,7 @@ fn in_its_place(state: &State, view: &View, now: Moment) -> Option<NodeId> {
     if now < view.leading_since.after(PATIENCE) {
         return None;
     }
-    let redis = || state.groups.values().filter(|group| group.spec.kind == GroupKind::Redis);
+    let redis = || state.groups.values().filter(|group| group.spec.is_redis());
     let primaries: Vec<_> = redis().filter_map(|group| Some((&group.spec.name, to_open(group)?))).collect();
     let open = redis().flat_map(|group| to_shut(group, view, now).map(|member| (&group.spec.name, member)));
     let all: Vec<_> = primaries.iter().copied().chain(open).collect();

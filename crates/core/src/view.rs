@@ -301,7 +301,7 @@ impl View {
                 Some(_) | None => {}
             }
         }
-        let counts = group.spec.kind == GroupKind::Redis;
+        let counts = group.spec.is_redis();
         if counts && group.primary.as_ref().is_some_and(|p| p.member == *member) {
             self.note_attached(group, &observation);
         }

@@ -1,6 +1,7 @@
 //! Groups that cannot work are refused with the key, the reason and the remedy. The state does not change.
 
 use crate::common;
+use crate::common::RedisKeys;
 use primacy_core::apply::check_groups;
 use primacy_core::{
     BlockReason, Blocked, Command, Durability, Event, FailoverMode, FencePolicy, GapPolicy, GroupKind,
@@ -24,13 +25,13 @@ fn group(name: &str, kind: GroupKind, members: Vec<MemberSpec>) -> GroupSpec {
 
 fn redis() -> GroupSpec {
     let at = |name: &str, port: u16| member(name, name, &format!("10.0.0.1:{port}"), Probe::Native);
-    group("features", GroupKind::Redis, vec![at("east", 1), at("west", 2)])
+    group("features", common::redis(), vec![at("east", 1), at("west", 2)])
 }
 
 fn endpoint() -> GroupSpec {
     let at = |name: &str, port: u16| member(name, name, &format!("10.0.0.2:{port}"), Probe::Tcp);
     let members = vec![at("north", 1), at("south", 2)];
-    GroupSpec { durability: Durability::Async, ..group("model", GroupKind::Endpoint, members) }
+    group("model", GroupKind::Endpoint, members)
 }
 
 fn kafka() -> GroupSpec {
@@ -39,23 +40,10 @@ fn kafka() -> GroupSpec {
         let bootstrap = vec![address.parse().unwrap()];
         member(name, name, &address, Probe::Cluster { bootstrap })
     };
-    let mirror = MirrorSpec {
-        engine: MirrorEngine::Builtin,
-        topics: vec![".*".to_owned()],
-        groups: vec![],
-        rate_max_bytes: None,
-        gaps: GapPolicy::Refuse,
-        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
-        max_lag: LagBudget::Any,
-        entrance: primacy_core::Entrance::Direct,
-        rejoin: primacy_core::Rejoin::Whole,
-    };
-    let members = vec![at("dallas", 1), at("oslo", 2)];
-    GroupSpec {
-        failover: FailoverMode::Manual,
-        mirror: Some(mirror),
-        ..group("events", GroupKind::Kafka, members)
-    }
+    let mut spec = group("events", common::kafka(), vec![at("dallas", 1), at("oslo", 2)]);
+    spec.failover = FailoverMode::Manual;
+    spec.mirror_mut().unwrap().entrance = primacy_core::Entrance::Direct;
+    spec
 }
 
 /// The refusal, as text.
@@ -96,10 +84,12 @@ fn a_group_needs_two_members_with_unique_names_and_a_candidate() {
 #[test]
 fn redis_groups_refuse_settings_that_a_witness_cannot_serve() {
     refused(redis(), |g| g.members[1].probe = Probe::Tcp, "redis.features.member.west.probe", "own protocol");
-    refused(redis(), |g| g.tail_max_bytes = (64 << 10) - 1, "redis.features.tail_max", "out of range");
-    refused(redis(), |g| g.tail_max_bytes = (16 << 30) + 1, "redis.features.tail_max", "16 GiB");
-    refused(redis(), |g| g.fence = FencePolicy::None, "redis.features.durability", "local");
-    let stock = GroupSpec { fence: FencePolicy::None, durability: Durability::Async, ..redis() };
+    refused(redis(), |g| g.keys().tail_max_bytes = (64 << 10) - 1, "redis.features.tail_max", "out of range");
+    refused(redis(), |g| g.keys().tail_max_bytes = (16 << 30) + 1, "redis.features.tail_max", "16 GiB");
+    refused(redis(), |g| g.keys().fence = FencePolicy::None, "redis.features.durability", "local");
+    let mut stock = redis();
+    stock.keys().fence = FencePolicy::None;
+    stock.keys().durability = Durability::Async;
     assert_eq!(check_groups(&State::default(), std::slice::from_ref(&stock), false), Ok(()));
 
     let one_site = |g: &mut GroupSpec| g.members[1].site = g.members[0].site.clone();
@@ -114,7 +104,7 @@ fn a_name_for_clients_of_sentinel_leads_to_one_group() {
     let named = |name: &str| {
         let mut other = GroupSpec { name: GroupName::new("other").unwrap(), ..redis() };
         other.members.iter_mut().for_each(|m| m.address.port += 10);
-        other.policy.sentinel_name = Some(name.to_owned());
+        other.keys().sentinel_name = Some(name.to_owned());
         other
     };
     let mut state = State::default();
@@ -147,9 +137,6 @@ fn endpoint_groups_refuse_bad_probes_and_redis_settings() {
     assert_eq!(check_groups(&State::default(), &[sound], false), Ok(()));
 
     refused(endpoint(), |g| g.members[1].address.tls = true, "endpoint.model.member.south.address", "TLS");
-    refused(endpoint(), |g| g.fence = FencePolicy::None, "endpoint.model.fence", "under a lease");
-    refused(endpoint(), |g| g.durability = Durability::Local, "endpoint.model.durability", "no meaning");
-    refused(endpoint(), |g| g.may_kill = true, "endpoint.model.may_kill", "no meaning");
 }
 
 #[test]
@@ -165,12 +152,16 @@ fn kafka_groups_need_brokers_and_topics() {
     refused(kafka(), automatic, "kafka.events.failover", "direct clients");
     refused(
         kafka(),
-        |g| g.durability = Durability::Site,
+        |g| {
+            g.kind = GroupKind::Kafka(primacy_core::KafkaSpec {
+                durability: Durability::Site,
+                mirror: g.mirror().unwrap().clone(),
+            })
+        },
         "kafka.events.durability",
         "does not hold the answers",
     );
-    refused(kafka(), |g| g.mirror = None, "kafka.events.topics", "no topics");
-    let mirror = |change: fn(&mut MirrorSpec)| move |g: &mut GroupSpec| change(g.mirror.as_mut().unwrap());
+    let mirror = |change: fn(&mut MirrorSpec)| move |g: &mut GroupSpec| change(g.mirror_mut().unwrap());
     refused(kafka(), mirror(|m| m.topics.clear()), "kafka.events.topics", "no topic");
     refused(kafka(), mirror(|m| m.rate_max_bytes = Some(0)), "kafka.events.mirror_rate", "ever be copied");
 }

@@ -1,6 +1,7 @@
 //! The audit trail, the settings and the approvals.
 
 use crate::common;
+use crate::common::RedisKeys;
 use primacy_core::{
     AccessRole, Act, ActOutcome, AuditTrail, Command, Durability, Grant, GroupKind, MaxLoss, Oversight,
     Retention, Scope, Settings, State, Token, WallTime,
@@ -91,11 +92,12 @@ fn a_role_includes_the_weaker_ones_for_its_groups_alone() {
 
 #[test]
 fn only_a_change_towards_less_safety_is_named() {
-    let mut safe = common::group("features".parse().unwrap(), GroupKind::Redis, vec![]);
-    (safe.policy.needs_approval, safe.max_loss, safe.durability) =
+    let mut safe = common::group("features".parse().unwrap(), common::redis(), vec![]);
+    (safe.policy.needs_approval, safe.keys().max_loss, safe.keys().durability) =
         (true, MaxLoss::Bytes(0), Durability::Site);
     let mut weak = safe.clone();
-    (weak.policy.needs_approval, weak.max_loss, weak.durability) = (false, MaxLoss::Any, Durability::Local);
+    (weak.policy.needs_approval, weak.keys().max_loss, weak.keys().durability) =
+        (false, MaxLoss::Any, Durability::Local);
     assert_eq!(safe.weakened_by(&weak), ["approvals", "max_loss", "durability"]);
     assert_eq!(weak.weakened_by(&safe), [""; 0]);
 }

@@ -109,7 +109,7 @@ fn a_leader_that_misses_a_redis_primary_moves_to_a_node_that_reaches_it() -> Res
     miss(&mut view, 1, &a, "north")?;
     assert_eq!(better_leader(&state, &view, NOW), None, "the leader need not reach an endpoint");
     for group in state.groups.values_mut() {
-        group.spec.kind = GroupKind::Redis;
+        group.spec.kind = common::redis();
     }
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)));
     miss(&mut view, 2, &b, "west")?;
@@ -125,7 +125,7 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
     let (mut state, mut view) = (State::default(), view()?);
     let name = add(&mut state, &mut view, "a", &[("east", 100), ("north", 10)])?;
     let group = state.groups.get_mut(&name).ok_or("it was just added")?;
-    group.spec.kind = GroupKind::Redis;
+    group.spec.kind = common::redis();
     let since = Moment(NOW.0 - 2_000_001);
     let down = Reach::Down {
         since,
@@ -148,7 +148,7 @@ fn a_leader_that_cannot_fence_a_member_moves_to_a_node_that_can() -> Result {
 
     let b = add(&mut state, &mut view, "b", &[("west", 100), ("east", 10)])?;
     let group = state.groups.get_mut(&b).ok_or("it was just added")?;
-    group.spec.kind = GroupKind::Redis;
+    group.spec.kind = common::redis();
     let since = Moment(NOW.0 - 2_000_001);
     for node in [1, 2] {
         let down = Reach::Down {

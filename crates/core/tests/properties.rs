@@ -27,7 +27,7 @@ fn spec(i: usize, priorities: [u32; 3]) -> GroupSpec {
         priority: priorities[m],
         probe: Probe::Native,
     });
-    common::group(group(i), GroupKind::Redis, members.collect())
+    common::group(group(i), common::redis(), members.collect())
 }
 
 /// A command whose epochs are drawn relative to the log, so that many fit and many do not.

@@ -1,6 +1,7 @@
 //! The words and figures in history, status and events that programs of users read. A change breaks those
 //! programs.
 
+use crate::common;
 use primacy_core::view::{MirrorMode, MirrorReport};
 use primacy_core::{
     BlockReason, Cause, Durability, Epoch, Event, GapPolicy, GroupKind, GroupName, LagBudget, Loss,
@@ -18,7 +19,7 @@ fn member() -> MemberName {
 
 #[test]
 fn kinds_causes_and_settings() {
-    let kinds = [GroupKind::Redis, GroupKind::Endpoint, GroupKind::Kafka];
+    let kinds = [common::redis(), GroupKind::Endpoint, common::kafka()];
     assert_eq!(kinds.map(|k| k.to_string()), ["redis", "endpoint", "kafka"]);
     let durabilities = [Durability::Async, Durability::Local, Durability::Site];
     assert_eq!(durabilities.map(Durability::word), ["async", "local", "site"]);

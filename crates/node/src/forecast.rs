@@ -17,8 +17,12 @@ const ROUND_TRIPS: u32 = 6;
 const NOTICED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time without writes of a transition that waits for nothing.
-pub fn switchover(kind: GroupKind, rtt: Duration) -> Duration {
-    WORK + ROUND_TRIPS * rtt + if kind == GroupKind::Kafka { NOTICED_WITHIN } else { Duration::ZERO }
+pub fn switchover(kind: &GroupKind, rtt: Duration) -> Duration {
+    let drain = match kind {
+        GroupKind::Redis(_) | GroupKind::Endpoint => Duration::ZERO,
+        GroupKind::Kafka(_) => NOTICED_WITHIN,
+    };
+    WORK + ROUND_TRIPS * rtt + drain
 }
 
 /// The time without a leader after the loss of the primary's site. `loses_leader` says that the leader is there.
@@ -40,20 +44,20 @@ pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: 
     let (sooner, closer) = ("lower down_after", "choose closer sites");
     let wait =
         |time: Duration, remedy| if time >= down_after { (time, remedy) } else { (down_after, sooner) };
-    let [killed, frozen, (lost, remedy)] = match (spec.kind, spec.fence) {
-        (GroupKind::Redis, FencePolicy::None) => {
+    let [killed, frozen, (lost, remedy)] = match (&spec.kind, spec.fence()) {
+        (GroupKind::Redis(_), FencePolicy::None) => {
             [(Duration::ZERO, closer), (down_after, sooner), (down_after, sooner)]
         }
-        (GroupKind::Redis, FencePolicy::Witness) => [
+        (GroupKind::Redis(_), FencePolicy::Witness) => [
             (Duration::ZERO, closer),
-            if spec.may_kill { (down_after, sooner) } else { wait(fenced, "set may_kill = true") },
+            if spec.may_kill() { (down_after, sooner) } else { wait(fenced, "set may_kill = true") },
             if sites > 2 {
                 wait(fenced, "only fence = \"none\" is faster, and it permits two writers")
             } else {
                 wait(lease + times.passive_bound, "add a member at a third site")
             },
         ],
-        (GroupKind::Endpoint | GroupKind::Kafka, _) => {
+        (GroupKind::Endpoint | GroupKind::Kafka(_), _) => {
             [(down_after, sooner), (down_after, sooner), wait(lease, "lower lease_ttl in node.toml")]
         }
     };
@@ -69,7 +73,7 @@ pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: 
             (FailoverMode::Manual, _) => Some("set failover = \"automatic\""),
             (FailoverMode::Automatic, _) => None,
         };
-        let ms = never.is_none().then(|| (waited + switchover(spec.kind, rtt)).as_millis() as u64);
+        let ms = never.is_none().then(|| (waited + switchover(&spec.kind, rtt)).as_millis() as u64);
         v1::Forecast { fault: fault.to_owned(), ms, remedy: never.map_or(remedy, str::to_owned) }
     };
     [("process killed", owned(killed)), ("process frozen", owned(frozen)), ("site lost", lost)]

@@ -58,7 +58,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 fn former_primaries(state: &State, mut before: BTreeMap<Key, FormerPrimary>) -> BTreeMap<Key, FormerPrimary> {
     let is_served = |group: &&Group| {
         let is_switching = group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes());
-        group.spec.kind == GroupKind::Redis && group.paused.is_none() && !is_switching
+        group.spec.is_redis() && group.paused.is_none() && !is_switching
     };
     let mut all = BTreeMap::new();
     for group in state.groups.values().filter(is_served) {

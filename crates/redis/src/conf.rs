@@ -10,7 +10,7 @@
 //! So there is one secret to keep. A file contains its own member's password and the hashes of the others.
 
 use crate::Passwords;
-use primacy_core::{GroupKind, GroupName, GroupSpec, MemberName, MemberSpec};
+use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
 
@@ -48,7 +48,7 @@ pub enum ConfError {
     },
     /// The group's members are no Redis servers.
     #[error("group {0} is of kind {1}: its members have no redis.conf")]
-    NotRedis(GroupName, GroupKind),
+    NotRedis(GroupName, &'static str),
     /// Applications use that name too.
     #[error("the control user cannot be {0:?}: give Primacy a user of its own, such as \"primacy\"")]
     UserTaken(String),
@@ -94,8 +94,8 @@ pub(crate) const DEFAULT_DENIED_6: &str = "-psync -sync -replconf -replicaof -sl
 /// # Errors
 /// When the group has no such member, or the user cannot be Primacy's own.
 pub fn redis_conf(spec: &GroupSpec, member: &MemberName, secrets: &ConfSecrets) -> Result<String, ConfError> {
-    if spec.kind != GroupKind::Redis {
-        return Err(ConfError::NotRedis(spec.name.clone(), spec.kind));
+    if !spec.is_redis() {
+        return Err(ConfError::NotRedis(spec.name.clone(), spec.kind.word()));
     }
     let Some(this) = spec.member(member) else {
         let known: Vec<_> = spec.members.iter().map(|m| m.name.as_str()).collect();
@@ -234,7 +234,7 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use primacy_core::{Durability, FailoverMode, FencePolicy, MaxLoss, OnNoSite, Probe, SiteName};
+    use primacy_core::{FailoverMode, MaxLoss, Probe, SiteName};
 
     fn spec() -> GroupSpec {
         let member = |name: &str, port: u16| MemberSpec {
@@ -246,17 +246,13 @@ mod tests {
         };
         GroupSpec {
             name: GroupName::new("features").unwrap(),
-            kind: GroupKind::Redis,
+            kind: GroupKind::Redis(primacy_core::RedisSpec {
+                max_loss: MaxLoss::Bytes(0),
+                tail_max_bytes: 1 << 20,
+                ..primacy_core::RedisSpec::default()
+            }),
             failover: FailoverMode::Automatic,
             down_after_ms: 1_000,
-            max_loss: MaxLoss::Bytes(0),
-            fence: FencePolicy::Witness,
-            tail_max_bytes: 1 << 20,
-            may_kill: false,
-            busy_max_ms: GroupSpec::BUSY_MAX_MS,
-            durability: Durability::Local,
-            on_no_site: OnNoSite::Refuse,
-            mirror: None,
             members: vec![member("east-a", 1), member("west-a", 2)],
             policy: primacy_core::Policy::default(),
         }
@@ -314,7 +310,7 @@ mod tests {
         let unknown = redis_conf(&spec, &MemberName::new("north").unwrap(), &secrets("primacy")).unwrap_err();
         assert_eq!(unknown.to_string(), "group features has no member north; it has east-a, west-a");
         assert!(redis_conf(&spec, &spec.members[0].name, &secrets("default")).is_err());
-        let model = GroupSpec { kind: GroupKind::Endpoint, ..spec.clone() };
+        let model = GroupSpec { kind: primacy_core::GroupKind::Endpoint, ..spec.clone() };
         let error = redis_conf(&model, &spec.members[0].name, &secrets("primacy")).unwrap_err();
         assert_eq!(error.to_string(), "group features is of kind endpoint: its members have no redis.conf");
     }

@@ -8,8 +8,8 @@ use crate::common::{
 use primacy_core::tuning::Resources;
 use primacy_core::view::BootFence;
 use primacy_core::{
-    ActionKind, Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec,
-    OnNoSite, Outcome, Position, Probe, Promoted, SiteName,
+    ActionKind, Address, FailoverMode, GroupKind, GroupSpec, MaxLoss, MemberSpec, Outcome, Position, Probe,
+    Promoted, SiteName,
 };
 use primacy_redis::{
     Access, ActionExecutor, ConfSecrets, Links, TailAccess, backup_user, inspect, redis_conf,
@@ -45,17 +45,13 @@ async fn start_with(lines: &[&str]) -> Group {
     };
     let spec = GroupSpec {
         name: group(),
-        kind: GroupKind::Redis,
+        kind: GroupKind::Redis(primacy_core::RedisSpec {
+            max_loss: MaxLoss::Bytes(0),
+            tail_max_bytes: 1 << 20,
+            ..primacy_core::RedisSpec::default()
+        }),
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: MaxLoss::Bytes(0),
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 1 << 20,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Durability::Local,
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
         members: vec![member("a"), member("b")],
         policy: primacy_core::Policy::default(),
     };

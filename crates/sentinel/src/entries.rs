@@ -3,7 +3,7 @@
 use crate::resp::Reply;
 use crate::{Node, Nodes, reversed};
 use primacy_core::view::{MemberRole, MemberStatus, View};
-use primacy_core::{Address, BlockReason, Group, GroupKind, MemberSpec, Moment, NodeId, WallTime};
+use primacy_core::{Address, BlockReason, Group, MemberSpec, Moment, NodeId, WallTime};
 use std::time::Duration;
 
 /// Nodes ask each other once a second, and servers more often.
@@ -22,7 +22,7 @@ type Fields = Vec<(&'static str, String)>;
 
 impl<'a> Served<'a> {
     pub(crate) fn of(group: &'a Group) -> Option<Served<'a>> {
-        let primary = group.primary.as_ref().filter(|_| group.spec.kind == GroupKind::Redis)?;
+        let primary = group.primary.as_ref().filter(|_| group.spec.is_redis())?;
         Some(Served {
             group,
             primary: group.spec.member(&primary.member)?,

@@ -3,7 +3,7 @@
 use crate::entries::{Served, run_id};
 use crate::resp::Reply;
 use crate::{Cluster, Login, Refused};
-use primacy_core::{Group, GroupKind, GroupName, State};
+use primacy_core::{Group, GroupName, State};
 use primacy_runtime::{now, timeout};
 use std::fmt::Write;
 use std::time::Duration;
@@ -80,8 +80,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
     }
 
     fn one<'s>(&self, state: &'s State, name: &str) -> Option<Served<'s>> {
-        let is_meant =
-            |group: &&Group| group.spec.kind == GroupKind::Redis && group.spec.sentinel_name() == name;
+        let is_meant = |group: &&Group| group.spec.is_redis() && group.spec.sentinel_name() == name;
         let of_that_name = GroupName::new(name).ok().and_then(|name| state.groups.get(&name));
         let group = of_that_name.into_iter().chain(state.groups.values()).find(is_meant)?;
         Served::of(group).filter(|_| self.login.sees(state, &group.spec.name))

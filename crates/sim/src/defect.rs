@@ -183,7 +183,7 @@ pub(crate) fn bend_state(defect: Option<Defect>, state: &State, name: &GroupName
     let group = bent.groups.get_mut(name)?;
     match defect {
         Some(Defect::PausedMoves) => drop(group.paused.take()?),
-        Some(Defect::BudgetIgnored) => group.spec.max_loss = MaxLoss::Any,
+        Some(Defect::BudgetIgnored) => group.spec.redis_mut()?.max_loss = MaxLoss::Any,
         _ => return None,
     }
     Some(bent)

@@ -8,7 +8,7 @@ use crate::net::{ConnId, End, Kind};
 use crate::redis::Source;
 use crate::setup::{SITES, Setup};
 use crate::world::World;
-use primacy_core::{FencePolicy, GroupKind};
+use primacy_core::FencePolicy;
 
 /// The requests of an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -248,7 +248,7 @@ pub(crate) fn early(setup: &Setup, dice: &mut Dice) -> Option<Fault> {
 }
 
 fn act(kind: usize, setup: &Setup, dice: &mut Dice) -> Option<Act> {
-    let redis = setup.spec.kind == GroupKind::Redis;
+    let redis = setup.spec.is_redis();
     let m = dice.index(setup.members.len());
     let n = dice.index(setup.nodes.len());
     let (a, b) = (dice.index(SITES), dice.index(SITES));
@@ -585,5 +585,5 @@ impl World {
 
 /// Whether the operator permits two writers.
 pub(crate) fn unfenced(setup: &Setup) -> bool {
-    setup.spec.fence == FencePolicy::None
+    setup.spec.fence() == FencePolicy::None
 }

@@ -6,7 +6,8 @@ use crate::dice::Dice;
 use crate::fault::{self, Fault};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupName, GroupSpec,
-    LagBudget, MaxLoss, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe, SiteName,
+    KafkaSpec, LagBudget, MaxLoss, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe,
+    RedisSpec, SiteName,
 };
 
 /// The timings of a cluster in microseconds, those of the two profiles that ship.
@@ -144,8 +145,7 @@ impl Setup {
         let others = &mut Dice::new(seed, 7);
         let kafka = others.chance(6) && !endpoint;
         let spec = if kafka { as_kafka(spec, &mut Dice::new(seed, 8)) } else { spec };
-        let has_gate =
-            |drawn: bool| spec.mirror.as_ref().map_or(drawn, |mirror| mirror.entrance == Entrance::Gate);
+        let has_gate = |drawn: bool| spec.mirror().map_or(drawn, |mirror| mirror.entrance == Entrance::Gate);
         let gates = nodes.iter().map(|_| has_gate(dice.chance(if endpoint { 90 } else { 50 }))).collect();
         let mut setup = Setup {
             seed,
@@ -202,13 +202,13 @@ impl Setup {
             self.backlog_bytes = dice.pick(&[4 << 10, 16 << 10, 64 << 10]);
         }
         let (late, with_data) = (dice.chance(4), dice.chance(3));
-        if self.spec.kind == GroupKind::Redis && late {
+        if self.spec.is_redis() && late {
             let m = dice.index(self.members.len());
             self.faults.insert(0, fault::late(m, dice.range(7_000_000, 12_000_000)));
-        } else if self.spec.kind == GroupKind::Redis && with_data {
+        } else if self.spec.is_redis() && with_data {
             self.with_data = 2;
         }
-        if self.spec.kind == GroupKind::Redis && dice.chance(12) {
+        if self.spec.is_redis() && dice.chance(12) {
             self.faults.push(fault::restart_candidate(dice));
             self.faults.sort_by_key(|f| f.at);
         }
@@ -216,7 +216,7 @@ impl Setup {
 
     /// A deployment that ran before Primacy manages it, with faults while it is taken over.
     fn draw_running(&mut self, dice: &mut Dice) {
-        if self.spec.kind != GroupKind::Redis || !dice.chance(12) {
+        if !self.spec.is_redis() || !dice.chance(12) {
             return;
         }
         self.running = if dice.chance(70) { 1 } else { dice.range(2, self.members.len() as u64) as usize };
@@ -238,7 +238,7 @@ impl Setup {
 
     fn draw_clients(&mut self, dice: &mut Dice) {
         let is_direct = |mirror: &MirrorSpec| mirror.entrance == Entrance::Direct;
-        if self.spec.kind == GroupKind::Redis || self.spec.mirror.as_ref().is_some_and(is_direct) {
+        if self.spec.is_redis() || self.spec.mirror().is_some_and(is_direct) {
             for _ in 0..dice.range(1, 2) {
                 let every = dice.range(40_000, 200_000);
                 self.clients.push(ClientSetup { site: dice.index(SITES), gate: None, every });
@@ -272,11 +272,9 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
         2..=5 => Durability::Local,
         _ => Durability::Site,
     };
-    GroupSpec {
-        name: group(),
-        kind: if endpoint { GroupKind::Endpoint } else { GroupKind::Redis },
-        failover: if dice.chance(94) { FailoverMode::Automatic } else { FailoverMode::Manual },
-        down_after_ms: dice.pick(&[500, 1_000, 1_000, 2_000]),
+    let failover = if dice.chance(94) { FailoverMode::Automatic } else { FailoverMode::Manual };
+    let down_after_ms = dice.pick(&[500, 1_000, 1_000, 2_000]);
+    let redis = RedisSpec {
         max_loss: match dice.below(4) {
             0 => MaxLoss::Any,
             1 => MaxLoss::Bytes(0),
@@ -284,12 +282,17 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
             _ => MaxLoss::Auto,
         },
         fence,
-        tail_max_bytes: 64 << 20,
         may_kill: !endpoint && dice.chance(20),
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
         durability,
         on_no_site: if dice.chance(50) { OnNoSite::Refuse } else { OnNoSite::Degrade },
-        mirror: None,
+        ..RedisSpec::default()
+    };
+    let kind = if endpoint { GroupKind::Endpoint } else { GroupKind::Redis(redis) };
+    GroupSpec {
+        name: group(),
+        kind,
+        failover,
+        down_after_ms,
         members,
         policy: primacy_core::Policy::default(),
     }
@@ -300,21 +303,20 @@ fn as_kafka(spec: GroupSpec, dice: &mut Dice) -> GroupSpec {
     let bootstrapped =
         |m: MemberSpec| MemberSpec { probe: Probe::Cluster { bootstrap: vec![m.address.clone()] }, ..m };
     GroupSpec {
-        kind: GroupKind::Kafka,
         failover: dice.pick(&[FailoverMode::Manual, FailoverMode::Automatic]),
-        durability: Durability::Local,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        mirror: Some(MirrorSpec {
-            engine: MirrorEngine::Builtin,
-            topics: vec![".*".to_owned()],
-            groups: vec![".*".to_owned()],
-            rate_max_bytes: None,
-            gaps: GapPolicy::Translate,
-            delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
-            max_lag: LagBudget::Any,
-            entrance: if dice.chance(75) { Entrance::Gate } else { Entrance::Direct },
-            rejoin: primacy_core::Rejoin::Whole,
+        kind: GroupKind::Kafka(KafkaSpec {
+            durability: Durability::Local,
+            mirror: MirrorSpec {
+                engine: MirrorEngine::Builtin,
+                topics: vec![".*".to_owned()],
+                groups: vec![".*".to_owned()],
+                rate_max_bytes: None,
+                gaps: GapPolicy::Translate,
+                delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
+                max_lag: LagBudget::Any,
+                entrance: if dice.chance(75) { Entrance::Gate } else { Entrance::Direct },
+                rejoin: primacy_core::Rejoin::Whole,
+            },
         }),
         members: spec.members.into_iter().map(bootstrapped).collect(),
         ..spec

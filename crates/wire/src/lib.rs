@@ -18,7 +18,9 @@ pub mod rescue;
 pub mod sighting;
 pub mod witness;
 
-pub use convert::{FORMAT, FORMAT_OLDEST, decode_command, decode_state, encode_command, encode_state};
+pub use convert::{
+    FORMAT, FORMAT_OLDEST, decode_command, decode_state, encode_command, encode_state, foreign_key,
+};
 pub use error::WireError;
 pub use refusal::Refusal;
 

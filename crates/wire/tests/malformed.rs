@@ -152,8 +152,9 @@ fn records_of_format_1_are_read() {
     let state = State::try_from(old).unwrap();
     let group = state.groups.values().next().unwrap();
     let spec = &group.spec;
-    assert_eq!((spec.tail_max_bytes, spec.may_kill, spec.busy_max_ms), (64 << 20, false, 10_000));
-    assert_eq!((spec.durability, spec.on_no_site), (Durability::Local, OnNoSite::Refuse));
+    let redis = spec.redis().unwrap();
+    assert_eq!((redis.tail_max_bytes, redis.may_kill, redis.busy_max_ms), (64 << 20, false, 10_000));
+    assert_eq!((redis.durability, redis.on_no_site), (Durability::Local, OnNoSite::Refuse));
     assert!(spec.members.iter().all(|m| m.probe == Probe::Native));
     let primary = group.primary.as_ref().unwrap();
     assert_eq!(primary.fence, FenceQuorum::default());
@@ -256,4 +257,25 @@ fn an_age_before_the_receivers_start_is_its_start() {
     };
     let (_, _, seen) = sighting::from_wire(sighting, Moment(5)).unwrap();
     assert_eq!(seen.at, Moment(0));
+}
+
+#[test]
+fn a_key_of_another_kind_is_named_and_a_kafka_group_needs_its_mirror() {
+    let endpoint = v1::GroupSpec {
+        kind: v1::GroupKind::Endpoint.into(),
+        fence: v1::FencePolicy::Witness.into(),
+        durability: Some(v1::Durability::Async.into()),
+        may_kill: false,
+        ..spec()
+    };
+    assert_eq!(primacy_wire::foreign_key(&endpoint), None);
+    for (key, wrong) in [
+        (".fence", v1::GroupSpec { fence: v1::FencePolicy::None.into(), ..endpoint.clone() }),
+        (".durability", v1::GroupSpec { durability: Some(v1::Durability::Local.into()), ..endpoint.clone() }),
+        (".may_kill", v1::GroupSpec { may_kill: true, ..endpoint.clone() }),
+    ] {
+        assert!(primacy_wire::foreign_key(&wrong).unwrap().key.ends_with(key), "{key}");
+    }
+    let kafka = v1::GroupSpec { kind: v1::GroupKind::Kafka.into(), mirror: None, ..spec() };
+    assert!(primacy_core::GroupSpec::try_from(kafka).unwrap_err().to_string().contains("mirror"));
 }

@@ -7,7 +7,7 @@ use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
 use futures::FutureExt;
 use primacy_client::ClientError;
-use primacy_core::{GroupKind, GroupName, GroupSpec};
+use primacy_core::{GroupName, GroupSpec};
 use primacy_node::config::{GroupsFile, NodeConfig, Secret};
 use primacy_redis::Access;
 use primacy_redis::adoption::{Record, Servers, Step};
@@ -76,7 +76,7 @@ impl GroupArgs {
     }
 
     pub(super) fn servers(&self, spec: GroupSpec, ask: &Ask) -> Result<Servers, Failure> {
-        if spec.kind != GroupKind::Redis {
+        if !spec.is_redis() {
             return Err(Failure::usage(format!(
                 "group {} is of kind {}, and has no Redis servers",
                 spec.name, spec.kind

@@ -112,7 +112,7 @@ fn report(
 
 /// A gate hides the change of the cluster, so its clients keep their offsets.
 fn translation_behind_gates(group: &GroupSpec) -> Option<Problem> {
-    group.mirror.as_ref()?.translates_behind_gates().then(|| Problem {
+    group.mirror()?.translates_behind_gates().then(|| Problem {
         key: format!("kafka.{}.gaps", group.name),
         reason: "it is translate, so clients of gates that keep offsets can miss records after a switch"
             .to_owned(),

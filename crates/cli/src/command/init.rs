@@ -185,7 +185,7 @@ impl InitArgs {
                 return Err(Failure::usage(message)
                     .remedy(format!("choose --rto {}s, or closer sites", longest.div_ceil(1_000))));
             }
-            let is_held = group.durability == primacy_core::Durability::Site;
+            let is_held = group.durability() == primacy_core::Durability::Site;
             let latency = if is_held {
                 format!("; each write takes {} more", millis(self.rtt.as_secs_f64() * 1e3))
             } else {

@@ -105,7 +105,7 @@ async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> 
     let status = answer.groups.into_iter().next().unwrap_or_default();
     let spec = status.spec.ok_or_else(|| WireError::missing("groups.spec"));
     let spec = understood(spec.and_then(GroupSpec::try_from))?;
-    let Some(mirror) = &spec.mirror else {
+    let Some(mirror) = spec.mirror() else {
         return Err(Failure::usage(format!("{group} is no Kafka group")));
     };
     if topics.is_empty() && mirror.gaps != GapPolicy::Fill {

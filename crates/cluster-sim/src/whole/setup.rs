@@ -3,8 +3,8 @@
 use crate::defect::Defect;
 use crate::setup::Setup;
 use primacy_core::{
-    Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, MaxLoss, MemberName, MemberSpec,
-    OnNoSite, Probe, SiteName,
+    Durability, FailoverMode, GroupKind, GroupName, GroupSpec, MaxLoss, MemberName, MemberSpec, Probe,
+    RedisSpec, SiteName,
 };
 use primacy_node::config::{Credentials, NodeConfig, Secret};
 use primacy_redis::{ConfSecrets, redis_conf};
@@ -76,21 +76,17 @@ pub(super) fn spec(setup: &Setup) -> Option<GroupSpec> {
     };
     Some(GroupSpec {
         name: GroupName::new("features").ok()?,
-        kind: GroupKind::Redis,
         failover: FailoverMode::Automatic,
         down_after_ms: dice.pick(&[500, 1_000, 1_000, 2_000]),
-        max_loss: dice.pick(&[MaxLoss::Any, MaxLoss::Bytes(0), MaxLoss::Auto]),
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 64 << 20,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Dice::new(setup.seed, 501).pick(&[
-            Durability::Async,
-            Durability::Local,
-            Durability::Site,
-        ]),
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
+        kind: GroupKind::Redis(RedisSpec {
+            max_loss: dice.pick(&[MaxLoss::Any, MaxLoss::Bytes(0), MaxLoss::Auto]),
+            durability: Dice::new(setup.seed, 501).pick(&[
+                Durability::Async,
+                Durability::Local,
+                Durability::Site,
+            ]),
+            ..RedisSpec::default()
+        }),
         members: (1..=dice.pick(&[2, 3, 3])).map(member).collect::<Option<Vec<_>>>()?,
         policy: primacy_core::Policy::default(),
     })

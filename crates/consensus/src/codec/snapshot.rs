@@ -62,8 +62,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use primacy_core::{
-        Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec, OnNoSite,
-        Policy, Probe, Term, WallTime,
+        Command, FailoverMode, GroupKind, GroupSpec, MaxLoss, MemberSpec, Policy, Probe, Term, WallTime,
     };
     use primacy_storage::{Membership, NodeInfo, log_id};
     use std::collections::BTreeSet;
@@ -95,17 +94,12 @@ mod tests {
             };
             GroupSpec {
                 name: format!("group-{n:05}").parse().unwrap(),
-                kind: GroupKind::Redis,
+                kind: GroupKind::Redis(primacy_core::RedisSpec {
+                    max_loss: MaxLoss::Any,
+                    ..primacy_core::RedisSpec::default()
+                }),
                 failover: FailoverMode::Automatic,
                 down_after_ms: 1_000,
-                max_loss: MaxLoss::Any,
-                fence: FencePolicy::Witness,
-                tail_max_bytes: 64 << 20,
-                may_kill: false,
-                busy_max_ms: GroupSpec::BUSY_MAX_MS,
-                durability: Durability::Local,
-                on_no_site: OnNoSite::Refuse,
-                mirror: None,
                 members: ["east", "north", "west"].map(member).to_vec(),
                 policy: Policy::default(),
             }

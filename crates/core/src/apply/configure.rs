@@ -5,7 +5,9 @@
 //! applied: a later version may have more of them, and an old log must still give the same state on every
 //! node.
 
+mod endpoint;
 mod kafka;
+mod redis;
 mod sentinel_name;
 
 use super::{Rejected, State};
@@ -60,7 +62,7 @@ pub(super) fn apply(
 /// a new member that accepts writes may have to become a replica immediately.
 fn count_new_members(group: &mut Group, before: &GroupSpec) -> Option<Event> {
     let spec = &group.spec;
-    let fenced = spec.kind == GroupKind::Redis && spec.fence == FencePolicy::Witness;
+    let fenced = spec.has_fence_quorum();
     let primary = group.primary.as_mut().filter(|_| fenced)?;
     let new = spec.members.iter().filter(|m| before.member(&m.name).is_none() && m.name != primary.member);
     let counted = primary.fence.replicas.len();
@@ -76,13 +78,10 @@ fn count_new_members(group: &mut Group, before: &GroupSpec) -> Option<Event> {
 pub fn check(state: &State, groups: &[GroupSpec], prune: bool) -> Result<(), Rejected> {
     check_sound(state, groups, prune)?;
     sentinel_name::check(state, groups, prune)?;
-    groups.iter().try_for_each(|spec| match spec.kind {
-        GroupKind::Redis => {
-            check_redis(spec)?;
-            state.groups.get(&spec.name).map_or(Ok(()), |known| check_moved(&known.spec, spec))
-        }
-        GroupKind::Endpoint => check_endpoint(spec),
-        GroupKind::Kafka => kafka::check(spec),
+    groups.iter().try_for_each(|spec| match &spec.kind {
+        GroupKind::Redis(redis) => redis::check(state, spec, redis),
+        GroupKind::Endpoint => endpoint::check(spec),
+        GroupKind::Kafka(kafka) => kafka::check(spec, kafka),
     })
 }
 
@@ -129,105 +128,10 @@ fn check_members(spec: &GroupSpec) -> Result<(), Rejected> {
     if spec.down_after_ms == 0 {
         return Err(invalid(of(spec, ".down_after"), "it is zero", "use a duration such as \"1s\""));
     }
-    if spec.busy_max_ms == 0 {
+    if spec.redis().is_some_and(|redis| redis.busy_max_ms == 0) {
         return Err(invalid(of(spec, ".busy_max"), "it is zero", "use a duration such as \"10s\""));
     }
     Ok(())
-}
-
-/// The smallest and the largest tail that a witness may keep, in bytes. It is kept in memory.
-const TAIL_MAX_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(16 << 30);
-
-fn check_redis(spec: &GroupSpec) -> Result<(), Rejected> {
-    if let Some(m) = spec.members.iter().find(|m| m.probe != Probe::Native) {
-        let reason = "a Redis server is probed by its own protocol";
-        return Err(invalid(of_member(spec, m, ".probe"), reason, "remove the key"));
-    }
-    if !TAIL_MAX_BYTES.contains(&spec.tail_max_bytes) {
-        let reason = format!("{} bytes is out of range", spec.tail_max_bytes);
-        return Err(invalid(of(spec, ".tail_max"), reason, "use a size from \"64 KiB\" to \"16 GiB\""));
-    }
-    match spec.fence {
-        FencePolicy::None if spec.durability != Durability::Async => {
-            let reason = format!(
-                "replies cannot wait for a witness with durability = \"{}\": fence = \"none\" has none",
-                spec.durability.word()
-            );
-            let remedy = "use durability = \"async\", or fence = \"witness\"";
-            Err(invalid(of(spec, ".durability"), reason, remedy))
-        }
-        FencePolicy::None => Ok(()),
-        FencePolicy::Witness => check_far_replica(spec),
-    }
-}
-
-/// A member's name stands for one server. Its answers, its proofs of the fence and its place in the fence
-/// quorum are stored under that name, and would count for the new server.
-fn check_moved(known: &GroupSpec, spec: &GroupSpec) -> Result<(), Rejected> {
-    let moved = |m: &&MemberSpec| known.member(&m.name).is_some_and(|k| k.address != m.address);
-    let Some(m) = spec.members.iter().find(moved) else { return Ok(()) };
-    let was = known.member(&m.name).map(|k| k.address.to_string()).unwrap_or_default();
-    let reason = format!("it was {was}, and a name stands for one server");
-    Err(invalid(
-        of_member(spec, m, ".address"),
-        reason,
-        "give the server at the new address a name of its own",
-    ))
-}
-
-/// With all members at one site, a primary that is cut off cannot be told from a dead one: the replicas that
-/// keep it open are cut off with it.
-fn check_far_replica(spec: &GroupSpec) -> Result<(), Rejected> {
-    let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect();
-    let Some(site) = sites.first().filter(|_| sites.len() == 1) else { return Ok(()) };
-    let reason = format!(
-        "all members are at site {site}: a primary there that is cut off with them stays open, and is never proven shut"
-    );
-    let remedy = "put a member at another site, or ask for Sentinel's kind of safety by fence = \"none\"";
-    Err(invalid(of(spec, ".member"), reason, remedy))
-}
-
-fn check_endpoint(spec: &GroupSpec) -> Result<(), Rejected> {
-    for m in &spec.members {
-        let key = || of_member(spec, m, ".probe");
-        match &m.probe {
-            Probe::Tcp => {}
-            Probe::Native | Probe::Cluster { .. } => {
-                let reason = "an endpoint is probed by TCP or HTTP";
-                return Err(invalid(key(), reason, "use \"tcp\", or \"http:/healthz\""));
-            }
-            Probe::Http { path } => check_path(path).map_err(|reason| {
-                invalid(key(), reason, "use the path of a health check, such as \"http:/healthz\"")
-            })?,
-        }
-        if m.address.tls {
-            let reason = format!("{} asks for TLS, which a gate passes on without speaking it", m.address);
-            return Err(invalid(of_member(spec, m, ".address"), reason, "write HOST:PORT"));
-        }
-    }
-    // Gates lead to an endpoint only under a lease, so there is no other fence to choose.
-    if spec.fence != FencePolicy::Witness {
-        let reason = "gates always lead to an endpoint under a lease";
-        return Err(invalid(of(spec, ".fence"), reason, "remove the key"));
-    }
-    let redis_only = [("durability", spec.durability != Durability::Async), ("may_kill", spec.may_kill)];
-    match redis_only.into_iter().find(|(_, set)| *set) {
-        Some((key, _)) => {
-            Err(invalid(of(spec, &format!(".{key}")), "it has no meaning for an endpoint", "remove the key"))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Accepts a path that can stand in an HTTP request line.
-fn check_path(path: &str) -> Result<(), String> {
-    if !path.starts_with('/') {
-        return Err(format!("the path {path:?} does not begin with a slash"));
-    }
-    match path.chars().find(|c| c.is_whitespace() || c.is_control() || !c.is_ascii()) {
-        Some(c) => Err(format!("the path {path:?} has the character {c:?}")),
-        None => Ok(()),
-    }
 }
 
 /// The path of a key in the group's file.
@@ -257,7 +161,7 @@ fn check_change(known: &Group, spec: &GroupSpec) -> Result<(), Rejected> {
     if let Some(t) = under_way.filter(|_| !waits_for_members(known)) {
         return Err(Rejected::TransitionInProgress { group: spec.name.clone(), epoch: t.epoch });
     }
-    if known.spec.kind != spec.kind {
+    if known.spec.kind.word() != spec.kind.word() {
         let reason = format!("it is a group of kind {}, which never changes", known.spec.kind);
         return Err(invalid(of(spec, ""), reason, "give it another name, or remove the old one first"));
     }
@@ -277,7 +181,7 @@ fn check_change(known: &Group, spec: &GroupSpec) -> Result<(), Rejected> {
     let remedy = format!("move the primary first: primacy switchover {}", spec.name);
     match after {
         None => Err(invalid(key, format!("{} is the primary and is missing", primary.member), remedy)),
-        Some(_) if before != after && spec.kind != GroupKind::Kafka => {
+        Some(_) if before != after && !spec.is_kafka() => {
             Err(invalid(key, format!("{} is the primary and its address differs", primary.member), remedy))
         }
         Some(_) => Ok(()),
@@ -292,10 +196,12 @@ fn check_addresses<'a>(specs: impl Iterator<Item = &'a GroupSpec>) -> Result<(),
                 let Address { host, port, .. } = address;
                 let owner = owners.insert((host.to_lowercase(), *port), (&spec.name, &m.name));
                 if let Some((group, member)) = owner.filter(|owner| *owner != (&spec.name, &m.name)) {
-                    let kafka = spec.kind == GroupKind::Kafka;
-                    let key = of_member(spec, m, if kafka { ".bootstrap" } else { ".address" });
+                    let (key, what) = match spec.kind {
+                        GroupKind::Redis(_) | GroupKind::Endpoint => (".address", "server"),
+                        GroupKind::Kafka(_) => (".bootstrap", "cluster"),
+                    };
+                    let key = of_member(spec, m, key);
                     let reason = format!("{address} is the address of {member} in group {group} as well");
-                    let what = if kafka { "cluster" } else { "server" };
                     return Err(invalid(key, reason, format!("a {what} belongs to one member of one group")));
                 }
             }

@@ -103,7 +103,7 @@ pub(super) fn start(
             rescue: start.rescue,
             lost: None,
         };
-        events.extend(pass_fence(&mut transition, &fence, group.spec.kind, start.at));
+        events.extend(pass_fence(&mut transition, &fence, &group.spec.kind, start.at));
     }
     group.blocked = None;
     group.transition = Some(transition);
@@ -173,7 +173,7 @@ pub(super) fn confirm_fence(
     at: WallTime,
 ) -> Result<Vec<Event>, Rejected> {
     let (group, mut transition) = take(state, revision, name, epoch, Phase::Fence)?;
-    let mut events = pass_fence(&mut transition, fence, group.spec.kind, at);
+    let mut events = pass_fence(&mut transition, fence, &group.spec.kind, at);
     group.transition = Some(transition);
     events.extend(goes_on(group));
     Ok(events)
@@ -185,7 +185,7 @@ fn goes_on(group: &mut Group) -> Option<Event> {
 }
 
 /// Ends the phase Fence. Ends Rescue as well if no tail is to be fetched.
-fn pass_fence(transition: &mut Transition, fence: &Fence, kind: GroupKind, at: WallTime) -> Vec<Event> {
+fn pass_fence(transition: &mut Transition, fence: &Fence, kind: &GroupKind, at: WallTime) -> Vec<Event> {
     transition.proof = Some(fence.proof.clone());
     transition.closed_at = Some(fence.closed_at);
     if fence.end.is_some() {
@@ -207,8 +207,10 @@ fn pass_fence(transition: &mut Transition, fence: &Fence, kind: GroupKind, at: W
             format!("{} at offset {}, like the old primary", transition.to, end.offset_bytes)
         }
         (_, _, crate::Cause::Initial) => "nothing to fetch".to_owned(),
-        _ if kind != GroupKind::Redis => "stateless, nothing to fetch".to_owned(),
-        _ => transition.lost.to_string(),
+        _ => match kind {
+            GroupKind::Redis(_) => transition.lost.to_string(),
+            GroupKind::Endpoint | GroupKind::Kafka(_) => "stateless, nothing to fetch".to_owned(),
+        },
     };
     events.push(pass(transition, Phase::Promote, note, at));
     events

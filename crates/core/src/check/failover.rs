@@ -22,11 +22,11 @@ pub fn failover(
 ) -> Result<Checked, Refusal> {
     let (group, primary) = group_and_primary(state, request)?;
     match group.spec.kind {
-        GroupKind::Redis => {}
+        GroupKind::Redis(_) => {}
         GroupKind::Endpoint => {
             return Ok(super::endpoint::failover(&context(group, view, now, wall), primary, request));
         }
-        GroupKind::Kafka => {
+        GroupKind::Kafka(_) => {
             return super::kafka::failover(&context(group, view, now, wall), primary, request);
         }
     }
@@ -76,7 +76,7 @@ fn fence(
     now: Moment,
 ) -> Option<Proof> {
     let name = &primary.member;
-    let waived = group.spec.fence == FencePolicy::None;
+    let waived = group.spec.fence() == FencePolicy::None;
     let (passed, detail, proof) = match verdict.health {
         Health::Dead => {
             let proof = Proof::ProcessDead { evidence: verdict.evidence.clone() };
@@ -88,7 +88,7 @@ fn fence(
         Health::Suspected | Health::Silent | Health::Busy | Health::Unseen if waived => {
             (true, format!("{name} does not answer; the group says fence = \"none\""), Some(Proof::Waived))
         }
-        Health::Busy if group.spec.may_kill => {
+        Health::Busy if group.spec.may_kill() => {
             (true, format!("{name} works on one command and will be killed"), None)
         }
         Health::Busy => {
@@ -176,7 +176,7 @@ fn answers(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> bool
 }
 
 fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Estimate) {
-    let budget = group.spec.max_loss;
+    let budget = group.spec.max_loss();
     let within = budget.allows(lost);
     let detail = if within {
         format!("would lose {} (budget {budget})", amount(lost))
@@ -221,7 +221,7 @@ fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wal
     );
     let open = group.spec.members.iter().filter(|m| request.to.as_ref() != Some(&m.name));
     let open: Vec<&str> = open.filter(|m| !answers(group, m, view, now)).map(|m| m.name.as_str()).collect();
-    let shut = open.is_empty() || group.spec.fence == FencePolicy::None;
+    let shut = open.is_empty() || group.spec.fence() == FencePolicy::None;
     let detail =
         if shut { "every other member can be fenced".to_owned() } else { may_be_open(&open.join(", ")) };
     list.check("fence_unproven", shut, detail);

@@ -47,7 +47,7 @@ pub(super) fn failover(
     let mut list = Checklist::default();
     let chosen = failover_to(&mut list, c, Some(primary), request);
     let estimate = chosen.map(|to| kafka::estimate(c.group, &to.name, c.view, c.now));
-    if let Some((estimate, mirror)) = estimate.zip(c.group.spec.mirror.as_ref()) {
+    if let Some((estimate, mirror)) = estimate.zip(c.group.spec.mirror()) {
         let within = mirror.max_lag.allows(estimate);
         let verdict = match (within, request.allow_data_loss) {
             (true, _) => String::new(),
@@ -107,7 +107,7 @@ fn healthy(list: &mut Checklist, c: &Context<'_>, check: &'static str, member: &
 /// The report of the mirror into `to`, if it follows the active cluster.
 fn live_mirror<'a>(list: &mut Checklist, c: &Context<'a>, to: &MemberName) -> Option<&'a MirrorReport> {
     let name = &c.group.spec.name;
-    if c.group.spec.mirror.as_ref().is_some_and(|mirror| mirror.engine == MirrorEngine::External) {
+    if c.group.spec.mirror().is_some_and(|mirror| mirror.engine == MirrorEngine::External) {
         let detail = format!(
             "an external mirror cannot be drained; stop the producers, wait for it, and run: primacy failover \
              {name} --allow-data-loss"
@@ -181,6 +181,6 @@ fn unchanged(
 
 fn differences(c: &Context<'_>, report: &MirrorReport) -> Vec<String> {
     let spec = &c.group.spec;
-    let translated = spec.mirror.as_ref().and_then(|mirror| report.translated(&spec.name, mirror.gaps));
+    let translated = spec.mirror().and_then(|mirror| report.translated(&spec.name, mirror.gaps));
     translated.into_iter().chain(report.differences.iter().cloned()).collect()
 }

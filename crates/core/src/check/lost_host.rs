@@ -38,20 +38,18 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
         let why = "no standby could be promoted".to_owned();
         return Some(WouldBlock { why, remedy: "bring a standby back".to_owned() });
     };
-    if let Some(remedy) =
-        detect::kafka::why_no_gates(group, view, now).filter(|_| spec.kind == GroupKind::Kafka)
-    {
+    if let Some(remedy) = detect::kafka::why_no_gates(group, view, now).filter(|_| spec.is_kafka()) {
         return Some(WouldBlock { why: "no gate serves its clients".to_owned(), remedy });
     }
-    let is_fenced = spec.kind == GroupKind::Redis && spec.fence == FencePolicy::Witness;
+    let is_fenced = spec.has_fence_quorum();
     if is_fenced && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
         let remedy = "bring all standbys back, and stop replicas that are not members".to_owned();
         return Some(WouldBlock { why, remedy });
     }
-    let (key, budget, is_allowed) = match &spec.mirror {
+    let (key, budget, is_allowed) = match spec.mirror() {
         Some(mirror) => ("max_lag", mirror.max_lag.to_string(), mirror.max_lag.allows(estimate)),
-        None => ("max_loss", spec.max_loss.to_string(), spec.max_loss.allows(estimate)),
+        None => ("max_loss", spec.max_loss().to_string(), spec.max_loss().allows(estimate)),
     };
     (!is_allowed).then(|| WouldBlock {
         why: format!(
@@ -74,8 +72,10 @@ fn remedy(key: &str, estimate: Estimate, to: &str) -> String {
 /// never does. This needs no observation, so it holds for a group that does not exist yet.
 pub fn blocks_under_load(spec: &GroupSpec, times: &SafetyTimes) -> Option<String> {
     let window = match spec.kind {
-        GroupKind::Redis => detect::window_max(spec, times),
-        GroupKind::Kafka | GroupKind::Endpoint => times.lease_ttl + times.lease_margin + detect::kafka::FRESH,
+        GroupKind::Redis(_) => detect::window_max(spec, times),
+        GroupKind::Kafka(_) | GroupKind::Endpoint => {
+            times.lease_ttl + times.lease_margin + detect::kafka::FRESH
+        }
     };
     let window_ms = LossTime::new(Duration::ZERO, window).ms();
     let too_short = |key: &'static str, ms: u64| {
@@ -83,7 +83,7 @@ pub fn blocks_under_load(spec: &GroupSpec, times: &SafetyTimes) -> Option<String
             (key, format!("at any load, because its window can last {} s", window_ms.div_ceil(1_000)))
         })
     };
-    let (key, when) = match (spec.mirror.as_ref().map(|mirror| mirror.max_lag), spec.max_loss) {
+    let (key, when) = match (spec.mirror().map(|mirror| mirror.max_lag), spec.max_loss()) {
         _ if spec.failover == FailoverMode::Manual => None,
         (Some(LagBudget::Auto | LagBudget::Any), _) | (None, MaxLoss::Auto | MaxLoss::Any) => None,
         (Some(LagBudget::Ms(ms)), _) => too_short("max_lag", ms),

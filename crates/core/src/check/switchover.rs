@@ -32,9 +32,9 @@ pub fn switchover(
     };
     let c = context(group, view, now, wall);
     match group.spec.kind {
-        GroupKind::Redis => Ok(redis(&c, primary, request)),
+        GroupKind::Redis(_) => Ok(redis(&c, primary, request)),
         GroupKind::Endpoint => Ok(super::endpoint::switchover(&c, primary, request)),
-        GroupKind::Kafka => super::kafka::switchover(&c, primary, request),
+        GroupKind::Kafka(_) => super::kafka::switchover(&c, primary, request),
     }
 }
 

@@ -52,8 +52,8 @@ fn candidate<'a>(
         return Err("has priority 0".to_owned());
     }
     match group.spec.kind {
-        GroupKind::Redis => {}
-        GroupKind::Endpoint | GroupKind::Kafka => {
+        GroupKind::Redis(_) => {}
+        GroupKind::Endpoint | GroupKind::Kafka(_) => {
             return super::endpoint::candidate(group, member, view, now);
         }
     }

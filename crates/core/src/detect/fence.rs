@@ -136,7 +136,7 @@ fn noticed_by(group: &Group, view: &View, gone: Moment) -> Moment {
 
 fn guarded(group: &Group) -> Option<&Primary> {
     let primary = group.primary.as_ref()?;
-    (group.spec.fence == FencePolicy::Witness && primary.fence.min_replicas > 0).then_some(primary)
+    (group.spec.fence() == FencePolicy::Witness && primary.fence.min_replicas > 0).then_some(primary)
 }
 
 /// The members that the primary may count as replicas: its fence quorum, and each member that was attached at

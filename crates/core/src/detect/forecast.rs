@@ -20,7 +20,7 @@ pub fn if_host_is_lost<'a>(
     let best = candidates.first()?;
     let (name, window) = (&best.member.name, election + window(group, view, now));
     match group.spec.kind {
-        GroupKind::Redis => {
+        GroupKind::Redis(_) => {
             let Some((heard_at, last)) = view.last_of_primary(group) else {
                 return Some((name, Estimate::UNKNOWN));
             };
@@ -31,7 +31,7 @@ pub fn if_host_is_lost<'a>(
             let copied_bytes = rescue::copy(group, view, name, now).map_or(0, |(_, end_bytes)| end_bytes);
             Some((name, loss::estimate(group, view, reach_bytes.max(copied_bytes), heard_at.after(window))))
         }
-        GroupKind::Kafka => {
+        GroupKind::Kafka(_) => {
             let estimate = |to| (to, kafka::estimate_until(group, to, view, now, Some(now.after(window))));
             let all = candidates.iter().map(|candidate| estimate(&candidate.member.name));
             all.min_by_key(|(_, estimate)| estimate.lost.records().unwrap_or(u64::MAX))
@@ -43,7 +43,7 @@ pub fn if_host_is_lost<'a>(
 /// For how long the primary could go on accepting writes if its host were lost now.
 fn window(group: &Group, view: &View, now: Moment) -> Duration {
     match group.spec.kind {
-        GroupKind::Redis => fence::shut_if_lost(group, view, now).since(now),
-        GroupKind::Kafka | GroupKind::Endpoint => view.times.lease_over(now).since(now),
+        GroupKind::Redis(_) => fence::shut_if_lost(group, view, now).since(now),
+        GroupKind::Kafka(_) | GroupKind::Endpoint => view.times.lease_over(now).since(now),
     }
 }

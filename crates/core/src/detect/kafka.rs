@@ -31,7 +31,7 @@ pub fn mirror<'a>(group: &Group, member: &MemberName, view: &'a View) -> Option<
 /// Why no other cluster can be made active, with the remedy: the clients do not come through gates.
 pub fn why_no_gates(group: &Group, view: &View, now: Moment) -> Option<String> {
     let name = &group.spec.name;
-    if group.spec.mirror.as_ref().is_none_or(|mirror| mirror.entrance == Entrance::Direct) {
+    if group.spec.mirror().is_none_or(|mirror| mirror.entrance == Entrance::Direct) {
         return Some(format!(
             "{name} has entrance = \"direct\", and nothing could lead its clients to another cluster; connect them \
              to Kafka gates, and write entrance = \"gate\""
@@ -123,7 +123,7 @@ pub(super) fn estimate_until(
     let Some((sampled_at, report)) = sampled.max_by_key(|(at, r)| (*at, r.at)) else {
         return Estimate::UNKNOWN;
     };
-    let is_external = group.spec.mirror.as_ref().is_none_or(|mirror| mirror.engine == MirrorEngine::External);
+    let is_external = group.spec.mirror().is_none_or(|mirror| mirror.engine == MirrorEngine::External);
     // The standby may hold other records of a topic that is not copied.
     let is_copied = report.topics.iter().all(|topic| topic.problem.is_none() && topic.state != "verifying");
     let sample_age = served_until.since(sampled_at);

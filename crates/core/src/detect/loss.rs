@@ -108,7 +108,7 @@ fn last_turn(group: &Group, view: &View, last: &MemberStatus) -> u64 {
 
 /// The rate to extrapolate with, in bytes a second. None if no node watched the primary for long enough.
 fn rate(group: &Group, view: &View) -> Option<u64> {
-    if group.spec.kind != GroupKind::Redis {
+    if !group.spec.is_redis() {
         // Only a Redis primary has a stream that grows.
         return Some(0);
     }
@@ -139,7 +139,7 @@ fn rate_before(group: &Group, view: &View) -> Option<u64> {
 pub(crate) fn was_lost_at_once(group: &Group, view: &View) -> bool {
     let first = group.promotion().is_some_and(|t| t.from.is_none());
     let served = || view.last_of_primary(group).and_then(|(at, _)| view.served_for(group, at));
-    group.spec.kind == GroupKind::Redis && first && served().is_some_and(|time| time < BEGINS_FOR)
+    group.spec.is_redis() && first && served().is_some_and(|time| time < BEGINS_FOR)
 }
 
 /// All bytes that the primary has written since its promotion. Where its rate is unknown they count as

@@ -102,7 +102,7 @@ pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
     }
     // Death is never certain for an endpoint: a refused connection may also mean a restart, and gates are its
     // only fence.
-    let certain = (group.spec.kind == GroupKind::Redis).then(|| death::certain(group, member, view, now));
+    let certain = (group.spec.is_redis()).then(|| death::certain(group, member, view, now));
     if let Some(dead) = certain.flatten() {
         return dead;
     }
@@ -110,7 +110,7 @@ pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
         return reset;
     }
     let down_after = Duration::from_millis(group.spec.down_after_ms);
-    let redis_primary = primary.filter(|_| group.spec.kind == GroupKind::Redis);
+    let redis_primary = primary.filter(|_| group.spec.is_redis());
     // One recent answer of another process proves a restart, even if other sites have had no answer for long.
     let met = view.answer(name, member, now);
     if let Some(restarted) = redis_primary.zip(met).and_then(|(p, (at, status))| restarted(p, status, at)) {

@@ -104,7 +104,7 @@ fn confirm(group: &Group, action: &Action, promoted: &Promoted, at: WallTime) ->
     };
     let refused = |m: &&MemberName| !promoted.refused.contains(*m);
     let admitted = asked.refuse.iter().filter(refused).chain(&asked.admit).cloned().collect();
-    let fence = match group.spec.fence {
+    let fence = match group.spec.fence() {
         FencePolicy::Witness => FenceQuorum::at_first(admitted, asked.witness.is_some()),
         FencePolicy::None => FenceQuorum { min_replicas: 0, replicas: admitted },
     };

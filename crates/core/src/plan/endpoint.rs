@@ -65,9 +65,7 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
         let since = verdict.since.unwrap_or(c.now);
         match verdict.health {
             Health::Unseen | Health::Suspected | Health::Up => return None,
-            Health::Silent
-                if c.group.spec.kind == GroupKind::Kafka && c.now < since.after(FIRST_CLUSTER_WITHIN) =>
-            {
+            Health::Silent if c.group.spec.is_kafka() && c.now < since.after(FIRST_CLUSTER_WITHIN) => {
                 let reason = format!("{}, the preferred cluster, does not answer", m.name);
                 c.wait(reason, since, Some(since.after(FIRST_CLUSTER_WITHIN)));
                 return None;
@@ -152,8 +150,8 @@ fn proceed(c: &Context<'_>, t: &Transition) -> Option<(&'static str, Command)> {
         Phase::Redirect => Some(("redirect", Command::ConfirmOpen { group, epoch, at })),
         Phase::Settle => {
             let note = match c.group.spec.kind {
-                GroupKind::Kafka => format!("{} is the active cluster", t.to),
-                GroupKind::Endpoint | GroupKind::Redis => format!("gates lead to {}", t.to),
+                GroupKind::Kafka(_) => format!("{} is the active cluster", t.to),
+                GroupKind::Endpoint | GroupKind::Redis(_) => format!("gates lead to {}", t.to),
             };
             Some(("settle", Command::Settle { group, epoch, note, at }))
         }

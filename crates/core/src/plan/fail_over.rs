@@ -63,7 +63,7 @@ enum Decision {
 }
 
 fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
-    let (cause, proof) = match (verdict.health, c.group.spec.fence) {
+    let (cause, proof) = match (verdict.health, c.group.spec.fence()) {
         (Health::Up, _) => return Decision::Healthy,
         (Health::Suspected | Health::Unseen, _) => {
             let reason = format!(
@@ -122,7 +122,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     }
     let until = Until::of(verdict, c.now);
     let estimate = detect::expected_loss(c.group, c.view, best, until, c.now);
-    if !c.group.spec.max_loss.allows(estimate) {
+    if !c.group.spec.max_loss().allows(estimate) {
         return Decision::Block(over_budget(c, &best.member.name, estimate));
     }
     // A silent primary is fenced first and the transition pauses then, so that the pause adds nothing to the loss.
@@ -137,7 +137,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
 /// The reason for which a failover to `to` needs an operator. The reason has no place for times, so the group waits
 /// with them.
 pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) -> BlockReason {
-    let budget = c.group.spec.max_loss;
+    let budget = c.group.spec.max_loss();
     let excess = match (budget, estimate.time) {
         (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
         (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
@@ -177,7 +177,7 @@ fn waits_for_copy_node(c: &Context<'_>, best: &Candidate<'_>, verdict: &Verdict)
         RepliesOn::Witness => detect::witness_stalls(c.group, c.view, c.now),
         RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => detect::copy_node_is_missing(c.group, c.view, c.now),
     };
-    let late = c.group.spec.durability != Durability::Async
+    let late = c.group.spec.durability() != Durability::Async
         && missing
         && waited < COPY_NODE_WITHIN
         && detect::tail(c.group, c.view, &best.member.name, c.now) == Tail::None;

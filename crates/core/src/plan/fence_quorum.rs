@@ -42,7 +42,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if shut || !status.is_primary() {
         return vec![];
     }
-    if c.group.spec.fence == FencePolicy::None {
+    if c.group.spec.fence() == FencePolicy::None {
         return without_fence(c, primary, member, status);
     }
     let held = remote_copy::steps(c, primary, member);
@@ -67,7 +67,7 @@ pub(super) fn steps_while_paused(c: &Context<'_>) -> Vec<Step> {
 /// Whether the primary admits the member as a replica.
 pub(super) fn admitted(group: &Group, member: &MemberName) -> bool {
     let quorum =
-        group.primary.as_ref().filter(|_| group.spec.fence == FencePolicy::Witness).map(|p| &p.fence);
+        group.primary.as_ref().filter(|_| group.spec.fence() == FencePolicy::Witness).map(|p| &p.fence);
     quorum.is_none_or(|q| q.replicas.contains(member))
 }
 
@@ -87,7 +87,7 @@ pub(super) fn witness_for(
     present: Option<NodeId>,
     copy_node: Option<NodeId>,
 ) -> Option<NodeId> {
-    if c.group.spec.fence == FencePolicy::None {
+    if c.group.spec.fence() == FencePolicy::None {
         return None;
     }
     let seen = c.view.seen.get(&(c.group.spec.name.clone(), member.name.clone()));

@@ -15,7 +15,7 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
     group.primary.is_some()
         && group.transition.is_none()
         && group.blocked.is_none()
-        && group.spec.durability != Durability::Site
+        && group.spec.durability() != Durability::Site
         && c.waits.borrow().is_none()
         && view.is_idle(group, c.now)
         && of_group(&view.unattached, name).next().is_none()

@@ -124,7 +124,7 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Result<StartTransition, Stri
     if let Some(why) = kafka::why_no_gates(group, view, now) {
         return Err(why);
     }
-    let mirror = group.spec.mirror.as_ref().filter(|_| group.spec.failover == FailoverMode::Automatic);
+    let mirror = group.spec.mirror().filter(|_| group.spec.failover == FailoverMode::Automatic);
     let mirror = mirror.ok_or("an operator must decide, because the group says failover = \"manual\"")?;
     let best = kafka::best_standby(group, view, now);
     let (to, estimate) = best.ok_or_else(|| format!("no standby answers: {}", why_no_candidate(c)))?;

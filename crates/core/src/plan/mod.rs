@@ -134,9 +134,9 @@ pub fn wait(group: &Group, view: &View, now: Moment, wall: WallTime) -> Option<W
 impl Context<'_> {
     fn steps(&self) -> Vec<Step> {
         match self.group.spec.kind {
-            GroupKind::Redis => {}
+            GroupKind::Redis(_) => {}
             GroupKind::Endpoint => return endpoint::steps(self),
-            GroupKind::Kafka => return kafka::steps(self),
+            GroupKind::Kafka(_) => return kafka::steps(self),
         }
         let under_way = self.group.transition.as_ref().filter(|t| t.phase.refuses_writes());
         if under_way.is_some() {
@@ -191,7 +191,7 @@ impl Context<'_> {
         let (group, view, now) = (self.group, self.view, self.now);
         let unheard =
             || detect::witness_is_silent(group, view, now) || detect::copy_node_is_missing(group, view, now);
-        let relied = group.spec.durability != Durability::Async;
+        let relied = group.spec.durability() != Durability::Async;
         relied && self.has_just_woken() && unheard() && detect::tail(group, view, to, now) == Tail::None
     }
 

@@ -62,7 +62,7 @@ fn fence(c: &Context<'_>, t: &Transition) -> Vec<Step> {
             let gone = if t.cause == Cause::Silence { c.now } else { ended };
             return confirm_fence(c, t, RULE, proof, Until::Gone(gone), ended);
         }
-        Health::Silent if !t.planned && c.group.spec.fence == FencePolicy::None => {
+        Health::Silent if !t.planned && c.group.spec.fence() == FencePolicy::None => {
             let silent = verdict.since.unwrap_or(c.now);
             return confirm_fence(c, t, RULE, Proof::Waived, Until::Notices, silent);
         }
@@ -108,7 +108,7 @@ fn confirm_fence(
         return vec![];
     }
     let estimate = lost_by_now(c, t, until);
-    if !t.may_lose(estimate, c.group.spec.max_loss) {
+    if !t.may_lose(estimate, c.group.spec.max_loss()) {
         return match better(c, t, until) {
             Some(why) => give_up(c, t, rule, why),
             None => over_budget(c, t, rule, estimate),
@@ -183,7 +183,7 @@ fn is_open_after_all(c: &Context<'_>, t: &Transition) -> Option<String> {
 fn better(c: &Context<'_>, t: &Transition, until: Until) -> Option<String> {
     let candidates = detect::candidates(c.group, c.view, c.now);
     let best = candidates.first().filter(|best| best.member.name != t.to && t.cause.automatic())?;
-    let fits = c.group.spec.max_loss.allows(detect::expected_loss(c.group, c.view, best, until, c.now));
+    let fits = c.group.spec.max_loss().allows(detect::expected_loss(c.group, c.view, best, until, c.now));
     let why = format!("{} holds more than {}", best.member.name, t.to);
     // Try this only once. If it changed nothing, an operator is told.
     let again = c.group.history.back().is_some_and(|last| last.failure.as_ref() == Some(&why));
@@ -212,7 +212,7 @@ fn is_back(c: &Context<'_>, t: &Transition) -> Option<String> {
 
 /// Whether to wait for the passive bound of the old primary, because no node gets an answer from it.
 fn waits_out(c: &Context<'_>, t: &Transition, from: &MemberSpec) -> bool {
-    !t.planned && answer_of(c, t, from).is_none() && c.group.spec.fence == FencePolicy::Witness
+    !t.planned && answer_of(c, t, from).is_none() && c.group.spec.fence() == FencePolicy::Witness
 }
 
 /// The status of a member, if it answers now.
@@ -264,7 +264,7 @@ fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdic
 }
 
 pub(super) fn kill(c: &Context<'_>, t: &Transition, from: &MemberSpec) -> Option<Step> {
-    let (_, last) = c.view.last_of_primary(c.group).filter(|_| c.group.spec.may_kill)?;
+    let (_, last) = c.view.last_of_primary(c.group).filter(|_| c.group.spec.may_kill())?;
     let kind = ActionKind::Kill { run_id: last.run_id.clone(), pid: last.pid };
     c.perform("kill", t.epoch, from, kind)
 }
@@ -281,7 +281,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         return give_up(c, t, RULE, why);
     }
     let estimate = lost_at_last(c, t);
-    if !t.may_lose(estimate, c.group.spec.max_loss) {
+    if !t.may_lose(estimate, c.group.spec.max_loss()) {
         return match is_back(c, t) {
             Some(why) => give_up(c, t, RULE, why),
             None => over_budget(c, t, RULE, estimate),
@@ -296,7 +296,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
 fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
     let others: Vec<&MemberSpec> = c.group.spec.members.iter().filter(|m| m.name != to.name).collect();
     // Without a fence no replica counts. So none is refused, and none has to be admitted again later.
-    let admitted = |m: &&MemberSpec| c.group.spec.fence == FencePolicy::None || answers(c, m);
+    let admitted = |m: &&MemberSpec| c.group.spec.fence() == FencePolicy::None || answers(c, m);
     let names =
         |admit: bool| others.iter().filter(|m| admitted(m) == admit).map(|m| m.name.clone()).collect();
     Promotion {

@@ -23,7 +23,7 @@ const IDLE: Duration = Duration::from_millis(1_500);
 /// Commits a change of that node. Only while the primary serves: after its death there is no other copy to
 /// make.
 pub(super) fn steps(c: &Context<'_>, primary: &Primary, member: &MemberSpec) -> Vec<Step> {
-    let (node, degraded) = match c.group.spec.durability {
+    let (node, degraded) = match c.group.spec.durability() {
         Durability::Site => wanted(c, primary, &member.site),
         Durability::Async | Durability::Local => (None, false),
     };
@@ -40,7 +40,7 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let unable_for = unable_since(c, primary).map(|since| c.now.since(since));
     let present = primary.copy_node.filter(|id| is_elsewhere(c, *id, site) && !is_away(c, *id));
     let idle = unable_for.is_some_and(|d| d >= IDLE);
-    let (fed, refuses) = (can_be_fed(c, site), c.group.spec.on_no_site == OnNoSite::Refuse);
+    let (fed, refuses) = (can_be_fed(c, site), !c.group.spec.may_degrade());
     let node = match present {
         Some(id) if idle && fed => another(c, primary, site).or(Some(id)),
         // The gates close, because no node could acknowledge the stream.
@@ -49,9 +49,9 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
         None if refuses && !fed => None,
         None => another(c, primary, site),
     };
-    let degraded = match (c.group.spec.on_no_site, unable_for) {
-        (OnNoSite::Refuse, _) | (OnNoSite::Degrade, None) => false,
-        (OnNoSite::Degrade, Some(unable)) => {
+    let degraded = match (c.group.spec.may_degrade(), unable_for) {
+        (false, _) | (true, None) => false,
+        (true, Some(unable)) => {
             let no_new_replica = node.is_none() || node == primary.copy_node;
             primary.degraded
                 || (no_new_replica && unable >= Duration::from_millis(c.group.spec.down_after_ms))

@@ -69,7 +69,7 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
         }
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
-            let budget = c.group.spec.max_loss;
+            let budget = c.group.spec.max_loss();
             if budget.is_zero() && !budget.allows(lost) {
                 return propose(block(c, over_budget(c, &best.spec.name, lost)));
             }
@@ -87,7 +87,7 @@ fn propose(command: Option<Command>) -> Vec<Step> {
 /// group that may lose anything, it would choose the first such standby that answers. A budget in time would
 /// let it take one whose disk is some seconds older than that of the restarted primary.
 fn is_old_dump(c: &Context<'_>, to: &MemberName, verdict: &Verdict) -> bool {
-    let is_let_through = match c.group.spec.max_loss {
+    let is_let_through = match c.group.spec.max_loss() {
         MaxLoss::Any => true,
         MaxLoss::Auto | MaxLoss::Ms(_) => verdict.health == Health::Restarted,
         MaxLoss::Bytes(_) => false,

@@ -85,7 +85,7 @@ pub(super) fn other_writer<'a>(c: &'a Context<'_>) -> Option<&'a MemberSpec> {
 /// has accepted writes yet, and no node saw the member fenced or dead.
 pub(crate) fn never_fenced<'a>(c: &Context<'a>) -> Option<&'a MemberSpec> {
     let primary = c.group.primary.as_ref()?;
-    let guarded = c.group.spec.fence == FencePolicy::Witness && c.group.spec.kind == GroupKind::Redis;
+    let guarded = c.group.spec.has_fence_quorum();
     if !guarded || !c.group.was_never_open() {
         return None;
     }

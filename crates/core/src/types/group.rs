@@ -1,33 +1,12 @@
 //! A group: its configuration, its primary and its running transition.
 
 use super::{
-    Address, Epoch, FenceQuorum, GroupName, Hindrance, Lineage, Loss, LossBudget, MaxLoss, MemberName,
-    MirrorSpec, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
+    Address, Durability, Epoch, FenceQuorum, GroupKind, GroupName, Hindrance, Lineage, Loss, LossBudget,
+    MemberName, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
 };
 use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
-
-/// The kind of a group's members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupKind {
-    /// Redis servers, or servers with the protocol and the replication of Redis.
-    Redis,
-    /// Network services without state to carry over. Gates lead to the primary.
-    Endpoint,
-    /// Kafka clusters. A mirror copies one to the others.
-    Kafka,
-}
-
-impl fmt::Display for GroupKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            GroupKind::Redis => f.pad("redis"),
-            GroupKind::Endpoint => f.pad("endpoint"),
-            GroupKind::Kafka => f.pad("kafka"),
-        }
-    }
-}
 
 /// Who starts a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,46 +15,6 @@ pub enum FailoverMode {
     Automatic,
     /// An operator.
     Manual,
-}
-
-/// What must be proven before another member is promoted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FencePolicy {
-    /// A proof that the old primary accepts no more writes.
-    Witness,
-    /// Nothing: a silent primary is replaced, as Sentinel does. Then two members may accept writes.
-    None,
-}
-
-/// When a gate passes on the reply to a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// At once.
-    Async,
-    /// When the witness has the stream that covers it.
-    Local,
-    /// When a node at another site has it too.
-    Site,
-}
-
-impl Durability {
-    /// The word in configuration files and JSON.
-    pub fn word(self) -> &'static str {
-        match self {
-            Durability::Async => "async",
-            Durability::Local => "local",
-            Durability::Site => "site",
-        }
-    }
-}
-
-/// What a gate with `durability = "site"` does while no other site can keep the stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnNoSite {
-    /// Replies wait, then the gate closes.
-    Refuse,
-    /// The gate goes on as with `durability = "local"`, and the status reports that.
-    Degrade,
 }
 
 /// How a member is probed.
@@ -127,28 +66,12 @@ impl MemberSpec {
 pub struct GroupSpec {
     /// Unique in the cluster.
     pub name: GroupName,
-    /// The kind of its members.
+    /// The kind of its members, and the keys of that kind.
     pub kind: GroupKind,
     /// Who starts a failover.
     pub failover: FailoverMode,
     /// Milliseconds of silence, seen by a quorum of sites, after which a member counts as down.
     pub down_after_ms: u64,
-    /// The largest loss that an automatic failover may cause.
-    pub max_loss: MaxLoss,
-    /// What must be proven before a promotion.
-    pub fence: FencePolicy,
-    /// How many bytes of the replication stream a witness keeps.
-    pub tail_max_bytes: u64,
-    /// Whether a node may kill a primary on its own host that does not answer.
-    pub may_kill: bool,
-    /// Milliseconds that one command of a primary may take before the leader acts.
-    pub busy_max_ms: u64,
-    /// When gates pass on the replies to writes.
-    pub durability: Durability,
-    /// What gates do while no other site can keep the stream.
-    pub on_no_site: OnNoSite,
-    /// What is copied between its clusters. Only a Kafka group has this.
-    pub mirror: Option<MirrorSpec>,
     /// What the operators demand of it.
     pub policy: Policy,
     /// At least two, in the order of the file.
@@ -156,9 +79,6 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
-    /// The default of [`GroupSpec::busy_max_ms`].
-    pub const BUSY_MAX_MS: u64 = 10_000;
-
     /// The member of that name.
     pub fn member(&self, name: &MemberName) -> Option<&MemberSpec> {
         self.members.iter().find(|m| m.name == *name)
@@ -504,7 +424,7 @@ impl Group {
 
     /// Which node must have the stream before the group's gates pass on replies.
     pub fn replies_on(&self) -> RepliesOn {
-        let site = self.spec.durability == Durability::Site;
+        let site = self.spec.durability() == Durability::Site;
         match self.primary.as_ref().filter(|p| site && !p.degraded).map(|p| p.copy_node) {
             None => RepliesOn::Witness,
             Some(Some(node)) => RepliesOn::RemoteCopy(node),

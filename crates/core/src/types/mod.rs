@@ -10,10 +10,10 @@ mod fence;
 mod group;
 mod hindrance;
 mod journal;
+mod kind;
 mod lineage;
 mod loss;
 mod max_loss;
-mod mirror;
 mod name;
 mod policy;
 mod proof;
@@ -30,17 +30,18 @@ pub use command::{Command, Oversight, StartTransition};
 pub use event::{Event, EventBatch};
 pub use fence::FenceQuorum;
 pub use group::{
-    BlockReason, Blocked, Durability, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec, GroupState,
-    MemberSpec, OnNoSite, Pause, Primary, Probe, RepliesOn, StandbyLag,
+    BlockReason, Blocked, FailoverMode, Group, GroupSpec, GroupState, MemberSpec, Pause, Primary, Probe,
+    RepliesOn, StandbyLag,
 };
 pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
 pub use journal::{Journal, JournalChange, JournalRecord};
+pub use kind::{
+    Durability, Entrance, FencePolicy, GapPolicy, GroupKind, KafkaSpec, LagBudget, LagBudgetError,
+    MirrorEngine, MirrorSpec, OnNoSite, OrphanedPartition, RedisSpec, Rejoin,
+};
 pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
 pub use max_loss::{Estimate, LossTime, MaxLoss, MaxLossError};
-pub use mirror::{
-    Entrance, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, OrphanedPartition, Rejoin,
-};
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
 pub use policy::Policy;
 pub use proof::{Evidence, Finding, Proof};

@@ -1,18 +1,15 @@
 //! What the operators demand of a group, beyond the rules of a transition.
 
-use super::{Address, GroupName, MemberName, MirrorSpec, OnNoSite, Rejoin, Rpo};
-use super::{Durability, Entrance, FailoverMode, FencePolicy, GroupSpec, LagBudget, MirrorEngine};
-use std::collections::BTreeMap;
+use super::{
+    Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LagBudget, MemberSpec,
+    MirrorEngine, MirrorSpec, OnNoSite, RedisSpec, Rejoin, Rpo,
+};
 
 /// The demands on a group. No plan reads them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// Whether a second person must approve what can lose data: `approvals = 2`.
     pub needs_approval: bool,
-    /// The addresses that clients of Sentinel are told, where those differ from the members' own.
-    pub announced: BTreeMap<MemberName, Address>,
-    /// The name that clients of Sentinel ask for, where it is not the name of the group.
-    pub sentinel_name: Option<String>,
     /// The recovery time objective.
     pub rto_ms: Option<u64>,
     /// The recovery point objective.
@@ -24,32 +21,45 @@ pub struct Policy {
 }
 
 impl GroupSpec {
-    /// The name that clients of Sentinel ask for.
-    pub fn sentinel_name(&self) -> &str {
-        self.policy.sentinel_name.as_deref().unwrap_or(self.name.as_str())
-    }
-
-    /// The address at which clients reach a member.
-    pub fn announced<'a>(&'a self, member: &'a super::MemberSpec) -> &'a Address {
-        self.policy.announced.get(&member.name).unwrap_or(&member.address)
-    }
-
     /// The keys by which `next` protects the data less than this configuration.
     pub fn weakened_by(&self, next: &GroupSpec) -> Vec<&'static str> {
-        let reach = |durability| match durability {
-            Durability::Async => 0,
-            Durability::Local => 1,
-            Durability::Site => 2,
-        };
-        let stays = |m: &super::MemberSpec| {
+        let stays = |m: &MemberSpec| {
             next.member(&m.name).is_some_and(|n| {
                 (n.addresses(), &n.site) == (m.addresses(), &m.site) && (n.priority > 0 || m.priority == 0)
             })
         };
-        let keys = [
+        let mut keys = vec![
             ("approvals", self.policy.needs_approval && !next.policy.needs_approval),
             ("failover", (self.failover, next.failover) == (FailoverMode::Manual, FailoverMode::Automatic)),
             ("down_after", next.down_after_ms < self.down_after_ms),
+        ];
+        let members = ("member", !self.members.iter().all(stays));
+        match &self.kind {
+            GroupKind::Redis(redis) => {
+                keys.extend(next.redis().into_iter().flat_map(|next| redis.weakened_by(next)));
+                keys.extend([("sentinel_name", self.sentinel_name() != next.sentinel_name()), members]);
+            }
+            GroupKind::Endpoint => keys.push(members),
+            GroupKind::Kafka(kafka) => {
+                keys.extend([("durability", reach(next.durability()) < reach(kafka.durability)), members]);
+                keys.extend(next.mirror().into_iter().flat_map(|next| kafka.mirror.weakened_by(next)));
+            }
+        }
+        keys.into_iter().filter_map(|(key, is_weaker)| is_weaker.then_some(key)).collect()
+    }
+}
+
+fn reach(durability: Durability) -> u8 {
+    match durability {
+        Durability::Async => 0,
+        Durability::Local => 1,
+        Durability::Site => 2,
+    }
+}
+
+impl RedisSpec {
+    fn weakened_by(&self, next: &RedisSpec) -> [(&'static str, bool); 8] {
+        [
             ("max_loss", !next.max_loss.is_within(self.max_loss)),
             ("fence", (self.fence, next.fence) == (FencePolicy::Witness, FencePolicy::None)),
             ("tail_max", next.tail_max_bytes < self.tail_max_bytes),
@@ -57,13 +67,8 @@ impl GroupSpec {
             ("busy_max", next.busy_max_ms < self.busy_max_ms),
             ("durability", reach(next.durability) < reach(self.durability)),
             ("on_no_site", (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade)),
-            ("announce", self.policy.announced != next.policy.announced),
-            ("sentinel_name", self.sentinel_name() != next.sentinel_name()),
-            ("member", !self.members.iter().all(stays)),
-        ];
-        let of_mirror =
-            self.mirror.iter().zip(&next.mirror).flat_map(|(mirror, next)| mirror.weakened_by(next));
-        keys.into_iter().chain(of_mirror).filter_map(|(key, is_weaker)| is_weaker.then_some(key)).collect()
+            ("announce", self.announced != next.announced),
+        ]
     }
 }
 

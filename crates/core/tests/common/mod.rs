@@ -1,7 +1,8 @@
 //! Helpers that several tests share.
 
 use primacy_core::{
-    Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, MaxLoss, MemberSpec, OnNoSite,
+    Durability, Entrance, FailoverMode, GapPolicy, GroupKind, GroupName, GroupSpec, KafkaSpec, LagBudget,
+    MaxLoss, MemberSpec, MirrorEngine, MirrorSpec, Policy, RedisSpec, Rejoin,
 };
 
 /// A group with the defaults of a configuration.
@@ -11,15 +12,39 @@ pub(crate) fn group(name: GroupName, kind: GroupKind, members: Vec<MemberSpec>) 
         kind,
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: MaxLoss::Bytes(1 << 20),
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 64 << 20,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Durability::Local,
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
         members,
-        policy: primacy_core::Policy::default(),
+        policy: Policy::default(),
+    }
+}
+
+/// With a budget in bytes.
+pub(crate) fn redis() -> GroupKind {
+    GroupKind::Redis(RedisSpec { max_loss: MaxLoss::Bytes(1 << 20), ..RedisSpec::default() })
+}
+
+/// Behind gates. A failover may lose ten records.
+pub(crate) fn kafka() -> GroupKind {
+    let mirror = MirrorSpec {
+        engine: MirrorEngine::Builtin,
+        topics: vec![".*".to_owned()],
+        groups: vec![".*".to_owned()],
+        rate_max_bytes: None,
+        gaps: GapPolicy::Translate,
+        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
+        max_lag: LagBudget::Records(10),
+        entrance: Entrance::Gate,
+        rejoin: Rejoin::Whole,
+    };
+    GroupKind::Kafka(KafkaSpec { durability: Durability::Local, mirror })
+}
+
+/// The keys of a Redis group.
+pub(crate) trait RedisKeys {
+    fn keys(&mut self) -> &mut RedisSpec;
+}
+
+impl RedisKeys for GroupSpec {
+    fn keys(&mut self) -> &mut RedisSpec {
+        self.redis_mut().unwrap()
     }
 }

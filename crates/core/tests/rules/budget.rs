@@ -1,5 +1,6 @@
 //! The loss budget: the default lets a standby in sync take over at any write rate, and no standby that is far behind.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{NOW, Scene, ago, member, reads_to, redis, replica_of};
 use primacy_core::check::{blocks_under_load, lost_host};
 use primacy_core::view::{Observation, Reach};
@@ -20,7 +21,7 @@ fn steady(bytes_per_second: u64) -> impl Fn(u64) -> u64 + Copy {
 /// The primary has answered every 100 ms until `last`. Its standbys have what it had `behind_ms` before that.
 fn written(offset_at: impl Fn(u64) -> u64, behind_ms: u64, last: Moment) -> Scene {
     let mut scene = redis();
-    scene.group.spec.max_loss = MaxLoss::Auto;
+    scene.group.spec.keys().max_loss = MaxLoss::Auto;
     scene.view.growth.clear();
     scene.view.last_of_primary.clear();
     let peak = (100..=WATCHED_MS).step_by(100).map(|ms| (offset_at(ms) - offset_at(ms - 100)) * 10).max();
@@ -91,9 +92,9 @@ fn a_standby_that_is_far_behind_blocks_however_little_it_lacks() {
 #[test]
 fn a_duration_limits_lag_and_window_together() {
     let mut scene = host_lost(steady(100), 300);
-    scene.group.spec.max_loss = MaxLoss::Ms(5_110);
+    scene.group.spec.keys().max_loss = MaxLoss::Ms(5_110);
     assert_eq!(scene.steps(), START);
-    scene.group.spec.max_loss = MaxLoss::Ms(5_109);
+    scene.group.spec.keys().max_loss = MaxLoss::Ms(5_109);
     assert!(scene.steps()[0].starts_with("block: "));
 }
 
@@ -168,7 +169,7 @@ fn the_forecast_agrees_with_the_decision() {
         for budget in budgets {
             let (mut before, mut after) =
                 (written(steady(rate), behind_ms, NOW), host_lost(steady(rate), behind_ms));
-            (before.group.spec.max_loss, after.group.spec.max_loss) = (budget, budget);
+            (before.group.spec.keys().max_loss, after.group.spec.keys().max_loss) = (budget, budget);
             assert_eq!(before.forecast().is_some(), after.steps() != START, "{rate} {behind_ms} {budget}");
             blocked += u32::from(before.forecast().is_some());
         }
@@ -180,7 +181,7 @@ fn the_forecast_agrees_with_the_decision() {
 fn the_forecast_names_the_remedy() {
     let mut scene = written(steady(300_000), 0, NOW);
     assert_eq!(blocks_under_load(&scene.group.spec, &scene.view.times), None);
-    scene.group.spec.max_loss = MaxLoss::Bytes(1 << 20);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(1 << 20);
     assert!(scene.forecast().unwrap().ends_with("and max_loss is 1 MiB; set max_loss = \"auto\""));
     assert!(
         blocks_under_load(&scene.group.spec, &scene.view.times)
@@ -202,11 +203,11 @@ fn the_forecast_names_the_remedy() {
 #[test]
 fn a_block_names_the_budget_that_holds_now() {
     let mut scene = host_lost(steady(100_000), 300);
-    scene.group.spec.max_loss = MaxLoss::Bytes(1_024);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(1_024);
     let Command::Block { reason, at, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
     scene.group.blocked = Some(Blocked { reason, since: at });
     assert!(scene.steps().is_empty());
-    scene.group.spec.max_loss = MaxLoss::Bytes(2_048);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(2_048);
     assert!(scene.steps()[0].ends_with("(budget 2 KiB)"), "{:?}", scene.steps());
 
     let running = scene.in_phase(Phase::Fence, Cause::Silence);

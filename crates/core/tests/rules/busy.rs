@@ -1,6 +1,7 @@
 //! A primary that works on one command does not notice a lost replica, and acknowledges what it wrote when
 //! the command ends. So neither time nor detached replicas allow another member to take over.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, without};
 use primacy_core::check::{Request, failover};
 use primacy_core::detect::{Health, expired, verdict};
@@ -37,7 +38,7 @@ fn busy_for(ms: u64) -> Scene {
 fn the_leader_waits_for_a_busy_primary_until_busy_max() {
     for fence in [FencePolicy::Witness, FencePolicy::None] {
         let mut scene = busy_for(9_900);
-        scene.group.spec.fence = fence;
+        scene.group.spec.keys().fence = fence;
         scene.primary().witness = (fence == FencePolicy::Witness).then_some(NodeId(1));
         assert_eq!((scene.health(), scene.steps()), (Health::Busy, NOTHING.map(str::to_owned).to_vec()));
         scene.busy(10_000, 50);
@@ -59,7 +60,7 @@ fn the_reason_is_committed_once() {
 #[test]
 fn a_busy_primary_is_killed_in_a_transition_if_the_group_allows_that() {
     let mut scene = busy_for(10_000);
-    scene.group.spec.may_kill = true;
+    scene.group.spec.keys().may_kill = true;
     assert_eq!(scene.steps(), ["start east -> north (silence)"]);
     scene.in_phase(Phase::Fence, Cause::Silence);
     assert_eq!(scene.steps(), ["kill east"], "no replica is detached");
@@ -141,7 +142,7 @@ fn a_failover_by_an_operator_needs_the_command_to_end() {
     };
     let starts = |may_kill| {
         let mut scene = busy_for(5_000);
-        scene.group.spec.may_kill = may_kill;
+        scene.group.spec.keys().may_kill = may_kill;
         let checked = failover(&scene.state(), &scene.view, &request, NOW, WALL).unwrap();
         checked.start.is_ok_and(|start| start.from == Some((member("east"), EPOCH)))
     };
@@ -168,7 +169,7 @@ fn a_primary_that_saved_before_its_exit_loses_no_more_than_its_last_turn() {
         }
         let report = scene.view.witnesses.values_mut().next().unwrap();
         (report.ended, report.heard_at) = (Some(LinkEnd::Reset), ago(witness_heard_ms));
-        scene.group.spec.max_loss = MaxLoss::Bytes(1 << 20);
+        scene.group.spec.keys().max_loss = MaxLoss::Bytes(1 << 20);
         scene.steps().remove(0)
     };
     assert_eq!(steps(true, 100), "start east -> north (death)");

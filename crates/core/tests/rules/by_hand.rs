@@ -1,5 +1,7 @@
 //! The checks before a failover or a switchover by an operator.
 
+use crate::common;
+use crate::common::RedisKeys;
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, of, redis, replica_of};
 use primacy_core::check::{Checked, Request, failover, switchover};
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
@@ -53,7 +55,7 @@ fn a_failover_needs_a_fence_unless_the_group_asks_for_none() {
     scene.primary().fence.min_replicas = 0;
     let (passed, detail, _) = fence(&scene);
     assert!(!passed && detail.contains("nothing proves that it accepts no writes"), "{detail}");
-    scene.group.spec.fence = FencePolicy::None;
+    scene.group.spec.keys().fence = FencePolicy::None;
     let waived = "east does not answer; the group says fence = \"none\"";
     assert_eq!(fence(&scene), (true, waived.to_owned(), Some("waived")));
 }
@@ -113,7 +115,7 @@ fn a_first_primary_is_refused_while_another_member_cannot_be_fenced() {
     scene.silent("west", ago(501));
     let refused = outcome(scene.failover(Some("north"), true));
     assert!(refused.starts_with("west does not answer and may accept writes"), "{refused}");
-    scene.group.spec.fence = FencePolicy::None;
+    scene.group.spec.keys().fence = FencePolicy::None;
     assert_eq!(outcome(scene.failover(Some("north"), true)), "to north");
 }
 
@@ -174,7 +176,7 @@ fn a_switchover_needs_a_member_that_follows_the_primary() {
 
 #[test]
 fn a_failback_says_why_it_passes_over_a_preferred_member() {
-    for kind in [GroupKind::Redis, GroupKind::Endpoint] {
+    for kind in [common::redis(), GroupKind::Endpoint] {
         let mut scene = of(kind);
         scene.silent("north", ago(2_000));
         scene.group.spec.members[1].priority = 300;

@@ -1,5 +1,6 @@
 //! What commands change, and when they are too late.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, redis};
 use primacy_core::plan::{StepKind, plan};
 use primacy_core::view::SafetyTimes;
@@ -166,13 +167,13 @@ fn no_action_is_allowed_for_a_primary_that_a_transition_fences() {
 fn replies_wait_for_another_site_only_with_durability_site() {
     let mut scene = redis();
     assert_eq!(scene.group.replies_on(), RepliesOn::Witness);
-    scene.group.spec.durability = Durability::Site;
+    scene.group.spec.keys().durability = Durability::Site;
     assert_eq!(scene.group.replies_on(), RepliesOn::NoNode);
     scene.primary().copy_node = Some(NodeId(3));
     assert_eq!(scene.group.replies_on(), RepliesOn::RemoteCopy(NodeId(3)));
     scene.primary().degraded = true;
     assert_eq!(scene.group.replies_on(), RepliesOn::Witness);
-    scene.group.spec.durability = Durability::Local;
+    scene.group.spec.keys().durability = Durability::Local;
     scene.primary().degraded = false;
     assert_eq!(scene.group.replies_on(), RepliesOn::Witness, "the remote copy is not needed");
 }

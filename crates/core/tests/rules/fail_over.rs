@@ -2,6 +2,7 @@
 
 mod hindered;
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis};
 use primacy_core::check::{Request, switchover};
 use primacy_core::plan::StepKind;
@@ -108,7 +109,7 @@ fn a_failover_for_silence_that_was_rolled_back_is_not_repeated_at_once_while_a_n
 #[test]
 fn a_failover_waits_for_the_remote_copy_if_there_is_no_other_tail() {
     let mut scene = redis();
-    scene.group.spec.durability = Durability::Site;
+    scene.group.spec.keys().durability = Durability::Site;
     scene.primary().copy_node = Some(NodeId(3));
     scene.view.heard.remove(&NodeId(1));
     scene.dead("east", ago(1_999));
@@ -123,7 +124,7 @@ fn a_failover_waits_for_a_stalled_witness_if_replies_relied_on_it() {
     let unheard_for = |ms: u64, durability| {
         let mut scene = redis();
         scene.dead("east", ago(400));
-        scene.group.spec.durability = durability;
+        scene.group.spec.keys().durability = durability;
         scene.view.heard.insert(NodeId(1), ago(ms));
         scene.steps().len()
     };
@@ -139,7 +140,7 @@ fn a_new_leader_waits_a_moment_for_the_first_report_of_the_witness() {
     scene.view.witnesses.clear();
     let mut leads_for = |ms: u64, durability| {
         scene.view.leading_since = ago(ms);
-        scene.group.spec.durability = durability;
+        scene.group.spec.keys().durability = durability;
         scene.steps().len()
     };
     assert_eq!([499, 500].map(|ms| leads_for(ms, Durability::Local)), [0, 1]);

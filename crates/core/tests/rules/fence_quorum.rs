@@ -1,5 +1,6 @@
 //! The witness and the fence quorum follow what the nodes see.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, replica_of, without, witness};
 use primacy_core::view::{Failure, MemberRole, MemberStatus, Reach};
 use primacy_core::{ActionKey, Durability, FencePolicy, NodeId, OnNoSite, Pause, SiteName};
@@ -53,8 +54,8 @@ fn a_node_at_another_site_is_the_witness_while_none_is_at_the_primarys_site() {
 #[test]
 fn a_primary_without_a_fence_needs_no_replicas() {
     let mut scene = redis();
-    scene.group.spec.fence = FencePolicy::None;
-    (scene.group.spec.durability, scene.primary().witness) = (Durability::Async, None);
+    scene.group.spec.keys().fence = FencePolicy::None;
+    (scene.group.spec.keys().durability, scene.primary().witness) = (Durability::Async, None);
     scene.primary().fence.replicas = [member("north")].into();
     assert_eq!(scene.steps(), ["fence: 0 of witness and north, west"]);
     scene.primary().fence.min_replicas = 0;
@@ -191,7 +192,7 @@ fn a_witness_that_misses_the_primary_while_others_reach_it_is_replaced() {
 #[test]
 fn the_remote_copy_is_at_another_site_than_the_primary() {
     let mut scene = redis();
-    scene.group.spec.durability = Durability::Site;
+    scene.group.spec.keys().durability = Durability::Site;
     assert_eq!(scene.steps(), ["n2 is the copy node"]);
     scene.primary().copy_node = Some(NodeId(1));
     assert_eq!(scene.steps(), ["n2 is the copy node"], "n1 is lost with the site");
@@ -204,7 +205,7 @@ fn the_remote_copy_is_at_another_site_than_the_primary() {
 fn a_new_leader_takes_no_node_for_silent() {
     let steps = |site: &str, copy_node: u64, leads_for_ms: u64| {
         let mut scene = redis();
-        scene.group.spec.durability = Durability::Site;
+        scene.group.spec.keys().durability = Durability::Site;
         scene.primary().copy_node = Some(NodeId(copy_node));
         scene.view.nodes.insert(NodeId(4), SiteName::new(site).unwrap());
         scene.view.heard = [(NodeId(2), NOW), (NodeId(4), NOW)].into();
@@ -221,7 +222,8 @@ fn a_new_leader_takes_no_node_for_silent() {
 #[test]
 fn gates_go_on_without_a_remote_copy_after_down_after() {
     let mut scene = redis();
-    (scene.group.spec.durability, scene.group.spec.on_no_site) = (Durability::Site, OnNoSite::Degrade);
+    (scene.group.spec.keys().durability, scene.group.spec.keys().on_no_site) =
+        (Durability::Site, OnNoSite::Degrade);
     scene.primary().copy_node = Some(NodeId(3));
     let mut unable_for = |ms: u64| {
         scene.view.copy_node_since.insert(scene.name(), ago(ms));

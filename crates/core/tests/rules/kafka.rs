@@ -1,5 +1,6 @@
 //! Kafka groups: the gates are the fence, and the mirror brings the rest to the candidate before it stops.
 
+use crate::common;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
 use primacy_core::check::{Checked, switchover};
 use primacy_core::view::{
@@ -13,18 +14,8 @@ use primacy_core::{
 
 /// `east` is active. n2 mirrors 1,000 records a second to `north`, which lacks 7. Each node has an open gate.
 fn kafka(max_lag: LagBudget) -> Scene {
-    let mut scene = of(GroupKind::Kafka);
-    scene.group.spec.mirror = Some(MirrorSpec {
-        engine: MirrorEngine::Builtin,
-        topics: vec![".*".to_owned()],
-        groups: vec![".*".to_owned()],
-        rate_max_bytes: None,
-        gaps: GapPolicy::Translate,
-        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
-        max_lag,
-        entrance: Entrance::Gate,
-        rejoin: primacy_core::Rejoin::Whole,
-    });
+    let mut scene = of(common::kafka());
+    scene.group.spec.mirror_mut().unwrap().max_lag = max_lag;
     let mut report = MirrorReport::nothing(NOW, EPOCH);
     (report.running, report.mode, report.sampled_at) = (true, MirrorMode::Live, Some(ago(100)));
     (report.lag.records, report.sampled_records_per_second) = (7, 1_000);
@@ -52,7 +43,7 @@ impl Scene {
     }
 
     fn mirror(&mut self) -> &mut MirrorSpec {
-        self.group.spec.mirror.as_mut().unwrap()
+        self.group.spec.mirror_mut().unwrap()
     }
 
     fn gate(&mut self, node: u64, epoch: Epoch, open: bool) {
@@ -300,7 +291,7 @@ fn the_count_of_an_export_replaces_an_estimate_once() {
 
 #[test]
 fn a_new_group_waits_for_its_preferred_cluster_longer_than_down_after() {
-    let mut scene = of(GroupKind::Kafka);
+    let mut scene = of(common::kafka());
     scene.group.primary = None;
     scene.silent("east", ago(9_000));
     assert_eq!(scene.steps(), [""; 0]);

@@ -1,5 +1,6 @@
 //! Which nodes may rely on a lease on the primary, and until when.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
 use primacy_core::lease::{NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at};
 use primacy_core::view::GateReport;
@@ -45,7 +46,7 @@ fn only_the_appointed_node_gets_the_lease_of_the_witness() {
     let may = |scene: &Scene, node| may_witness(&scene.group, NodeId(node), &scene.view, NOW);
     assert_eq!(may(&scene, 1), Ok(()));
     assert_eq!(may(&scene, 2), Err(NoLease::NotWitness));
-    scene.group.spec.fence = FencePolicy::None;
+    scene.group.spec.keys().fence = FencePolicy::None;
     assert_eq!(may(&scene, 1), Err(NoLease::NotWitness), "without a fence there is no witness");
 }
 

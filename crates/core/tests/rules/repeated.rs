@@ -1,5 +1,6 @@
 //! The pause after automatic failovers that follow each other closely.
 
+use crate::common;
 use crate::rules::scene::{NOW, Scene, WALL, ago, of, redis};
 use primacy_core::plan::failover_pause;
 use primacy_core::{Cause, Command, GroupKind, Phase, TransitionOutcome};
@@ -40,9 +41,9 @@ fn an_operator_and_a_primary_that_serves_for_long_end_the_row() {
 
 #[test]
 fn a_dead_primary_is_replaced_when_the_pause_is_over() {
-    for kind in [GroupKind::Redis, GroupKind::Endpoint] {
+    for kind in [common::redis(), GroupKind::Endpoint] {
         let served_for = |ms| {
-            let mut scene = after(of(kind), &[Cause::Death; 4], 10, ms);
+            let mut scene = after(of(kind.clone()), &[Cause::Death; 4], 10, ms);
             scene.dead("east", ago(1_100));
             scene.plan()
         };

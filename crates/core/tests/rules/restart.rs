@@ -1,5 +1,6 @@
 //! After a restart of the primary: which member takes over, and what the leader waits for.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, reads_to, redis, replica_of};
 use primacy_core::view::{Condition, DataMark, MemberStatus, Persistence};
 use primacy_core::{Epoch, Loss, MaxLoss, NodeId};
@@ -57,7 +58,7 @@ impl Scene {
 #[test]
 fn a_primary_whose_disk_has_each_write_continues_at_once() {
     let mut scene = after_a_power_cut();
-    scene.group.spec.max_loss = MaxLoss::Bytes(0);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(0);
     scene.answers("east", NOW, restarted(EPOCH, Persistence::EveryWrite));
     assert_eq!(scene.steps(), GOES_ON);
     assert_eq!((scene.intent().lost, scene.intent().proof), (Loss::Exact(0), None), "it is fenced first");
@@ -85,7 +86,7 @@ fn any_other_primary_waits_until_every_member_has_loaded_its_data() {
         scene.all(persistence);
         assert_eq!(scene.steps(), GOES_ON);
         assert_eq!((scene.intent().lost, scene.intent().loss_accepted), (Loss::Unknown, true));
-        scene.group.spec.max_loss = MaxLoss::Bytes(0);
+        scene.group.spec.keys().max_loss = MaxLoss::Bytes(0);
         assert_eq!(scene.steps().len(), 1);
         assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
     }
@@ -228,7 +229,7 @@ fn data_of_unknown_origin_is_not_overwritten_unasked() {
 #[test]
 fn a_group_that_may_lose_anything_promotes_no_old_snapshot() {
     let mut scene = after_a_power_cut();
-    scene.group.spec.max_loss = MaxLoss::Any;
+    scene.group.spec.keys().max_loss = MaxLoss::Any;
     scene.answers("east", NOW, |_| {});
     for name in ["north", "west"] {
         scene.answers(name, NOW, with_snapshot(2_000));

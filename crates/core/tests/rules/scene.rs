@@ -67,7 +67,7 @@ pub(crate) struct Scene {
 /// `east` is the primary and has written up to offset 5000. `north` and `west` follow it and have the same
 /// data. Each site has a node: n1, n2, which leads, and n3. n1 is the witness.
 pub(crate) fn redis() -> Scene {
-    of(GroupKind::Redis)
+    of(common::redis())
 }
 
 /// The same with members of another kind, which have no witness.
@@ -87,7 +87,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         lineage: Lineage { run_id: "run-east".to_owned(), start, previous: Some("h0".to_owned()) },
         since: WallTime(0),
         fence: FenceQuorum { min_replicas: 2, replicas: [member("north"), member("west")].into() },
-        witness: (kind == GroupKind::Redis).then_some(NodeId(1)),
+        witness: matches!(kind, GroupKind::Redis(_)).then_some(NodeId(1)),
         copy_node: None,
         degraded: false,
     };
@@ -233,9 +233,9 @@ impl Scene {
     /// Every node has an answer of the member at `at`. `change` makes it different from the usual one.
     pub(crate) fn answers(&mut self, name: &str, at: Moment, change: impl FnOnce(&mut MemberStatus)) {
         let mut status = match self.group.spec.kind {
-            GroupKind::Redis => self.status(name),
+            GroupKind::Redis(_) => self.status(name),
             GroupKind::Endpoint => MemberStatus::endpoint(100),
-            GroupKind::Kafka => {
+            GroupKind::Kafka(_) => {
                 MemberStatus::cluster(name.to_owned(), "3.9".to_owned(), ClusterStatus::default(), 100)
             }
         };

@@ -1,5 +1,6 @@
 //! How a transition from `east` to `north` continues in each phase, or is rolled back.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of, witness};
 use primacy_core::plan::{Step, StepKind};
 use primacy_core::view::{AttachedReplica, FENCED_MIN_REPLICAS, Failure, LinkEnd, MemberRole, MemberStatus};
@@ -264,7 +265,7 @@ fn a_member_that_only_lacks_replicas_is_not_fenced() {
 #[test]
 fn silence_is_enough_without_a_fence() {
     let mut scene = redis();
-    scene.group.spec.fence = FencePolicy::None;
+    scene.group.spec.keys().fence = FencePolicy::None;
     scene.silent("east", ago(2_000));
     scene.in_phase(Phase::Fence, Cause::Silence);
     assert!(scene.steps()[0].starts_with("fence passed: waived"));
@@ -411,7 +412,7 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     let lost = "rescue passed: the tail of n1 could not be read: refused, at most 4020 bytes lost";
     assert_eq!(scene.steps(), [lost], "east may have written until now");
 
-    scene.group.spec.max_loss = MaxLoss::Bytes(1_000);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(1_000);
     let over = "block: failover would lose up to 4020 bytes (budget 1000 bytes)";
     assert_eq!(scene.steps(), [over]);
     let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(4_020), budget: LossBudget::Bytes(1_000) };
@@ -425,7 +426,7 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     assert!(scene.steps().is_empty(), "it is tried again every five seconds");
 
     // The candidate was frozen, and the loss was unknown. It is small, and the candidate answers again.
-    scene.group.spec.max_loss = MaxLoss::Bytes(10_000);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(10_000);
     let rescue = "rescue north from n1: at most 100 bytes lost, or else at most 100 bytes lost";
     assert_eq!(scene.steps(), [rescue], "once more before the tail is given up");
     scene.rescue_failed(0);

@@ -1,5 +1,6 @@
 //! How a leader interprets what the nodes see.
 
+use crate::common;
 use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, of, redis, replica_of};
 use primacy_core::detect::{Health, verdict};
 use primacy_core::view::{MirrorReport, View};
@@ -55,7 +56,7 @@ fn only_a_kafka_member_has_a_cluster_status() {
         let (_, status) = scene.view.freshest(&scene.name(), &member("east")).unwrap();
         status.as_cluster().is_some()
     };
-    assert_eq!([GroupKind::Redis, GroupKind::Endpoint, GroupKind::Kafka].map(speaks), [false, false, true]);
+    assert_eq!([common::redis(), GroupKind::Endpoint, common::kafka()].map(speaks), [false, false, true]);
 }
 
 #[test]

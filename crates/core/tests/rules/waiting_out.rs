@@ -1,6 +1,7 @@
 //! A silent primary refuses writes once too few of its fence quorum can still be attached. Here it needs two
 //! of these: the standbys `north` and `west`, and the witness.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
 use primacy_core::detect::{
     Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, to_take_away,
@@ -103,7 +104,7 @@ fn waiting_proves_nothing_if_the_primary_would_stay_open() {
     assert!(!scene.waits());
     scene.primary_said(|_| {});
     assert!(scene.waits());
-    scene.group.spec.fence = FencePolicy::None;
+    scene.group.spec.keys().fence = FencePolicy::None;
     assert!(!scene.waits());
 }
 
@@ -328,7 +329,7 @@ fn another_candidate_is_chosen_if_only_that_one_is_within_the_budget() {
     scene.in_phase(Phase::Fence, Cause::Silence);
     scene.view.witnesses.clear();
     scene.dead("east", ago(100));
-    scene.group.spec.max_loss = MaxLoss::Bytes(1_000);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(1_000);
     scene.answers("north", NOW, reads_to(3_000));
     assert_eq!(scene.steps(), ["roll back: west holds more than north"]);
     let mut before = scene.transition().clone();

@@ -20,8 +20,8 @@ impl World {
     /// data of a candidate.
     pub fn hold(&mut self) {
         let Some(g) = self.state.groups.get(&group()) else { return };
-        let Some(primary) = g.primary.clone().filter(|_| g.spec.kind == GroupKind::Redis) else { return };
-        let (now, site_durable) = (self.now, g.spec.durability == Durability::Site);
+        let Some(primary) = g.primary.clone().filter(|_| g.spec.is_redis()) else { return };
+        let (now, site_durable) = (self.now, g.spec.durability() == Durability::Site);
         let of = (primary.epoch, primary.member.as_str().to_owned());
         let copy_node = primary.copy_node.filter(|_| site_durable);
         if let Some(node) = copy_node.filter(|n| !self.down_nodes.contains(n)) {

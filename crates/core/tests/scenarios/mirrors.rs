@@ -7,7 +7,7 @@ use primacy_core::{Group, MemberSpec, Phase, Term, lease};
 impl World {
     /// The node at the site of each standby renews its lease, copies, and reports.
     pub fn keep_mirrors(&mut self) {
-        let Some(g) = self.state.groups.get(&group()).filter(|g| g.spec.mirror.is_some()).cloned() else {
+        let Some(g) = self.state.groups.get(&group()).filter(|g| g.spec.is_kafka()).cloned() else {
             return;
         };
         let active = g.primary.as_ref().map(|primary| &primary.member);

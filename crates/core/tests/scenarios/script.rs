@@ -1,5 +1,7 @@
 //! The inputs of a scenario.
 
+use crate::common;
+use crate::common::RedisKeys;
 use crate::scenarios::server::Server;
 use crate::scenarios::world::{World, group};
 use primacy_core::check::{self, Checked, Request};
@@ -17,9 +19,9 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
     let (verb, args) = words.split_first().expect("an empty line");
     match *verb {
         "nodes" => nodes(world, args),
-        "group" => configure(world, GroupKind::Redis, args),
+        "group" => configure(world, common::redis(), args),
         "endpoint" => configure(world, GroupKind::Endpoint, args),
-        "kafka" => configure(world, GroupKind::Kafka, args),
+        "kafka" => configure(world, common::kafka(), args),
         "produce" => world.produce(number(args[0])),
         "remove" => {
             let at = world.wall();
@@ -91,42 +93,16 @@ fn nodes(world: &mut World, args: &[&str]) {
 
 /// `group MEMBER@SITE[:PRIORITY]... [key=value...]`, and the same for endpoints and Kafka
 fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
-    let (endpoint, kafka) = (kind != GroupKind::Redis, kind == GroupKind::Kafka);
-    let mirror = kafka.then(|| MirrorSpec {
-        engine: MirrorEngine::Builtin,
-        topics: vec![".*".to_owned()],
-        groups: vec![".*".to_owned()],
-        rate_max_bytes: None,
-        gaps: GapPolicy::Translate,
-        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
-        max_lag: LagBudget::Records(10),
-        entrance: Entrance::Gate,
-        rejoin: Rejoin::Whole,
-    });
-    let mut spec = GroupSpec {
-        name: group(),
-        kind,
-        failover: FailoverMode::Automatic,
-        down_after_ms: 1_000,
-        max_loss: MaxLoss::Bytes(1 << 20),
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 64 << 20,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: if endpoint { Durability::Async } else { Durability::Local },
-        on_no_site: OnNoSite::Refuse,
-        mirror,
-        members: vec![],
-        policy: primacy_core::Policy::default(),
-    };
+    let mut spec = common::group(group(), kind, vec![]);
+    let (endpoint, kafka) = (!spec.is_redis(), spec.is_kafka());
     for (i, arg) in args.iter().enumerate() {
         match arg.split_once('=') {
             Some(("failover", "manual")) => spec.failover = FailoverMode::Manual,
-            Some(("may_kill", "true")) => spec.may_kill = true,
-            Some(("durability", "site")) => spec.durability = Durability::Site,
-            Some(("on_no_site", "degrade")) => spec.on_no_site = OnNoSite::Degrade,
-            Some(("fence", "none")) => spec.fence = FencePolicy::None,
-            Some(("max_loss", value)) => spec.max_loss = value.replace('_', " ").parse().unwrap(),
+            Some(("may_kill", "true")) => spec.keys().may_kill = true,
+            Some(("durability", "site")) => spec.keys().durability = Durability::Site,
+            Some(("on_no_site", "degrade")) => spec.keys().on_no_site = OnNoSite::Degrade,
+            Some(("fence", "none")) => spec.keys().fence = FencePolicy::None,
+            Some(("max_loss", value)) => spec.keys().max_loss = value.replace('_', " ").parse().unwrap(),
             Some(other) => panic!("{other:?}"),
             None => {
                 let (name, rest) = arg.split_once('@').unwrap();

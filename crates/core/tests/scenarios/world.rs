@@ -180,7 +180,7 @@ impl World {
     /// The appointed node renews its lease and attaches. It detaches when the lease is over.
     pub fn guard(&mut self) {
         let known = self.state.groups.get(&group());
-        if known.map_or(!self.gates.is_empty(), |g| g.spec.kind != GroupKind::Redis) {
+        if known.map_or(!self.gates.is_empty(), |g| !g.spec.is_redis()) {
             return self.keep_gates();
         }
         let Some(g) = known else { return };

@@ -67,31 +67,33 @@ impl GateConfig {
     }
 
     /// The key for which clients of such a group could not use this gate.
-    pub(crate) fn unusable_for(&self, kind: GroupKind) -> Option<(&'static str, Wrong)> {
+    pub(crate) fn unusable_for(&self, kind: &GroupKind) -> Option<(&'static str, Wrong)> {
         let group = &self.group;
         let (key, reason, remedy) = match (kind, &self.kafka) {
-            (GroupKind::Redis | GroupKind::Kafka, _) if self.proxy_protocol => (
+            (GroupKind::Redis(_) | GroupKind::Kafka(_), _) if self.proxy_protocol => (
                 "proxy_protocol",
                 format!(
                     "it is true, and the servers of {group} are {} servers, which do not speak the PROXY protocol: \
                      clients would wait for ever",
-                    if kind == GroupKind::Redis { "Redis" } else { "Kafka" }
+                    if matches!(kind, GroupKind::Redis(_)) { "Redis" } else { "Kafka" }
                 ),
                 "remove the key from node.toml; gates to endpoints may have it",
             ),
-            (GroupKind::Kafka, None) => (
+            (GroupKind::Kafka(_), None) => (
                 "ports",
                 format!(
                     "it is missing, and {group} is a Kafka group, whose clients need a port for each broker"
                 ),
                 "add ports = \"9200-9215\" and announce = \"HOST\" to the gate in node.toml",
             ),
-            (GroupKind::Redis | GroupKind::Endpoint, Some(_)) => (
+            (GroupKind::Redis(_) | GroupKind::Endpoint, Some(_)) => (
                 "ports",
                 format!("it is set, and {group} is no Kafka group"),
                 "remove ports and announce from the gate in node.toml",
             ),
-            (GroupKind::Kafka, Some(_)) | (GroupKind::Redis | GroupKind::Endpoint, None) => return None,
+            (GroupKind::Kafka(_), Some(_)) | (GroupKind::Redis(_) | GroupKind::Endpoint, None) => {
+                return None;
+            }
         };
         Some((key, Wrong::new(reason, remedy)))
     }

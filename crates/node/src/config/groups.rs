@@ -9,7 +9,7 @@ use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::check_groups;
 use primacy_core::{
     Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MaxLoss,
-    MemberName, MemberSpec, OnNoSite, Policy, Probe, Rejected, SiteName, State,
+    MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName, State,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,6 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 const DOWN_AFTER: Duration = Duration::from_secs(1);
-const TAIL_MAX_BYTES: u64 = 64 << 20;
 const PRIORITY: u64 = 100;
 
 /// The file with the groups.
@@ -54,7 +53,7 @@ impl GroupsFile {
         let root = Section::new("", table, &findings);
         let listed: [(Reader, Vec<Section<'_>>); 3] = [
             (read_redis, root.sections("redis")),
-            (kafka::read, root.sections("kafka")),
+            (kafka::read, root.sections(kafka::KEY)),
             (read_endpoint, root.sections("endpoint")),
         ];
         let settings = settings::read(&root);
@@ -85,7 +84,14 @@ struct Common {
     policy: Policy,
 }
 
-fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMode) -> Common {
+impl Common {
+    fn into_spec(self, kind: GroupKind, members: Vec<MemberSpec>) -> Option<GroupSpec> {
+        let Common { name, failover, down_after_ms, policy } = self;
+        Some(GroupSpec { name: name?, kind, failover, down_after_ms, policy, members })
+    }
+}
+
+fn read_common(section: &mut Section<'_>, kind: &str, failover: FailoverMode) -> Common {
     let name = section.required("name", "name = \"features\"", |v| {
         parsed::<GroupName>(v, "a group's name", "\"features\"")
     });
@@ -97,8 +103,6 @@ fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMod
     let down_after = section.optional("down_after", |v| duration(v, "\"1s\"")).unwrap_or(DOWN_AFTER);
     let policy = Policy {
         needs_approval: section.optional("approvals", |v| integer(v, 1, 2)) == Some(2),
-        announced: Announced::new(),
-        sentinel_name: None,
         rto_ms: section.optional("rto", |v| duration(v, "\"5s\"")).map(|rto| rto.as_millis() as u64),
         rpo: section.optional("rpo", |v| rpo(v, kind)),
         after: section.optional("after", names).unwrap_or_default(),
@@ -107,9 +111,9 @@ fn read_common(section: &mut Section<'_>, kind: GroupKind, failover: FailoverMod
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
 }
 
-fn rpo(value: &Value, kind: GroupKind) -> Result<primacy_core::Rpo, Wrong> {
+fn rpo(value: &Value, kind: &str) -> Result<primacy_core::Rpo, Wrong> {
     match parsed(value, "a size, a duration or records", "\"0 bytes\"")? {
-        primacy_core::Rpo::Records(1..) if kind != GroupKind::Kafka => {
+        primacy_core::Rpo::Records(1..) if kind != kafka::KEY => {
             Err(Wrong::new("only Kafka counts records", "write a size or a duration, such as \"1s\""))
         }
         rpo => Ok(rpo),
@@ -140,71 +144,46 @@ fn circles(groups: &[GroupSpec]) -> Option<Problem> {
 }
 
 fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
-    let mut common = read_common(&mut section, GroupKind::Redis, FailoverMode::Automatic);
-    let max_loss = section
-        .optional("max_loss", |v| parsed(v, "a duration or a size", "\"15s\""))
-        .unwrap_or(MaxLoss::Auto);
+    let common = read_common(&mut section, "redis", FailoverMode::Automatic);
+    let default = RedisSpec::default();
+    let max_loss = section.optional("max_loss", |v| parsed(v, "a duration or a size", "\"15s\""));
     let fences = [("witness", FencePolicy::Witness), ("none", FencePolicy::None)];
-    let fence = section.optional("fence", |v| word(v, &fences)).unwrap_or(FencePolicy::Witness);
-    let tail_max_bytes = section.optional("tail_max", size).unwrap_or(TAIL_MAX_BYTES);
-    let may_kill = section.optional("may_kill", boolean).unwrap_or(false);
-    let busy_max = section.optional("busy_max", |v| duration(v, "\"10s\""));
-    let busy_max_ms = busy_max.map_or(GroupSpec::BUSY_MAX_MS, |max| max.as_millis().max(1) as u64);
+    let fence = section.optional("fence", |v| word(v, &fences)).unwrap_or(default.fence);
     let durabilities =
         [("async", Durability::Async), ("local", Durability::Local), ("site", Durability::Site)];
-    let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(match fence {
-        FencePolicy::Witness => Durability::Local,
-        // There is no witness that replies could wait for.
-        FencePolicy::None => Durability::Async,
-    });
     let answers = [("refuse", OnNoSite::Refuse), ("degrade", OnNoSite::Degrade)];
-    let on_no_site = section.optional("on_no_site", |v| word(v, &answers)).unwrap_or(OnNoSite::Refuse);
-    common.policy.sentinel_name =
-        section.optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned));
-    let shape = Shape { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
-    let members = read_members(&section, &shape, Some(&mut common.policy.announced));
-    section.finish();
-    Some(GroupSpec {
-        name: common.name?,
-        kind: GroupKind::Redis,
-        failover: common.failover,
-        down_after_ms: common.down_after_ms,
-        max_loss,
+    let mut redis = RedisSpec {
+        max_loss: max_loss.unwrap_or(default.max_loss),
         fence,
-        tail_max_bytes,
-        may_kill,
-        busy_max_ms,
-        durability,
-        on_no_site,
-        mirror: None,
-        policy: common.policy,
-        members: members?,
-    })
+        tail_max_bytes: section.optional("tail_max", size).unwrap_or(default.tail_max_bytes),
+        may_kill: section.optional("may_kill", boolean).unwrap_or(default.may_kill),
+        busy_max_ms: section
+            .optional("busy_max", |v| duration(v, "\"10s\""))
+            .map_or(default.busy_max_ms, |max| max.as_millis().max(1) as u64),
+        durability: section.optional("durability", |v| word(v, &durabilities)).unwrap_or(match fence {
+            FencePolicy::Witness => default.durability,
+            // There is no witness that replies could wait for.
+            FencePolicy::None => Durability::Async,
+        }),
+        on_no_site: section.optional("on_no_site", |v| word(v, &answers)).unwrap_or(default.on_no_site),
+        sentinel_name: section
+            .optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned)),
+        announced: default.announced,
+    };
+    let shape = Shape { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
+    let members = read_members(&section, &shape, Some(&mut redis.announced));
+    section.finish();
+    common.into_spec(GroupKind::Redis(redis), members?)
 }
 
 /// An endpoint has no data, so there is nothing to lose or to copy. Gates lead to it only under a lease.
 fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
-    let common = read_common(&mut section, GroupKind::Endpoint, FailoverMode::Automatic);
+    let common = read_common(&mut section, "endpoint", FailoverMode::Automatic);
     let probe = |member: &Section<'_>, _: &[Address]| member.optional("probe", probe).unwrap_or(Probe::Tcp);
     let members =
         read_members(&section, &Shape { example: "east-a", addresses: endpoint_address, probe }, None);
     section.finish();
-    Some(GroupSpec {
-        name: common.name?,
-        kind: GroupKind::Endpoint,
-        failover: common.failover,
-        down_after_ms: common.down_after_ms,
-        max_loss: MaxLoss::Any,
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 0,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Durability::Async,
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
-        policy: common.policy,
-        members: members?,
-    })
+    common.into_spec(GroupKind::Endpoint, members?)
 }
 
 /// How the members of one kind are configured.

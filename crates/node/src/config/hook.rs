@@ -32,7 +32,7 @@ impl Hook {
     /// Whether it runs for that group.
     pub(crate) fn covers(&self, group: &GroupSpec) -> bool {
         let is_named = self.groups.as_ref().is_none_or(|groups| groups.contains(&group.name));
-        is_named && (group.kind == GroupKind::Redis || !self.is_for_sentinel)
+        is_named && (group.is_redis() || !self.is_for_sentinel)
     }
 
     /// Why this user cannot run the program.

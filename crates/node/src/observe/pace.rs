@@ -41,7 +41,7 @@ impl Pace {
         *self = Pace {
             down_after: Duration::from_millis(group.spec.down_after_ms),
             is_changing: primary.is_none() || group.transition.is_some(),
-            holds_for_site: group.spec.durability == Durability::Site,
+            holds_for_site: group.spec.durability() == Durability::Site,
             event_at: at,
             writes: if primary == self.primary { self.writes } else { Writes::default() },
             has_overdue_replica: self.has_overdue_replica && primary == self.primary,

@@ -35,7 +35,7 @@ pub(super) struct Replicas {
 impl Replicas {
     /// `None` unless the group has such a primary. Keeps what was known `before`.
     pub(super) fn of(group: &Group, site: &SiteName, before: Option<Replicas>) -> Option<Replicas> {
-        let fenced = group.spec.kind == GroupKind::Redis && group.spec.fence == FencePolicy::Witness;
+        let fenced = group.spec.has_fence_quorum();
         let primary =
             group.spec.member(&group.primary.as_ref()?.member).filter(|m| fenced && m.site == *site)?;
         let others = group.spec.members.iter().filter(|m| m.name != primary.name).cloned().collect();

@@ -47,7 +47,7 @@ impl Watched {
         });
         let ended = ended.map(|(name, _)| name).collect();
         // The topics of a Kafka group, on which this node's rights are checked.
-        let topics = group.spec.mirror.as_ref().map(|mirror| mirror.topics.clone()).unwrap_or_default();
+        let topics = group.spec.mirror().map(|mirror| mirror.topics.clone()).unwrap_or_default();
         for spec in &group.spec.members {
             let member = self.members.entry(spec.name.clone()).or_insert_with(|| Member {
                 address: spec.address.clone(),

@@ -18,7 +18,7 @@ pub(crate) fn primary(group: &Group, revision: Revision, fresh: Fresh) -> v1::Pr
     let member = primary.and_then(|p| group.spec.member(&p.member));
     v1::Primary {
         group: group.spec.name.to_string(),
-        kind: kind(group.spec.kind).into(),
+        kind: v1::GroupKind::from(&group.spec.kind).into(),
         member: member.map(|m| m.name.to_string()),
         site: member.map(|m| m.site.to_string()),
         address: member.map(|m| m.address.to_string()),
@@ -51,7 +51,7 @@ pub(crate) fn summary(
     let otherwise = if pauses.is_some() { GroupState::Switching } else { group.state() };
     v1::GroupSummary {
         group: group.spec.name.to_string(),
-        kind: kind(group.spec.kind).into(),
+        kind: v1::GroupKind::from(&group.spec.kind).into(),
         primary: group.primary.as_ref().map(|_| primary(group, revision, fresh)),
         state: state(if hindered.is_some() { GroupState::Blocked } else { otherwise }).into(),
         reason: hindered.as_ref().map(ToString::to_string).or(pauses).or_else(|| reason(group)),
@@ -107,14 +107,6 @@ pub(crate) fn remedy(group: &Group) -> Option<String> {
         GroupState::Serving | GroupState::Unassigned | GroupState::Switching => None,
         GroupState::Blocked => group.blocked.as_ref().map(|b| b.reason.remedy(name)),
         GroupState::Paused => Some(format!("primacy resume {name}")),
-    }
-}
-
-pub(crate) fn kind(kind: GroupKind) -> v1::GroupKind {
-    match kind {
-        GroupKind::Redis => v1::GroupKind::Redis,
-        GroupKind::Endpoint => v1::GroupKind::Endpoint,
-        GroupKind::Kafka => v1::GroupKind::Kafka,
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) fn record(shared: &Shared) {
     let at = now();
     let found = shared.with_view(at, |view| {
         shared.consensus.read(|state| {
-            let groups = state.groups.values().filter(|group| group.spec.kind == GroupKind::Redis);
+            let groups = state.groups.values().filter(|group| group.spec.is_redis());
             let members = groups.flat_map(|group| group.spec.members.iter().map(move |m| (group, &m.name)));
             let figures = members.map(|(group, member)| {
                 let status = view.freshest(&group.spec.name, member).map(|(_, status)| status);

@@ -76,7 +76,7 @@ struct TcpGate {
 impl Entrance {
     /// Whether the clients of the group could not use this gate.
     fn is_unusable(&self, group: &Group) -> bool {
-        let Some((key, wrong)) = self.config.unusable_for(group.spec.kind) else { return false };
+        let Some((key, wrong)) = self.config.unusable_for(&group.spec.kind) else { return false };
         self.reported.call_once(|| {
             let (listen, reason, remedy) = (self.config.listen, wrong.reason, wrong.remedy);
             error!(group = %group.spec.name, %listen, "the gate stays closed: {key}: {reason}; {remedy}, and restart this node");
@@ -270,7 +270,7 @@ impl Gates {
 
     /// Where the gates to Redis or an endpoint lead.
     fn way(&self, services: &Arc<SiteServices>, name: &GroupName, group: &Group, at: Moment) -> Destination {
-        let held = group.spec.kind == GroupKind::Redis && group.spec.durability != Durability::Async;
+        let held = group.spec.holds_replies();
         match intent(group) {
             Intent::None => {}
             Intent::Planned if held => return Destination::Away(Passing::Replies),
@@ -301,14 +301,14 @@ impl Gates {
     ) -> Option<Upstream> {
         let primary = group.primary.as_ref()?;
         let target = group.spec.member(&primary.member)?;
-        let (until, hold) = if held || group.spec.kind == GroupKind::Endpoint {
+        let (until, hold) = if group.spec.gates_need_lease() {
             let until = services.leases.until(name, primary.epoch, at)?;
             (Some(until), if held { Some(self.tracker(services, name, group, at)?) } else { None })
         } else {
             (None, None)
         };
         let (epoch, target) = (primary.epoch, target.address.clone());
-        let is_readable = group.spec.kind == GroupKind::Redis && !target.tls;
+        let is_readable = group.spec.is_redis() && !target.tls;
         let scanner = is_readable.then_some(replies::scanner as NewScanner);
         Some(Upstream { epoch, target, until, hold, passing: Passing::All, scanner })
     }

@@ -19,7 +19,7 @@ impl SiteServices {
     ) -> Result<(), String> {
         let address = self.consensus.read(|state| {
             let known = state.groups.get(group).ok_or_else(|| format!("there is no group {group}"))?;
-            if !known.spec.may_kill {
+            if !known.spec.may_kill() {
                 return Err(format!("group {group} does not have may_kill = true"));
             }
             // A cut network may have delayed the request, and the transition may be over. Or this node has

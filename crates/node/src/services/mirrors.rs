@@ -341,13 +341,9 @@ impl Running {
 /// The members that are copied to. Each node requests a lease on each; the leader prefers nodes at the
 /// member's site.
 pub(super) fn mirrored_to(group: &Group) -> Vec<MemberName> {
-    let Some(primary) = group.primary.as_ref().filter(|_| is_mirrored(group)) else { return Vec::new() };
+    let Some(primary) = group.primary.as_ref().filter(|_| group.spec.is_kafka()) else { return Vec::new() };
     let standbys = group.spec.members.iter().filter(|m| m.name != primary.member);
     standbys.map(|m| m.name.clone()).collect()
-}
-
-fn is_mirrored(group: &Group) -> bool {
-    group.spec.mirror.is_some() && group.spec.kind == GroupKind::Kafka
 }
 
 fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option<Wanted> {
@@ -359,7 +355,7 @@ fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option
         source: group.spec.member(&primary.member)?.addresses().to_vec(),
         target: group.spec.member(member)?.addresses().to_vec(),
         // A mirror that starts anew does not know its lag for a moment, and the budget is not its concern.
-        spec: MirrorSpec { max_lag: LagBudget::Any, ..group.spec.mirror.clone()? },
+        spec: MirrorSpec { max_lag: LagBudget::Any, ..group.spec.mirror()?.clone() },
         from: primary.member.clone(),
         source_id: primary.lineage.run_id.clone(),
         is_after_change: !is_first,

@@ -163,7 +163,7 @@ impl SiteServices {
     /// The leases that this node needs: as witness, for its gates, and for the mirrors that it could run.
     fn wanted(&self, group: &Group) -> Option<Want> {
         let (primary, has_gate) = (group.primary.as_ref()?, self.gates.has(&group.spec.name));
-        let witness = primary.witness == Some(self.me) && group.spec.kind == GroupKind::Redis;
+        let witness = primary.witness == Some(self.me) && group.spec.is_redis();
         let on_witness = has_gate && group.replies_on() == RepliesOn::Witness;
         let mirrors = mirrors::mirrored_to(group);
         (witness || !mirrors.is_empty() || has_gate).then_some(Want {
@@ -178,9 +178,8 @@ impl SiteServices {
     fn wanted_early(&self, group: &Group) -> Option<Want> {
         let t = group.transition.as_ref().filter(|t| lease::may_come(group, t.epoch))?;
         let beside = group.spec.member(&t.to).is_some_and(|to| to.site == self.config.node.site);
-        let (witness, has_gate) =
-            (beside && group.spec.kind == GroupKind::Redis, self.gates.has(&group.spec.name));
-        let on_witness = has_gate && group.spec.durability != Durability::Site;
+        let (witness, has_gate) = (beside && group.spec.is_redis(), self.gates.has(&group.spec.name));
+        let on_witness = has_gate && group.spec.durability() != Durability::Site;
         (witness || has_gate).then_some(Want { epoch: t.epoch, witness, on_witness, mirrors: Vec::new() })
     }
 
@@ -199,7 +198,7 @@ impl SiteServices {
             let found = self.consensus.read(|state| {
                 let group = state.groups.get(name)?;
                 has_other_tail |= self.reconcile_witness_session(&mut witness_sessions, name, group, at);
-                has_mirrors |= group.spec.kind == GroupKind::Kafka;
+                has_mirrors |= group.spec.is_kafka();
                 let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
                 Some((copy, group.epoch_last(), self.gates.follow(self, name, group, at)))
             });
@@ -270,7 +269,7 @@ impl SiteServices {
         }
         let intent = intent(group);
         let lease = self.leases.witness(name, epoch, at);
-        let mine = group.spec.fence == FencePolicy::Witness
+        let mine = group.spec.fence() == FencePolicy::Witness
             && group.primary.as_ref().is_some_and(|p| p.witness == Some(self.me));
         match witness_sessions.get_mut(name) {
             // The leader asked to seal this tail for a transition that this node has not applied yet. It
@@ -370,7 +369,7 @@ impl SiteServices {
             member: member.name.clone(),
             address: member.address.clone(),
             announce: self.announce.clone(),
-            tail_max_bytes: group.spec.tail_max_bytes,
+            tail_max_bytes: group.spec.tail_max_bytes(),
             // A witness at another site does not fetch the older part of the stream for detached standbys: it
             // is too far away.
             standbys: if member.site == self.config.node.site { group.spec.members.len() - 1 } else { 0 },

@@ -154,7 +154,7 @@ impl SiteServices {
         if remote_copies.get(name).is_some_and(|remote_copy| remote_copy.epoch != primary.epoch) {
             remote_copies.remove(name);
         }
-        let mine = group.spec.durability == Durability::Site && primary.copy_node == Some(self.me);
+        let mine = group.spec.durability() == Durability::Site && primary.copy_node == Some(self.me);
         if mine && !remote_copies.contains_key(name) {
             remote_copies.insert(name.clone(), RemoteCopy::new(primary.epoch, at));
         }
@@ -172,7 +172,7 @@ impl SiteServices {
             }
             _ => {
                 if remote_copy.sealed_for.is_some() {
-                    remote_copy.reopen(group.spec.tail_max_bytes);
+                    remote_copy.reopen(group.spec.tail_max_bytes());
                 }
                 if remote_copy.following.is_none() {
                     remote_copy.following = Some(self.follow(name, primary.epoch, &remote_copy.copy));
@@ -282,7 +282,7 @@ impl Follower {
             Some(Stream {
                 witness: primary.witness,
                 replid: primary.lineage.start.replid.clone(),
-                tail_max_bytes: group.spec.tail_max_bytes,
+                tail_max_bytes: group.spec.tail_max_bytes(),
                 candidates: elsewhere.map(|m| m.name.clone()).collect(),
                 relied_on: primary.copy_node == Some(services.me) && intent(group) == Intent::None,
             })

@@ -93,7 +93,7 @@ impl Servers {
             return Err(problem(member, reason, "run `primacy release` for that group first"));
         }
         match &server.files {
-            Err(BootFence::Open { why }) if self.spec.fence == FencePolicy::Witness => {
+            Err(BootFence::Open { why }) if self.spec.fence() == FencePolicy::Witness => {
                 Err(problem(member, why, "restart it with a configuration file, or set fence = \"none\""))
             }
             _ => Ok(()),

@@ -2,10 +2,7 @@
 
 use crate::common;
 use crate::witness::parts::*;
-use primacy_core::{
-    Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, MaxLoss, MemberSpec, OnNoSite, Probe,
-    SiteName,
-};
+use primacy_core::{FailoverMode, GroupKind, GroupSpec, MaxLoss, MemberSpec, Probe, SiteName};
 use primacy_redis::{ConfSecrets, Read, Tail, TailAccess, TailServer, redis_conf};
 use primacy_testbed::{RedisServer, Workdir};
 use std::time::Duration;
@@ -138,17 +135,13 @@ fn spec() -> GroupSpec {
     };
     GroupSpec {
         name: common::group(),
-        kind: GroupKind::Redis,
+        kind: GroupKind::Redis(primacy_core::RedisSpec {
+            max_loss: MaxLoss::Bytes(0),
+            tail_max_bytes: TAIL_MAX,
+            ..primacy_core::RedisSpec::default()
+        }),
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: MaxLoss::Bytes(0),
-        fence: FencePolicy::Witness,
-        tail_max_bytes: TAIL_MAX,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Durability::Local,
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
         members: vec![member("primary", 1), member("standby", 2)],
         policy: primacy_core::Policy::default(),
     }

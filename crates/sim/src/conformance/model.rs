@@ -25,7 +25,9 @@ impl Model {
     pub(super) fn start(count: usize, backlog_bytes: u64) -> Model {
         let mut setup = Setup::draw(1);
         setup.members = vec![0; count];
-        setup.spec.kind = GroupKind::Redis;
+        if !setup.spec.is_redis() {
+            setup.spec.kind = GroupKind::Redis(primacy_core::RedisSpec::default());
+        }
         (setup.nodes, setup.gates, setup.same_host, setup.faults) = (vec![], vec![], vec![], vec![]);
         // The client writes only when the script says so.
         setup.clients = vec![ClientSetup { site: 0, gate: None, every: HOUR_US }];

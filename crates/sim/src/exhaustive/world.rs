@@ -7,8 +7,8 @@ use primacy_core::view::{
     MemberStatus, Observation, Reach, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    Action, Address, Command, Durability, Epoch, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec,
-    MaxLoss, MemberSpec, Moment, NodeId, OnNoSite, Probe, State, Term, WallTime, lease,
+    Action, Address, Command, Epoch, FailoverMode, Group, GroupKind, GroupSpec, MaxLoss, MemberSpec, Moment,
+    NodeId, Probe, State, Term, WallTime, lease,
 };
 use std::rc::Rc;
 use std::time::Duration;
@@ -548,17 +548,13 @@ fn spec(members: usize) -> GroupSpec {
     };
     GroupSpec {
         name: group(),
-        kind: GroupKind::Redis,
+        kind: GroupKind::Redis(primacy_core::RedisSpec {
+            max_loss: MaxLoss::Any,
+            tail_max_bytes: 1 << 20,
+            ..primacy_core::RedisSpec::default()
+        }),
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: MaxLoss::Any,
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 1 << 20,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Durability::Local,
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
         members: (0..members).map(one).collect(),
         policy: primacy_core::Policy::default(),
     }

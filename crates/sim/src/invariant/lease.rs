@@ -6,7 +6,7 @@ use crate::redis::{UNMANAGED, member_address};
 use crate::setup::node_id;
 use crate::world::World;
 use primacy_core::view::MemberRole;
-use primacy_core::{Epoch, Group, GroupKind, Proof};
+use primacy_core::{Epoch, Group, Proof};
 
 /// A leader has granted a lease.
 pub(crate) fn granted(world: &mut World, n: usize, to: usize, epoch: Epoch) {
@@ -28,7 +28,7 @@ pub(crate) fn granted(world: &mut World, n: usize, to: usize, epoch: Epoch) {
 
 /// A proof was committed.
 pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
-    let endpoint = world.setup.spec.kind == GroupKind::Endpoint;
+    let endpoint = !world.setup.spec.has_data();
     let rests_on_leases = match proof {
         Proof::Expired { .. } => true,
         Proof::Acknowledged { .. } => endpoint,

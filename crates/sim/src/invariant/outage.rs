@@ -63,7 +63,7 @@ fn settled(world: &World) -> bool {
     let m = crate::setup::member_number(&primary.member);
     let replicas = world.servers[m].replicas.iter().filter(|(_, r)| r.online);
     let members = replicas.filter_map(|(conn, r)| world.member_behind(*conn, r));
-    over && group.spec.fence == FencePolicy::Witness
+    over && group.spec.fence() == FencePolicy::Witness
         && world.is_redis()
         && world.servers[m].accepts_writes()
         // The number in force is higher than the committed one until the fence quorum no

@@ -483,7 +483,7 @@ impl World {
         let meant = group.transition.as_ref().is_none_or(|t| t.epoch <= epoch);
         let primary = group.primary.as_ref().is_some_and(|p| p.member == member(m) && p.epoch < epoch);
         let here = self.setup.same_host[n] == Some(m);
-        if !(group.spec.may_kill && meant && primary && here && self.servers[m].run_id(m) == run_id) {
+        if !(group.spec.may_kill() && meant && primary && here && self.servers[m].run_id(m) == run_id) {
             return Err("it is not to be killed from here".to_owned());
         }
         self.coverage.mark(Mark::KilledByUs);

@@ -10,7 +10,7 @@ use crate::setup::{member_number, node_id, node_number};
 use crate::world::World;
 use crate::world::truth::Promise;
 use primacy_core::view::GateReport;
-use primacy_core::{Durability, Epoch, GroupKind, Moment, Phase, RepliesOn};
+use primacy_core::{Epoch, Moment, Phase, RepliesOn};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -95,10 +95,10 @@ impl World {
         let early = self.has(Defect::GateOpensEarly);
         let group = self.nodes[n].group()?;
         let primary = group.primary.as_ref()?;
-        let (epoch, on, kind) = (primary.epoch, group.replies_on(), group.spec.kind);
+        let (epoch, on) = (primary.epoch, group.replies_on());
         let m = member_number(&primary.member);
         let opening =
-            kind != GroupKind::Kafka && group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
+            !group.spec.is_kafka() && group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
         let to = group.transition.as_ref().filter(|t| early && t.phase <= Phase::Promote);
         if let Some(t) = to {
             return Some((Upstream { epoch: t.epoch, m: member_number(&t.to), held: false }, None));
@@ -107,8 +107,8 @@ impl World {
         if (opening || intent(group) != Intent::None) && !ignores {
             return None;
         }
-        let held = kind == GroupKind::Redis && group.spec.durability != Durability::Async;
-        if !held && kind == GroupKind::Redis {
+        let held = group.spec.holds_replies();
+        if !group.spec.gates_need_lease() {
             return Some((Upstream { epoch, m, held }, None));
         }
         let until = self.nodes[n].leases.until(epoch, at);

@@ -7,7 +7,7 @@ use crate::message::{LeaseAsk, Message};
 use crate::setup::{MEMBERS_MAX, member, node_id};
 use crate::world::World;
 use primacy_core::view::WitnessGrant;
-use primacy_core::{Epoch, GroupKind, Moment, lease};
+use primacy_core::{Epoch, Moment, lease};
 use std::time::Duration;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -56,7 +56,7 @@ impl World {
     fn wanted(&self, n: usize) -> Option<(Epoch, bool, u8)> {
         let group = self.nodes[n].group()?;
         let primary = group.primary.as_ref()?;
-        let witness = primary.witness == Some(node_id(n)) && group.spec.kind == GroupKind::Redis;
+        let witness = primary.witness == Some(node_id(n)) && group.spec.is_redis();
         let standbys = self.mirrored(n).map(|(.., standbys)| standbys).unwrap_or_default();
         let mirrors = standbys.into_iter().fold(0, |of, m| of | 1 << m);
         let wants = witness || self.nodes[n].gate.is_some() || mirrors != 0;

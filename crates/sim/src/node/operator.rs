@@ -7,7 +7,7 @@ use crate::setup::{group, member, member_number};
 use crate::world::{Event, World};
 use primacy_core::apply::check_groups;
 use primacy_core::check::{Request, failover, switchover};
-use primacy_core::{Cause, Command, Durability};
+use primacy_core::{Cause, Command, Durability, GroupKind};
 
 impl World {
     /// The leader with a valid quorum lease, if there is one.
@@ -104,7 +104,13 @@ impl World {
                 Mark::MemberLeaves
             }
             1 => {
-                spec.durability = self.dice.pick(&[Durability::Async, Durability::Local, Durability::Site]);
+                let durability = self.dice.pick(&[Durability::Async, Durability::Local, Durability::Site]);
+                match &mut spec.kind {
+                    GroupKind::Redis(redis) => redis.durability = durability,
+                    GroupKind::Kafka(kafka) => kafka.durability = durability,
+                    GroupKind::Endpoint if durability == Durability::Async => {}
+                    GroupKind::Endpoint => return false,
+                }
                 Mark::DurabilityChanged
             }
             _ => {

@@ -75,7 +75,7 @@ impl World {
         let Some(group) = self.nodes[n].group() else { return };
         let Some(primary) = &group.primary else { return };
         let (epoch, last, intent) = (primary.epoch, group.epoch_last(), intent(group));
-        let mine = group.spec.durability == Durability::Site && primary.copy_node == Some(node_id(n));
+        let mine = group.spec.durability() == Durability::Site && primary.copy_node == Some(node_id(n));
         let node = &mut self.nodes[n];
         if node.remote_copy.as_ref().is_some_and(|h| h.epoch != epoch) {
             (node.remote_copy, node.own_remote_copy) = (None, None);

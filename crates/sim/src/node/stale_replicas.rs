@@ -4,8 +4,8 @@ use crate::defect::Defect;
 use crate::message::Control;
 use crate::setup::member_number;
 use crate::world::World;
+use primacy_core::Moment;
 use primacy_core::view::MemberStatus;
-use primacy_core::{FencePolicy, GroupKind, Moment};
 
 impl World {
     /// A member has reported its state as of `at`.
@@ -15,7 +15,7 @@ impl World {
         }
         let node = &mut self.nodes[n];
         let Some(group) = node.state.groups.values().next() else { return };
-        let fenced = group.spec.kind == GroupKind::Redis && group.spec.fence == FencePolicy::Witness;
+        let fenced = group.spec.has_fence_quorum();
         let primary = group.primary.as_ref().is_some_and(|p| member_number(&p.member) == m);
         if !(fenced && primary && self.setup.members[m] == self.setup.nodes[n]) {
             return;

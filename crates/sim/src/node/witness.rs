@@ -113,7 +113,7 @@ impl World {
         let Some(group) = self.nodes[n].group() else { return };
         let (intent, last) = (intent(group), group.epoch_last());
         let primary = group.primary.as_ref();
-        let mine = group.spec.fence == FencePolicy::Witness
+        let mine = group.spec.fence() == FencePolicy::Witness
             && primary.is_some_and(|p| p.witness == Some(node_id(n)));
         let epoch = primary.map(|p| p.epoch);
         if self.nodes[n]

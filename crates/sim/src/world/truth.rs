@@ -10,8 +10,7 @@ use crate::net::{ConnId, End};
 use crate::redis::Replica;
 use crate::setup::member_number;
 use primacy_core::{
-    Action, Cause, Command, Epoch, Event, EventBatch, Group, GroupKind, MaxLoss, Phase, Proof, State,
-    Transition,
+    Action, Cause, Command, Epoch, Event, EventBatch, Group, Phase, Proof, State, Transition,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -226,7 +225,7 @@ impl World {
         let last = before.and_then(|g| g.primary.as_ref()).map(|p| p.epoch).unwrap_or_default();
         let by = group.transition.as_ref().filter(|t| t.epoch == primary.epoch);
         // The budget of a Kafka group is `max_lag`, which allows any loss here.
-        let budget = if self.is_kafka() { MaxLoss::Any } else { group.spec.max_loss };
+        let budget = group.spec.max_loss();
         let broken = broken_by_promotion((last, primary.epoch), by, budget);
         if let Some((invariant, text)) = broken {
             self.violate(invariant, text);
@@ -266,15 +265,15 @@ impl World {
     }
 
     pub(crate) fn is_endpoint(&self) -> bool {
-        self.setup.spec.kind == GroupKind::Endpoint
+        !self.setup.spec.has_data()
     }
 
     pub(crate) fn is_kafka(&self) -> bool {
-        self.setup.spec.kind == GroupKind::Kafka
+        self.setup.spec.is_kafka()
     }
 
     pub(crate) fn is_redis(&self) -> bool {
-        self.setup.spec.kind == GroupKind::Redis
+        self.setup.spec.is_redis()
     }
 
     /// A server has accepted a write and is about to answer it.

@@ -9,10 +9,12 @@ mod group;
 pub(crate) mod hindrance;
 mod oversight;
 mod proof;
+mod spec;
 mod state;
 mod transition;
 
 pub use command::{decode_command, encode_command};
+pub use spec::foreign_key;
 pub use state::{decode_state, encode_state};
 
 use crate::WireError;

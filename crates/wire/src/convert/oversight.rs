@@ -6,47 +6,11 @@ use crate::{WireError, v1};
 use primacy_core::apply::Overseen;
 use primacy_core::{
     AccessRole, Act, ActOutcome, Approval, AuditEntry, DrillPlan, Grant, Journal, JournalChange,
-    JournalRecord, Oversight, Policy, Retention, Settings, Token, WallTime,
+    JournalRecord, Oversight, Retention, Settings, Token, WallTime,
 };
 
 mirror!(AccessRole { Viewer, Operator, Admin });
 mirror!(ActOutcome { Done, Begun, Waiting, Refused });
-
-impl From<&Policy> for v1::Policy {
-    fn from(policy: &Policy) -> Self {
-        let announced = policy.announced.iter();
-        let announced = announced
-            .map(|(member, at)| v1::Announced { member: member.to_string(), address: at.to_string() });
-        Self {
-            needs_approval: policy.needs_approval,
-            announced: announced.collect(),
-            sentinel_name: policy.sentinel_name.clone(),
-            rto_ms: policy.rto_ms,
-            rpo: policy.rpo.map(|rpo| rpo.to_string()),
-            after: texts(&policy.after),
-            priority: policy.priority,
-        }
-    }
-}
-
-impl TryFrom<v1::Policy> for Policy {
-    type Error = WireError;
-
-    fn try_from(policy: v1::Policy) -> Result<Self, WireError> {
-        let one =
-            |one: &v1::Announced| Ok((parsed(&one.member, "member")?, parsed(&one.address, "address")?));
-        let announced = policy.announced.iter().map(one).collect::<Result<_, WireError>>()?;
-        Ok(Self {
-            needs_approval: policy.needs_approval,
-            announced,
-            sentinel_name: policy.sentinel_name,
-            rto_ms: policy.rto_ms,
-            rpo: policy.rpo.map(|rpo| parsed(&rpo, "rpo")).transpose()?,
-            after: each_parsed(&policy.after, "after")?,
-            priority: policy.priority,
-        })
-    }
-}
 
 impl From<&Grant> for v1::Grant {
     fn from(grant: &Grant) -> Self {

@@ -268,22 +268,26 @@ prop_compose! {
     ) -> GroupSpec {
         GroupSpec {
             name,
-            kind: match (&mirror, endpoint) {
-                (Some(_), _) => GroupKind::Kafka,
+            kind: match (mirror, endpoint) {
+                (Some(mirror), _) => GroupKind::Kafka(primacy_core::KafkaSpec { durability, mirror }),
                 (None, true) => GroupKind::Endpoint,
-                (None, false) => GroupKind::Redis,
+                (None, false) => GroupKind::Redis(primacy_core::RedisSpec {
+                    max_loss,
+                    fence: if fenced { FencePolicy::Witness } else { FencePolicy::None },
+                    tail_max_bytes,
+                    may_kill,
+                    busy_max_ms,
+                    durability,
+                    on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
+                    announced: members.iter().take(1).map(|m| (m.name.clone(), m.address.clone())).collect(),
+                    sentinel_name: degrade.then(|| "shop:cache".to_owned()),
+                }),
             },
             failover: if automatic { FailoverMode::Automatic } else { FailoverMode::Manual },
             down_after_ms,
-            max_loss,
-            fence: if fenced { FencePolicy::Witness } else { FencePolicy::None },
-            tail_max_bytes,
-            may_kill,
-            busy_max_ms,
-            durability,
-            on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
             members,
-            mirror, policy: primacy_core::Policy::default(),}
+            policy: primacy_core::Policy::default(),
+        }
     }
 }
 

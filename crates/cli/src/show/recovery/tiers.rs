@@ -1,7 +1,7 @@
 //! What a group is technically capable of. The standards also ask for people and premises, which no program sees.
 
 use crate::show::outlook::OutlookReport;
-use primacy_core::{Durability, FailoverMode, GroupKind, GroupSpec, OnNoSite};
+use primacy_core::{Durability, FailoverMode, GroupSpec};
 use serde::Serialize;
 
 const HALF_AN_HOUR_MS: u64 = 30 * 60_000;
@@ -18,8 +18,7 @@ pub(crate) struct TierReport {
 
 pub(super) fn of(spec: &GroupSpec, outlook: &OutlookReport) -> [TierReport; 2] {
     let behind_ms = outlook.at_risk.map(|risk| risk.ms);
-    let is_lossless = spec.kind == GroupKind::Endpoint
-        || (spec.durability == Durability::Site && spec.on_no_site == OnNoSite::Refuse);
+    let is_lossless = !spec.has_data() || (spec.durability() == Durability::Site && !spec.may_degrade());
     let manual = (spec.failover == FailoverMode::Manual).then_some("a failover waits for an operator");
     let (share, national) = match behind_ms {
         None => [(0, Some("no standby at another site follows; backups are not seen")); 2].into(),

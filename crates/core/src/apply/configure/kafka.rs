@@ -2,9 +2,9 @@
 
 use super::{invalid, of, of_member};
 use crate::apply::Rejected;
-use crate::{Durability, Entrance, FailoverMode, GroupSpec, Probe};
+use crate::{Durability, Entrance, FailoverMode, GroupSpec, KafkaSpec, Probe};
 
-pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
+pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSpec) -> Result<(), Rejected> {
     for m in &spec.members {
         let entered =
             matches!(&m.probe, Probe::Cluster { bootstrap } if bootstrap.first() == Some(&m.address));
@@ -18,7 +18,7 @@ pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
             return Err(invalid(of_member(spec, m, ".bootstrap"), reason, remedy));
         }
     }
-    if spec.durability == Durability::Site {
+    if *durability == Durability::Site {
         let reason = "a Kafka gate does not hold the answers to producers";
         return Err(invalid(
             of(spec, ".durability"),
@@ -26,10 +26,6 @@ pub(super) fn check(spec: &GroupSpec) -> Result<(), Rejected> {
             "write durability = \"local\", or remove the key",
         ));
     }
-    let Some(mirror) = &spec.mirror else {
-        let reason = "no topics are configured";
-        return Err(invalid(of(spec, ".topics"), reason, "name topics, such as topics = [\".*\"]"));
-    };
     if spec.failover == FailoverMode::Automatic && mirror.entrance == Entrance::Direct {
         let reason = "it is automatic, and nothing could lead direct clients to another cluster";
         let remedy =

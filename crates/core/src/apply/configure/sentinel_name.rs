@@ -10,7 +10,7 @@ pub(super) fn check(state: &State, groups: &[GroupSpec], prune: bool) -> Result<
     let listed: BTreeSet<&GroupName> = groups.iter().map(|spec| &spec.name).collect();
     let kept = state.groups.values().map(|g| &g.spec).filter(|spec| !prune && !listed.contains(&spec.name));
     let mut owners: BTreeMap<&str, &GroupName> = BTreeMap::new();
-    for spec in kept.chain(groups).filter(|spec| spec.kind == GroupKind::Redis) {
+    for spec in kept.chain(groups).filter(|spec| spec.is_redis()) {
         let name = spec.sentinel_name();
         let refused = |reason: String, remedy| Err(invalid(of(spec, ".sentinel_name"), reason, remedy));
         if name.is_empty() || name.len() > BYTES_MAX || name.contains(char::is_control) {

@@ -37,7 +37,7 @@ pub(super) fn course(c: &Context<'_>, primary: &Primary, since: Moment) -> Cours
     let tried = c.group.history.back().is_some_and(|last| {
         last.outcome == Some(TransitionOutcome::RolledBack) && last.started_at >= began_at
     });
-    if c.group.spec.may_kill && c.group.spec.failover == FailoverMode::Automatic && !tried {
+    if c.group.spec.may_kill() && c.group.spec.failover == FailoverMode::Automatic && !tried {
         return Course::End;
     }
     let hindrance = Hindrance::Busy { ms: c.now.since(since).as_millis() as u64 };
@@ -52,7 +52,7 @@ pub(in crate::plan) fn steps(c: &Context<'_>, t: &Transition, from: &MemberSpec,
         wait(c, &from.name, since);
         return vec![];
     }
-    if !c.group.spec.may_kill {
+    if !c.group.spec.may_kill() {
         return give_up(c, t, RULE, format!("{} works on one command", from.name));
     }
     match hopeless_after(c, t, &from.name, "kill", END_WITHIN, 1..TRIES_MAX) {
@@ -63,12 +63,12 @@ pub(in crate::plan) fn steps(c: &Context<'_>, t: &Transition, from: &MemberSpec,
 
 /// Says that the end of its command is waited for.
 pub(super) fn wait(c: &Context<'_>, member: &MemberName, since: Moment) {
-    let over = since.after(Duration::from_millis(c.group.spec.busy_max_ms));
+    let over = since.after(busy_max(c));
     c.wait(format!("{member} runs one command and answers no other"), since, Some(over));
 }
 
 fn is_over(c: &Context<'_>, since: Moment) -> bool {
-    c.now.since(since) >= Duration::from_millis(c.group.spec.busy_max_ms)
+    c.now.since(since) >= busy_max(c)
 }
 
 /// Whether this leader is new and still lacks a report of a node at the site of a silent primary. Such a node
@@ -79,4 +79,8 @@ pub(super) fn may_be_unreported(c: &Context<'_>, primary: &Primary) -> bool {
     let mut beside = c.view.nodes.iter().filter(|(_, at)| Some(*at) == site).map(|(node, _)| node);
     let unheard = |node: &NodeId| c.view.heard.get(node).is_none_or(|at| *at < since);
     c.now.since(since) < FIRST_REPORT_WITHIN && beside.any(unheard)
+}
+
+fn busy_max(c: &Context<'_>) -> Duration {
+    Duration::from_millis(c.group.spec.redis().map_or(0, |redis| redis.busy_max_ms))
 }

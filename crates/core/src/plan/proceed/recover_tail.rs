@@ -64,7 +64,7 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         }
         let estimate = without_tail(c, t, 0);
         let tried_at = c.view.failures.get(&key).map(|f| f.at);
-        if !t.may_lose(estimate, c.group.spec.max_loss) {
+        if !t.may_lose(estimate, c.group.spec.max_loss()) {
             if let Some(why) = is_back(c, t).or_else(|| better(c, t, until(c, t))) {
                 return give_up(c, t, RULE, why);
             }
@@ -118,7 +118,7 @@ fn read_from(
     let decided = primary.witness == Some(tail_node)
         && matches!(t.proof, Some(Proof::ProcessDead { .. }))
         && residue.lost != Loss::Unknown
-        && t.may_lose(residue, c.group.spec.max_loss);
+        && t.may_lose(residue, c.group.spec.max_loss());
     // The committed estimate assumes the tail of the committed node.
     let counted_on = t.rescue == Some(tail_node);
     let lost = if counted_on {

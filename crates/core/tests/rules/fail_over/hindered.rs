@@ -1,5 +1,6 @@
 //! A primary that runs and does not serve, or that refuses the nodes.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
 use primacy_core::detect::{Health, candidates, verdict};
 use primacy_core::view::{MemberRole, Reach};
@@ -140,8 +141,8 @@ fn a_candidate_that_would_refuse_writes_comes_last() {
     // But it comes first if the others would lose more than the budget.
     let first = |scene: &Scene| candidates(&scene.group, &scene.view, NOW)[0].member.name.clone();
     scene.answers("west", NOW, reads_to(1_500));
-    scene.group.spec.max_loss = MaxLoss::Bytes(100);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(100);
     assert_eq!(first(&scene), member("north"));
-    scene.group.spec.max_loss = MaxLoss::Bytes(10_000);
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(10_000);
     assert_eq!(first(&scene), member("west"));
 }

@@ -3,8 +3,8 @@
 use super::{Shape, read_common, read_members, texts};
 use crate::config::section::{Section, Wrong, duration_up_to, parsed, string, word};
 use primacy_core::{
-    Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, LagBudget,
-    LossBudget, MaxLoss, MirrorEngine, MirrorSpec, OnNoSite, Probe, Rejoin,
+    Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, KafkaSpec,
+    LagBudget, LossBudget, MaxLoss, MirrorEngine, MirrorSpec, OnNoSite, Probe, Rejoin,
 };
 use primacy_kafka::Patterns;
 use std::time::Duration;
@@ -14,35 +14,21 @@ use toml::Value;
 const MANUAL_MAX_LAG: LagBudget = LagBudget::Records(0);
 /// A broker may pause for seconds to collect garbage, and a failover needs a new copy of the topics that diverged.
 const AUTOMATIC_DOWN_AFTER_MS: u64 = 5_000;
+pub(super) const KEY: &str = "kafka";
 const ALL: &str = ".*";
 
 pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
-    let common = read_common(&mut section, GroupKind::Kafka, FailoverMode::Manual);
-    let is_default =
-        common.failover == FailoverMode::Automatic && !section.names().any(|key| key == "down_after");
-    let down_after_ms = if is_default { AUTOMATIC_DOWN_AFTER_MS } else { common.down_after_ms };
+    let mut common = read_common(&mut section, KEY, FailoverMode::Manual);
+    if common.failover == FailoverMode::Automatic && !section.names().any(|key| key == "down_after") {
+        common.down_after_ms = AUTOMATIC_DOWN_AFTER_MS;
+    }
     let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
     let mirror = read_mirror(&section, common.failover);
     let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
     let members = read_members(&section, &Shape { example: "east", addresses: bootstrap, probe }, None);
     section.finish();
-    Some(GroupSpec {
-        name: common.name?,
-        kind: GroupKind::Kafka,
-        failover: common.failover,
-        down_after_ms,
-        max_loss: MaxLoss::Any,
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 0,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability,
-        on_no_site: OnNoSite::Refuse,
-        mirror: Some(mirror?),
-        policy: common.policy,
-        members: members?,
-    })
+    common.into_spec(GroupKind::Kafka(KafkaSpec { durability, mirror: mirror? }), members?)
 }
 
 fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSpec> {

@@ -31,18 +31,24 @@ fn a_good_groups_file_is_read_with_its_defaults() {
     let groups = GroupsFile::parse(GROUPS).unwrap();
     assert_eq!(groups.len(), 1);
     assert_eq!(groups[0].down_after_ms, 1_000);
-    assert_eq!(groups[0].max_loss, MaxLoss::Auto);
+    assert_eq!(groups[0].max_loss(), MaxLoss::Auto);
     assert_eq!(groups[0].members[0].priority, 100);
     assert!(groups[0].members[1].address.tls);
-    assert_eq!((groups[0].tail_max_bytes, groups[0].may_kill), (64 << 20, false));
-    assert_eq!((groups[0].durability, groups[0].on_no_site), (Durability::Local, OnNoSite::Refuse));
+    assert_eq!((groups[0].tail_max_bytes(), groups[0].may_kill()), (64 << 20, false));
+    assert_eq!(
+        (groups[0].durability(), groups[0].redis().unwrap().on_no_site),
+        (Durability::Local, OnNoSite::Refuse)
+    );
     let set = "name = \"features\"\ntail_max = \"1 GiB\"\nmay_kill = true\ndurability = \"site\"\non_no_site = \"degrade\"";
     let group = GroupsFile::parse(&GROUPS.replacen("name = \"features\"", set, 1)).unwrap().remove(0);
-    assert_eq!((group.tail_max_bytes, group.may_kill), (1 << 30, true));
-    assert_eq!((group.durability, group.on_no_site), (Durability::Site, OnNoSite::Degrade));
+    assert_eq!((group.tail_max_bytes(), group.may_kill()), (1 << 30, true));
+    assert_eq!(
+        (group.durability(), group.redis().unwrap().on_no_site),
+        (Durability::Site, OnNoSite::Degrade)
+    );
     let lax = "name = \"features\"\nfence = \"none\"";
     let group = GroupsFile::parse(&GROUPS.replacen("name = \"features\"", lax, 1)).unwrap().remove(0);
-    assert_eq!(group.durability, Durability::Async, "without a witness no reply waits for it");
+    assert_eq!(group.durability(), Durability::Async, "without a witness no reply waits for it");
     assert_eq!(GroupsFile::parse("").unwrap(), []);
 }
 
@@ -65,8 +71,8 @@ address = "10.0.0.2:8000"
 fn an_endpoint_group_is_read_with_its_defaults() {
     let groups = GroupsFile::parse(&format!("{GROUPS}{ENDPOINT}")).unwrap();
     let model = &groups[1];
-    assert_eq!((model.kind, model.down_after_ms), (GroupKind::Endpoint, 2_000));
-    assert_eq!((model.max_loss, model.durability), (MaxLoss::Any, Durability::Async));
+    assert_eq!((model.kind.clone(), model.down_after_ms), (GroupKind::Endpoint, 2_000));
+    assert_eq!((model.max_loss(), model.durability()), (MaxLoss::Any, Durability::Async));
     assert_eq!(model.members[0].probe, Probe::Http { path: "/healthz?deep=1".to_owned() });
     assert_eq!(model.members[1].probe, Probe::Tcp);
 }

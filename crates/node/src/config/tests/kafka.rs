@@ -25,8 +25,8 @@ priority = 50
 #[test]
 fn a_kafka_group_is_read_with_its_defaults() {
     let group = GroupsFile::parse(KAFKA).unwrap().remove(0);
-    assert_eq!((group.kind, group.failover), (GroupKind::Kafka, FailoverMode::Manual));
-    let mirror = group.mirror.unwrap();
+    assert_eq!((group.kind.word(), group.failover), ("kafka", FailoverMode::Manual));
+    let mirror = group.mirror().unwrap().clone();
     assert_eq!((mirror.engine, mirror.gaps), (MirrorEngine::Builtin, GapPolicy::Fill));
     assert_eq!((mirror.max_lag, mirror.rate_max_bytes), (LagBudget::Records(0), None));
     assert_eq!(mirror.topics, ["orders", "clicks-.*"]);
@@ -36,7 +36,7 @@ fn a_kafka_group_is_read_with_its_defaults() {
     let set = "name = \"events\"\nmirror = \"external\"\ngaps = \"fill\"\nmirror_rate = \"50 MiB/s\"\n\
                max_lag = \"500ms\"\ngroups = [\"app-.*\"]\nentrance = \"direct\"\ndurability = \"local\"";
     let group = GroupsFile::parse(&KAFKA.replace("name = \"events\"", set)).unwrap().remove(0);
-    let mirror = group.mirror.unwrap();
+    let mirror = group.mirror().unwrap().clone();
     assert_eq!((mirror.engine, mirror.gaps), (MirrorEngine::External, GapPolicy::Fill));
     assert_eq!((mirror.max_lag, mirror.rate_max_bytes), (LagBudget::Ms(500), Some(50 << 20)));
     assert_eq!(mirror.groups, ["app-.*"]);

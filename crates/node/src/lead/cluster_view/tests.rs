@@ -26,17 +26,12 @@ fn state(members: &[&str]) -> State {
     });
     let spec = GroupSpec {
         name: group(),
-        kind: GroupKind::Redis,
+        kind: GroupKind::Redis(primacy_core::RedisSpec {
+            max_loss: MaxLoss::Any,
+            ..primacy_core::RedisSpec::default()
+        }),
         failover: FailoverMode::Automatic,
         down_after_ms: 1_000,
-        max_loss: MaxLoss::Any,
-        fence: FencePolicy::Witness,
-        tail_max_bytes: 64 << 20,
-        may_kill: false,
-        busy_max_ms: GroupSpec::BUSY_MAX_MS,
-        durability: Durability::Local,
-        on_no_site: OnNoSite::Refuse,
-        mirror: None,
         members: members.collect(),
         policy: primacy_core::Policy::default(),
     };
@@ -239,7 +234,7 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         cluster_view.grant(NodeId(2), &[ask], Moment(2), state).unwrap().leases.len()
     };
     assert_eq!((granted(&state, true), granted(&state, false)), (1, 1));
-    state.groups.get_mut(&group()).unwrap().spec.durability = Durability::Site;
+    state.groups.get_mut(&group()).unwrap().spec.redis_mut().unwrap().durability = Durability::Site;
     assert_eq!((granted(&state, true), granted(&state, false)), (0, 1));
     state.groups.get_mut(&group()).unwrap().primary.as_mut().unwrap().degraded = true;
     assert_eq!(granted(&state, true), 1);

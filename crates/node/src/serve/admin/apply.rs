@@ -46,6 +46,8 @@ impl Shared {
         problems.extend(self.check_versions_for_keys(&groups, requester.within).await);
         problems.extend(self.check_nodes_for_sentinel_name(&groups).await);
         problems.extend(unfit);
+        let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
+        problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));
         problems.extend(self.unknown_sites(&groups));
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.check_versions_for_groups(&groups));
@@ -128,8 +130,7 @@ fn add_notes(changes: &mut [v1::Change], notes: impl IntoIterator<Item = (GroupN
 fn unreleased(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupName, String)> {
     let kept = diff::by_name(groups);
     let specs = state.groups.values().map(|group| &group.spec);
-    let removed =
-        specs.filter(|spec| prune && spec.kind == GroupKind::Redis && !kept.contains_key(&spec.name));
+    let removed = specs.filter(|spec| prune && spec.is_redis() && !kept.contains_key(&spec.name));
     let note = |name: &GroupName| {
         format!(
             "note: its servers keep the settings of Primacy, and would restart fenced, or by an old replicaof in their \

@@ -18,25 +18,26 @@ impl Shared {
         let (mut notes, mut problems) = (Vec::new(), Vec::new());
         let Some(node) = self.old_node(&WITHOUT_TIME_BUDGETS, false) else { return (notes, problems) };
         for spec in groups {
+            let name = spec.name.clone();
             let mut note = |key: &str, former: &dyn std::fmt::Display| {
                 let note = format!(
                     "note: {key} is {former} until n{node} runs version 0.4.0; apply this file again then"
                 );
-                notes.push((spec.name.clone(), note));
+                notes.push((name.clone(), note));
             };
-            match spec.max_loss {
-                MaxLoss::Auto => {
-                    spec.max_loss = MaxLoss::Bytes(MaxLoss::FORMER_DEFAULT_BYTES);
-                    note("max_loss", &spec.max_loss);
+            match spec.redis_mut().map(|redis| &mut redis.max_loss) {
+                Some(max_loss @ MaxLoss::Auto) => {
+                    *max_loss = MaxLoss::Bytes(MaxLoss::FORMER_DEFAULT_BYTES);
+                    note("max_loss", max_loss);
                 }
-                MaxLoss::Ms(_) => problems.push(Problem {
-                    key: format!("{}.{}.max_loss", spec.kind, spec.name),
+                Some(MaxLoss::Ms(_)) => problems.push(Problem {
+                    key: format!("redis.{name}.max_loss"),
                     reason: format!("it is a duration, and n{node} runs a version before 0.4.0"),
                     remedy: "upgrade that node first".to_owned(),
                 }),
-                MaxLoss::Bytes(_) | MaxLoss::Any => {}
+                Some(MaxLoss::Bytes(_) | MaxLoss::Any) | None => {}
             }
-            if let Some(mirror) = spec.mirror.as_mut().filter(|mirror| mirror.max_lag == LagBudget::Auto) {
+            if let Some(mirror) = spec.mirror_mut().filter(|mirror| mirror.max_lag == LagBudget::Auto) {
                 mirror.max_lag = LagBudget::Records(0);
                 note("max_lag", &mirror.max_lag);
             }

@@ -1,8 +1,8 @@
 //! Describes what an apply would change, in readable lines.
 
 use primacy_core::{
-    FailoverMode, FencePolicy, Group, GroupName, GroupSpec, LossBudget, MemberSpec, MirrorSpec, OnNoSite,
-    Probe, State,
+    FailoverMode, FencePolicy, Group, GroupKind, GroupName, GroupSpec, LossBudget, MemberSpec, MirrorSpec,
+    OnNoSite, Probe, RedisSpec, State,
 };
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -36,28 +36,18 @@ fn removed(group: &Group) -> v1::Change {
 fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
     let Some(known) = known else {
         let lines = wanted.members.iter().map(|m| format!("member {}: {}", m.name, describe(m)));
-        let alias = wanted.policy.sentinel_name.iter().map(|name| format!("sentinel_name: {name:?}"));
+        let alias = wanted.redis().and_then(|redis| redis.sentinel_name.as_ref());
+        let alias = alias.into_iter().map(|name| format!("sentinel_name: {name:?}"));
         return change(wanted, v1::ChangeKind::Created, alias.chain(lines).collect());
     };
     if known.spec == *wanted {
         return change(wanted, v1::ChangeKind::Unchanged, vec![]);
     }
     let mut lines = Vec::new();
-    let pairs = [
-        ("failover", mode(known.spec.failover).to_owned(), mode(wanted.failover).to_owned()),
-        ("down_after", time(known.spec.down_after_ms), time(wanted.down_after_ms)),
-        ("max_loss", known.spec.max_loss.to_string(), wanted.max_loss.to_string()),
-        ("fence", fence(known.spec.fence).to_owned(), fence(wanted.fence).to_owned()),
-        ("tail_max", size(known.spec.tail_max_bytes), size(wanted.tail_max_bytes)),
-        ("may_kill", known.spec.may_kill.to_string(), wanted.may_kill.to_string()),
-        ("busy_max", time(known.spec.busy_max_ms), time(wanted.busy_max_ms)),
-        ("durability", known.spec.durability.word().to_owned(), wanted.durability.word().to_owned()),
-        ("on_no_site", answer(known.spec.on_no_site).to_owned(), answer(wanted.on_no_site).to_owned()),
-        ("approvals", approvals(&known.spec), approvals(wanted)),
-        ("announce", announced(&known.spec), announced(wanted)),
-        ("sentinel_name", sentinel_name(&known.spec), sentinel_name(wanted)),
-    ];
-    lines.extend(changed(pairs));
+    let pairs = settings(&known.spec).into_iter().zip(settings(wanted));
+    lines.extend(changed(
+        pairs.filter(|((key, _), (other, _))| key == other).map(|((key, a), (_, b))| (key, a, b)),
+    ));
     let objectives = |spec: &GroupSpec| {
         let (policy, none) = (&spec.policy, || "none".to_owned());
         let after = policy.after.iter().map(ToString::to_string).reduce(|a, b| format!("{a} {b}"));
@@ -73,12 +63,38 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
     lines.extend(changed(
         ["rto", "rpo", "after", "priority"].into_iter().zip(values).map(|(key, (a, b))| (key, a, b)),
     ));
-    lines.extend(mirror_lines(known.spec.mirror.as_ref(), wanted.mirror.as_ref()));
+    lines.extend(mirror_lines(known.spec.mirror(), wanted.mirror()));
     lines.extend(member_lines(&known.spec, wanted));
     if lines.is_empty() {
         lines.push("the order of the members".to_owned());
     }
     change(wanted, v1::ChangeKind::Changed, lines)
+}
+
+fn settings(spec: &GroupSpec) -> Vec<(&'static str, String)> {
+    let approvals = ("approvals", (1 + u8::from(spec.policy.needs_approval)).to_string());
+    let durability = ("durability", spec.durability().word().to_owned());
+    let of_kind = match &spec.kind {
+        GroupKind::Redis(redis) => vec![
+            ("max_loss", redis.max_loss.to_string()),
+            ("fence", fence(redis.fence).to_owned()),
+            ("tail_max", size(redis.tail_max_bytes)),
+            ("may_kill", redis.may_kill.to_string()),
+            ("busy_max", time(redis.busy_max_ms)),
+            durability,
+            ("on_no_site", answer(redis.on_no_site).to_owned()),
+            approvals,
+            ("announce", announced(redis)),
+            (
+                "sentinel_name",
+                redis.sentinel_name.as_ref().map_or_else(|| "none".to_owned(), |name| format!("{name:?}")),
+            ),
+        ],
+        GroupKind::Endpoint => vec![approvals],
+        GroupKind::Kafka(_) => vec![durability, approvals],
+    };
+    [vec![("failover", mode(spec.failover).to_owned()), ("down_after", time(spec.down_after_ms))], of_kind]
+        .concat()
 }
 
 fn mirror_lines(known: Option<&MirrorSpec>, wanted: Option<&MirrorSpec>) -> Vec<String> {
@@ -162,18 +178,9 @@ fn answer(on_no_site: OnNoSite) -> &'static str {
     }
 }
 
-fn approvals(spec: &GroupSpec) -> String {
-    (1 + u8::from(spec.policy.needs_approval)).to_string()
-}
-
-fn announced(spec: &GroupSpec) -> String {
-    let all: Vec<String> =
-        spec.policy.announced.iter().map(|(member, at)| format!("{member} as {at}")).collect();
+fn announced(redis: &RedisSpec) -> String {
+    let all: Vec<String> = redis.announced.iter().map(|(member, at)| format!("{member} as {at}")).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
-}
-
-fn sentinel_name(spec: &GroupSpec) -> String {
-    spec.policy.sentinel_name.as_ref().map_or_else(|| "none".to_owned(), |name| format!("{name:?}"))
 }
 
 fn size(bytes: u64) -> String {

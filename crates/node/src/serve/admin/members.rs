@@ -25,7 +25,7 @@ pub(super) type Known = BTreeMap<(GroupName, MemberName), (Address, FencePolicy)
 
 pub(super) fn known(state: &State) -> Known {
     let of = |spec: &GroupSpec| {
-        let (name, fence) = (spec.name.clone(), spec.fence);
+        let (name, fence) = (spec.name.clone(), spec.fence());
         spec.members
             .iter()
             .map(move |m| ((name.clone(), m.name.clone()), (m.address.clone(), fence)))
@@ -45,15 +45,15 @@ pub(super) struct Looked {
 /// Inspects the new members of all groups, and those with a new address.
 pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known: &Known) -> Looked {
     let (mut looks, mut looked) = (Vec::new(), Looked::default());
-    for group in groups.iter().filter(|g| g.kind == GroupKind::Redis) {
+    for group in groups.iter().filter(|g| g.is_redis()) {
         let addresses: Vec<Address> = group.members.iter().map(|m| m.address.clone()).collect();
         let redis = &shared.config.redis;
         let new = || group.members.iter().filter(|m| is_new(known, group, m));
-        if group.fence == FencePolicy::Witness && new().any(|m| m.address.tls) {
+        if group.fence() == FencePolicy::Witness && new().any(|m| m.address.tls) {
             looked.problems.extend(without_certificate(redis, &group.name));
         }
         for member in new() {
-            let tails = match group.fence {
+            let tails = match group.fence() {
                 FencePolicy::Witness => {
                     let names = group.members.iter().map(|m| &m.name);
                     tail_access(redis, &group.name, names, &member.address)
@@ -108,7 +108,7 @@ pub(super) async fn look_over(shared: &Arc<Shared>, groups: &[GroupSpec], known:
 fn is_new(known: &Known, group: &GroupSpec, m: &MemberSpec) -> bool {
     let before = known.get(&(group.name.clone(), m.name.clone()));
     before.is_none_or(|(address, fence)| {
-        *address != m.address || (*fence == FencePolicy::None && group.fence == FencePolicy::Witness)
+        *address != m.address || (*fence == FencePolicy::None && group.fence() == FencePolicy::Witness)
     })
 }
 
@@ -178,7 +178,7 @@ fn boot(group: &GroupSpec, member: &MemberSpec, fence: BootFence) -> Option<Boot
         && let Some(fault) = BootFault::read(why)
     {
         let reason = format!("it {}", fault.text);
-        if fault.starts_fenced || group.fence == FencePolicy::None {
+        if fault.starts_fenced || group.fence() == FencePolicy::None {
             return Some(Boot::Noted(reason));
         }
         let key = format!("redis.{}.member.{}", group.name, member.name);
@@ -187,7 +187,7 @@ fn boot(group: &GroupSpec, member: &MemberSpec, fence: BootFence) -> Option<Boot
         return Some(Boot::Refused(Problem { key, reason, remedy }));
     }
     let lines = lines_for(group, member);
-    match (fence, group.fence) {
+    match (fence, group.fence()) {
         (BootFence::Fenced, _) | (BootFence::Unproven { .. }, FencePolicy::None) => None,
         (BootFence::Open { why }, FencePolicy::Witness) => Some(Boot::Refused(Problem {
             key: format!("redis.{}.member.{}", group.name, member.name),
@@ -302,7 +302,8 @@ mod tests {
     fn all_members_are_inspected_when_a_group_changes_to_fence_witness() {
         let (lax, strict) = (group("fence = \"none\""), group(""));
         let known = |spec: &GroupSpec| -> Known {
-            let of = |m: &MemberSpec| ((spec.name.clone(), m.name.clone()), (m.address.clone(), spec.fence));
+            let of =
+                |m: &MemberSpec| ((spec.name.clone(), m.name.clone()), (m.address.clone(), spec.fence()));
             spec.members.iter().map(of).collect()
         };
         let looked = |known: &Known, wanted: &GroupSpec| {

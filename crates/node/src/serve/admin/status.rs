@@ -134,7 +134,7 @@ impl Seen<'_> {
         let group = self.group;
         let name = &group.spec.name;
         let is_primary = group.primary.as_ref().is_some_and(|p| p.member == m.name);
-        let redis = group.spec.kind == GroupKind::Redis;
+        let redis = group.spec.is_redis();
         let answer = self.view.answer(name, &m.name, self.at);
         let fresh = answer.map(|(_, status)| status);
         let last = self.last_answer(m);
@@ -200,7 +200,7 @@ impl Seen<'_> {
         notes.extend(self.sentinel_notes());
         notes.extend(self.boot_notes());
         notes.extend(self.refusal_notes().into_iter().chain(self.backlog_note()));
-        match spec.fence {
+        match spec.fence() {
             FencePolicy::Witness => notes.extend(self.fence_notes().into_iter().chain(self.gate_note())),
             FencePolicy::None => {
                 notes.push(
@@ -230,7 +230,7 @@ impl Seen<'_> {
 impl Seen<'_> {
     /// Gates are the only fence of an endpoint: without a gate it has none.
     fn gate_note(&self) -> Option<String> {
-        let serves = self.group.state() == GroupState::Serving && self.group.spec.kind == GroupKind::Endpoint;
+        let serves = self.group.state() == GroupState::Serving && !self.group.spec.has_data();
         let reports = of_group(&self.view.gates, &self.group.spec.name);
         let known = reports.clone().count() >= self.view.nodes.len();
         let none = serves && known && !reports.clone().any(|(_, report)| report.open);
@@ -260,7 +260,7 @@ impl Seen<'_> {
 
     /// Why replies wait for another site, or do not wait.
     fn remote_copy_note(&self, primary: &Primary) -> Option<String> {
-        if self.group.spec.durability != Durability::Site {
+        if self.group.spec.durability() != Durability::Site {
             return None;
         }
         // On a node that does not lead, the view has only the node's own report.
@@ -299,8 +299,7 @@ impl Seen<'_> {
     /// Reasons why the fence of the current primary is weak.
     fn fence_notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        let Some(primary) = self.group.primary.as_ref().filter(|_| self.group.spec.kind == GroupKind::Redis)
-        else {
+        let Some(primary) = self.group.primary.as_ref().filter(|_| self.group.spec.is_redis()) else {
             return notes;
         };
         let unmanaged_replicas = detect::unmanaged_replicas(self.group, self.view);

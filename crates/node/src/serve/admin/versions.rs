@@ -58,9 +58,14 @@ impl Shared {
         groups: &[GroupSpec],
         within: Duration,
     ) -> Option<Problem> {
-        let is_recent =
-            |group: &GroupSpec| group.mirror.as_ref().is_some_and(|mirror| mirror.rejoin == Rejoin::Recent);
-        let group = groups.iter().find(|group| group.policy != Policy::default() || is_recent(group))?;
+        let has_new_key = |group: &&GroupSpec| {
+            group.policy != Policy::default()
+                || group
+                    .redis()
+                    .is_some_and(|redis| redis.sentinel_name.is_some() || !redis.announced.is_empty())
+                || group.mirror().is_some_and(|mirror| mirror.rejoin == Rejoin::Recent)
+        };
+        let group = groups.iter().find(has_new_key)?;
         let remedy = self.must_oversee(within).await.err()?.to_string();
         Some(Problem {
             key: format!("{}.{}", group.kind, group.name),
@@ -73,8 +78,9 @@ impl Shared {
     /// would answer under another name than the others.
     pub(super) async fn check_nodes_for_sentinel_name(&self, groups: &[GroupSpec]) -> Option<Problem> {
         let is_new = |group: &&GroupSpec| {
-            let name = &group.policy.sentinel_name;
-            name.is_some() && !self.kept(&group.name, |kept| kept.policy.sentinel_name == *name)
+            let alias = |spec: &GroupSpec| spec.redis()?.sentinel_name.clone();
+            let name = alias(group);
+            name.is_some() && !self.kept(&group.name, |kept| alias(kept) == name)
         };
         let group = groups.iter().find(is_new)?;
         // Nodes ask each other once a second, so those of a new cluster may not have answered yet.
@@ -101,8 +107,9 @@ impl Shared {
         notes: &mut Vec<(GroupName, String)>,
         problems: &mut Vec<Problem>,
     ) {
-        let Some(mirror) = &mut group.mirror else { return };
-        let kept = self.consensus.read(|state| state.groups.get(&group.name)?.spec.mirror.clone());
+        let name = group.name.clone();
+        let Some(mirror) = group.mirror_mut() else { return };
+        let kept = self.consensus.read(|state| state.groups.get(&name)?.spec.mirror().cloned());
         let Some(node) = self.old_node(&WITHOUT_HIDDEN_FILLERS, kept.is_some()) else { return };
         let (gaps, delete_after_ms) = kept
             .map_or((GapPolicy::Translate, MirrorSpec::DELETE_AFTER_MS), |kept| {
@@ -114,11 +121,11 @@ impl Shared {
                 "note: gaps is {} until n{node} reports version 0.4.0; apply this file again then",
                 gaps.word()
             );
-            notes.push((group.name.clone(), note));
+            notes.push((name.clone(), note));
         }
         if mirror.delete_after_ms != delete_after_ms {
             problems.push(Problem {
-                key: format!("kafka.{}.delete_after", group.name),
+                key: format!("kafka.{name}.delete_after"),
                 reason: format!("n{node} has not reported a version that knows this key"),
                 remedy: "start, upgrade or remove that node first".to_owned(),
             });
@@ -127,7 +134,7 @@ impl Shared {
 
     /// Refuses a transition of a Kafka group while a node is known to be too old for it.
     pub(super) fn check_versions_for_transition(&self, group: &GroupName) -> Result<(), check::Refusal> {
-        let is_kafka = self.kept(group, |spec| spec.kind == GroupKind::Kafka);
+        let is_kafka = self.kept(group, |spec| spec.is_kafka());
         let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, false).filter(|_| is_kafka) else {
             return Ok(());
         };
@@ -139,8 +146,7 @@ impl Shared {
     /// Refuses to make the failover of a Kafka group automatic until every node is known to accept that.
     pub(super) fn check_versions_for_groups(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, true) else { return Vec::new() };
-        let is_automatic =
-            |g: &GroupSpec| g.kind == GroupKind::Kafka && g.failover == FailoverMode::Automatic;
+        let is_automatic = |g: &GroupSpec| g.is_kafka() && g.failover == FailoverMode::Automatic;
         let new = groups.iter().filter(|group| is_automatic(group) && !self.kept(&group.name, is_automatic));
         let problem = |group: &GroupSpec| Problem {
             key: format!("kafka.{}.failover", group.name),

@@ -19,7 +19,7 @@ pub(super) async fn look_over(
     looked: &mut Looked,
 ) {
     let mut looks = Vec::new();
-    for group in groups.iter().filter(|g| g.kind == GroupKind::Kafka) {
+    for group in groups.iter().filter(|g| g.is_kafka()) {
         for member in group.members.iter().filter(|m| is_new(known, group, m)) {
             looks.push(async move { (group, member, look(shared, group, member).await) });
         }
@@ -52,7 +52,7 @@ async fn look(
         return Err(("it names no broker".to_owned(), "write bootstrap = [\"HOST:PORT\"]".to_owned()));
     };
     let access = cluster_access(&shared.config.kafka, &group.name, bootstrap);
-    let topics = group.mirror.as_ref().and_then(|mirror| Patterns::new(&mirror.topics).ok());
+    let topics = group.mirror().and_then(|mirror| Patterns::new(&mirror.topics).ok());
     let mut probe = ClusterProbe::new(access, topics);
     let refused = |error: LinkError| (error.to_string(), error.remedy().to_owned());
     let mut answer = None;

@@ -67,7 +67,7 @@ impl Surroundings {
             standbys.map(|standby| self.link(group, (primary, standby), view, at)).collect();
         let remote =
             links.iter().filter(|link| link.site != primary.site.as_str()).filter_map(|link| link.at_risk);
-        let is_held = spec.durability == Durability::Site && !serving.degraded;
+        let is_held = spec.durability() == Durability::Site && !serving.degraded;
         let at_risk = remote
             .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
             .map(|risk| if is_held { v1::AtRisk::default() } else { risk });
@@ -113,8 +113,8 @@ impl Surroundings {
             .find(is_between)
             .map_or(unmeasured, |delay| Duration::from_micros(delay.round_trip_us));
         let measured = match group.spec.kind {
-            GroupKind::Redis => redis(group, (primary, standby), view, at),
-            GroupKind::Kafka => kafka(group, standby, view, at),
+            GroupKind::Redis(_) => redis(group, (primary, standby), view, at),
+            GroupKind::Kafka(_) => kafka(group, standby, view, at),
             GroupKind::Endpoint => {
                 detect::why_not(group, &standby.name, view, at).is_none().then(Measured::default)
             }
@@ -223,9 +223,9 @@ const BY_GATES: &str = "set durability = \"site\", and write through gates";
 fn never_lossless(group: &Group) -> Option<String> {
     let rpo = group.spec.policy.rpo.filter(|rpo| rpo.is_zero())?;
     let remedy = match group.spec.kind {
-        GroupKind::Redis if group.spec.durability != Durability::Site => BY_GATES,
-        GroupKind::Kafka => "no setting makes a mirror wait, so choose an rpo such as \"5s\"",
-        GroupKind::Redis | GroupKind::Endpoint => return None,
+        GroupKind::Redis(_) if group.spec.durability() != Durability::Site => BY_GATES,
+        GroupKind::Kafka(_) => "no setting makes a mirror wait, so choose an rpo such as \"5s\"",
+        GroupKind::Redis(_) | GroupKind::Endpoint => return None,
     };
     Some(format!("rpo {rpo} would be missed: a write is acknowledged before another site has it; {remedy}"))
 }

@@ -123,7 +123,7 @@ impl<'a> Facts<'a> {
             group: group.spec.name.to_string(),
             from: primary(group).map(|member| member.name.to_string()).unwrap_or_default(),
             to: to.map(ToString::to_string).unwrap_or_default(),
-            expected_ms: forecast::switchover(group.spec.kind, rtt).as_millis() as u64,
+            expected_ms: forecast::switchover(&group.spec.kind, rtt).as_millis() as u64,
             note: match &start {
                 Ok(start) if start.planned => "loses nothing".to_owned(),
                 Ok(start) => format!("a failover: {}", start.lost),
@@ -242,9 +242,7 @@ impl<'a> Facts<'a> {
         request: &v1::StartRunRequest,
         rtt: Duration,
     ) -> Plan {
-        moves.sort_by_key(|(group, _)| {
-            (Reverse(group.spec.policy.priority), group.spec.kind == GroupKind::Endpoint)
-        });
+        moves.sort_by_key(|(group, _)| (Reverse(group.spec.policy.priority), !group.spec.has_data()));
         let (mut steps, mut findings): (Vec<v1::RunStep>, _) = (vec![], vec![]);
         while !moves.is_empty() {
             let waits = |group: &Group| {

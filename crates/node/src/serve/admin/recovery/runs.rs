@@ -242,10 +242,9 @@ fn look(
             step.outage_us = Some((t.outage_ms().unwrap_or(0.0) * 1_000.0) as u64);
             match detect::verdict(group, &present.name, facts.view, facts.at).health {
                 _ if present.name != t.to => fail("another failover has followed"),
-                Health::Up => Next::Try(
-                    group.spec.name.clone(),
-                    (group.spec.kind == GroupKind::Redis).then(|| present.clone()),
-                ),
+                Health::Up => {
+                    Next::Try(group.spec.name.clone(), (group.spec.is_redis()).then(|| present.clone()))
+                }
                 health => Next::Wait(STARTS_WITHIN, format!("{} is {}", t.to, health.word())),
             }
         }

@@ -139,7 +139,7 @@ impl Shared {
             let groups = state
                 .groups
                 .values()
-                .filter(|g| g.spec.kind == GroupKind::Redis && caller.sees(state, g.spec.name.as_str()));
+                .filter(|g| g.spec.is_redis() && caller.sees(state, g.spec.name.as_str()));
             let members =
                 groups.flat_map(|group| group.spec.members.iter().map(move |member| (group, member)));
             members

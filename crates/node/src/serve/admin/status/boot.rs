@@ -34,7 +34,7 @@ impl Seen<'_> {
     /// One line for each member that may not restart as it should.
     pub(super) fn boot_notes(&self) -> Vec<String> {
         let spec = &self.group.spec;
-        if spec.kind != GroupKind::Redis {
+        if !spec.is_redis() {
             return Vec::new();
         }
         let lines = |m: &MemberSpec| format!("primacy redis-conf --group {} --member {}", spec.name, m.name);
@@ -42,7 +42,7 @@ impl Seen<'_> {
             BootFence::Open { why } => BootFault::read(why).map(|fault| format!("{} {}", m.name, fault.text)),
             BootFence::Fenced | BootFence::Unproven { .. } => None,
         };
-        let note = |m: &MemberSpec| match self.boot(m).filter(|_| spec.fence != FencePolicy::None)? {
+        let note = |m: &MemberSpec| match self.boot(m).filter(|_| spec.fence() != FencePolicy::None)? {
             BootFence::Fenced => None,
             BootFence::Open { why } => Some(format!(
                 "{} would not restart fenced: {why}; append the lines that `{}` prints to its configuration",
@@ -55,7 +55,7 @@ impl Seen<'_> {
                 lines(m)
             )),
         };
-        let unseen = self.unseen_note().filter(|_| spec.fence != FencePolicy::None);
+        let unseen = self.unseen_note().filter(|_| spec.fence() != FencePolicy::None);
         spec.members.iter().filter_map(|m| fault(m).or_else(|| note(m))).chain(unseen).collect()
     }
 

@@ -31,7 +31,7 @@ impl Seen<'_> {
     /// One line for each thing that an operator should know about clusters and mirrors.
     pub(super) fn kafka_notes(&self) -> Vec<String> {
         let spec = &self.group.spec;
-        let Some(mirror) = spec.mirror.as_ref().filter(|_| spec.kind == GroupKind::Kafka) else {
+        let Some(mirror) = spec.mirror() else {
             return Vec::new();
         };
         let mut notes = Vec::new();

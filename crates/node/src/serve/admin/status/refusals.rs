@@ -12,7 +12,7 @@ const ATTACHES_WITHIN: Duration = Duration::from_secs(3);
 impl Seen<'_> {
     /// One line for each member that refuses something, with its remedy.
     pub(super) fn refusal_notes(&self) -> Vec<String> {
-        if self.group.spec.kind != GroupKind::Redis {
+        if !self.group.spec.is_redis() {
             return Vec::new();
         }
         let members = self.group.spec.members.iter().filter(|m| !self.is_blocked_by(m));

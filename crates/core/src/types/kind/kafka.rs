@@ -1,8 +1,17 @@
-//! How the standby clusters of a Kafka group are kept in step with the active one.
+//! The keys of a Kafka group: how its standby clusters are kept in step with the active one.
 
-use super::{Estimate, MaxLoss};
+use crate::{Durability, Estimate, MaxLoss};
 use std::fmt;
 use std::str::FromStr;
+
+/// The keys of `[[kafka]]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaSpec {
+    /// When gates pass on the answers to producers.
+    pub durability: Durability,
+    /// What is copied between the clusters.
+    pub mirror: MirrorSpec,
+}
 
 /// Which program copies records from the active cluster to the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

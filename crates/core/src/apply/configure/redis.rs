@@ -1,0 +1,62 @@
+//! What a group of Redis servers must be.
+
+use super::{invalid, of, of_member};
+use crate::{Durability, FencePolicy, GroupSpec, MemberSpec, Probe, RedisSpec, Rejected, SiteName, State};
+use std::collections::BTreeSet;
+
+/// The smallest and the largest tail that a witness may keep, in bytes. It is kept in memory.
+const TAIL_MAX_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(16 << 30);
+
+pub(super) fn check(state: &State, spec: &GroupSpec, redis: &RedisSpec) -> Result<(), Rejected> {
+    check_keys(spec, redis)?;
+    state.groups.get(&spec.name).map_or(Ok(()), |known| check_moved(&known.spec, spec))
+}
+
+fn check_keys(spec: &GroupSpec, redis: &RedisSpec) -> Result<(), Rejected> {
+    if let Some(m) = spec.members.iter().find(|m| m.probe != Probe::Native) {
+        let reason = "a Redis server is probed by its own protocol";
+        return Err(invalid(of_member(spec, m, ".probe"), reason, "remove the key"));
+    }
+    if !TAIL_MAX_BYTES.contains(&redis.tail_max_bytes) {
+        let reason = format!("{} bytes is out of range", redis.tail_max_bytes);
+        return Err(invalid(of(spec, ".tail_max"), reason, "use a size from \"64 KiB\" to \"16 GiB\""));
+    }
+    match redis.fence {
+        FencePolicy::None if redis.durability != Durability::Async => {
+            let reason = format!(
+                "replies cannot wait for a witness with durability = \"{}\": fence = \"none\" has none",
+                redis.durability.word()
+            );
+            let remedy = "use durability = \"async\", or fence = \"witness\"";
+            Err(invalid(of(spec, ".durability"), reason, remedy))
+        }
+        FencePolicy::None => Ok(()),
+        FencePolicy::Witness => check_far_replica(spec),
+    }
+}
+
+/// A member's name stands for one server. Its answers, its proofs of the fence and its place in the fence
+/// quorum are stored under that name, and would count for the new server.
+fn check_moved(known: &GroupSpec, spec: &GroupSpec) -> Result<(), Rejected> {
+    let moved = |m: &&MemberSpec| known.member(&m.name).is_some_and(|k| k.address != m.address);
+    let Some(m) = spec.members.iter().find(moved) else { return Ok(()) };
+    let was = known.member(&m.name).map(|k| k.address.to_string()).unwrap_or_default();
+    let reason = format!("it was {was}, and a name stands for one server");
+    Err(invalid(
+        of_member(spec, m, ".address"),
+        reason,
+        "give the server at the new address a name of its own",
+    ))
+}
+
+/// With all members at one site, a primary that is cut off cannot be told from a dead one: the replicas that
+/// keep it open are cut off with it.
+fn check_far_replica(spec: &GroupSpec) -> Result<(), Rejected> {
+    let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect();
+    let Some(site) = sites.first().filter(|_| sites.len() == 1) else { return Ok(()) };
+    let reason = format!(
+        "all members are at site {site}: a primary there that is cut off with them stays open, and is never proven shut"
+    );
+    let remedy = "put a member at another site, or ask for Sentinel's kind of safety by fence = \"none\"";
+    Err(invalid(of(spec, ".member"), reason, remedy))
+}

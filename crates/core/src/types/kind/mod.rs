@@ -1,0 +1,165 @@
+//! The kinds of groups, each with its own keys.
+//!
+//! Code that belongs to one kind asks for the keys of that kind, and skips groups without them. Code that must treat
+//! every kind matches on [`GroupKind`], or asks one of the questions below. So the compiler names each place at which a
+//! new kind needs an answer.
+
+mod kafka;
+mod redis;
+
+pub use kafka::{
+    Entrance, GapPolicy, KafkaSpec, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, OrphanedPartition,
+    Rejoin,
+};
+pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec};
+
+use super::{Address, GroupSpec, MaxLoss, MemberSpec};
+use std::fmt;
+
+/// The kind of a group's members, and the keys of that kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupKind {
+    /// Redis servers, or servers with the protocol and the replication of Redis.
+    Redis(RedisSpec),
+    /// Network services without state to carry over. Gates lead to the primary.
+    Endpoint,
+    /// Kafka clusters. A mirror copies one to the others.
+    Kafka(KafkaSpec),
+}
+
+impl GroupKind {
+    /// The word in configuration files and JSON.
+    pub fn word(&self) -> &'static str {
+        match self {
+            GroupKind::Redis(_) => "redis",
+            GroupKind::Endpoint => "endpoint",
+            GroupKind::Kafka(_) => "kafka",
+        }
+    }
+}
+
+impl fmt::Display for GroupKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.word())
+    }
+}
+
+impl GroupSpec {
+    /// The keys of a Redis group.
+    pub fn redis(&self) -> Option<&RedisSpec> {
+        match &self.kind {
+            GroupKind::Redis(redis) => Some(redis),
+            GroupKind::Endpoint | GroupKind::Kafka(_) => None,
+        }
+    }
+
+    /// The same, to change them.
+    pub fn redis_mut(&mut self) -> Option<&mut RedisSpec> {
+        match &mut self.kind {
+            GroupKind::Redis(redis) => Some(redis),
+            GroupKind::Endpoint | GroupKind::Kafka(_) => None,
+        }
+    }
+
+    /// Whether the members are Redis servers.
+    pub fn is_redis(&self) -> bool {
+        self.redis().is_some()
+    }
+
+    /// The mirror of a Kafka group.
+    pub fn mirror(&self) -> Option<&MirrorSpec> {
+        match &self.kind {
+            GroupKind::Kafka(kafka) => Some(&kafka.mirror),
+            GroupKind::Redis(_) | GroupKind::Endpoint => None,
+        }
+    }
+
+    /// The same, to change it.
+    pub fn mirror_mut(&mut self) -> Option<&mut MirrorSpec> {
+        match &mut self.kind {
+            GroupKind::Kafka(kafka) => Some(&mut kafka.mirror),
+            GroupKind::Redis(_) | GroupKind::Endpoint => None,
+        }
+    }
+
+    /// Whether the members are Kafka clusters.
+    pub fn is_kafka(&self) -> bool {
+        self.mirror().is_some()
+    }
+
+    /// Whether the members have data that a failover could lose.
+    pub fn has_data(&self) -> bool {
+        match self.kind {
+            GroupKind::Redis(_) | GroupKind::Kafka(_) => true,
+            GroupKind::Endpoint => false,
+        }
+    }
+
+    /// What must be proven before a promotion. Where gates are the fence, that cannot be waived.
+    pub fn fence(&self) -> FencePolicy {
+        match &self.kind {
+            GroupKind::Redis(redis) => redis.fence,
+            GroupKind::Endpoint | GroupKind::Kafka(_) => FencePolicy::Witness,
+        }
+    }
+
+    /// Whether a witness and a quorum of replicas fence the primary.
+    pub fn has_fence_quorum(&self) -> bool {
+        self.redis().is_some_and(|redis| redis.fence == FencePolicy::Witness)
+    }
+
+    /// The largest loss of a replication stream that an automatic failover may cause. Kafka has `max_lag` instead.
+    pub fn max_loss(&self) -> MaxLoss {
+        match &self.kind {
+            GroupKind::Redis(redis) => redis.max_loss,
+            GroupKind::Endpoint | GroupKind::Kafka(_) => MaxLoss::Any,
+        }
+    }
+
+    /// When gates pass on the replies to writes.
+    pub fn durability(&self) -> Durability {
+        match &self.kind {
+            GroupKind::Redis(redis) => redis.durability,
+            GroupKind::Endpoint => Durability::Async,
+            GroupKind::Kafka(kafka) => kafka.durability,
+        }
+    }
+
+    /// Whether gates hold the replies to writes until a witness or a remote copy has them.
+    pub fn holds_replies(&self) -> bool {
+        self.redis().is_some_and(|redis| redis.durability != Durability::Async)
+    }
+
+    /// Whether gates lead to the primary only under a lease.
+    pub fn gates_need_lease(&self) -> bool {
+        match self.kind {
+            GroupKind::Redis(_) => self.holds_replies(),
+            GroupKind::Endpoint | GroupKind::Kafka(_) => true,
+        }
+    }
+
+    /// Whether gates go on while no other site can keep the stream.
+    pub fn may_degrade(&self) -> bool {
+        self.redis().is_some_and(|redis| redis.on_no_site == OnNoSite::Degrade)
+    }
+
+    /// Whether a node may kill a primary on its own host that does not answer.
+    pub fn may_kill(&self) -> bool {
+        self.redis().is_some_and(|redis| redis.may_kill)
+    }
+
+    /// How many bytes of the replication stream a witness keeps. Other kinds have no witness.
+    pub fn tail_max_bytes(&self) -> u64 {
+        self.redis().map_or(0, |redis| redis.tail_max_bytes)
+    }
+
+    /// The name that clients of Sentinel ask for.
+    pub fn sentinel_name(&self) -> &str {
+        self.redis().and_then(|redis| redis.sentinel_name.as_deref()).unwrap_or(self.name.as_str())
+    }
+
+    /// The address at which clients reach a member.
+    pub fn announced<'a>(&'a self, member: &'a MemberSpec) -> &'a Address {
+        self.redis().and_then(|redis| redis.announced.get(&member.name)).unwrap_or(&member.address)
+    }
+}
