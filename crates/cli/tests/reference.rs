@@ -6,7 +6,8 @@
 //! arguments, and the source the fields and metrics. There is no second list here.
 
 use clap::{Arg, ArgAction, Command};
-use primacy_node::config::{GroupsFile, NodeConfig, Problems, Profile, Timings};
+use primacy_config::{GroupsFile, NodeConfig, Problems};
+use primacy_core::{Profile, Timings};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

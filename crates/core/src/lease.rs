@@ -193,9 +193,8 @@ mod tests {
     use super::*;
     use crate::view::{ClusterStatus, MemberStatus, MirrorMode, MirrorReport, Observation, Reach};
     use crate::{
-        Durability, FailoverMode, FenceQuorum, GapPolicy, GroupKind, GroupSpec, LagBudget, Lineage, MaxLoss,
-        MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, Position, Primary, Probe, Revision, SiteName,
-        WallTime,
+        Durability, FailoverMode, FenceQuorum, GapPolicy, GroupKind, GroupSpec, LagBudget, Lineage,
+        MemberSpec, MirrorEngine, MirrorSpec, Position, Primary, Probe, Revision, SiteName, WallTime,
     };
     use std::collections::VecDeque;
     use std::sync::Arc;

@@ -3,17 +3,21 @@
 //! The problem: several nodes must take the same decisions from the same log, and a leader that dies half-way
 //! must be replaced by one that goes on where it stopped. The idea: everything here is a pure function.
 //! [`State::apply`] turns a committed command into events; [`detect`] turns observations into verdicts;
-//! [`plan`] turns state and verdicts into the next steps. The node runs them and performs what they return.
+//! [`plan`] turns state and verdicts into the next steps. [`run`] and [`record`] do the same for drills, evacuations
+//! and the record of recoveries. The node runs them and performs what they return.
 //!
 //! This crate must not know IO, clocks, randomness or async. Time is an argument, maps are ordered.
 
 pub mod apply;
+pub mod approval;
 pub mod check;
 pub mod detect;
 pub mod hindered;
 pub mod lease;
 pub mod placement;
 pub mod plan;
+pub mod record;
+pub mod run;
 pub mod stale_replicas;
 pub mod stray_writers;
 pub mod tuning;

@@ -16,7 +16,7 @@
 
 use crate::detect::{Health, verdict};
 use crate::view::{Observation, View};
-use crate::{BlockReason, Group, GroupKind, GroupName, MemberName, Moment, NodeId, Phase, SiteName, State};
+use crate::{BlockReason, Group, GroupName, MemberName, Moment, NodeId, Phase, SiteName, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;

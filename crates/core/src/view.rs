@@ -30,8 +30,8 @@ pub use turns::{TURN_COVERED, Turns};
 pub use unlinked::Unlinked;
 
 use crate::{
-    AccessFailure, ActionKey, Group, GroupKind, GroupName, Lineage, MemberName, Moment, NodeId, SiteName,
-    State, Term, WallTime,
+    AccessFailure, ActionKey, Group, GroupName, Lineage, MemberName, Moment, NodeId, SiteName, State, Term,
+    WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -261,6 +261,19 @@ pub struct View {
     pub primary_since: BTreeMap<GroupName, Moment>,
     /// Since when this leader knows the present phase of a group's transition.
     pub phase_since: BTreeMap<GroupName, Moment>,
+}
+
+/// What the leader knows at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts<'a> {
+    /// The committed state.
+    pub state: &'a State,
+    /// What the nodes see.
+    pub view: &'a View,
+    /// The time for decisions.
+    pub now: Moment,
+    /// The time for records and calendars.
+    pub wall: WallTime,
 }
 
 /// While a node is awake, it reports to itself more often than this.

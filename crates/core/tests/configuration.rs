@@ -4,9 +4,9 @@ use crate::common;
 use crate::common::RedisKeys;
 use primacy_core::apply::check_groups;
 use primacy_core::{
-    BlockReason, Blocked, Command, Durability, Event, FailoverMode, FencePolicy, GapPolicy, GroupKind,
-    GroupName, GroupSpec, LagBudget, Lineage, MemberName, MemberSpec, MirrorEngine, MirrorSpec, Phase,
-    Position, Probe, Rejected, SiteName, StartTransition, State, WallTime,
+    BlockReason, Blocked, Command, Durability, Event, FailoverMode, FencePolicy, GroupKind, GroupName,
+    GroupSpec, Lineage, MemberName, MemberSpec, MirrorSpec, Phase, Position, Probe, Rejected, SiteName,
+    StartTransition, State, WallTime,
 };
 
 fn member(name: &str, site: &str, address: &str, probe: Probe) -> MemberSpec {

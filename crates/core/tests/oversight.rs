@@ -3,8 +3,8 @@
 use crate::common;
 use crate::common::RedisKeys;
 use primacy_core::{
-    AccessRole, Act, ActOutcome, AuditTrail, Command, Durability, Grant, GroupKind, MaxLoss, Oversight,
-    Retention, Scope, Settings, State, Token, WallTime,
+    AccessRole, Act, ActOutcome, AuditTrail, Command, Durability, Grant, MaxLoss, Oversight, Retention,
+    Scope, Settings, State, Token, WallTime,
 };
 
 const DAY_US: u64 = 86_400_000_000;

@@ -2,9 +2,9 @@
 
 use crate::common;
 use primacy_core::{
-    BlockReason, Cause, Command, Epoch, FenceQuorum, Group, GroupKind, GroupName, GroupSpec, Lineage, Loss,
-    MemberName, MemberSpec, NodeId, Phase, Position, Probe, Proof, Rejected, SiteName, StartTransition,
-    State, Term, WallTime,
+    BlockReason, Cause, Command, Epoch, FenceQuorum, Group, GroupName, GroupSpec, Lineage, Loss, MemberName,
+    MemberSpec, NodeId, Phase, Position, Probe, Proof, Rejected, SiteName, StartTransition, State, Term,
+    WallTime,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;

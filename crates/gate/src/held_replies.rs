@@ -152,7 +152,8 @@ impl HeldReplies {
     }
 
     pub(crate) fn forget(&self, bytes: usize) {
-        self.counters.held_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
+        let held = self.counters.held_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
+        debug_assert!(held >= bytes as u64, "more bytes are released than were held");
     }
 
     /// Sends barriers and releases the replies that they cover, until the session ends or no held reply can
@@ -233,6 +234,7 @@ impl HeldReplies {
                             moved = now();
                         }
                         self.awaited_before.store(generation.number + 1, Ordering::SeqCst);
+                        debug_assert!(answered.back().is_none_or(|last| last.generation.number < generation.number), "replies overtake each other");
                         answered.push_back(Answered { generation, offset });
                     }
                     Ok(StreamEnd::Busy) => {

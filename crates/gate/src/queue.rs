@@ -121,6 +121,7 @@ impl Content {
             && self.broken.is_none()
             && let Some(to) = &self.to
         {
+            debug_assert!(self.released <= self.bytes.len(), "more bytes are released than were read");
             let outcome = session.check().and_then(|()| to.try_write(&self.bytes[..self.released]));
             match outcome {
                 Ok(written) => {

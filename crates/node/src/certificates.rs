@@ -1,9 +1,9 @@
 //! Takes up renewed certificates while the node runs, and reports handshakes that fail.
 
-use crate::config::tls_of_node;
-use crate::serve::Shared;
+use crate::observe::Neighbours;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
+use primacy_config::{NodeConfig, tls_of_node};
 use primacy_core::Moment;
 use primacy_runtime::{blocking, now, sleep, wall};
 use std::fmt::Display;
@@ -15,23 +15,23 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 
 /// Reads the files of `[tls]` regularly. Files that cannot be used leave the ones before in use.
-pub(crate) async fn follow(shared: Arc<Shared>) {
-    gauge!("primacy_cluster_open").set(f64::from(u8::from(!shared.config.is_closed())));
-    let Some(tls) = shared.config.tls.clone() else { return };
+pub(crate) async fn follow(config: Arc<NodeConfig>, neighbours: Arc<Neighbours>) {
+    gauge!("primacy_cluster_open").set(f64::from(u8::from(!config.is_closed())));
+    let Some(tls) = config.tls.clone() else { return };
     let mut in_use = None;
     loop {
         let files = tls.files.clone();
         let Ok(read) = blocking(move || files.read()).await else { return };
         let taken = read.and_then(|pems| {
             if in_use.as_ref() != Some(&pems) {
-                tls.present.replace(&tls_of_node(&pems, shared.me, &tls.names)?);
+                tls.present.replace(&tls_of_node(&pems, config.node.id, &tls.names)?);
                 tracing::info!(ends_at = %tls.present.ends_at(), "the certificates are in use");
                 in_use = Some(pems);
             }
             Ok(())
         });
         let problem = taken.err().map(|problem| format!("tls.{problem}"));
-        if shared.neighbours.note_tls_problem(problem.clone())
+        if neighbours.note_tls_problem(problem.clone())
             && let Some(problem) = problem
         {
             tracing::warn!("the certificates from before stay in use: {problem}");

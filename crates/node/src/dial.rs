@@ -2,8 +2,8 @@
 //!
 //! The other side must have the certificate of the node that is meant. A host name would not tell two nodes apart.
 
-use crate::config::{TlsMode, TlsSection};
 use futures::future::BoxFuture;
+use primacy_config::{TlsMode, TlsSection};
 use primacy_consensus::{Consensus, Dial, Plain};
 use primacy_core::NodeId;
 use primacy_runtime::{Stream, now, timeout_at};

@@ -5,14 +5,16 @@
 //! data directories belong to the machine. The idea: an [`Engine`] starts on a running consensus and on
 //! channels to the other nodes, whatever transport is below them. [`crate::Node`] adds the ports.
 
-use crate::active_clusters::ActiveClusters;
-use crate::config::{LeaderPlacement, NodeConfig};
-use crate::lead::{ClusterView, Lead, place_leader};
-use crate::observe::{News, Observer, ProbeRequests, report_to_leader};
+use crate::api::{self, Api};
+use crate::credentials::access_for;
+use crate::lead::{Lead, Recovery, place_leader};
+use crate::observe::{
+    ActiveClusters, ClusterView, Neighbours, News, Observer, ProbeRequests, report_to_leader,
+};
 use crate::peers::Peers;
-use crate::serve::{self, Shared, WATCHERS_MAX, access_for};
-use crate::services::{Gates, Parts, SiteServices};
+use crate::site::{Gates, Parts, SiteServices};
 use futures::stream::{FuturesUnordered, StreamExt};
+use primacy_config::{LeaderPlacement, NodeConfig};
 use primacy_consensus::{Config, Consensus, Peer, Timings};
 use primacy_core::view::SafetyTimes;
 use primacy_redis::{ActionExecutor, Links, TailServer};
@@ -27,7 +29,11 @@ const SNAPSHOT_EVERY: u64 = 5_000;
 
 /// A node without its ports. Dropping it ends it at once.
 pub struct Engine {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) api: Arc<Api>,
+    pub(crate) services: Arc<SiteServices>,
+    pub(crate) neighbours: Arc<Neighbours>,
+    pub(crate) recovery: Arc<Recovery>,
+    pub(crate) stopping: watch::Receiver<bool>,
     pub(crate) stop: watch::Sender<bool>,
     pub(crate) tasks: Tasks,
 }
@@ -92,20 +98,10 @@ impl Engine {
             announce,
             gates,
         });
-        let shared = Arc::new(Shared {
-            me,
-            config: config.clone(),
-            consensus: consensus.clone(),
-            cluster_view: cluster_view.clone(),
-            peers: peers.clone(),
-            services: services.clone(),
-            watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
-            stopping,
-            neighbours: Arc::default(),
-            hooks: crate::hooks::HookResults::default(),
-            refused: serve::Refused::default(),
-            recovery: crate::serve::Recovery::default(),
-        });
+        let neighbours = Arc::new(Neighbours::new(config.clone()));
+        let recovery = Arc::new(Recovery::new(config.clone(), consensus.clone(), neighbours.clone()));
+        let api =
+            Arc::new(Api::new(services.clone(), neighbours.clone(), recovery.clone(), stopping.clone()));
         let executor = ActionExecutor::new(links.clone());
         let probe_requests = Arc::new(ProbeRequests::default());
         let observer = Observer {
@@ -131,19 +127,30 @@ impl Engine {
         }
         tasks.add(
             "leader",
-            spawn(Lead { me, consensus, executor, cluster_view, probe_requests, services }.run()),
+            spawn(
+                Lead {
+                    me,
+                    consensus,
+                    executor,
+                    cluster_view,
+                    probe_requests,
+                    services: services.clone(),
+                    recovery: recovery.clone(),
+                }
+                .run(),
+            ),
         );
-        Engine { shared, stop, tasks }
+        Engine { api, services, neighbours, recovery, stopping, stop, tasks }
     }
 
     /// The gRPC services of this node.
     pub fn routes(&self) -> Routes {
-        serve::routes(&self.shared)
+        api::routes(&self.api)
     }
 
     /// The server from which candidates read tails.
     pub fn tails(&self) -> &TailServer {
-        &self.shared.services.tails
+        &self.services.tails
     }
 }
 

@@ -1,9 +1,11 @@
-//! The daemon: configuration, observers, the leader's loop, gRPC and HTTP services, telemetry.
+//! The program of a node. It has four parts, and each uses only those after it:
 //!
-//! The problem: one process must observe every member, agree with the other nodes, act when it leads, and
-//! answer clients at any time. The idea: each of these tasks is a separate part that knows only the committed
-//! state and the `ClusterView`. [`Node`] starts the parts, and stops them so that every primary goes on
-//! serving.
+//! - `api` answers requests.
+//! - `lead` is the leader.
+//! - `site` runs witnesses, gates, mirrors and hooks.
+//! - `observe` probes members and nodes, and keeps what they answer.
+//!
+//! [`Node`] starts the parts, and stops them so that every primary goes on serving.
 //!
 //! This crate must not decide: `primacy_core` has the rules, `primacy_consensus` the agreement between nodes,
 //! and `primacy_redis` the actions on servers.
@@ -11,30 +13,23 @@
 // This crate also runs in simulations.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
-mod active_clusters;
+mod api;
 mod certificates;
 mod changes;
-pub mod config;
+mod credentials;
 mod dial;
 mod engine;
-pub mod exports;
-pub mod forecast;
-mod hooks;
 mod http_request;
 mod lead;
-mod neighbours;
 mod node;
 mod observe;
 mod open_files;
 mod peers;
-mod probe_threads;
-mod serve;
-mod services;
-mod stray_writers;
+mod site;
 pub mod telemetry;
 mod timers;
-mod trend;
 
 pub use engine::{Engine, consensus_config};
 pub use node::{Node, RunError, StartError};
 pub use peers::{Channel, Peers};
+pub use site::exports;

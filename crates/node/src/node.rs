@@ -3,14 +3,16 @@
 //! Every primary goes on serving when a node stops. First the node transfers leadership, so that another one
 //! continues to plan. Then its streams end, then its services, then consensus.
 
-use crate::config::NodeConfig;
+use crate::api::For;
 use crate::dial::Dialer;
 use crate::engine::{Engine, consensus_config};
+use crate::lead::stray_writers;
 use crate::peers::Peers;
-use crate::serve::For;
-use crate::services::Gates;
-use crate::{certificates, hooks, neighbours, open_files, serve, stray_writers, telemetry};
+use crate::site::Gates;
+use crate::site::hooks;
+use crate::{api, certificates, open_files, telemetry};
 use futures::future::{self, FutureExt};
+use primacy_config::NodeConfig;
 use primacy_consensus::{Consensus, Grpc};
 use primacy_core::NodeId;
 use primacy_redis::TailServer;
@@ -100,33 +102,36 @@ impl Node {
             peers,
             announce,
             gates,
-            crate::probe_threads::handle(),
+            crate::observe::probe_threads::handle(),
         );
-        let shared = engine.shared.clone();
-        let stopping = shared.stopping.clone();
+        let (api, stopping) = (engine.api.clone(), engine.stopping.clone());
+        let (site, neighbours) = (engine.services.clone(), engine.neighbours.clone());
         let (health, health_service) = tonic_health::server::health_reporter();
         let tail_server = engine.tails().clone();
         engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
-        engine.tasks.add("health", spawn(serve::follow_health(shared.clone(), health)));
+        engine.tasks.add("health", spawn(api::follow_health(api.clone(), health)));
         engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
-        engine.tasks.add("certificates", spawn(certificates::follow(shared.clone())));
-        engine.tasks.add("neighbours", spawn(neighbours::run(shared.clone())));
-        engine.tasks.add("stray writers", spawn(stray_writers::run(shared.clone())));
-        engine.tasks.add("hooks", spawn(hooks::run(shared.clone())));
-        engine.tasks.add("audit", spawn(serve::keep_trail(shared.clone())));
+        engine.tasks.add("certificates", spawn(certificates::follow(config.clone(), neighbours.clone())));
+        engine.tasks.add(
+            "neighbours",
+            spawn(neighbours.clone().run(consensus.clone(), site.peers.clone(), site.cluster_view.clone())),
+        );
+        engine.tasks.add("stray writers", spawn(stray_writers::run(consensus.clone(), site.links.clone())));
+        engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
+        engine.tasks.add("audit", spawn(api.clone().keep_trail()));
         if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
-            engine.tasks.add("sentinel", spawn(serve::serve_sentinel(shared.clone(), section, listener)));
+            engine.tasks.add("sentinel", spawn(api::serve_sentinel(api.clone(), section, listener)));
         }
-        engine.tasks.add("journal", spawn(serve::keep_journal(shared.clone())));
+        engine.tasks.add("journal", spawn(engine.recovery.clone().run()));
         let mut services = Vec::new();
         if let Some(http) = http {
-            let serving = serve::serve_http(shared.clone(), http, stopped(stopping.clone()));
+            let serving = api::serve_http(api.clone(), http, stopped(stopping.clone()));
             services.push(("HTTP", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
         }
         for (whom, listener) in [(For::Nodes, Some(grpc)), (For::Clients, directory)] {
             let Some(listener) = listener else { continue };
             let until = stopped(stopping.clone());
-            let serving = serve::serve_grpc(shared.clone(), whom, listener, health_service.clone(), until);
+            let serving = api::serve_grpc(api.clone(), whom, listener, health_service.clone(), until);
             services.push(("gRPC", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
         }
         let me = config.node.id;

@@ -4,7 +4,7 @@
 //! other nodes either. The idea: raise the limit as far as the system permits, and warn at the start if that
 //! is too little.
 
-use crate::config::GateConfig;
+use primacy_config::GateConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files for everything except the gates: other nodes, probes, witnesses, mirrors, storage.

@@ -1,7 +1,7 @@
 //! The read-only port for clients that ask for the address of a primary.
 
+use primacy_config::NodeConfig;
 use primacy_node::Node;
-use primacy_node::config::NodeConfig;
 use primacy_testbed::{ports, wait_for};
 use primacy_wire::v1;
 use primacy_wire::v1::admin_client::AdminClient;

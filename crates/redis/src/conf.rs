@@ -246,7 +246,7 @@ mod tests {
         };
         GroupSpec {
             name: GroupName::new("features").unwrap(),
-            kind: GroupKind::Redis(primacy_core::RedisSpec {
+            kind: primacy_core::GroupKind::Redis(primacy_core::RedisSpec {
                 max_loss: MaxLoss::Bytes(0),
                 tail_max_bytes: 1 << 20,
                 ..primacy_core::RedisSpec::default()

@@ -19,7 +19,8 @@ pub mod sighting;
 pub mod witness;
 
 pub use convert::{
-    FORMAT, FORMAT_OLDEST, decode_command, decode_state, encode_command, encode_state, foreign_key,
+    FORMAT, FORMAT_OLDEST, decode_command, decode_record, decode_state, encode_command, encode_record,
+    encode_state, foreign_key,
 };
 pub use error::WireError;
 pub use refusal::Refusal;

@@ -246,7 +246,7 @@ impl From<primacy_core::check::Refusal> for Refusal {
     fn from(refusal: primacy_core::check::Refusal) -> Refusal {
         let (code, message) = (refusal.code.to_owned(), refusal.message);
         match refusal.code {
-            "unknown_group" | "unknown_member" => Refusal::NotFound { code, message },
+            "unknown_group" | "unknown_member" | "unknown_site" => Refusal::NotFound { code, message },
             _ => Refusal::Rule { code, message },
         }
     }

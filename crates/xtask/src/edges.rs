@@ -29,19 +29,32 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("kafka", &["core", "runtime"]),
     ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
     ("sentinel", &["core", "runtime"]),
+    ("config", &["core", "runtime", "tls", "redis", "kafka"]),
     (
         "node",
-        &["core", "runtime", "wire", "tls", "consensus", "redis", "gate", "kafka", "kafka-gate", "sentinel"],
+        &[
+            "config",
+            "core",
+            "runtime",
+            "wire",
+            "tls",
+            "consensus",
+            "redis",
+            "gate",
+            "kafka",
+            "kafka-gate",
+            "sentinel",
+        ],
     ),
     ("client", &["core", "wire", "tls"]),
     ("testbed", &["core", "client"]),
     ("wan", &["testbed"]),
     ("sim", &["core"]),
-    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "node", "sim"]),
-    ("cli", &["core", "client", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
+    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "config", "node", "sim"]),
+    ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
-    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "kafka", "kafka-gate", "node"]),
+    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "kafka", "kafka-gate", "config"]),
     ("xtask", &[]),
 ];
 
@@ -51,7 +64,9 @@ const PREFIX: &str = "primacy-";
 /// Whether a crate may use a library of others, `dev` only in its tests.
 fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
-        _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2" | "smol_str"),
+        _ if package == "core" && !dev => {
+            matches!(library, "thiserror" | "sha2" | "smol_str" | "jiff" | "humantime")
+        }
         "sled" => package == "storage",
         "redis" => {
             matches!(package, "redis" | "client" | "testbed" | "bench")

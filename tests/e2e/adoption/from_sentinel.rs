@@ -3,7 +3,7 @@
 use super::{GROUP, Site, ask, login, says};
 use crate::harness::{PATIENCE, writes_go_on};
 use anyhow::ensure;
-use primacy_node::config::GroupsFile;
+use primacy_config::GroupsFile;
 use primacy_testbed::load::SentinelLocate;
 use primacy_testbed::{Load, LoadOptions, RedisAddress, RedisSentinel, SentinelOptions, wait_for};
 use std::time::Duration;

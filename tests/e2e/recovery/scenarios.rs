@@ -2,8 +2,8 @@
 
 use super::{json, report_when};
 use crate::harness::{self, BINARY, PATIENCE};
+use primacy_config::{GroupsFile, NodeConfig};
 use primacy_core::Rpo;
-use primacy_node::config::{GroupsFile, NodeConfig};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Cli, Deployment, Load, LoadOptions, RedisAddress, Target, Workdir};
 use primacy_wan::{Wan, WanOptions};

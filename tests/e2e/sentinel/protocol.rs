@@ -5,7 +5,7 @@ use crate::harness::{self, BINARY, GROUP, PATIENCE};
 use anyhow::ensure;
 use futures::StreamExt;
 use futures::future::join_all;
-use primacy_node::config::GroupsFile;
+use primacy_config::GroupsFile;
 use primacy_testbed::{Cli, Deployment, RedisGroup, RedisSentinel, SentinelOptions, Workdir, wait_for};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

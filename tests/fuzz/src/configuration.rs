@@ -1,6 +1,6 @@
 //! Any text is a configuration or gives a list of problems.
 
-use primacy_node::config::{GroupsFile, NodeConfig};
+use primacy_config::{GroupsFile, NodeConfig};
 use std::path::Path;
 
 /// Parses the text as each configuration file.

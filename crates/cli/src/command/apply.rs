@@ -2,7 +2,7 @@ use super::{Ask, Emergency, failure_of, invalid_file, requested_by};
 use crate::exit::Failure;
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
-use primacy_node::config::{FileSettings, GroupsFile};
+use primacy_config::{FileSettings, GroupsFile};
 use primacy_wire::v1;
 use std::path::PathBuf;
 

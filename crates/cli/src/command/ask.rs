@@ -5,7 +5,7 @@ use crate::args::Global;
 use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use primacy_client::{Builder, Client, ClientError};
-use primacy_node::config::{NodeConfig, Secret, TlsFiles};
+use primacy_config::{NodeConfig, Secret, TlsFiles};
 use primacy_tls::Pems;
 use primacy_wire::{WireError, v1};
 use std::time::Duration;

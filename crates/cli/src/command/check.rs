@@ -2,10 +2,10 @@ use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use crate::show::apply::{FileReport, ProblemReport, problems_text};
 use clap::Args;
+use primacy_config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
 use primacy_core::GroupSpec;
 use primacy_core::check::blocks_under_load;
 use primacy_core::view::SafetyTimes;
-use primacy_node::config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
 use std::path::{Path, PathBuf};
 
 /// Validates configuration files, and lists every problem with its key, reason and remedy
@@ -63,7 +63,7 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
         let (warnings, notes) = match &loaded {
             Ok(node) => (
                 [node.warnings.clone(), unused, Vec::from_iter(node.openness())].concat(),
-                vec![node.cluster.timings.arithmetic()],
+                vec![primacy_config::lease_arithmetic(&node.cluster.timings)],
             ),
             Err(_) => (vec![], vec![]),
         };

@@ -40,7 +40,7 @@ use crate::logging;
 use crate::screen::Screen;
 use crate::show::apply::{ProblemReport, problems_text};
 use clap::Args;
-use primacy_node::config::Problems;
+use primacy_config::Problems;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,8 +1,8 @@
 use super::{Ask, failure_of, invalid_file, understood};
 use crate::exit::Failure;
 use clap::{Args, ValueEnum};
+use primacy_config::{GroupsFile, NodeConfig, Secret};
 use primacy_core::{GroupName, GroupSpec, MemberName};
-use primacy_node::config::{GroupsFile, NodeConfig, Secret};
 use primacy_redis::{ConfSecrets, backup_user};
 use primacy_wire::{WireError, v1};
 use std::path::{Path, PathBuf};

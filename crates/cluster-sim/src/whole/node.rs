@@ -3,8 +3,8 @@
 use super::setup::tail_address;
 use crate::cluster::Cluster;
 use crate::executor::Place;
+use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
-use primacy_node::config::NodeConfig;
 use primacy_node::{Engine, Peers};
 
 /// Runs the engine of a node until the process ends.

@@ -2,11 +2,11 @@
 
 use crate::defect::Defect;
 use crate::setup::Setup;
+use primacy_config::{Credentials, NodeConfig, Secret};
 use primacy_core::{
     Durability, FailoverMode, GroupKind, GroupName, GroupSpec, MaxLoss, MemberName, MemberSpec, Probe,
     RedisSpec, SiteName,
 };
-use primacy_node::config::{Credentials, NodeConfig, Secret};
 use primacy_redis::{ConfSecrets, redis_conf};
 use primacy_sim::Dice;
 use std::fmt::Write;

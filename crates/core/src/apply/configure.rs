@@ -12,8 +12,8 @@ mod sentinel_name;
 
 use super::{Rejected, State};
 use crate::{
-    Address, BlockReason, Blocked, Durability, Event, FencePolicy, Group, GroupKind, GroupName, GroupSpec,
-    MemberName, MemberSpec, Phase, Probe, Revision, SiteName,
+    Address, BlockReason, Blocked, Event, Group, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec,
+    Phase, Revision,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

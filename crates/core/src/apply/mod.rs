@@ -4,14 +4,15 @@
 //! only its arguments. A command that no longer fits the state is rejected, never adapted: its sender planned
 //! against an older state.
 
+mod admin;
 mod configure;
 mod fence;
-mod oversee;
+mod invariants;
 mod rejected;
 mod transition;
 
+pub use admin::Overseen;
 pub use configure::check as check_groups;
-pub use oversee::Overseen;
 pub use rejected::Rejected;
 
 use crate::{
@@ -151,8 +152,11 @@ impl State {
                 (self.block(revision, group, *epoch, reason, *at)?, *at)
             }
             Command::Unblock { group, at } => (self.unblock(revision, group)?, *at),
-            Command::Oversee(oversight) => return oversee::apply(self, index, oversight),
+            Command::Oversee(oversight) => return admin::apply(self, index, oversight),
         };
+        if cfg!(debug_assertions) {
+            events.iter().filter_map(|event| self.groups.get(event.group()?)).for_each(invariants::check);
+        }
         self.publish(revision, at, &events);
         Ok(events)
     }

@@ -3,17 +3,17 @@
 //! An endpoint has no data to lose. The checks ask whether the nodes with gates report, and whether the
 //! candidate answers.
 
-use super::switchover::{moves, nodes_report, reachable, target};
+use super::common::{moves, nodes_report, reachable, target};
 use super::{Checked, Checklist, Request, no_transition};
 use crate::detect;
-use crate::plan::{Asked, Context, start_endpoint};
+use crate::plan::{Context, Origin, start_endpoint};
 use crate::{MemberName, MemberSpec, NodeId, Primary, lease};
 
 pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Checked {
     let mut list = Checklist::default();
     let chosen = switchover_to(&mut list, c, primary, request);
-    let asked = asked(request, true);
-    list.finish(|| Some(start_endpoint(c, Some(primary), chosen?, asked)))
+    let origin = origin(request, true);
+    list.finish(|| Some(start_endpoint(c, Some(primary), chosen?, origin)))
 }
 
 /// The checks of a switchover behind gates. Returns the candidate.
@@ -36,8 +36,8 @@ pub(super) fn switchover_to<'a>(
 pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> Checked {
     let mut list = Checklist::default();
     let chosen = failover_to(&mut list, c, primary, request);
-    let asked = asked(request, false);
-    list.finish(|| Some(start_endpoint(c, primary, chosen?, asked)))
+    let origin = origin(request, false);
+    list.finish(|| Some(start_endpoint(c, primary, chosen?, origin)))
 }
 
 /// The checks of a failover behind gates. Returns the candidate.
@@ -65,8 +65,8 @@ pub(super) fn failover_to<'a>(
     candidate(list, c, request, primary, to)
 }
 
-pub(super) fn asked(request: &Request, planned: bool) -> Asked {
-    Asked {
+pub(super) fn origin(request: &Request, planned: bool) -> Origin {
+    Origin {
         cause: request.cause,
         planned,
         requested_by: Some(request.requested_by.clone()),

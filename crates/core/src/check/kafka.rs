@@ -2,8 +2,8 @@
 //!
 //! The gates are the fence, as for endpoints. The further checks ask what the mirror has brought to the candidate.
 
-use super::endpoint::{asked, failover_to, switchover_to};
-use super::failover::amount;
+use super::common::amount;
+use super::endpoint::{failover_to, origin, switchover_to};
 use super::{Checked, Checklist, Refusal, Request};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
@@ -26,7 +26,7 @@ pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) 
         }
     }
     Ok(list.finish(|| {
-        let start = start_endpoint(c, Some(primary), chosen?, asked(request, true));
+        let start = start_endpoint(c, Some(primary), chosen?, origin(request, true));
         Some(StartTransition { lost: Loss::Records(0), ..start })
     }))
 }
@@ -66,7 +66,7 @@ pub(super) fn failover(
         list.check("rejoin", true, cost_of_rejoin(c, &primary.member, mirror.rejoin));
     }
     Ok(list.finish(|| {
-        let start = start_endpoint(c, Some(primary), chosen?, asked(request, false));
+        let start = start_endpoint(c, Some(primary), chosen?, origin(request, false));
         let Estimate { lost, time: lost_time } = estimate?;
         Some(StartTransition { lost, lost_time, loss_accepted: request.allow_data_loss, ..start })
     }))

@@ -3,8 +3,7 @@
 use crate::detect;
 use crate::view::{SafetyTimes, View};
 use crate::{
-    Estimate, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment,
-    Phase,
+    Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment, Phase,
 };
 use std::fmt;
 use std::time::Duration;
@@ -54,7 +53,7 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     (!is_allowed).then(|| WouldBlock {
         why: format!(
             "a failover to {to} would lose {}, and {key} is {budget}",
-            super::failover::amount(estimate)
+            super::common::amount(estimate)
         ),
         remedy: remedy(key, estimate, to.as_str()),
     })

@@ -1,19 +1,20 @@
 //! The conditions for a transition that an operator requests. `--dry-run` prints them.
 
+mod common;
 mod endpoint;
-mod failover;
+pub mod forecast;
 mod kafka;
 mod lost_host;
-mod switchover;
+mod redis;
 
-pub use failover::failover;
 pub use lost_host::{WouldBlock, blocks_under_load, lost_host};
-pub(crate) use switchover::redis as redis_switchover;
-pub use switchover::switchover;
+pub(crate) use redis::switchover as redis_switchover;
 
 use crate::plan::Context;
 use crate::view::View;
-use crate::{Cause, Group, GroupName, MemberName, Moment, Phase, Primary, StartTransition, State, WallTime};
+use crate::{
+    Cause, Group, GroupKind, GroupName, MemberName, Moment, Phase, Primary, StartTransition, State, WallTime,
+};
 use std::cell::RefCell;
 
 /// One condition and whether it holds.
@@ -63,6 +64,50 @@ pub struct Checked {
     pub checks: Vec<Check>,
     /// The intent of the transition, or the first rule that refuses it.
     pub start: Result<StartTransition, Refusal>,
+}
+
+/// The checks of a switchover.
+///
+/// # Errors
+/// [`Refusal`] when the group or member does not exist, or there is no primary to switch from.
+pub fn switchover(
+    state: &State,
+    view: &View,
+    request: &Request,
+    now: Moment,
+    wall: WallTime,
+) -> Result<Checked, Refusal> {
+    let (group, primary) = group_and_primary(state, request)?;
+    let Some(primary) = primary else {
+        let message = format!("group {0} has no primary yet; `primacy status {0}` says why", request.group);
+        return Err(Refusal { code: "no_primary", message });
+    };
+    let c = context(group, view, now, wall);
+    match group.spec.kind {
+        GroupKind::Redis(_) => Ok(redis::switchover(&c, primary, request)),
+        GroupKind::Endpoint => Ok(endpoint::switchover(&c, primary, request)),
+        GroupKind::Kafka(_) => kafka::switchover(&c, primary, request),
+    }
+}
+
+/// The checks of a failover by an operator.
+///
+/// # Errors
+/// [`Refusal`] when the group or member does not exist.
+pub fn failover(
+    state: &State,
+    view: &View,
+    request: &Request,
+    now: Moment,
+    wall: WallTime,
+) -> Result<Checked, Refusal> {
+    let (group, primary) = group_and_primary(state, request)?;
+    let c = context(group, view, now, wall);
+    match group.spec.kind {
+        GroupKind::Redis(_) => Ok(redis::failover(&c, primary, request)),
+        GroupKind::Endpoint => Ok(endpoint::failover(&c, primary, request)),
+        GroupKind::Kafka(_) => kafka::failover(&c, primary, request),
+    }
 }
 
 /// Collects checks. The first one that fails is the refusal.

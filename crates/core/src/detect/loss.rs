@@ -17,7 +17,7 @@
 
 use super::{busy, loss_time};
 use crate::view::{MemberStatus, StreamRate, View};
-use crate::{Estimate, Group, GroupKind, Loss, LossTime, Moment};
+use crate::{Estimate, Group, Loss, LossTime, Moment};
 use std::time::Duration;
 
 /// Bytes of the stream that one client can write within one turn of the event loop.

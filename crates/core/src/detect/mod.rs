@@ -34,7 +34,7 @@ pub use rescue::{
 pub(crate) use silence::answered;
 
 use crate::view::{MemberStatus, Reach, View};
-use crate::{Evidence, Finding, Group, GroupKind, MemberName, Moment, Primary};
+use crate::{Evidence, Finding, Group, MemberName, Moment, Primary};
 use std::time::Duration;
 
 /// A report older than this says nothing about now, unless its node announced a pause: see [`View::is_current`].

@@ -4,7 +4,8 @@
 //! committed state, and they are the fence. There is no tail to rescue and no standby to point at the new
 //! primary.
 
-use super::fail_over::{Asked, block, unblock, why_no_candidate};
+use super::Origin;
+use super::block::{block, unblock, why_no_candidate};
 use super::{Context, Step, StepKind, repeated};
 use crate::detect::{self, Health};
 use crate::{
@@ -57,8 +58,8 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
     preferred.sort_by_key(|m| Reverse(m.priority));
     for m in &preferred {
         if detect::endpoint(c.group, m, c.view, c.now).is_ok() {
-            let asked = Asked::by_rule(Cause::Initial);
-            let intent = start(c, None, m, asked);
+            let origin = Origin::by_rule(Cause::Initial);
+            let intent = start(c, None, m, origin);
             return Some((RULE, Command::StartTransition(Box::new(intent))));
         }
         let verdict = detect::verdict(c.group, &m.name, c.view, c.now);
@@ -98,8 +99,8 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Comman
                 if repeated::must_wait(c) {
                     return None;
                 }
-                let asked = Asked::by_rule(Cause::Silence);
-                let intent = start(c, Some(primary), best.member, asked);
+                let origin = Origin::by_rule(Cause::Silence);
+                let intent = start(c, Some(primary), best.member, origin);
                 Some(Command::StartTransition(Box::new(intent)))
             } else {
                 block(c, BlockReason::NoCandidate { detail: why_no_candidate(c) })
@@ -114,7 +115,7 @@ pub(crate) fn start(
     c: &Context<'_>,
     primary: Option<&Primary>,
     to: &MemberSpec,
-    asked: Asked,
+    origin: Origin,
 ) -> StartTransition {
     let verdict = primary.map(|p| detect::verdict(c.group, &p.member, c.view, c.now));
     let since = verdict.as_ref().and_then(|v| v.since).unwrap_or(c.now);
@@ -122,10 +123,10 @@ pub(crate) fn start(
         group: c.group.spec.name.clone(),
         from: primary.map(|p| (p.member.clone(), p.epoch)),
         to: to.name.clone(),
-        cause: asked.cause,
-        planned: asked.planned,
-        requested_by: asked.requested_by,
-        reason: asked.reason,
+        cause: origin.cause,
+        planned: origin.planned,
+        requested_by: origin.requested_by,
+        reason: origin.reason,
         evidence: verdict.map(|v| v.evidence).unwrap_or_default(),
         proof: primary.is_none().then_some(Proof::Vacant),
         expected: None,
@@ -134,7 +135,7 @@ pub(crate) fn start(
         rescue: None,
         lost: Loss::Exact(0),
         lost_time: None,
-        loss_accepted: asked.loss_accepted,
+        loss_accepted: origin.loss_accepted,
         detected_at: c.wall.before(c.now.since(since)),
         at: c.wall,
     }

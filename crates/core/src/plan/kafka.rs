@@ -3,8 +3,9 @@
 //! The gates are the fence, as for endpoints. The phase Rescue follows: the node of the mirror copies what the old
 //! cluster still gives, and stops the mirror. A switchover goes on only if that was everything.
 
+use super::Origin;
+use super::block::{block, unblock, why_no_candidate};
 use super::endpoint::{self, give_up, phase_since};
-use super::fail_over::{Asked, block, unblock, why_no_candidate};
 use super::{Context, Step, repeated};
 use crate::detect::{self, Health, kafka};
 use crate::{
@@ -132,7 +133,7 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Result<StartTransition, Stri
         let (lost, max_lag) = (estimate.lost, mirror.max_lag);
         return Err(format!("an operator must accept a failover to {}: {lost} (max_lag {max_lag})", to.name));
     }
-    let start = endpoint::start(c, Some(primary), to, Asked::by_rule(Cause::Silence));
+    let start = endpoint::start(c, Some(primary), to, Origin::by_rule(Cause::Silence));
     Ok(StartTransition { lost: estimate.lost, lost_time: estimate.time, ..start })
 }
 

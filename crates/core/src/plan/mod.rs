@@ -1,34 +1,27 @@
 //! Plans what the leader does next, from scratch each time, from the committed state and what the nodes see.
 //!
 //! So a new leader needs nothing else to continue a transition. Intent precedes effect: an action is planned
-//! only for a phase that is committed. Each rule has a file of its own. For each group, the first rule that
+//! only for a phase that is committed. Each rule has a file of its own, and each kind of group its own rules. For each group, the first rule that
 //! has a step wins.
 
-mod conclude;
+mod block;
 mod endpoint;
-mod fail_over;
-mod fence_quorum;
-mod first_primary;
 mod idle;
+mod invariants;
 mod kafka;
-mod maintain;
-mod mark;
-mod proceed;
-mod remote_copy;
+mod origin;
+mod redis;
 mod repeated;
-mod restart;
 mod take_leadership;
-mod tune;
 mod wait;
-mod write_access;
 
-pub use conclude::conclude;
 pub(crate) use endpoint::start as start_endpoint;
-pub(crate) use fail_over::{Asked, start};
+pub(crate) use origin::Origin;
+pub use redis::conclude;
+pub(crate) use redis::{never_fenced, start};
 pub use repeated::{FailoverPause, failover_pause};
 pub use take_leadership::propose_barrier;
 pub use wait::Wait;
-pub(crate) use write_access::never_fenced;
 
 use crate::detect::{self, Tail};
 use crate::view::{View, of_group};
@@ -115,6 +108,7 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
     };
     let context = Context { group, view, now, wall, waits: RefCell::default() };
     let steps = context.steps();
+    steps.iter().for_each(|step| invariants::check(&context, step));
     let rule = steps.first().map_or("steady", |s| s.rule);
     let is_idle = steps.is_empty() && idle::is_idle(&context);
     let wake_at = Some(if is_idle { now.after(idle::PLAN_EVERY) } else { context.wake_at() });
@@ -134,34 +128,10 @@ pub fn wait(group: &Group, view: &View, now: Moment, wall: WallTime) -> Option<W
 impl Context<'_> {
     fn steps(&self) -> Vec<Step> {
         match self.group.spec.kind {
-            GroupKind::Redis(_) => {}
-            GroupKind::Endpoint => return endpoint::steps(self),
-            GroupKind::Kafka(_) => return kafka::steps(self),
+            GroupKind::Redis(_) => redis::steps(self),
+            GroupKind::Endpoint => endpoint::steps(self),
+            GroupKind::Kafka(_) => kafka::steps(self),
         }
-        let under_way = self.group.transition.as_ref().filter(|t| t.phase.refuses_writes());
-        if under_way.is_some() {
-            return proceed::steps(self);
-        }
-        if self.group.paused.is_some() {
-            return self.steps_while_paused();
-        }
-        let steps = match self.group.primary {
-            None => first_primary::steps(self),
-            Some(_) => restart::steps(self, fail_over::steps(self)),
-        };
-        if !steps.is_empty() {
-            return steps;
-        }
-        let settling = proceed::steps(self);
-        if settling.is_empty() { maintain::steps(self) } else { settling }
-    }
-
-    /// While the group is paused, a transition that an operator requested is finished. A healthy primary
-    /// stays open, and keeps the witness and the remote copy for which gates wait.
-    fn steps_while_paused(&self) -> Vec<Step> {
-        let asked_for = self.group.transition.as_ref().is_some_and(|t| !t.cause.automatic());
-        let settling = if asked_for { proceed::steps(self) } else { vec![] };
-        if settling.is_empty() { fence_quorum::steps_while_paused(self) } else { settling }
     }
 
     /// Retries and timeouts need a new plan even if no node reports anything.

@@ -363,6 +363,11 @@ impl Group {
         }
     }
 
+    /// The member that is the primary.
+    pub fn primary_member(&self) -> Option<&MemberSpec> {
+        self.spec.member(&self.primary.as_ref()?.member)
+    }
+
     /// Whether an action under `epoch` may be performed on a member now. While a transition fences the old
     /// primary, actions under its epoch are refused: one that lets it accept writes after the proof of the
     /// fence would make a second writer.

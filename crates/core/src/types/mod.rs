@@ -18,8 +18,10 @@ mod name;
 mod policy;
 mod proof;
 mod rpo;
+mod run;
 mod settings;
 mod time;
+mod timings;
 mod transition;
 
 pub use access::{AccessRole, Grant, GroupPattern, GroupPatternError, Identity, IdentityError, Scope, Token};
@@ -34,7 +36,10 @@ pub use group::{
     RepliesOn, StandbyLag,
 };
 pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
-pub use journal::{Journal, JournalChange, JournalRecord};
+pub use journal::{
+    Alert, Draft, DrillTimes, Evacuated, Journal, JournalChange, JournalRecord, Period, PeriodKind, Progress,
+    Record,
+};
 pub use kind::{
     Durability, Entrance, FencePolicy, GapPolicy, GroupKind, KafkaSpec, LagBudget, LagBudgetError,
     MirrorEngine, MirrorSpec, OnNoSite, OrphanedPartition, RedisSpec, Rejoin,
@@ -46,6 +51,8 @@ pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteNa
 pub use policy::Policy;
 pub use proof::{Evidence, Finding, Proof};
 pub use rpo::{Rpo, RpoError};
+pub use run::{OnFailure, Run, RunCheck, RunKind, RunRequest, RunStep, StepState};
 pub use settings::{DrillPlan, Settings};
 pub use time::{Moment, WallTime};
+pub use timings::{Profile, Timings};
 pub use transition::{Cause, Phase, PhaseRecord, Transition, TransitionOutcome};

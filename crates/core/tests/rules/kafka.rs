@@ -8,8 +8,8 @@ use primacy_core::view::{
     MirrorReport, Reach, Reset,
 };
 use primacy_core::{
-    Cause, Command, Entrance, Epoch, FailoverMode, GapPolicy, GroupKind, LagBudget, Loss, MirrorEngine,
-    MirrorSpec, NodeId, OrphanedPartition, Phase,
+    Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine, MirrorSpec, NodeId,
+    OrphanedPartition, Phase,
 };
 
 /// `east` is active. n2 mirrors 1,000 records a second to `north`, which lacks 7. Each node has an open gate.

@@ -2,7 +2,7 @@
 
 use crate::scenarios::world::{World, group};
 use primacy_core::view::RemoteCopyReport;
-use primacy_core::{Durability, Epoch, GroupKind, Moment, NodeId};
+use primacy_core::{Durability, Epoch, Moment, NodeId};
 
 #[derive(Clone)]
 pub struct Copy {

@@ -7,9 +7,8 @@ use crate::scenarios::world::{World, group};
 use primacy_core::check::{self, Checked, Request};
 use primacy_core::view::View;
 use primacy_core::{
-    Cause, Command, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec,
-    GroupState, LagBudget, MaxLoss, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite,
-    Probe, Rejoin, SiteName, detect,
+    Cause, Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupState, MemberName, MemberSpec,
+    NodeId, OnNoSite, Probe, SiteName, detect,
 };
 use std::time::Duration;
 

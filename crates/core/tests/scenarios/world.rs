@@ -8,8 +8,8 @@ use primacy_core::view::{
     ConnectFailure, Failure, LinkEnd, Observation, Reach, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    Action, ActionKind, Address, Command, Epoch, GroupKind, GroupName, Lineage, MemberName, Moment, NodeId,
-    Outcome, Position, Promoted, Promotion, Rejected, SiteName, State, Term, WallTime, lease,
+    Action, ActionKind, Address, Command, Epoch, GroupName, Lineage, MemberName, Moment, NodeId, Outcome,
+    Position, Promoted, Promotion, Rejected, SiteName, State, Term, WallTime, lease,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

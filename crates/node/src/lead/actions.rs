@@ -2,7 +2,7 @@
 //! aborted when the leadership ends.
 
 use super::fault::{self, Place};
-use crate::services::SiteServices;
+use crate::site::SiteServices;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_consensus::Consensus;

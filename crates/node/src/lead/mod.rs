@@ -5,19 +5,19 @@
 //! by polling. It plans each group from scratch, proposes the commands and performs the actions. An action
 //! runs only while the leader holds its quorum lease and the committed state permits the action's epoch.
 //!
-//! This module must not contain rules: those are in `primacy_core::plan`.
+//! This module must not contain rules: those are in `plan`, `run` and `record` of `primacy_core`.
 
 mod actions;
 mod backlog;
-mod cluster_view;
+mod event_log;
 pub(crate) mod fault;
-mod journal;
 mod placement;
+mod recovery;
 mod round;
 mod starts;
+pub(crate) mod stray_writers;
 mod verdicts;
 
-pub(crate) use cluster_view::{ClusterView, Granted, LeaseAsk};
-
 pub(crate) use placement::place_leader;
-pub(crate) use round::{Lead, voters};
+pub(crate) use recovery::Recovery;
+pub(crate) use round::Lead;

@@ -1,6 +1,6 @@
 //! Transfers leadership to a node in a better place.
 
-use super::ClusterView;
+use crate::observe::ClusterView;
 use primacy_consensus::Consensus;
 use primacy_core::placement::better_leader;
 use primacy_runtime::{now, sleep};

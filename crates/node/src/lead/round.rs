@@ -5,13 +5,13 @@
 
 use super::actions::{self, Actions, Done};
 use super::backlog::Backlog;
-use super::cluster_view::ClusterView;
+use super::event_log::EventLog;
 use super::fault::{self, Place, command_word};
-use super::journal::Journal;
+use super::recovery::{Recovery, RecoveryRounds};
 use super::starts::Starts;
 use super::verdicts::Verdicts;
-use crate::observe::{ProbeRequests, until};
-use crate::services::SiteServices;
+use crate::observe::{ClusterView, ProbeRequests, learners, until, voters};
+use crate::site::SiteServices;
 use crate::timers::Timers;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -48,6 +48,7 @@ pub(crate) struct Lead {
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) probe_requests: Arc<ProbeRequests>,
     pub(crate) services: Arc<SiteServices>,
+    pub(crate) recovery: Arc<Recovery>,
 }
 
 impl Lead {
@@ -122,8 +123,9 @@ struct Round<'a> {
     nodes_at: Moment,
     /// The nodes that reported at the last look.
     heard: BTreeSet<NodeId>,
-    journal: Journal,
+    log: EventLog,
     verdicts: Verdicts,
+    recovery: RecoveryRounds<'a>,
 }
 
 impl<'a> Round<'a> {
@@ -144,8 +146,9 @@ impl<'a> Round<'a> {
             starts: Starts::default(),
             nodes_at: Moment(0),
             heard: BTreeSet::new(),
-            journal: lead.consensus.read(Journal::begin),
+            log: lead.consensus.read(EventLog::begin),
             verdicts: Verdicts::default(),
+            recovery: RecoveryRounds::new(&lead.recovery, &lead.cluster_view, &lead.services.links),
         }
     }
 
@@ -160,6 +163,7 @@ impl<'a> Round<'a> {
             if has_more {
                 yield_now().await;
             }
+            self.advance_recovery();
             let wake_at = self.next_wake();
             tokio::select! {
                 biased;
@@ -171,6 +175,7 @@ impl<'a> Round<'a> {
                 }
                 Some(proposed) = self.proposals.next() => self.on_proposed(proposed),
                 done = self.actions.next() => self.on_done(done),
+                () = self.recovery.woken() => {}
                 () = lead.cluster_view.woken() => {}
                 () = std::future::ready(()), if has_more => {}
                 () = until(wake_at) => {}
@@ -181,7 +186,7 @@ impl<'a> Round<'a> {
     fn follow_state(&mut self) {
         let consensus = &self.lead.consensus;
         self.lead.cluster_view.follow(now(), consensus);
-        consensus.read(|state| self.journal.follow(state));
+        consensus.read(|state| self.log.follow(state));
         self.nodes_at = Moment(0);
     }
 
@@ -207,7 +212,7 @@ impl<'a> Round<'a> {
     fn next_wake(&self) -> Option<Moment> {
         let timers =
             [self.wake_at.next(), self.rest_until.next(), self.all_rest_until, self.starts.next_at()];
-        timers.into_iter().flatten().chain([self.nodes_at]).min()
+        timers.into_iter().flatten().chain([self.nodes_at, self.recovery.next_at()]).min()
     }
 
     /// Makes the groups due whose timers have ended, or whose turn has come.
@@ -259,6 +264,16 @@ impl<'a> Round<'a> {
         !self.backlog.is_empty()
     }
 
+    /// Keeps the record, and starts the transitions of a run. A group with a proposal under way is left for the next round.
+    fn advance_recovery(&mut self) {
+        for start in self.recovery.round_if_due() {
+            let group = start.group.clone();
+            if !(self.uncertain || self.proposing.contains_key(&group) || self.rest_until.has(&group)) {
+                self.propose(Some(group), vec![Command::StartTransition(Box::new(start))]);
+            }
+        }
+    }
+
     fn assumed(&self) -> bool {
         let (me, term) = (self.lead.me, self.term);
         self.lead.consensus.read(|state| state.leadership.is_some_and(|l| l.node == me && l.term == term))
@@ -298,7 +313,7 @@ impl<'a> Round<'a> {
         } else if plan.steps.is_empty() && !acts {
             self.starts.give_back(&group);
         }
-        self.journal.wait(&group, plan.wait);
+        self.log.wait(&group, plan.wait);
         if plan.wake_at.is_some_and(|wake| wake.since(at) < SOON) {
             self.hurried.insert(group.clone());
         } else {
@@ -325,7 +340,7 @@ impl<'a> Round<'a> {
             debug!(%group, %member, action = word, why, "not performed");
             return;
         }
-        let span = self.journal.span(group, action.epoch);
+        let span = self.log.span(group, action.epoch);
         debug!(parent: &span, %group, %member, rule, action = word, "performing");
         self.lead.cluster_view.started(action.key());
         self.actions.begin(&self.lead.executor, &self.lead.services, action, span);
@@ -364,11 +379,11 @@ impl<'a> Round<'a> {
             self.uncertain |= each.iter().any(|(_, _, result)| result.is_err());
         }
         for (word, took, result) in each {
-            self.tell_proposed(group.as_ref(), word, took, result);
+            self.note_result(group.as_ref(), word, took, result);
         }
     }
 
-    fn tell_proposed(
+    fn note_result(
         &mut self,
         group: Option<&GroupName>,
         word: &'static str,
@@ -419,7 +434,7 @@ impl<'a> Round<'a> {
     fn on_done(&mut self, done: Done) {
         let Done { action, started, took, result } = done;
         let (key, word, at) = (action.key(), action.kind.word(), now());
-        let span = self.journal.span(&action.group, action.epoch);
+        let span = self.log.span(&action.group, action.epoch);
         let (group, member) = (&action.group, &action.member);
         let label = match result {
             Ok(outcome) => {
@@ -445,21 +460,6 @@ impl<'a> Round<'a> {
         counter!("primacy_actions_total", "action" => word, "result" => label).increment(1);
         histogram!("primacy_action_seconds", "action" => word).record(took.as_secs_f64());
     }
-}
-
-/// The voting nodes and their sites.
-pub(crate) fn voters(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
-    nodes(consensus, true)
-}
-
-/// The nodes that do not vote, and their sites.
-fn learners(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
-    nodes(consensus, false)
-}
-
-fn nodes(consensus: &Consensus, voters: bool) -> BTreeMap<NodeId, SiteName> {
-    let nodes = consensus.membership().nodes;
-    nodes.into_iter().filter(|(_, m)| m.voter == voters).map(|(id, m)| (id, m.site)).collect()
 }
 
 fn ms(duration: Duration) -> f64 {

@@ -1,4 +1,4 @@
-//! Shared by the probers that ask one question at a time: how they wait for an answer, and how they report.
+//! Api by the probers that ask one question at a time: how they wait for an answer, and how they report.
 
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus, Reach};
 use primacy_core::{GroupName, MemberName, Moment};

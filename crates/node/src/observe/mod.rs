@@ -9,10 +9,14 @@
 //!
 //! This module must not judge: the leader decides what an observation means.
 
+mod active_clusters;
+mod cluster_view;
 mod endpoint;
 mod kafka;
 mod looking;
+mod neighbours;
 mod pace;
+pub(crate) mod probe_threads;
 mod recheck;
 mod report;
 mod stale_replicas;
@@ -21,9 +25,11 @@ mod watched;
 pub(crate) use report::run as report_to_leader;
 
 use crate::changes::Changes;
-use crate::config::KafkaAccess;
-use crate::lead::ClusterView;
+pub(crate) use active_clusters::ActiveClusters;
+pub(crate) use cluster_view::{ClusterView, Granted, LeaseAsk, learners, voters};
+pub(crate) use neighbours::{Neighbours, NodeHosts};
 use parking_lot::Mutex;
+use primacy_config::KafkaAccess;
 use primacy_consensus::Consensus;
 use primacy_core::view::{LinkEnd, Reach};
 use primacy_core::{GroupName, Moment, SiteName};

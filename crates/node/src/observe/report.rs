@@ -5,7 +5,7 @@
 //! of them every 100 ms.
 
 use super::News;
-use crate::lead::ClusterView;
+use crate::observe::ClusterView;
 use crate::peers::Peers;
 use primacy_consensus::{Consensus, LeadershipView};
 use primacy_core::{Moment, NodeId};

@@ -4,7 +4,7 @@ use super::looking::Looking;
 use super::pace::Pace;
 use super::stale_replicas::Replicas;
 use super::{Observer, endpoint, kafka};
-use crate::serve::cluster_access;
+use crate::credentials::cluster_access;
 use primacy_core::view::{ConnectFailure, Growth, Observation, PROBE_EVERY, Reach, TURN_COVERED};
 use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe};
 use primacy_redis::{Prober, ProberHandle, Sighting};

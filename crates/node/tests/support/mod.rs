@@ -1,9 +1,9 @@
 //! Three nodes at three sites in this process, and a group of three real Redis servers.
 
 use futures::StreamExt;
+use primacy_config::{GroupsFile, NodeConfig};
 use primacy_core::{GroupName, MemberName};
 use primacy_node::Node;
-use primacy_node::config::{GroupsFile, NodeConfig};
 use primacy_redis::{ConfSecrets, redis_conf};
 use primacy_testbed::{Credentials, RedisGroup, RedisOptions, ports, wait_for};
 use primacy_wire::v1;

@@ -3,17 +3,20 @@
 //! `From<&core::T> for v1::T` makes a message and cannot fail. `TryFrom<v1::T> for core::T` reads a message,
 //! and its error names the field that is missing or impossible.
 
+mod admin;
 mod command;
 mod event;
 mod group;
 pub(crate) mod hindrance;
-mod oversight;
+mod journal;
+mod outlook;
 mod proof;
 mod spec;
 mod state;
 mod transition;
 
 pub use command::{decode_command, encode_command};
+pub use journal::{decode_record, encode_record};
 pub use spec::foreign_key;
 pub use state::{decode_state, encode_state};
 

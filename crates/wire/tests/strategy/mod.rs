@@ -1,7 +1,7 @@
 //! Generates any value of core's types for property tests. Strategies that are used often are boxed: their
 //! types contain the types of all their parts, and the stack of a test thread is small.
 
-mod overseen;
+mod admin;
 mod seen;
 
 pub(crate) use seen::{gate_report, observation, witness_report};
@@ -536,7 +536,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         ),
         start_transition().prop_map(|start| Command::StartTransition(Box::new(start))),
         confirm_fence(),
-        overseen::oversight().prop_map(Command::from),
+        admin::oversight().prop_map(Command::from),
         safety_command(),
         (group_name(), epoch(), lineage(), fence_quorum(), node(), wall()).prop_map(
             |(group, epoch, lineage, fence, witness, at)| Command::ConfirmPromotion {
@@ -583,7 +583,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
 pub(crate) fn state() -> impl Strategy<Value = State> {
     let leadership = option::of((number(), number(), number(), number()));
     let batches = btree_map(1..u64::MAX, (wall(), vec(event(), 1..3)), 0..4);
-    let parts = (vec(group(), 0..3), leadership, batches, overseen::overseen());
+    let parts = (vec(group(), 0..3), leadership, batches, admin::overseen());
     parts.prop_map(|(groups, leadership, batches, overseen)| State {
         groups: groups.into_iter().map(|g| (g.spec.name.clone(), g)).collect(),
         leadership: leadership.map(|(node, term, revision, lease_ttl_us)| Leadership {

@@ -3,8 +3,8 @@
 //! Sentinel knows no sites, and most of its users have one data centre. The fence needs members at two sites
 //! or more, and a node at each. So each host is a site, unless the operator says otherwise.
 
+use primacy_config::Peer;
 use primacy_core::{Address, SiteName};
-use primacy_node::config::Peer;
 use primacy_sentinel::import::Server;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,7 @@
 //! `primacy report`: what the record proves.
 
-mod availability;
 mod html;
 mod sections;
-mod tiers;
 
 pub(crate) use html::html;
 pub(crate) use sections::text;
@@ -12,13 +10,12 @@ use super::outlook::OutlookReport;
 use super::run::RunReport;
 use super::transition::TransitionReport;
 use super::{Stamp, ms, word};
-use availability::{AvailabilityReport, Spans};
-use primacy_core::{Cause, GroupName, GroupSpec, Policy, Transition, WallTime};
+use primacy_core::record::{self, Availability, Incident, Tier};
+use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Transition, WallTime};
 use primacy_wire::WireError;
-use primacy_wire::v1::{self, PeriodKind};
+use primacy_wire::v1;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use tiers::TierReport;
 
 const GIB: f64 = (1_u64 << 30) as f64;
 const MONTH_SECONDS: u64 = 30 * 86_400;
@@ -65,6 +62,38 @@ pub(crate) struct GroupRecoveryReport {
     pub(crate) standby_memory_bytes: Option<u64>,
     /// What both cost in 30 days, as far as prices were given.
     pub(crate) cost: Option<f64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct AvailabilityReport {
+    /// The time in which it is known to have served.
+    pub(crate) up_ms: f64,
+    /// The time of unplanned outages.
+    pub(crate) down_ms: f64,
+    /// The time without writes in planned changes.
+    pub(crate) planned_ms: f64,
+    /// The time in which no leader watched. It is in no ratio.
+    pub(crate) unknown_ms: f64,
+    /// The number of unplanned outages.
+    pub(crate) failures: usize,
+    /// `up_ms` / `failures`. `null` without a failure.
+    pub(crate) mtbf_ms: Option<f64>,
+    /// `down_ms` / `failures`. `null` without a failure.
+    pub(crate) mttr_ms: Option<f64>,
+    /// MTBF / (MTBF + MTTR). `null` if no time is known.
+    pub(crate) ratio: Option<f64>,
+    /// The same with planned time counted as down.
+    pub(crate) ratio_with_planned: Option<f64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct TierReport {
+    /// `SHARE 78` or `GB/T 20988-2007`.
+    pub(crate) standard: &'static str,
+    /// The tier or level. 0: none.
+    pub(crate) tier: u32,
+    /// Why not the next higher one. `null` for the highest.
+    pub(crate) why_not_higher: Option<&'static str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -116,9 +145,9 @@ pub(crate) struct Prices {
 
 /// What is known of one group.
 #[derive(Default)]
-struct Recorded {
+struct GroupRecords {
     transitions: Vec<(Transition, Policy, Option<u64>)>,
-    periods: Vec<v1::RecordedPeriod>,
+    periods: Vec<Period>,
     present: Option<(GroupSpec, Option<v1::Outlook>, String)>,
     memory: Option<u64>,
 }
@@ -131,7 +160,7 @@ impl RecoveryReport {
         only: &[GroupName],
         prices: Prices,
     ) -> Result<Self, WireError> {
-        let (mut groups, mut runs) = (BTreeMap::<String, Recorded>::new(), Vec::new());
+        let (mut groups, mut runs) = (BTreeMap::<String, GroupRecords>::new(), Vec::new());
         let is_wanted = |group: &str| only.is_empty() || only.iter().any(|name| name.as_str() == group);
         for v1::RecoveryRecord { transition, period, run, objectives, at_risk_ms } in all.records {
             if let Some(transition) = transition {
@@ -143,7 +172,7 @@ impl RecoveryReport {
                 ));
             }
             if let Some(period) = period {
-                groups.entry(period.group.clone()).or_default().periods.push(period);
+                groups.entry(period.group.clone()).or_default().periods.push(period.try_into()?);
             }
             runs.extend(
                 run.filter(|run| only.is_empty() || run.steps.iter().any(|step| is_wanted(&step.group)))
@@ -161,13 +190,13 @@ impl RecoveryReport {
         }
         let (unwatched, cluster) =
             (groups.remove("").unwrap_or_default().periods, status.cluster.unwrap_or_default());
-        let window = since.0.max(all.dropped_until_us).min(all.now_us)..all.now_us;
+        let window = WallTime(since.0.max(all.dropped_until_us).min(all.now_us))..WallTime(all.now_us);
         let groups = groups.into_iter().filter(|(name, _)| is_wanted(name));
         let delays = cluster.nodes.into_iter().filter_map(|node| node.facts).flat_map(|facts| facts.delays);
         Ok(RecoveryReport {
             cluster: cluster.cluster,
-            since: Stamp(window.start),
-            until: Stamp(window.end),
+            since: Stamp(window.start.0),
+            until: Stamp(window.end.0),
             groups: groups
                 .map(|(name, recorded)| recorded.report(name, &window, &unwatched, prices))
                 .collect(),
@@ -185,52 +214,42 @@ impl RecoveryReport {
     }
 }
 
-fn span(period: &v1::RecordedPeriod) -> SpanReport {
-    let kind = word(Some(period.kind().as_str_name()), "PERIOD_KIND_");
+fn span(period: &Period) -> SpanReport {
     SpanReport {
-        kind,
-        from: Stamp(period.from_us),
-        to: period.to_us.map(Stamp),
+        kind: period.kind.word().to_owned(),
+        from: Stamp(period.from.0),
+        to: period.to.map(|to| Stamp(to.0)),
         detail: period.detail.clone(),
     }
 }
 
-/// From the fault, or from the fence of a planned change, until a member accepted writes.
-fn without_writes(t: &Transition) -> std::ops::Range<u64> {
-    let closed = t.closed_at.unwrap_or(t.started_at);
-    (if t.planned && t.cause != Cause::Refusal { closed } else { closed.min(t.detected_at) }).0
-        ..t.opened_at.unwrap_or(t.phase_since).0
+impl From<Availability> for AvailabilityReport {
+    fn from(a: Availability) -> Self {
+        AvailabilityReport {
+            up_ms: ms(a.up_us),
+            down_ms: ms(a.down_us),
+            planned_ms: ms(a.planned_us),
+            unknown_ms: ms(a.unknown_us),
+            failures: a.failures,
+            mtbf_ms: a.mtbf_us().map(|us| us / 1e3),
+            mttr_ms: a.mttr_us().map(|us| us / 1e3),
+            ratio: a.ratio(),
+            ratio_with_planned: a.ratio_with_planned(),
+        }
+    }
 }
 
-impl Recorded {
+impl GroupRecords {
     fn report(
-        mut self,
+        self,
         group: String,
-        window: &std::ops::Range<u64>,
-        unwatched: &[v1::RecordedPeriod],
+        window: &std::ops::Range<WallTime>,
+        unwatched: &[Period],
         prices: Prices,
     ) -> GroupRecoveryReport {
-        self.transitions.retain(|(t, ..)| t.cause != Cause::Initial && without_writes(t).end >= window.start);
-        let of_kind = |periods: &[v1::RecordedPeriod], kind| {
-            periods
-                .iter()
-                .filter(|period| period.kind() == kind)
-                .map(|period| period.from_us..period.to_us.unwrap_or(window.end))
-                .collect::<Vec<_>>()
-        };
-        let is_planned = |t: &Transition| t.planned && t.cause != Cause::Refusal;
-        let changes = |planned| {
-            self.transitions
-                .iter()
-                .filter(move |(t, ..)| is_planned(t) == planned)
-                .map(|(t, ..)| without_writes(t))
-        };
-        let availability = AvailabilityReport::of(
-            &Spans::of(of_kind(&self.periods, PeriodKind::Managed)).within(&Spans::of([window.clone()])),
-            &Spans::of(changes(false).chain(of_kind(&self.periods, PeriodKind::Outage))),
-            &Spans::of(changes(true)),
-            &Spans::of(of_kind(unwatched, PeriodKind::Unwatched)),
-        );
+        let transitions: Vec<_> = self.transitions.iter().map(|(t, ..)| t).collect();
+        let periods: Vec<_> = self.periods.iter().chain(unwatched).collect();
+        let availability = Availability::of(window, &transitions, &periods).into();
         let (spec, outlook, site) = self
             .present
             .map(|(spec, outlook, site)| (Some(spec), outlook.map(OutlookReport::from), site))
@@ -249,15 +268,20 @@ impl Recorded {
             incidents: self
                 .transitions
                 .iter()
-                .map(|(t, objectives, at_risk_ms)| incident(t, objectives, *at_risk_ms))
+                .filter_map(|(t, objectives, at_risk_ms)| incident(t, objectives, *at_risk_ms, window.start))
                 .collect(),
             spans: self
                 .periods
                 .iter()
-                .filter(|period| period.kind() != PeriodKind::Managed)
+                .filter(|period| period.kind != PeriodKind::Managed)
                 .map(span)
                 .collect(),
-            tiers: spec.iter().zip(&outlook).flat_map(|(spec, outlook)| tiers::of(spec, outlook)).collect(),
+            tiers: spec
+                .iter()
+                .zip(&outlook)
+                .flat_map(|(spec, outlook)| record::tiers(spec, outlook.at_risk.map(|risk| risk.ms)))
+                .map(|Tier { standard, tier, why_not_higher }| TierReport { standard, tier, why_not_higher })
+                .collect(),
             outlook,
             traffic_bytes,
             standby_memory_bytes: self.memory,
@@ -266,21 +290,21 @@ impl Recorded {
     }
 }
 
-fn incident(t: &Transition, objectives: &Policy, at_risk_ms: Option<u64>) -> IncidentReport {
-    let span = without_writes(t);
-    let recovery_ms = ms(span.end.saturating_sub(span.start));
-    // An idle link says nothing about the age of writes that were lost all the same.
-    let rpo_met = objectives
-        .rpo
-        .and_then(|rpo| rpo.allows(t.lost.bytes(), t.lost.records(), at_risk_ms.filter(|ms| *ms > 0)));
-    IncidentReport {
+fn incident(
+    t: &Transition,
+    objectives: &Policy,
+    at_risk_ms: Option<u64>,
+    since: WallTime,
+) -> Option<IncidentReport> {
+    let Incident { recovery_us, rto_met, rpo_met } = Incident::of(t, objectives, at_risk_ms, since)?;
+    Some(IncidentReport {
         transition: t.into(),
-        recovery_ms,
+        recovery_ms: ms(recovery_us),
         rto_ms: objectives.rto_ms,
-        rto_met: objectives.rto_ms.map(|rto_ms| recovery_ms <= rto_ms as f64),
+        rto_met,
         rpo: objectives.rpo.map(|rpo| rpo.to_string()),
-        rpo_met: rpo_met.filter(|met| *met || t.lost.exact()),
-    }
+        rpo_met,
+    })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use super::*;
 use crate::show::primary::tests::PLAIN;
 use primacy_core::Loss;
+use primacy_wire::v1::PeriodKind;
 
 const HOUR: u64 = 3_600_000_000;
 /// 2028-02-27T00:00:00Z.

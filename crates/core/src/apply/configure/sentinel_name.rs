@@ -1,7 +1,7 @@
 //! The names that clients of Sentinel ask for. Each must lead to one group.
 
 use super::{invalid, of};
-use crate::{GroupKind, GroupName, GroupSpec, Rejected, State};
+use crate::{GroupName, GroupSpec, Rejected, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 const BYTES_MAX: usize = 1_024;

@@ -1,0 +1,221 @@
+//! `[redis.default]` and `[redis.NAME]`: credentials, which must not be replicated. The files are read when
+//! the configuration is loaded, so that an error is found before the node starts. Their content is never
+//! printed.
+
+pub(super) mod tls;
+
+use super::Problems;
+use super::section::{Findings, Section, Wrong, string};
+use super::text;
+use primacy_core::GroupName;
+use primacy_redis::Passwords;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use toml::Value;
+
+/// A text that does not appear in logs, errors or debug output.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(String);
+
+impl Secret {
+    /// Wraps `text`.
+    pub fn new(text: impl Into<String>) -> Secret {
+        Secret(text.into())
+    }
+
+    /// Reads a password from a file that contains nothing else.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or has no text or more than one line.
+    pub fn load(file: &Path) -> Result<Secret, Problems> {
+        text::read_line(file).map(Secret).map_err(|wrong| wrong.of("password"))
+    }
+
+    /// The text itself, only for sending it to a server.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}
+
+/// How this node logs in to the members of a group.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials {
+    /// The ACL user; `None` is Redis' user `default`.
+    pub username: Option<String>,
+    /// Its password.
+    pub password: Option<Secret>,
+    /// Used when a server refuses the first one: during a change of the password, each server accepts one or
+    /// both.
+    pub second_password: Option<Secret>,
+    /// Settings for `rediss://` addresses.
+    pub tls: Option<Tls>,
+}
+
+impl Credentials {
+    /// Both passwords, in the order in which they are tried.
+    pub fn passwords(&self) -> Option<Passwords> {
+        let second = self.second_password.as_ref().map(|secret| secret.expose().to_owned());
+        self.password.as_ref().map(|secret| Passwords::from(secret.expose()).or(second))
+    }
+}
+
+/// TLS between this node and the members of a group, in both directions.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    /// The certificates that this node trusts, and the one that it presents to servers.
+    pub client: Arc<rustls::ClientConfig>,
+    /// For replicas that read the tail of a lost primary from this node. Presents the same certificate, if
+    /// there is one.
+    pub server: Option<Arc<rustls::ServerConfig>>,
+}
+
+/// The remedy for a missing `cert_file`.
+pub const NAME_CERTIFICATE: &str =
+    "name one that the servers trust, such as that of the Redis server beside this node, and its key_file";
+
+/// A setting for the members of each group.
+#[derive(Clone, Debug, Default)]
+pub struct ByGroup<T> {
+    /// For groups without a section of their own.
+    pub default: T,
+    /// For single groups. Such a section takes nothing from the default.
+    pub groups: BTreeMap<GroupName, T>,
+}
+
+impl<T> ByGroup<T> {
+    /// The setting of a group.
+    pub fn of(&self, group: &GroupName) -> &T {
+        self.groups.get(group).unwrap_or(&self.default)
+    }
+}
+
+/// The credentials by group.
+pub type RedisAccess = ByGroup<Credentials>;
+
+pub(super) fn read(section: &Section<'_>, base: &Path, warned: &Findings) -> RedisAccess {
+    read_by_group(section, |child| read_one(child, base, warned))
+}
+
+/// Reads the section `default` and the sections named after groups.
+pub(super) fn read_by_group<T: Default>(
+    section: &Section<'_>,
+    read_one: impl Fn(Section<'_>) -> T,
+) -> ByGroup<T> {
+    let mut access = ByGroup::default();
+    for name in section.names() {
+        let Some(child) = section.child(name) else { continue };
+        if name == "default" {
+            access.default = read_one(child);
+            continue;
+        }
+        match GroupName::new(name) {
+            Ok(group) => {
+                access.groups.insert(group, read_one(child));
+            }
+            Err(e) => section.wrong(name, Wrong::new(e.reason, "name the section like the group")),
+        }
+    }
+    access
+}
+
+pub(super) fn read_username(section: &Section<'_>) -> Option<String> {
+    section.optional("username", username)
+}
+
+pub(super) fn username(v: &Value) -> Result<String, Wrong> {
+    let text = string(v, "a user's name", "\"primacy\"")?;
+    let plain = !text.is_empty() && !text.contains(char::is_whitespace);
+    plain
+        .then(|| text.to_owned())
+        .ok_or_else(|| Wrong::new(format!("{text:?} is not a user's name"), "write it without blanks"))
+}
+
+pub(super) fn read_password(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<Secret> {
+    section.optional("password_file", |v| password(section, v, base, warned))
+}
+
+fn password(section: &Section<'_>, v: &Value, base: &Path, warned: &Findings) -> Result<Secret, Wrong> {
+    let file = file_of(v, base)?;
+    let line = text::read_line(&file)?;
+    warn_if_open(section, "password_file", &file, warned);
+    Ok(Secret(line))
+}
+
+/// Reads one file, or a list of two. The second password is used when a server refuses the first.
+fn read_passwords(section: &Section<'_>, base: &Path, warned: &Findings) -> [Option<Secret>; 2] {
+    let read = |v: &Value| password(section, v, base, warned);
+    let both = section.optional("password_file", |v| match v.as_array().map(Vec::as_slice) {
+        None => Ok([Some(read(v)?), None]),
+        Some([one]) => Ok([Some(read(one)?), None]),
+        Some([first, second]) => Ok([Some(read(first)?), Some(read(second)?)]),
+        Some(files) => {
+            let reason = format!("it names {} files", files.len());
+            Err(Wrong::new(reason, "name one, or while the password is changed the new one and the old one"))
+        }
+    });
+    both.unwrap_or_default()
+}
+
+fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials {
+    let username = read_username(&section);
+    let [password, second_password] = read_passwords(&section, base, warned);
+    let ca =
+        section.optional("ca_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::roots(&pem)));
+    let chain = section
+        .optional("cert_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::chain(&pem)));
+    let key = section.optional("key_file", |v| {
+        let file = file_of(v, base)?;
+        let key = tls::key(&text::read_pem(&file)?)?;
+        warn_if_open(&section, "key_file", &file, warned);
+        Ok(key)
+    });
+    let given = |key: &str| section.names().any(|name| name == key);
+    if given("username") && !given("password_file") {
+        section.wrong(
+            "password_file",
+            Wrong::new("it is missing, and username is set", "name the file with the user's password"),
+        );
+    }
+    if given("ca_file") && !given("cert_file") && !given("key_file") {
+        let reason = "it is missing, so standbys cannot read a lost primary's tail here over TLS";
+        warned.add(section.key("cert_file"), reason, NAME_CERTIFICATE);
+    }
+    let pairs = [("cert_file", "key_file"), ("key_file", "cert_file"), ("cert_file", "ca_file")];
+    for (has, lacks) in pairs.into_iter().filter(|(has, lacks)| given(has) && !given(lacks)) {
+        section.wrong(
+            lacks,
+            Wrong::new(format!("it is missing, and {has} is set"), "name the file, or remove both keys"),
+        );
+    }
+    let tls = ca.and_then(|roots| {
+        let shown = chain.zip(key);
+        // Without a password, only its certificate identifies a replica.
+        let server = shown.as_ref().map(|shown| tls::server(&roots, shown, password.is_none())).transpose();
+        let both = server.and_then(|server| Ok((server, tls::client(roots, shown)?)));
+        let both = both.map_err(|wrong| section.wrong("key_file", wrong)).ok();
+        both.map(|(server, client)| Tls { client: Arc::new(client), server: server.map(Arc::new) })
+    });
+    section.finish();
+    Credentials { username, password, second_password, tls }
+}
+
+pub(super) fn file_of(value: &Value, base: &Path) -> Result<PathBuf, Wrong> {
+    string(value, "a path", "\"/etc/primacy/redis.password\"").map(|text| base.join(text))
+}
+
+pub(super) fn warn_if_open(section: &Section<'_>, key: &str, file: &Path, warned: &Findings) {
+    let mode = std::fs::metadata(file).map_or(0, |m| m.permissions().mode());
+    if mode & 0o004 != 0 {
+        let reason = format!("every user of this host can read {}", file.display());
+        warned.add(section.key(key), reason, format!("chmod 600 {}", file.display()));
+    }
+}

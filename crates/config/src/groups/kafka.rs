@@ -1,0 +1,120 @@
+//! `[[kafka]]`: clusters, and what is mirrored between them.
+
+use super::{Shape, read_common, read_members, texts};
+use crate::section::{Section, Wrong, duration_up_to, parsed, string, word};
+use primacy_core::{
+    Address, Durability, Entrance, FailoverMode, GapPolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget,
+    LossBudget, MirrorEngine, MirrorSpec, Probe, Rejoin,
+};
+use primacy_kafka::Patterns;
+use std::time::Duration;
+use toml::Value;
+
+/// Where an operator starts each failover, no record may be lost unless that operator permits it.
+const MANUAL_MAX_LAG: LagBudget = LagBudget::Records(0);
+/// A broker may pause for seconds to collect garbage, and a failover needs a new copy of the topics that diverged.
+const AUTOMATIC_DOWN_AFTER_MS: u64 = 5_000;
+pub(super) const KEY: &str = "kafka";
+const ALL: &str = ".*";
+
+pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
+    let mut common = read_common(&mut section, KEY, FailoverMode::Manual);
+    if common.failover == FailoverMode::Automatic && !section.names().any(|key| key == "down_after") {
+        common.down_after_ms = AUTOMATIC_DOWN_AFTER_MS;
+    }
+    let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
+    let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
+    let mirror = read_mirror(&section, common.failover);
+    let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
+    let members = read_members(&section, &Shape { example: "east", addresses: bootstrap, probe }, None);
+    section.finish();
+    common.into_spec(GroupKind::Kafka(KafkaSpec { durability, mirror: mirror? }), members?)
+}
+
+fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSpec> {
+    let engines = [("builtin", MirrorEngine::Builtin), ("external", MirrorEngine::External)];
+    let engine = section.optional("mirror", |v| word(v, &engines)).unwrap_or(MirrorEngine::Builtin);
+    let policies =
+        [("translate", GapPolicy::Translate), ("refuse", GapPolicy::Refuse), ("fill", GapPolicy::Fill)];
+    let budget = |v: &Value| parsed::<LagBudget>(v, "a number of records or a duration", "\"0 records\"");
+    let max_lag = section.optional("max_lag", budget).unwrap_or(match failover {
+        FailoverMode::Automatic => LagBudget::Auto,
+        FailoverMode::Manual => MANUAL_MAX_LAG,
+    });
+    let rate_max_bytes = section.optional("mirror_rate", rate);
+    let topics = section.required("topics", "topics = [\"orders\", \"clicks-.*\"]", patterns);
+    let groups = section.optional("groups", patterns).unwrap_or_else(|| vec![ALL.to_owned()]);
+    let entrances = [("gate", Entrance::Gate), ("direct", Entrance::Direct)];
+    let entrance = section.optional("entrance", |v| word(v, &entrances)).unwrap_or(Entrance::Gate);
+    // Only a gate can hide fillers.
+    let gaps = section.optional("gaps", |v| word(v, &policies)).unwrap_or(match entrance {
+        Entrance::Gate => GapPolicy::Fill,
+        Entrance::Direct => GapPolicy::Translate,
+    });
+    let delete_after = section.optional("delete_after", |v| {
+        let example = "\"24h\"";
+        duration_up_to(
+            string(v, "a duration", example)?.trim(),
+            example,
+            (Duration::from_hours(30 * 24), "30 days"),
+        )
+    });
+    let delete_after_ms = delete_after.map_or(MirrorSpec::DELETE_AFTER_MS, |after| after.as_millis() as u64);
+    let rejoins = [("whole", Rejoin::Whole), ("recent", Rejoin::Recent)];
+    let rejoin = section.optional("rejoin", |v| word(v, &rejoins)).unwrap_or(Rejoin::Whole);
+    Some(MirrorSpec {
+        engine,
+        topics: topics?,
+        groups,
+        rate_max_bytes,
+        gaps,
+        max_lag,
+        entrance,
+        rejoin,
+        delete_after_ms,
+    })
+}
+
+/// The addresses of some brokers of the cluster.
+fn bootstrap(section: &Section<'_>) -> Option<Vec<Address>> {
+    section.required("bootstrap", "bootstrap = [\"10.0.0.1:9092\"]", |v| {
+        let texts = texts(v, "addresses", "[\"10.0.0.1:9092\"]")?;
+        texts.into_iter().map(broker).collect()
+    })
+}
+
+/// Reads the address of a broker, which has no scheme: the node's own file configures TLS.
+fn broker(text: &str) -> Result<Address, Wrong> {
+    const REMEDY: &str = "write HOST:PORT, and TLS as [kafka.NAME] in node.toml";
+    if text.contains("://") {
+        return Err(Wrong::new(format!("{text} is no address of a broker"), REMEDY));
+    }
+    let read = parsed::<Address>(&Value::from(text), "an address", "\"10.0.0.1:9092\"");
+    read.map_err(|wrong| Wrong::new(wrong.reason, REMEDY))
+}
+
+/// Reads regular expressions. Each must match a whole name.
+fn patterns(value: &Value) -> Result<Vec<String>, Wrong> {
+    let texts = texts(value, "patterns", "[\"orders\", \"clicks-.*\"]")?;
+    for text in &texts {
+        Patterns::new([text]).map_err(|e| {
+            let remedy = "write a regular expression that stands for whole names, such as \"clicks-.*\"";
+            Wrong::new(e.to_string(), remedy)
+        })?;
+    }
+    Ok(texts.into_iter().map(str::to_owned).collect())
+}
+
+/// Reads a rate such as `"50 MiB/s"`.
+fn rate(value: &Value) -> Result<u64, Wrong> {
+    const EXAMPLE: &str = "\"50 MiB/s\"";
+    let text = string(value, "a rate", EXAMPLE)?;
+    let size = text.trim().strip_suffix("/s").and_then(|size| size.trim().parse::<LossBudget>().ok());
+    match size {
+        Some(LossBudget::Bytes(bytes)) => Ok(bytes),
+        Some(LossBudget::Any) | None => {
+            let remedy = format!("write a size with its unit a second, such as {EXAMPLE}");
+            Err(Wrong::new(format!("{text:?} is not a rate"), remedy))
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The files that an operator writes: `node.toml` for one node, `groups.toml` for the cluster.
+//!
+//! The problem: a key that is misspelt, ignored or contradictory causes an outage months later. The idea: the
+//! component that owns a key reads it, once. All errors are listed at once with their remedies, and features
+//! that this version does not have are refused, so that no accepted setting is without effect. This crate
+//! opens no socket.
+
+mod credentials;
+mod gate;
+mod groups;
+mod hook;
+mod kafka;
+mod node;
+mod problem;
+mod section;
+mod sentinel;
+mod settings;
+mod text;
+mod timings;
+mod tls;
+mod webhook;
+
+pub use credentials::NAME_CERTIFICATE;
+pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
+pub use gate::{GateConfig, KafkaGateConfig};
+pub use groups::GroupsFile;
+pub use groups::problem_of;
+pub use hook::Hook;
+pub use kafka::KafkaAccess;
+pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer};
+pub use problem::{Problem, Problems};
+pub use sentinel::SentinelSection;
+pub use settings::FileSettings;
+pub use timings::lease_arithmetic;
+pub use tls::{RENEW_BEFORE, of_node as tls_of_node};
+pub use tls::{TlsFiles, TlsMode, TlsSection};
+pub use webhook::Webhook;
+
+#[cfg(test)]
+mod tests;

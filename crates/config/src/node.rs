@@ -1,0 +1,413 @@
+//! `node.toml`: the identity of this node, its cluster, and settings that must not be replicated.
+
+use super::credentials::{self, RedisAccess};
+use super::gate::{self, GateConfig};
+use super::kafka::{self, KafkaAccess};
+use super::section::{
+    self, Findings, Section, Wrong, duration, integer, parsed, plain_address, string, word,
+};
+use super::sentinel::{self, SentinelSection};
+use super::timings;
+use super::tls::{self, TlsMode, TlsSection};
+use super::{Problem, Problems};
+use primacy_core::{GroupName, GroupSpec, NodeId, SiteName};
+use primacy_core::{Profile, Timings};
+use primacy_tls::NodeNames;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use toml::{Table, Value};
+
+/// How old a local read may be, unless `[cluster] stale_max` is set.
+const STALE_MAX: Duration = Duration::from_mins(1);
+
+/// The checked configuration of a node.
+#[derive(Clone, Debug)]
+pub struct NodeConfig {
+    /// `[node]`.
+    pub node: NodeSection,
+    /// `[cluster]`.
+    pub cluster: ClusterSection,
+    /// `[tls]`.
+    pub tls: Option<TlsSection>,
+    /// `[sentinel]`, if the node has that listener.
+    pub sentinel: Option<SentinelSection>,
+    /// `[redis.*]`.
+    pub redis: RedisAccess,
+    /// `[kafka.*]`.
+    pub kafka: KafkaAccess,
+    /// `[[gate]]`.
+    pub gates: Vec<GateConfig>,
+    /// `[[webhook]]`.
+    pub webhooks: Vec<super::Webhook>,
+    /// `[[hook]]`.
+    pub hooks: Vec<super::Hook>,
+    /// Problems that do not stop the node but should be corrected.
+    pub warnings: Vec<Problem>,
+}
+
+/// The identity and the ports of this node.
+#[derive(Clone, Debug)]
+pub struct NodeSection {
+    /// The id of the node, which no other node ever has.
+    pub id: NodeId,
+    /// The site, which can fail as a whole.
+    pub site: SiteName,
+    /// The directory for the log and the snapshots. A relative path is relative to the file.
+    pub data_dir: PathBuf,
+    /// The gRPC port for nodes and operators.
+    pub listen: SocketAddr,
+    /// The address by which others reach this node, `HOST:PORT`.
+    pub advertise: String,
+    /// The port at which replicas read tails. `None`: a free port on the host of `listen`.
+    pub witness: Option<SocketAddr>,
+    /// The HTTP port, if any.
+    pub http: Option<SocketAddr>,
+    /// The read-only gRPC port for clients, if any.
+    pub directory: Option<SocketAddr>,
+    /// The port for clients of Redis Sentinel, if any.
+    pub sentinel: Option<SocketAddr>,
+}
+
+/// The cluster that this node belongs to.
+#[derive(Clone, Debug)]
+pub struct ClusterSection {
+    /// Prevents two clusters from mixing if they reach each other by mistake.
+    pub name: String,
+    /// The profile that sets the default timings.
+    pub profile: Profile,
+    /// The timings in force.
+    pub timings: Timings,
+    /// The greatest age of the state in a local read.
+    pub stale_max: Duration,
+    /// How the leader is chosen while this node leads.
+    pub leader_placement: LeaderPlacement,
+    /// The founding nodes.
+    pub peers: Vec<Peer>,
+}
+
+/// How the leader's site is chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaderPlacement {
+    /// The leader transfers leadership away from the site of a primary, while no group is in trouble.
+    Auto,
+    /// Only by elections and by `primacy cluster transfer`.
+    Manual,
+}
+
+/// A founding node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    /// Its id.
+    pub id: NodeId,
+    /// Its site.
+    pub site: SiteName,
+    /// The address by which others reach it, `HOST:PORT`.
+    pub address: String,
+}
+
+impl NodeConfig {
+    /// Reads and checks a `node.toml` and the files that it names.
+    ///
+    /// # Errors
+    /// All problems of the file at once.
+    pub fn load(path: &Path) -> Result<NodeConfig, Problems> {
+        let table = section::read(path)?;
+        let base = path.parent().unwrap_or(Path::new(""));
+        NodeConfig::from_table(&table, base)
+    }
+
+    /// Checks the text of a `node.toml`. Relative paths are relative to `base`.
+    ///
+    /// # Errors
+    /// As [`NodeConfig::load`].
+    pub fn parse(text: &str, base: &Path) -> Result<NodeConfig, Problems> {
+        let table = section::parse(text).map_err(|wrong| wrong.of("node.toml"))?;
+        NodeConfig::from_table(&table, base)
+    }
+
+    fn from_table(table: &Table, base: &Path) -> Result<NodeConfig, Problems> {
+        let (findings, warned) = (Findings::default(), Findings::default());
+        let root = Section::new("", table, &findings);
+        let node = table_of(&root, "node").and_then(|section| read_node(section, base));
+        let cluster = table_of(&root, "cluster").and_then(read_cluster);
+        let own = node.as_ref().zip(cluster.as_ref()).map(|(node, cluster)| (node.id, cluster.name.as_str()));
+        let tls = root.section("tls").and_then(|section| tls::read(section, base, own, &warned));
+        let none = Table::new();
+        let sentinel = root.section("sentinel").unwrap_or_else(|| Section::new("sentinel", &none, &findings));
+        let sentinel = sentinel::read(sentinel, node.as_ref(), tls.as_ref(), base, &warned);
+        let redis = root.section("redis").map(|section| credentials::read(&section, base, &warned));
+        let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
+        let gates: Vec<Option<GateConfig>> =
+            root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
+        let webhooks = super::webhook::read_all(&root, base, &warned);
+        let hooks = super::hook::read_all(&root, base, &warned);
+        root.finish();
+        if let (Some(node), Some(cluster)) = (&node, &cluster) {
+            check_self(&findings, node, cluster);
+            check_spread(&warned, cluster);
+        }
+        check_listeners(&findings, node.as_ref(), &gates);
+        let (node, cluster) = findings.conclude(node.zip(cluster))?;
+        let gates = gates.into_iter().flatten().collect();
+        let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
+        Ok(NodeConfig {
+            node,
+            cluster,
+            tls,
+            sentinel,
+            redis,
+            kafka,
+            gates,
+            webhooks,
+            hooks,
+            warnings: warned.into_vec(),
+        })
+    }
+
+    /// Reads only what a certificate for the node needs. The files that `node.toml` names may not exist yet.
+    ///
+    /// # Errors
+    /// The problems of `[node]` and `[cluster]`.
+    pub fn load_names(path: &Path) -> Result<(NodeSection, NodeNames), Problems> {
+        let (table, findings, none) = (section::read(path)?, Findings::default(), Table::new());
+        let root = Section::new("", &table, &findings);
+        let node = table_of(&root, "node").and_then(|section| read_node(section, Path::new("")));
+        let of_tls = root.section("tls").unwrap_or_else(|| Section::new("tls", &none, &findings));
+        let names = table_of(&root, "cluster")
+            .and_then(read_cluster)
+            .and_then(|cluster| tls::names(&of_tls, &cluster.name));
+        findings.conclude(node.zip(names))
+    }
+
+    /// Whether this node serves only callers with an identity.
+    pub fn is_closed(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require)
+    }
+
+    /// Says that this node serves every caller, and how to end that.
+    pub fn openness(&self) -> Option<Problem> {
+        tls::openness(self.tls.as_ref())
+    }
+
+    /// The gates that would not work for clients of these groups.
+    pub fn unusable_gates(&self, groups: &[GroupSpec]) -> Vec<Problem> {
+        let of_gate = |(n, gate): (usize, &GateConfig)| {
+            let group = groups.iter().find(|group| group.name == gate.group)?;
+            let (key, Wrong { reason, remedy }) = gate.unusable_for(&group.kind)?;
+            Some(Problem { key: format!("gate[{n}].{key}"), reason, remedy })
+        };
+        self.gates.iter().enumerate().filter_map(of_gate).collect()
+    }
+
+    /// The site of each founding node.
+    pub fn founding_sites(&self) -> BTreeMap<NodeId, SiteName> {
+        self.cluster.peers.iter().map(|p| (p.id, p.site.clone())).collect()
+    }
+}
+
+fn table_of<'a>(root: &Section<'a>, key: &'static str) -> Option<Section<'a>> {
+    root.required(key, &format!("[{key}]"), |_| Ok(()))?;
+    root.section(key)
+}
+
+fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
+    let id = section.required("id", "id = 1", |v| integer(v, 1, i64::MAX as u64));
+    let site =
+        section.required("site", "site = \"east\"", |v| parsed::<SiteName>(v, "a site's name", "\"east\""));
+    let data_dir = section.required("data_dir", "data_dir = \"/var/lib/primacy\"", |v| path(v, base));
+    let listen = section.required("listen", "listen = \"0.0.0.0:7101\"", socket);
+    let advertise = section.optional("advertise", dialled);
+    let http = section.optional("http", socket);
+    let directory = section.optional("directory", socket);
+    let witness = section.optional("witness", socket);
+    let sentinel = section.optional("sentinel", socket);
+    if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
+        let reason = format!("it is missing, and others cannot connect to {listen}");
+        section.wrong("advertise", Wrong::new(reason, "add the address that others reach this node by"));
+        section.finish();
+        return None;
+    }
+    section.finish();
+    let listen = listen?;
+    Some(NodeSection {
+        id: NodeId(id?),
+        site: site?,
+        data_dir: data_dir?,
+        listen,
+        advertise: advertise.unwrap_or_else(|| listen.to_string()),
+        witness,
+        http,
+        directory,
+        sentinel,
+    })
+}
+
+/// Two listeners cannot share a port, even if one of them listens on all addresses.
+fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Option<GateConfig>]) {
+    let of_node = node.into_iter().flat_map(|n| {
+        [
+            ("listen", Some(n.listen)),
+            ("witness", n.witness),
+            ("http", n.http),
+            ("directory", n.directory),
+            ("sentinel", n.sentinel),
+        ]
+        .into_iter()
+        .filter_map(|(key, at)| Some((format!("node.{key}"), at?)))
+    });
+    let of_gates =
+        gates.iter().enumerate().filter_map(|(n, gate)| Some((n, gate.as_ref()?))).flat_map(|(n, gate)| {
+            let of_brokers = gate.broker_addresses().map(move |at| (format!("gate[{n}].ports"), at));
+            std::iter::once((format!("gate[{n}].listen"), gate.listen)).chain(of_brokers)
+        });
+    let mut reported = BTreeSet::new();
+    let mut taken: Vec<(String, SocketAddr)> = Vec::new();
+    for (key, at) in of_node.chain(of_gates) {
+        match taken.iter().find(|(_, other)| collide(*other, at)) {
+            // One problem for a range of ports is enough.
+            Some(_) if reported.contains(&key) => {}
+            Some((other, _)) => {
+                reported.insert(key.clone());
+                findings.add(
+                    key,
+                    format!("it is the address of {other} as well"),
+                    "give each a port of its own",
+                );
+            }
+            None => taken.push((key, at)),
+        }
+    }
+}
+
+fn collide(a: SocketAddr, b: SocketAddr) -> bool {
+    a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
+}
+
+fn read_cluster(section: Section<'_>) -> Option<ClusterSection> {
+    let name = section.required("name", "name = \"prod\"", |v| parsed::<GroupName>(v, "a name", "\"prod\""));
+    let (profile, timings) = timings::read(&section);
+    let stale_max = section.optional("stale_max", |v| duration(v, "\"60s\"")).unwrap_or(STALE_MAX);
+    let placements = [("auto", LeaderPlacement::Auto), ("manual", LeaderPlacement::Manual)];
+    let leader_placement = section.optional("leader_placement", |v| word(v, &placements));
+    let leader_placement = leader_placement.unwrap_or(LeaderPlacement::Auto);
+    let listed = section.sections("peer");
+    if section.lists_none("peer") {
+        let remedy = "list the founding nodes, the same on each: [[cluster.peer]] with id, site and address";
+        section.wrong("peer", Wrong::new("no founding node is named", remedy));
+    }
+    let expected = listed.len();
+    let read = listed.into_iter().enumerate().filter_map(|(n, peer)| Some((n, read_peer(peer)?)));
+    let read: Vec<(usize, Peer)> = read.collect();
+    check_peers(section.findings(), &read);
+    section.finish();
+    let peers: Vec<Peer> = read.into_iter().map(|(_, peer)| peer).collect();
+    let complete = peers.len() == expected && expected > 0;
+    let name = name?.to_string();
+    complete.then_some(ClusterSection { name, profile, timings, stale_max, leader_placement, peers })
+}
+
+fn read_peer(section: Section<'_>) -> Option<Peer> {
+    let id = section.required("id", "id = 1", |v| integer(v, 1, i64::MAX as u64));
+    let site =
+        section.required("site", "site = \"east\"", |v| parsed::<SiteName>(v, "a site's name", "\"east\""));
+    let address = section.required("address", "address = \"10.0.0.1:7101\"", dialled);
+    section.finish();
+    Some(Peer { id: NodeId(id?), site: site?, address: address? })
+}
+
+fn check_peers(findings: &Findings, peers: &[(usize, Peer)]) {
+    let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    for (n, peer) in peers {
+        if !ids.insert(peer.id) {
+            let reason = format!("node {} is listed twice", peer.id);
+            findings.add(format!("cluster.peer[{n}].id"), reason, "give each node its own id");
+        }
+        if !addresses.insert(&peer.address) {
+            let reason = format!("{} is the address of another peer as well", peer.address);
+            findings.add(format!("cluster.peer[{n}].address"), reason, "give each node its own address");
+        }
+    }
+}
+
+/// A founding node must match its entry in the list. A node without an entry joins later, by `cluster add`.
+fn check_self(findings: &Findings, node: &NodeSection, cluster: &ClusterSection) {
+    let Some((n, listed)) = cluster.peers.iter().enumerate().find(|(_, p)| p.id == node.id) else {
+        if let Some(n) = cluster.peers.iter().position(|p| p.address == node.advertise) {
+            let reason = format!(
+                "node {} has that address in the list of peers, and this node has id {}",
+                cluster.peers[n].id, node.id
+            );
+            let remedy = format!(
+                "correct node.id or the address; where this node replaces node {}, take that one out of this list",
+                cluster.peers[n].id
+            );
+            findings.add("node.advertise", reason, remedy);
+        }
+        return;
+    };
+    if listed.site != node.site {
+        let reason = format!("it is {}, and node.site of this node is {}", listed.site, node.site);
+        findings.add(format!("cluster.peer[{n}].site"), reason, "make the two equal");
+    }
+    if listed.address != node.advertise {
+        let reason = format!("it is {}, and this node advertises {}", listed.address, node.advertise);
+        findings.add(format!("cluster.peer[{n}].address"), reason, "make the two equal");
+    }
+}
+
+fn check_spread(warned: &Findings, cluster: &ClusterSection) {
+    let sites: BTreeSet<&SiteName> = cluster.peers.iter().map(|p| &p.site).collect();
+    if sites.len() < 3 {
+        let reason = format!("the founding nodes are at {} site(s)", sites.len());
+        warned.add(
+            "cluster.peer",
+            reason,
+            "use three sites or more, so that the loss of any one leaves a majority",
+        );
+    } else if cluster.peers.len().is_multiple_of(2) {
+        let reason = format!("{} founding nodes are an even number", cluster.peers.len());
+        warned.add(
+            "cluster.peer",
+            reason,
+            "use an odd number: one node less tolerates the loss of as many nodes",
+        );
+    }
+}
+
+fn path(value: &Value, base: &Path) -> Result<PathBuf, Wrong> {
+    let text = string(value, "a path", "\"/var/lib/primacy\"")?;
+    if text.is_empty() {
+        return Err(Wrong::new("it is empty", "write a path"));
+    }
+    Ok(base.join(text))
+}
+
+pub(super) fn socket(value: &Value) -> Result<SocketAddr, Wrong> {
+    const EXAMPLE: &str = "\"0.0.0.0:7101\"";
+    let text = string(value, "an address", EXAMPLE)?;
+    let remedy = || format!("write IP:PORT, such as {EXAMPLE}");
+    let address: SocketAddr = text
+        .parse()
+        .map_err(|_| Wrong::new(format!("{text:?} is not an IP address with a port"), remedy()))?;
+    if address.port() == 0 {
+        return Err(Wrong::new("port 0 is not a fixed port", remedy()));
+    }
+    Ok(address)
+}
+
+/// Reads a `HOST:PORT` to which other nodes can connect.
+fn dialled(value: &Value) -> Result<String, Wrong> {
+    const REMEDY: &str = "write HOST:PORT, such as \"10.0.0.1:7101\"";
+    let text = string(value, "an address", "\"10.0.0.1:7101\"")?;
+    if text.contains("://") {
+        return Err(Wrong::new(format!("{text:?} has a scheme"), REMEDY));
+    }
+    let address = plain_address(text, REMEDY)?;
+    let ip: Option<std::net::IpAddr> = address.host.parse().ok();
+    if ip.is_some_and(|ip| ip.is_unspecified()) {
+        return Err(Wrong::new(format!("other nodes cannot connect to {text}"), REMEDY));
+    }
+    Ok(address.authority())
+}

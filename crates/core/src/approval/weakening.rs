@@ -1,0 +1,78 @@
+//! Which changes of a group's keys protect its data less.
+
+use crate::{
+    Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupSpec, LagBudget, MemberSpec,
+    MirrorEngine, MirrorSpec, OnNoSite, RedisSpec, Rejoin,
+};
+
+impl GroupSpec {
+    /// The keys by which `next` protects the data less than this configuration.
+    pub fn weakened_by(&self, next: &GroupSpec) -> Vec<&'static str> {
+        let stays = |m: &MemberSpec| {
+            next.member(&m.name).is_some_and(|n| {
+                (n.addresses(), &n.site) == (m.addresses(), &m.site) && (n.priority > 0 || m.priority == 0)
+            })
+        };
+        let mut keys = vec![
+            ("approvals", self.policy.needs_approval && !next.policy.needs_approval),
+            ("failover", (self.failover, next.failover) == (FailoverMode::Manual, FailoverMode::Automatic)),
+            ("down_after", next.down_after_ms < self.down_after_ms),
+        ];
+        let members = ("member", !self.members.iter().all(stays));
+        match &self.kind {
+            GroupKind::Redis(redis) => {
+                keys.extend(next.redis().into_iter().flat_map(|next| redis.weakened_by(next)));
+                keys.extend([("sentinel_name", self.sentinel_name() != next.sentinel_name()), members]);
+            }
+            GroupKind::Endpoint => keys.push(members),
+            GroupKind::Kafka(kafka) => {
+                keys.extend([("durability", reach(next.durability()) < reach(kafka.durability)), members]);
+                keys.extend(next.mirror().into_iter().flat_map(|next| kafka.mirror.weakened_by(next)));
+            }
+        }
+        keys.into_iter().filter_map(|(key, is_weaker)| is_weaker.then_some(key)).collect()
+    }
+}
+
+fn reach(durability: Durability) -> u8 {
+    match durability {
+        Durability::Async => 0,
+        Durability::Local => 1,
+        Durability::Site => 2,
+    }
+}
+
+impl RedisSpec {
+    fn weakened_by(&self, next: &RedisSpec) -> [(&'static str, bool); 8] {
+        [
+            ("max_loss", !next.max_loss.is_within(self.max_loss)),
+            ("fence", (self.fence, next.fence) == (FencePolicy::Witness, FencePolicy::None)),
+            ("tail_max", next.tail_max_bytes < self.tail_max_bytes),
+            ("may_kill", next.may_kill && !self.may_kill),
+            ("busy_max", next.busy_max_ms < self.busy_max_ms),
+            ("durability", reach(next.durability) < reach(self.durability)),
+            ("on_no_site", (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade)),
+            ("announce", self.announced != next.announced),
+        ]
+    }
+}
+
+impl MirrorSpec {
+    fn weakened_by(&self, next: &MirrorSpec) -> [(&'static str, bool); 7] {
+        let is_within = match (self.max_lag, next.max_lag) {
+            (LagBudget::Any, _) | (_, LagBudget::Records(0)) | (LagBudget::Auto, LagBudget::Auto) => true,
+            (LagBudget::Records(a), LagBudget::Records(b)) | (LagBudget::Ms(a), LagBudget::Ms(b)) => b <= a,
+            (LagBudget::Auto | LagBudget::Records(_) | LagBudget::Ms(_), _) => false,
+        };
+        let rate = |mirror: &MirrorSpec| mirror.rate_max_bytes.unwrap_or(u64::MAX);
+        [
+            ("max_lag", !is_within),
+            ("mirror", (self.engine, next.engine) == (MirrorEngine::Builtin, MirrorEngine::External)),
+            ("mirror_rate", rate(next) < rate(self)),
+            ("topics", !self.topics.iter().all(|pattern| next.topics.contains(pattern))),
+            ("groups", !self.groups.iter().all(|pattern| next.groups.contains(pattern))),
+            ("entrance", (self.entrance, next.entrance) == (Entrance::Gate, Entrance::Direct)),
+            ("rejoin", (self.rejoin, next.rejoin) == (Rejoin::Whole, Rejoin::Recent)),
+        ]
+    }
+}

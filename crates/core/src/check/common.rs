@@ -1,0 +1,99 @@
+//! The conditions that hold for groups of every kind.
+
+use super::{Checklist, Request};
+use crate::detect::{self, Candidate};
+use crate::view::View;
+use crate::{Cause, Estimate, Group, Loss, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// The requested member, or else the candidate with the highest priority. For a failback the present primary
+/// counts as well.
+pub(super) fn target<'a>(
+    group: &'a Group,
+    primary: &Primary,
+    request: &'a Request,
+    candidates: &[Candidate<'a>],
+) -> Option<&'a MemberName> {
+    if let Some(to) = &request.to {
+        return Some(to);
+    }
+    let able = |m: &&MemberSpec| candidates.iter().any(|c| c.member.name == m.name);
+    let is_primary = |m: &&MemberSpec| m.name == primary.member;
+    let members = group.spec.members.iter();
+    let wanted = members.filter(|m| able(m) || (request.cause == Cause::Failback && is_primary(m)));
+    wanted.min_by_key(|m| Reverse(m.priority)).map(|m| &m.name)
+}
+
+/// Whether `to` is not already the primary. For a failback it also reports each preferred member that cannot
+/// be promoted.
+pub(super) fn moves(
+    list: &mut Checklist,
+    group: &Group,
+    request: &Request,
+    to: &MemberName,
+    view: &View,
+    now: Moment,
+) -> bool {
+    let priority = group.spec.member(to).map_or(0, |m| m.priority);
+    let preferred = |m: &&MemberSpec| request.cause == Cause::Failback && m.priority > priority;
+    let passed_over = group.spec.members.iter().filter(preferred).filter_map(|m| {
+        let why = detect::why_not(group, &m.name, view, now)?;
+        Some(format!("{} is preferred, but {why}", m.name))
+    });
+    let passed_over = passed_over.collect::<Vec<_>>().join("; ");
+    let already = group.primary.as_ref().is_some_and(|p| p.member == *to);
+    if already {
+        let why = if passed_over.is_empty() { String::new() } else { format!("; {passed_over}") };
+        list.check("already_primary", false, format!("{to} is the primary already{why}"));
+    } else if !passed_over.is_empty() {
+        list.check("preferred", true, passed_over);
+    }
+    !already
+}
+
+/// Fails unless nodes at a quorum of sites report: a node that does not report may see something else.
+pub(super) fn nodes_report(list: &mut Checklist, view: &View, now: Moment) {
+    let heard = |id: &NodeId| view.is_heard(*id, now);
+    let away: Vec<String> =
+        view.nodes.iter().filter(|(id, _)| !heard(id)).map(|(id, site)| format!("n{id} ({site})")).collect();
+    let sites: BTreeSet<&SiteName> = view.nodes.iter().filter(|(id, _)| heard(id)).map(|(_, s)| s).collect();
+    let enough = sites.len() >= view.site_quorum();
+    let detail = if away.is_empty() {
+        format!("{} of {} nodes report", view.nodes.len(), view.nodes.len())
+    } else {
+        format!(
+            "{} do not report; {} of {} sites are heard",
+            away.join(", "),
+            sites.len(),
+            view.sites().len()
+        )
+    };
+    list.check("nodes_report", enough, detail);
+}
+
+/// Fails unless a quorum of sites reaches the member.
+pub(super) fn reachable(
+    list: &mut Checklist,
+    check: &'static str,
+    group: &Group,
+    member: &MemberName,
+    view: &View,
+    now: Moment,
+) {
+    let sees = view.current(&group.spec.name, member, now).filter(|(_, _, o)| o.status().is_some());
+    let sites: BTreeSet<&SiteName> = sees.map(|(_, site, _)| site).collect();
+    let detail = format!("{member} is reached from {} of {} sites", sites.len(), view.sites().len());
+    list.check(check, sites.len() >= view.site_quorum(), detail);
+}
+
+pub(super) fn amount(Estimate { lost, time }: Estimate) -> String {
+    let amount = match lost {
+        Loss::Exact(n) => format!("{n} bytes"),
+        Loss::AtMost(n) => format!("up to {n} bytes"),
+        Loss::Records(n) => format!("{n} records"),
+        Loss::AboutRecords(n) => format!("about {n} records"),
+        Loss::Unknown => "an unknown amount".to_owned(),
+    };
+    time.map_or_else(|| amount.clone(), |time| format!("{amount} from {time}"))
+}

@@ -1,0 +1,91 @@
+//! How long each kind of fault leaves a group without writes.
+//!
+//! The times are sums of what a failover waits for. deploy/manual/figures.md has measured ones beside them.
+
+use crate::view::SafetyTimes;
+use crate::{FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// What the nodes and a server compute during a transition.
+const WORK: Duration = Duration::from_millis(50);
+/// The round trips between sites from the report of a fault to the open primary.
+const ROUND_TRIPS: u32 = 6;
+/// Redis looks at its replicas once a second. A Kafka cluster is drained and probed in about that time.
+const NOTICED_WITHIN: Duration = Duration::from_secs(1);
+
+/// What one kind of fault would cost a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forecast {
+    /// `process killed`, `process frozen` or `site lost`.
+    pub fault: &'static str,
+    /// The time without writes; none if the group waits for an operator.
+    pub ms: Option<u64>,
+    /// What shortens it most.
+    pub remedy: String,
+}
+
+/// The time without writes of a transition that waits for nothing.
+pub fn switchover(kind: &GroupKind, rtt: Duration) -> Duration {
+    let drain = match kind {
+        GroupKind::Redis(_) | GroupKind::Endpoint => Duration::ZERO,
+        GroupKind::Kafka(_) => NOTICED_WITHIN,
+    };
+    WORK + ROUND_TRIPS * rtt + drain
+}
+
+/// The time without a leader after the loss of the primary's site. `loses_leader` says that the leader is there.
+pub fn election(timings: &Timings, loses_leader: bool) -> Duration {
+    if loses_leader { 2 * timings.election_max } else { Duration::ZERO }
+}
+
+/// `loses_leader` says that the leader is at the site of the primary.
+pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: bool) -> Vec<Forecast> {
+    let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
+    let (lease, fenced) = (times.lease_ttl + times.lease_margin, times.passive_bound + NOTICED_WITHIN);
+    let sites = spec
+        .members
+        .iter()
+        .filter(|m| m.priority > 0)
+        .map(|m| &m.site)
+        .collect::<BTreeSet<&SiteName>>()
+        .len();
+    let (sooner, closer) = ("lower down_after", "choose closer sites");
+    let wait =
+        |time: Duration, remedy| if time >= down_after { (time, remedy) } else { (down_after, sooner) };
+    let [killed, frozen, (lost, remedy)] = match (&spec.kind, spec.fence()) {
+        (GroupKind::Redis(_), FencePolicy::None) => {
+            [(Duration::ZERO, closer), (down_after, sooner), (down_after, sooner)]
+        }
+        (GroupKind::Redis(_), FencePolicy::Witness) => [
+            (Duration::ZERO, closer),
+            if spec.may_kill() { (down_after, sooner) } else { wait(fenced, "set may_kill = true") },
+            if sites > 2 {
+                wait(fenced, "only fence = \"none\" is faster, and it permits two writers")
+            } else {
+                wait(lease + times.passive_bound, "add a member at a third site")
+            },
+        ],
+        (GroupKind::Endpoint | GroupKind::Kafka(_), _) => {
+            [(down_after, sooner), (down_after, sooner), wait(lease, "lower lease_ttl in node.toml")]
+        }
+    };
+    let lost = if loses_leader {
+        (lost + election(timings, true), format!("{remedy}; let a node at another site lead"))
+    } else {
+        (lost, remedy.to_owned())
+    };
+    let owned = |(time, remedy): (Duration, &str)| (time, remedy.to_owned());
+    let forecast = |(fault, (waited, remedy)): (&'static str, (Duration, String))| {
+        let never = match (spec.failover, fault) {
+            (_, "site lost") if sites < 2 => Some("add a member at another site"),
+            (FailoverMode::Manual, _) => Some("set failover = \"automatic\""),
+            (FailoverMode::Automatic, _) => None,
+        };
+        let ms = never.is_none().then(|| (waited + switchover(&spec.kind, rtt)).as_millis() as u64);
+        Forecast { fault, ms, remedy: never.map_or(remedy, str::to_owned) }
+    };
+    [("process killed", owned(killed)), ("process frozen", owned(frozen)), ("site lost", lost)]
+        .map(forecast)
+        .into()
+}

@@ -1,0 +1,7 @@
+//! Switchover and failover of a Redis group by an operator.
+
+mod failover;
+mod switchover;
+
+pub(crate) use failover::failover;
+pub(crate) use switchover::switchover;

@@ -1,0 +1,109 @@
+//! Chooses the first primary of a group: the member that serves already, or holds the data, or has the
+//! highest priority.
+//!
+//! Every member must have been seen, so that no data is overwritten unasked. If two members hold data of
+//! different lineages, an operator decides.
+
+use crate::plan::{Context, Step};
+use crate::view::{MemberStatus, Reach};
+use crate::{BlockReason, Command, MemberSpec, StartTransition};
+use std::cmp::Reverse;
+use std::time::Duration;
+
+const RULE: &str = "first_primary";
+/// How long members may stay unseen before the operator is told.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
+    match choose(c) {
+        Ok(member) => {
+            let (group, to) = (c.group.spec.name.clone(), member.name.clone());
+            // If the member restarts before its promotion, it may have lost the data for which it was chosen.
+            let run_id = c.view.freshest(&group, &to).map(|(_, status)| status.run_id.clone());
+            let start = StartTransition::first(group, to, run_id, c.wall);
+            Context::propose(RULE, Command::StartTransition(Box::new(start)))
+        }
+        Err(Undecided::NotSeenYet(detail)) if may_answer_soon(c) => {
+            c.wait(detail, c.view.leading_since, None);
+            vec![]
+        }
+        Err(Undecided::NotSeenYet(detail) | Undecided::Ambiguous(detail)) => {
+            let reason = BlockReason::NoFirstPrimary { detail };
+            if c.group.blocked.as_ref().is_some_and(|b| b.reason == reason) {
+                return vec![];
+            }
+            let (group, epoch) = (c.group.spec.name.clone(), c.group.epoch_last());
+            Context::propose(RULE, Command::Block { group, epoch, reason, at: c.wall })
+        }
+    }
+}
+
+/// Whether each member that does not answer may still do so: this leader, or the group, has only just begun.
+fn may_answer_soon(c: &Context<'_>) -> bool {
+    let is_lost = |m: &MemberSpec| {
+        let mut seen = c.view.of(&c.group.spec.name, &m.name);
+        seen.any(|(_, _, seen)| match &seen.reach {
+            Reach::Down { since, .. } => c.now.since(*since) >= PATIENCE,
+            Reach::Up(_) => true,
+        })
+    };
+    let silent = |m: &&MemberSpec| c.view.answer(&c.group.spec.name, &m.name, c.now).is_none();
+    c.now.since(c.view.leading_since) < PATIENCE || !c.group.spec.members.iter().filter(silent).any(is_lost)
+}
+
+enum Undecided {
+    NotSeenYet(String),
+    Ambiguous(String),
+}
+
+fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, Undecided> {
+    let mut seen: Vec<(&MemberSpec, &MemberStatus)> = Vec::new();
+    let mut missing = Vec::new();
+    for m in &c.group.spec.members {
+        match c.view.answer(&c.group.spec.name, &m.name, c.now).filter(|(_, s)| !s.loading) {
+            Some((_, status)) => seen.push((m, status)),
+            None => missing.push(m.name.as_str()),
+        }
+    }
+    if !missing.is_empty() {
+        return Err(Undecided::NotSeenYet(format!("{} cannot be reached", missing.join(", "))));
+    }
+    if let Some(member) = serving(&seen) {
+        return Ok(member);
+    }
+    let eligible = || seen.iter().filter(|(m, _)| m.priority > 0);
+    let with_data: Vec<_> = seen.iter().filter(|(_, s)| s.keys > 0).collect();
+    let chosen = match with_data.as_slice() {
+        [] => eligible().min_by_key(|(m, s)| (s.condition.obstacle.is_some(), Reverse(m.priority))),
+        [(_, first), rest @ ..] => {
+            if let Some((other, _)) = rest.iter().find(|(_, s)| s.replid != first.replid) {
+                let detail =
+                    format!("{} and {} hold data of different histories", with_data[0].0.name, other.name);
+                return Err(Undecided::Ambiguous(detail));
+            }
+            // This member may serve clients. Another choice would lose what they write until it is fenced.
+            if let Some((primary, _)) = with_data.iter().find(|(_, s)| s.is_primary()) {
+                let detail = || format!("{} holds the data as a primary, and has priority 0", primary.name);
+                return if primary.priority > 0 { Ok(primary) } else { Err(Undecided::Ambiguous(detail())) };
+            }
+            eligible().filter(|(_, s)| s.keys > 0).min_by_key(|(m, s)| {
+                (Reverse(s.reach_bytes()), s.condition.obstacle.is_some(), Reverse(m.priority))
+            })
+        }
+    };
+    let undecided = || Undecided::Ambiguous("the members that hold data have priority 0".to_owned());
+    chosen.map(|(m, _)| *m).ok_or_else(undecided)
+}
+
+/// The only primary, if all other members follow it. A deployment that ran before Primacy is adopted as it
+/// is.
+fn serving<'a>(seen: &[(&'a MemberSpec, &MemberStatus)]) -> Option<&'a MemberSpec> {
+    let mut primaries = seen.iter().filter(|(_, s)| s.is_primary());
+    let (member, _) = primaries.next()?;
+    if primaries.next().is_some() || member.priority == 0 {
+        return None;
+    }
+    let mut others = seen.iter().filter(|(m, _)| m.name != member.name);
+    let all = others.all(|(_, s)| s.role.follows(&member.address));
+    all.then_some(*member)
+}

@@ -1,0 +1,45 @@
+//! Plans for groups of Redis servers. The leader acts on the servers, and a quorum of replicas is the fence.
+
+mod conclude;
+mod fail_over;
+mod fence_quorum;
+mod first_primary;
+mod maintain;
+mod mark;
+mod proceed;
+mod remote_copy;
+mod restart;
+mod tune;
+mod write_access;
+
+pub use conclude::conclude;
+pub(crate) use fail_over::start;
+pub(crate) use write_access::never_fenced;
+
+use super::{Context, Step};
+
+pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
+    if c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()) {
+        return proceed::steps(c);
+    }
+    if c.group.paused.is_some() {
+        return steps_while_paused(c);
+    }
+    let steps = match c.group.primary {
+        None => first_primary::steps(c),
+        Some(_) => restart::steps(c, fail_over::steps(c)),
+    };
+    if !steps.is_empty() {
+        return steps;
+    }
+    let settling = proceed::steps(c);
+    if settling.is_empty() { maintain::steps(c) } else { settling }
+}
+
+/// While the group is paused, a transition that an operator requested is finished. A healthy primary stays open, and
+/// keeps the witness and the remote copy for which gates wait.
+fn steps_while_paused(c: &Context<'_>) -> Vec<Step> {
+    let is_requested = c.group.transition.as_ref().is_some_and(|t| !t.cause.automatic());
+    let settling = if is_requested { proceed::steps(c) } else { vec![] };
+    if settling.is_empty() { fence_quorum::steps_while_paused(c) } else { settling }
+}

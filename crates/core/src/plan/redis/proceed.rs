@@ -1,0 +1,459 @@
+//! Continues a transition: one action for each phase, or a rollback if it cannot go on.
+
+mod loss;
+mod recover_tail;
+
+use self::loss::{lost_at_last, lost_by_now};
+use super::fail_over::{self, busy};
+use super::fence_quorum;
+use super::maintain::followers;
+use super::write_access::{answers, may_open, may_reopen};
+use crate::detect::{self, Health, Tail, Until, Verdict};
+use crate::plan::block::block;
+use crate::plan::{Context, Step, repeated};
+use crate::view::{MemberRole, MemberStatus};
+use crate::{
+    ActionKey, ActionKind, Cause, Command, Estimate, FencePolicy, MemberName, MemberSpec, Moment, NodeId,
+    Phase, Promotion, Proof, Transition,
+};
+use std::ops::Range;
+use std::time::Duration;
+
+/// How long a fence with its drain may take before a switchover is rolled back. The old primary refuses
+/// writes meanwhile, and the whole switchover must end well within `repl-timeout`.
+const FENCE_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long a promotion may take, and how long a candidate may be silent before it is given up.
+const PROMOTE_WITHIN: Duration = Duration::from_secs(3);
+/// How long the passive bound may be waited for while too few standbys answer.
+const WAIT_OUT_WITHIN: Duration = Duration::from_secs(10);
+/// How long a phase waits for a candidate that answers only now and then.
+const CANDIDATE_WITHIN: Duration = Duration::from_secs(20);
+/// How long the candidate may take to read the tail.
+const RESCUE_WITHIN: Duration = Duration::from_secs(2);
+/// How often an action is tried before the transition is given up.
+const TRIES_MAX: u32 = 5;
+/// How long the old primary may stay away before the transition counts as settled without it.
+const SETTLE_WITHIN: Duration = Duration::from_secs(5);
+
+pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
+    let Some(t) = &c.group.transition else { return vec![] };
+    match t.phase {
+        Phase::Fence => fence(c, t),
+        Phase::Rescue => recover_tail::steps(c, t),
+        Phase::Promote => promote(c, t),
+        Phase::Redirect => redirect(c, t),
+        Phase::Settle => settle(c, t),
+        Phase::RollBack => roll_back(c, t),
+    }
+}
+
+fn fence(c: &Context<'_>, t: &Transition) -> Vec<Step> {
+    const RULE: &str = "fence";
+    let Some(from) = old_primary(c, t) else {
+        return give_up(c, t, RULE, "the old primary is no longer a member".to_owned());
+    };
+    let verdict = detect::verdict(c.group, &from.name, c.view, c.now);
+    match verdict.health {
+        Health::Dead if t.planned => {
+            return give_up(c, t, RULE, format!("{} died during the switchover", from.name));
+        }
+        Health::Dead => {
+            let ended = verdict.since.unwrap_or(c.now);
+            let proof = Proof::ProcessDead { evidence: verdict.evidence };
+            // If the primary was silent before, clients behind a firewall may have used it until it died.
+            let gone = if t.cause == Cause::Silence { c.now } else { ended };
+            return confirm_fence(c, t, RULE, proof, Until::Gone(gone), ended);
+        }
+        Health::Silent if !t.planned && c.group.spec.fence() == FencePolicy::None => {
+            let silent = verdict.since.unwrap_or(c.now);
+            return confirm_fence(c, t, RULE, Proof::Waived, Until::Notices, silent);
+        }
+        Health::Busy if !t.planned => return busy::steps(c, t, from, verdict.since.unwrap_or(c.now)),
+        Health::Silent | Health::Suspected if waits_out(c, t, from) => return wait_out(c, t, from, &verdict),
+        Health::Up if !t.planned && t.cause == Cause::Silence => {
+            return give_up(c, t, RULE, format!("{} answers again", from.name));
+        }
+        Health::Up
+        | Health::Suspected
+        | Health::Silent
+        | Health::Busy
+        | Health::Restarted
+        | Health::Demoted
+        | Health::Unseen => {}
+    }
+    if let Some(why) = hopeless(c, t, &from.name, "fence", FENCE_WITHIN) {
+        return give_up(c, t, RULE, why);
+    }
+    let to = c.group.spec.member(&t.to);
+    // A quorum of sites finds the silence. A node at another site may already have reached the next process.
+    let itself = answer_of(c, t, from).is_some_and(|s| is_itself(c, s) && s.is_primary());
+    let drain = to.filter(|_| t.planned || itself).map(|m| (m.name.clone(), m.address.clone()));
+    let kind = ActionKind::Fence { drain, within: FENCE_WITHIN };
+    c.perform(RULE, t.epoch, from, kind).into_iter().collect()
+}
+
+fn confirm_fence(
+    c: &Context<'_>,
+    t: &Transition,
+    rule: &'static str,
+    proof: Proof,
+    until: Until,
+    closed: Moment,
+) -> Vec<Step> {
+    let tail = detect::tail(c.group, c.view, &t.to, c.now);
+    if let Some(silent) = silent_for(c, t) {
+        return without_candidate(c, t, rule, silent);
+    }
+    if c.awaits_a_tail(&t.to) || (tail == Tail::None && t.rescue.is_some_and(|node| stalls(c, node))) {
+        let since = phase_since(c);
+        c.wait("the node that has the last writes does not answer", since, Some(since.after(RESCUE_WITHIN)));
+        return vec![];
+    }
+    let estimate = lost_by_now(c, t, until);
+    if !t.may_lose(estimate, c.group.spec.max_loss()) {
+        return match better(c, t, until) {
+            Some(why) => give_up(c, t, rule, why),
+            None => over_budget(c, t, rule, estimate),
+        };
+    }
+    if t.cause.automatic() && repeated::must_wait(c) {
+        return vec![];
+    }
+    let command = Command::ConfirmFence {
+        group: t.group.clone(),
+        epoch: t.epoch,
+        proof,
+        end: None,
+        drained_us: None,
+        closed_at: c.wall.before(c.now.since(closed)),
+        rescue: tail.node(),
+        lost: Some(estimate.lost),
+        lost_time: estimate.time,
+        at: c.wall,
+    };
+    Context::propose(rule, command)
+}
+
+/// Whether a node has been silent only for a moment, or has not reported to this leader yet. It may report
+/// again.
+fn stalls(c: &Context<'_>, node: NodeId) -> bool {
+    let unheard = c.now.since(c.view.heard_at(node));
+    let unmet = !c.view.heard.contains_key(&node);
+    (unmet || unheard > detect::CURRENT_WITHIN) && unheard <= RESCUE_WITHIN
+}
+
+/// How long the candidate has been silent; none if it answers. While it is silent, nothing shows what it
+/// holds and whether a tail joins that.
+fn silent_for(c: &Context<'_>, t: &Transition) -> Option<Duration> {
+    let to = c.group.spec.member(&t.to)?;
+    if answer_of(c, t, to).is_some() {
+        return None;
+    }
+    let answers = c.view.of(&t.group, &t.to).filter_map(|(_, _, seen)| seen.last_answer());
+    Some(c.now.since(answers.map(|(at, _)| at).max().unwrap_or_default()))
+}
+
+/// Waits for a silent candidate that may answer again soon. Then gives the transition up, so that another one
+/// is chosen.
+fn without_candidate(c: &Context<'_>, t: &Transition, rule: &'static str, silent: Duration) -> Vec<Step> {
+    let dead = detect::verdict(c.group, &t.to, c.view, c.now).health == Health::Dead;
+    // The wait for the candidate counts only once the old primary is fenced, and not while an operator must
+    // decide.
+    let shut_at =
+        if t.phase == Phase::Fence { detect::expires_at(c.group, t, c.view) } else { phase_since(c) };
+    let waited = c.now.since(shut_at.max(phase_since(c)));
+    let late = silent >= PROMOTE_WITHIN || (waited >= CANDIDATE_WITHIN && c.group.blocked.is_none());
+    if !dead && (c.has_just_woken() || !late) {
+        let since = c.now.before(silent);
+        c.wait(format!("{}, the next primary, does not answer", t.to), since, None);
+        return vec![];
+    }
+    give_up(c, t, rule, format!("{} has not answered for {} s", t.to, silent.as_secs()))
+}
+
+/// Why the promotion must not go on: the passive bound has expired, but the old primary answers and accepts
+/// writes. A replica that is not a member kept it open, or its machine had been paused.
+fn is_open_after_all(c: &Context<'_>, t: &Transition) -> Option<String> {
+    let waited_out = matches!(t.proof, Some(Proof::Expired { .. }));
+    let from = old_primary(c, t).filter(|_| waited_out)?;
+    let open = answer_of(c, t, from).is_some_and(MemberStatus::accepts_writes);
+    open.then(|| format!("{} accepts writes after all", from.name))
+}
+
+/// Why another candidate is better by now, within the loss budget: it has read more, or a tail joins only its
+/// data.
+fn better(c: &Context<'_>, t: &Transition, until: Until) -> Option<String> {
+    let candidates = detect::candidates(c.group, c.view, c.now);
+    let best = candidates.first().filter(|best| best.member.name != t.to && t.cause.automatic())?;
+    let fits = c.group.spec.max_loss().allows(detect::expected_loss(c.group, c.view, best, until, c.now));
+    let why = format!("{} holds more than {}", best.member.name, t.to);
+    // Try this only once. If it changed nothing, an operator is told.
+    let again = c.group.history.back().is_some_and(|last| last.failure.as_ref() == Some(&why));
+    (fits && !again).then_some(why)
+}
+
+/// Why the candidate must not be promoted: it is another process than the chosen one, and may hold less data.
+fn restarted(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Option<String> {
+    let status = answer_of(c, t, to)?;
+    let other = t.to_run_id.as_ref().is_some_and(|chosen| *chosen != status.run_id);
+    other.then(|| format!("{} was restarted before it was promoted", to.name))
+}
+
+/// The transition waits. An operator may accept the loss, or the missing data may come back.
+fn over_budget(c: &Context<'_>, t: &Transition, rule: &'static str, estimate: Estimate) -> Vec<Step> {
+    let reason = fail_over::over_budget(c, &t.to, estimate);
+    block(c, reason).map(|command| Context::propose(rule, command)).unwrap_or_default()
+}
+
+/// Why the transition is given up: the old primary answers again, and it has all the data that would be lost.
+fn is_back(c: &Context<'_>, t: &Transition) -> Option<String> {
+    let from = old_primary(c, t)?;
+    let back = answer_of(c, t, from).is_some_and(|s| is_itself(c, s) && s.is_primary());
+    back.then(|| format!("{} answers again", from.name))
+}
+
+/// Whether to wait for the passive bound of the old primary, because no node gets an answer from it.
+fn waits_out(c: &Context<'_>, t: &Transition, from: &MemberSpec) -> bool {
+    !t.planned && answer_of(c, t, from).is_none() && c.group.spec.fence() == FencePolicy::Witness
+}
+
+/// The status of a member, if it answers now.
+fn answer_of<'a>(c: &Context<'a>, t: &Transition, m: &MemberSpec) -> Option<&'a MemberStatus> {
+    c.view.answer(&t.group, &m.name, c.now).map(|(_, status)| status)
+}
+
+/// Whether this is the process that was promoted.
+fn is_itself(c: &Context<'_>, status: &MemberStatus) -> bool {
+    c.group.primary.as_ref().is_some_and(|p| p.lineage.run_id == status.run_id)
+}
+
+/// The old primary is silent. The leader detaches the replicas that keep it open, and waits until it has
+/// noticed that. Meanwhile it keeps asking the primary to refuse writes, in case that still receives
+/// requests. A node on its host kills it, if the group allows that.
+fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdict) -> Vec<Step> {
+    const RULE: &str = "wait_out";
+    if let Some(proof) = detect::expired(c.group, t, c.view, c.now) {
+        let silent = verdict.since.unwrap_or(c.now);
+        return confirm_fence(
+            c,
+            t,
+            RULE,
+            proof,
+            Until::Shut(detect::shut_at(c.group, t, c.view, c.now)),
+            silent,
+        );
+    }
+    let reason = format!(
+        "{} does not answer, and may accept writes until it notices that its replicas are gone",
+        from.name
+    );
+    c.wait(reason, phase_since(c), Some(detect::expires_at(c.group, t, c.view)));
+    let stuck = c.now.since(phase_since(c)) >= WAIT_OUT_WITHIN;
+    if stuck && !detect::can_be_waited_out(c.group, c.view, c.now) {
+        let failure = format!("{} does not answer, and too few of its standbys do", from.name);
+        return give_up(c, t, RULE, failure);
+    }
+    let mut steps: Vec<Step> = kill(c, t, from).into_iter().collect();
+    let taken = detect::to_take_away(c.group, t, c.view, c.now);
+    let detach = |m: &MemberSpec| {
+        let promoted = answer_of(c, t, m).is_some_and(MemberStatus::is_primary);
+        c.perform(RULE, t.epoch, m, ActionKind::Detach { promoted })
+    };
+    steps.extend(taken.filter_map(detach));
+    let kind = ActionKind::Fence { drain: None, within: FENCE_WITHIN };
+    steps.extend(c.perform(RULE, t.epoch, from, kind));
+    steps
+}
+
+pub(super) fn kill(c: &Context<'_>, t: &Transition, from: &MemberSpec) -> Option<Step> {
+    let (_, last) = c.view.last_of_primary(c.group).filter(|_| c.group.spec.may_kill())?;
+    let kind = ActionKind::Kill { run_id: last.run_id.clone(), pid: last.pid };
+    c.perform("kill", t.epoch, from, kind)
+}
+
+fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
+    const RULE: &str = "promote";
+    let Some(to) = c.group.spec.member(&t.to) else {
+        return give_up(c, t, RULE, format!("{} is no longer a member", t.to));
+    };
+    if detect::verdict(c.group, &to.name, c.view, c.now).health == Health::Dead {
+        return give_up(c, t, RULE, format!("{} died before it was promoted", t.to));
+    }
+    if let Some(why) = restarted(c, t, to).or_else(|| is_open_after_all(c, t)) {
+        return give_up(c, t, RULE, why);
+    }
+    let estimate = lost_at_last(c, t);
+    if !t.may_lose(estimate, c.group.spec.max_loss()) {
+        return match is_back(c, t) {
+            Some(why) => give_up(c, t, RULE, why),
+            None => over_budget(c, t, RULE, estimate),
+        };
+    }
+    if let Some(why) = hopeless(c, t, &to.name, "promote", PROMOTE_WITHIN) {
+        return give_up(c, t, RULE, why);
+    }
+    c.perform(RULE, t.epoch, to, ActionKind::Promote(promotion(c, t, to))).into_iter().collect()
+}
+
+fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
+    let others: Vec<&MemberSpec> = c.group.spec.members.iter().filter(|m| m.name != to.name).collect();
+    // Without a fence no replica counts. So none is refused, and none has to be admitted again later.
+    let admitted = |m: &&MemberSpec| c.group.spec.fence() == FencePolicy::None || answers(c, m);
+    let names =
+        |admit: bool| others.iter().filter(|m| admitted(m) == admit).map(|m| m.name.clone()).collect();
+    Promotion {
+        expected: t.expected.clone(),
+        run_id: t.to_run_id.clone(),
+        admit: names(true),
+        refuse: names(false),
+        witness: fence_quorum::witness_for(c, to, None, None),
+    }
+}
+
+/// Fences the other members before the new primary accepts writes. Those that still accept writes come first.
+fn redirect(c: &Context<'_>, t: &Transition) -> Vec<Step> {
+    const RULE: &str = "redirect";
+    // An earlier leader may have opened the primary. The members that it saw fenced may not answer now.
+    if let Some(opened) = super::maintain::opened_late(c) {
+        return Context::propose(RULE, opened);
+    }
+    // The new primary may fail before it accepts writes. Then another member takes over, or an operator is
+    // told.
+    let instead = if c.group.paused.is_some() {
+        let said = fail_over::say_who_keeps_it_shut(c);
+        said.map(|said| Context::propose(RULE, said)).unwrap_or_default()
+    } else {
+        fail_over::steps(c)
+    };
+    if !instead.is_empty() {
+        return instead;
+    }
+    let mut steps = followers(c, RULE);
+    let gone = matches!(
+        detect::verdict(c.group, &t.to, c.view, c.now).health,
+        Health::Dead | Health::Restarted | Health::Demoted
+    );
+    if let Some(to) = c.group.spec.member(&t.to).filter(|_| may_open(c) && !gone) {
+        let min_replicas = c.group.primary.as_ref().map_or(0, |p| p.fence.min_replicas);
+        steps.extend(c.perform(RULE, t.epoch, to, ActionKind::Open { min_replicas }));
+    } else {
+        c.wait(format!("another member than {} may accept writes", t.to), phase_since(c), None);
+    }
+    steps
+}
+
+fn settle(c: &Context<'_>, t: &Transition) -> Vec<Step> {
+    const RULE: &str = "settle";
+    let steps = followers(c, RULE);
+    if !steps.is_empty() {
+        return steps;
+    }
+    let away: Vec<&str> = c
+        .group
+        .spec
+        .members
+        .iter()
+        .filter(|m| m.name != t.to && !attached(c, m))
+        .map(|m| m.name.as_str())
+        .collect();
+    let waited = c.now.since(phase_since(c));
+    let note = if away.is_empty() {
+        "every member follows".to_owned()
+    } else if waited >= SETTLE_WITHIN {
+        format!("{} not back yet", away.join(", "))
+    } else {
+        let since = phase_since(c);
+        c.wait(format!("{} must follow {}", away.join(", "), t.to), since, Some(since.after(SETTLE_WITHIN)));
+        return vec![];
+    };
+    let command = Command::Settle { group: t.group.clone(), epoch: t.epoch, note, at: c.wall };
+    Context::propose(RULE, command)
+}
+
+fn roll_back(c: &Context<'_>, t: &Transition) -> Vec<Step> {
+    const RULE: &str = "roll_back";
+    let confirm = || {
+        let command = Command::ConfirmRollBack { group: t.group.clone(), epoch: t.epoch, at: c.wall };
+        Context::propose(RULE, command)
+    };
+    let Some(from) = old_primary(c, t) else { return confirm() };
+    if answer_of(c, t, from).is_some_and(|s| !is_itself(c, s)) {
+        return confirm();
+    }
+    match detect::verdict(c.group, &from.name, c.view, c.now).health {
+        // It cannot accept writes, or is not the process that was fenced. The next plan deals with it.
+        Health::Dead | Health::Restarted | Health::Demoted => return confirm(),
+        Health::Silent | Health::Busy if c.now.since(phase_since(c)) >= PROMOTE_WITHIN => return confirm(),
+        Health::Up | Health::Suspected | Health::Silent | Health::Busy | Health::Unseen => {}
+    }
+    if !may_reopen(c) {
+        // It stays the primary, and accepts writes once the other members are fenced.
+        return confirm();
+    }
+    let min_replicas = c.group.primary.as_ref().map_or(0, |p| p.fence.min_replicas);
+    c.perform(RULE, t.epoch, from, ActionKind::Lift { min_replicas }).into_iter().collect()
+}
+
+pub(super) fn give_up(c: &Context<'_>, t: &Transition, rule: &'static str, failure: String) -> Vec<Step> {
+    let command = Command::RollBack { group: t.group.clone(), epoch: t.epoch, failure, at: c.wall };
+    Context::propose(rule, command)
+}
+
+/// Why the action of this phase is given up; none while it may still succeed.
+fn hopeless(
+    c: &Context<'_>,
+    t: &Transition,
+    member: &MemberName,
+    word: &'static str,
+    within: Duration,
+) -> Option<String> {
+    hopeless_after(c, t, member, word, within, 0..TRIES_MAX)
+}
+
+/// The same with other bounds. The time limit counts only after `tries.start` failures; `tries.end` failures
+/// always end it.
+pub(super) fn hopeless_after(
+    c: &Context<'_>,
+    t: &Transition,
+    member: &MemberName,
+    word: &'static str,
+    within: Duration,
+    tries: Range<u32>,
+) -> Option<String> {
+    let key = ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), word };
+    if c.view.running.contains(&key) {
+        return None;
+    }
+    let failure = c.view.failures.get(&key);
+    if let Some(f) = failure.filter(|f| f.permanent || f.count >= tries.end) {
+        return Some(f.message.clone());
+    }
+    let tried = failure.map_or(0, |f| f.count);
+    let late = c.now.since(phase_since(c)) >= within && tried >= tries.start;
+    late.then(|| {
+        let why = failure.map_or_else(|| "no answer".to_owned(), |f| f.message.clone());
+        format!("{word} of {member} took longer than {} ms: {why}", within.as_millis())
+    })
+}
+
+fn phase_since(c: &Context<'_>) -> Moment {
+    c.view.phase_since.get(&c.group.spec.name).copied().unwrap_or(c.now)
+}
+
+fn old_primary<'a>(c: &Context<'a>, t: &Transition) -> Option<&'a MemberSpec> {
+    t.from.as_ref().and_then(|from| c.group.spec.member(from))
+}
+
+/// Whether a member follows the primary and has completed its link.
+fn attached(c: &Context<'_>, m: &MemberSpec) -> bool {
+    let Some(primary) = &c.group.primary else { return false };
+    // After a full copy a replica may report its link as up before it is attached. The primary's own list is
+    // reliable.
+    let counted =
+        c.view.freshest(&c.group.spec.name, &primary.member).is_some_and(|(_, s)| s.counts(&m.address));
+    let Some((_, status)) = c.view.answer(&c.group.spec.name, &m.name, c.now).filter(|_| counted) else {
+        return false;
+    };
+    let link_up = matches!(&status.role, MemberRole::Replica { link_up: true, .. });
+    link_up && status.replid == primary.lineage.start.replid
+}

@@ -1,0 +1,54 @@
+//! Which time counts as unwatched.
+
+use crate::{Moment, WallTime};
+use std::time::Duration;
+
+/// When a node was in contact with a leader.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Contact {
+    /// The end of the stretch before the present one.
+    before: WallTime,
+    pub(super) since: WallTime,
+    last: Option<(Moment, WallTime)>,
+}
+
+impl Contact {
+    /// A longer time without a leader counts as unwatched.
+    pub const GAP_MAX: Duration = Duration::from_secs(2);
+
+    /// Notes a contact. A clock that steps forward makes a gap too: that time was never watched.
+    pub fn note(&mut self, at: Moment, wall: WallTime) {
+        let last = self.last.replace((at, wall));
+        if last.is_none_or(|(last, last_wall)| at.since(last).max(wall.since(last_wall)) > Self::GAP_MAX) {
+            (self.before, self.since) = (last.map(|(_, wall)| wall).unwrap_or_default(), wall);
+        }
+    }
+
+    /// The time after `recorded` in which no leader is known to have watched.
+    pub fn gap(self, recorded: WallTime) -> Option<(WallTime, WallTime)> {
+        Some((recorded.max(self.before), self.since)).filter(|(from, to)| recorded.0 > 0 && from < to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_time_without_contact_to_a_leader_is_unwatched() {
+        const S: u64 = 1_000_000;
+        let gap = |seen: &[(u64, u64)], recorded: u64| {
+            let mut contact = Contact::default();
+            for (at, wall) in seen {
+                contact.note(Moment(at * S), WallTime(wall * S));
+            }
+            contact.gap(WallTime(recorded * S)).map(|(from, to)| (from.0 / S, to.0 / S))
+        };
+        assert_eq!(gap(&[(0, 100), (1, 101), (2, 102)], 100), None, "an election");
+        assert_eq!(gap(&[(0, 100), (1, 101), (9, 109)], 100), Some((101, 109)), "no majority");
+        assert_eq!(gap(&[(0, 500)], 100), Some((100, 500)), "all nodes were down");
+        assert_eq!(gap(&[(0, 100), (1, 900)], 100), Some((100, 900)), "the clock steps forward");
+        assert_eq!(gap(&[(0, 100), (1, 40)], 100), None, "the clock steps back");
+        assert_eq!(gap(&[(0, 500)], 0), None, "the record begins");
+    }
+}

@@ -1,0 +1,19 @@
+//! The proof of recovery: what a fault would cost now, what has happened, and what that adds up to.
+//!
+//! The [`Recorder`] writes transitions and periods into the replicated journal. The other rules read it, or judge the
+//! present.
+
+mod availability;
+mod contact;
+mod outage;
+mod outlook;
+mod recorder;
+mod tiers;
+mod trend;
+
+pub use availability::{Availability, Incident};
+pub use contact::Contact;
+pub use outlook::{AtRisk, ClusterTimes, LinkDelay, Outlook, SiteDelay, Trends};
+pub use recorder::Recorder;
+pub use tiers::{Tier, tiers};
+pub use trend::Trend;

@@ -1,0 +1,270 @@
+//! What a fault would cost a group now, beside its objectives.
+
+use super::Trend;
+use crate::check::forecast::{self, Forecast};
+use crate::check::{self, WouldBlock};
+use crate::run::schedule::AnnouncedDrill;
+use crate::view::{Facts, MemberRole, View};
+use crate::{
+    Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName,
+    Timings, WallTime, detect, plan,
+};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// An older observation says nothing about a link.
+const FRESH: Duration = Duration::from_secs(3);
+/// The offsets of two servers are read up to so far apart. A smaller backlog cannot be seen.
+const SAMPLES_APART: Duration = Duration::from_millis(300);
+
+/// What a fault would cost a group now.
+#[derive(Clone, Debug)]
+pub struct Outlook {
+    /// One for each kind of fault.
+    pub forecasts: Vec<Forecast>,
+    /// What the loss of the primary's site would lose; none if that is unknown.
+    pub at_risk: Option<AtRisk>,
+    /// One for each standby.
+    pub links: Vec<LinkDelay>,
+    /// Why an objective would be missed, each with its remedy.
+    pub problems: Vec<String>,
+    /// When the last drill passed.
+    pub drill_passed_at: Option<WallTime>,
+    /// When the announced drill may start.
+    pub drill_planned_at: Option<WallTime>,
+    /// Whether that drill has missed its window.
+    pub drill_overdue: bool,
+    /// Why the loss of the primary's host would block the group.
+    pub would_block: Option<WouldBlock>,
+    /// For how much longer an automatic failover would pause.
+    pub failover_pause: Option<Duration>,
+}
+
+/// The acknowledged writes that a standby lacks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AtRisk {
+    /// Their size.
+    pub bytes: u64,
+    /// Their number, for Kafka.
+    pub records: Option<u64>,
+    /// The time in which they were written.
+    pub ms: u64,
+}
+
+/// How far a standby is behind.
+#[derive(Clone, Debug)]
+pub struct LinkDelay {
+    /// The standby.
+    pub member: MemberName,
+    /// Its site.
+    pub site: SiteName,
+    /// The round trip between both sites.
+    pub round_trip: Duration,
+    /// The rest of the delay; none while the link is down.
+    pub processing: Option<Duration>,
+    /// Where the delay goes.
+    pub trend: Trend,
+    /// None while the link is down.
+    pub at_risk: Option<AtRisk>,
+    /// The rate of the link.
+    pub bytes_per_second: u64,
+}
+
+/// The trend of each link, by group and standby.
+pub type Trends = BTreeMap<(GroupName, MemberName), Trend>;
+
+/// A round trip that a node has measured.
+#[derive(Clone, Debug)]
+pub struct SiteDelay {
+    /// The site that measures.
+    pub from: SiteName,
+    /// The other site.
+    pub to: SiteName,
+    /// The mean of the last seconds.
+    pub round_trip: Duration,
+}
+
+/// The times that are the same for all groups.
+#[derive(Clone, Debug)]
+pub struct ClusterTimes {
+    /// As configured.
+    pub timings: Timings,
+    /// The site of the leader.
+    pub site: SiteName,
+    /// As measured.
+    pub delays: Vec<SiteDelay>,
+}
+
+impl ClusterTimes {
+    /// The longest round trip between two sites.
+    pub fn rtt(&self) -> Duration {
+        self.delays.iter().map(|delay| delay.round_trip).max().unwrap_or(self.timings.rtt)
+    }
+
+    fn between(&self, from: &SiteName, to: &SiteName) -> Duration {
+        let measured = self.delays.iter().find(|delay| (&delay.from, &delay.to) == (from, to));
+        measured
+            .map_or_else(|| if from == to { Duration::ZERO } else { self.rtt() }, |delay| delay.round_trip)
+    }
+}
+
+impl Outlook {
+    /// None without a primary.
+    pub fn of(facts: &Facts<'_>, group: &Group, times: &ClusterTimes, trends: &Trends) -> Option<Outlook> {
+        let Facts { state, view, now, wall } = *facts;
+        let (spec, primary) = (&group.spec, group.primary_member()?);
+        let standbys = spec.members.iter().filter(|member| member.name != primary.name);
+        let links: Vec<_> =
+            standbys.map(|standby| link(facts, group, (primary, standby), times, trends)).collect();
+        let remote = links.iter().filter(|link| link.site != primary.site).filter_map(|link| link.at_risk);
+        let is_held = spec.durability() == Durability::Site && !group.primary.as_ref()?.degraded;
+        let at_risk = remote
+            .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
+            .map(|risk| if is_held { AtRisk::default() } else { risk });
+        let loses_leader = primary.site == times.site;
+        let mut forecasts = forecast::faults(spec, &times.timings, times.rtt(), loses_leader);
+        let would_block =
+            check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
+        if let Some((lost_site, would_block)) = forecasts.last_mut().zip(would_block.as_ref()) {
+            lost_site.ms = None;
+            lost_site.remedy.clone_from(&would_block.remedy);
+        }
+        let pause =
+            plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
+        let late = forecasts.iter().filter_map(|forecast| late(forecast, spec.policy.rto_ms?));
+        let lossy = above_rpo(group, at_risk).or_else(|| never_lossless(group));
+        let drills = state.overseen.journal.progress.drills.get(&spec.name);
+        let announced = drills.and_then(|drills| AnnouncedDrill::of(state, &spec.name, drills));
+        Some(Outlook {
+            problems: late.chain(lossy).collect(),
+            forecasts,
+            would_block,
+            failover_pause: pause.map(|pause| pause.until.since(now)),
+            at_risk,
+            links,
+            drill_passed_at: drills.and_then(|drills| drills.passed_at),
+            drill_planned_at: announced.as_ref().map(|drill| drill.next(wall)),
+            drill_overdue: announced.is_some_and(|drill| drill.is_overdue(wall)),
+        })
+    }
+}
+
+fn link(
+    &Facts { view, now, .. }: &Facts<'_>,
+    group: &Group,
+    (primary, standby): (&MemberSpec, &MemberSpec),
+    times: &ClusterTimes,
+    trends: &Trends,
+) -> LinkDelay {
+    let round_trip = times.between(&primary.site, &standby.site);
+    let sample = match group.spec.kind {
+        GroupKind::Redis(_) => redis(group, (primary, standby), view, now),
+        GroupKind::Kafka(_) => kafka(group, standby, view, now),
+        GroupKind::Endpoint => {
+            detect::why_not(group, &standby.name, view, now).is_none().then(LinkSample::default)
+        }
+    };
+    let at_risk = sample.map(|LinkSample { processing, bytes_per_second, lag }| {
+        let delay = round_trip + processing;
+        let bytes = (bytes_per_second as f64 * delay.as_secs_f64()).ceil() as u64;
+        let is_written = bytes_per_second > 0 || lag.is_some_and(|(_, records)| records > 0);
+        AtRisk {
+            bytes: lag.map_or(bytes, |(lag, _)| lag),
+            records: lag.map(|(_, records)| records),
+            ms: if is_written { delay.as_millis().max(1) as u64 } else { 0 },
+        }
+    });
+    LinkDelay {
+        member: standby.name.clone(),
+        site: standby.site.clone(),
+        round_trip,
+        processing: sample.map(|sample| sample.processing),
+        trend: trends.get(&(group.spec.name.clone(), standby.name.clone())).copied().unwrap_or_default(),
+        at_risk,
+        bytes_per_second: sample.map_or(0, |sample| sample.bytes_per_second),
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct LinkSample {
+    processing: Duration,
+    bytes_per_second: u64,
+    /// The bytes and the records that a mirror has counted.
+    lag: Option<(u64, u64)>,
+}
+
+/// The processing is the time in which the standby answers, and that of the stream which it is behind.
+fn redis(
+    group: &Group,
+    (primary, standby): (&MemberSpec, &MemberSpec),
+    view: &View,
+    at: Moment,
+) -> Option<LinkSample> {
+    let name = &group.spec.name;
+    let fresh =
+        |member: &MemberSpec| view.freshest(name, &member.name).filter(|(seen, _)| at.since(*seen) <= FRESH);
+    let ((_, source), (answered, copy)) = (fresh(primary)?, fresh(standby)?);
+    if !copy.role.follows(&primary.address) || !matches!(copy.role, MemberRole::Replica { link_up: true, .. })
+    {
+        return None;
+    }
+    let bytes_per_second =
+        view.of(name, &primary.name).filter_map(|(_, _, seen)| seen.rate_peak_bytes).max().unwrap_or(0);
+    let offset_bytes = view.offset_beside(name, answered, source.offset_bytes);
+    let behind = offset_bytes.saturating_sub(copy.offset_bytes) as f64 / bytes_per_second.max(1 << 10) as f64;
+    let answers_in = view
+        .of(name, &standby.name)
+        .filter(|(_, site, _)| **site == standby.site)
+        .filter_map(|(_, _, seen)| Some(seen.status()?.rtt_us))
+        .min();
+    let processing = Duration::from_micros(answers_in.unwrap_or(0))
+        + Duration::from_secs_f64(behind).saturating_sub(SAMPLES_APART);
+    Some(LinkSample { processing, bytes_per_second, lag: None })
+}
+
+fn kafka(group: &Group, standby: &MemberSpec, view: &View, at: Moment) -> Option<LinkSample> {
+    let (_, report) = detect::kafka::mirror(group, &standby.name, view)?;
+    report.sampled_at.filter(|sampled| at.since(*sampled) <= 3 * FRESH)?;
+    let (processing, lag) =
+        (Duration::from_millis(report.lag.ms), Some((report.lag.bytes, report.lag.records)));
+    Some(LinkSample { processing, bytes_per_second: report.bytes_per_second, lag })
+}
+
+fn late(forecast: &Forecast, rto_ms: u64) -> Option<String> {
+    let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
+    let takes = forecast
+        .ms
+        .map_or_else(|| "waits for an operator".to_owned(), |ms| format!("takes about {}", time(ms)));
+    let problem =
+        format!("rto {} would be missed: {} {takes}; {}", time(rto_ms), forecast.fault, forecast.remedy);
+    forecast.ms.is_none_or(|ms| ms > rto_ms).then_some(problem)
+}
+
+/// Why more is at risk now than the objective allows.
+pub(super) fn above_rpo(group: &Group, at_risk: Option<AtRisk>) -> Option<String> {
+    let rpo = group.spec.policy.rpo?;
+    let Some(AtRisk { bytes, records, ms }) = at_risk else {
+        return Some(format!(
+            "rpo {rpo} would be missed: no standby at another site follows; bring one back"
+        ));
+    };
+    let amount = records.map_or(Rpo::Bytes(bytes), Rpo::Records);
+    let remedy =
+        if records.is_some() { "raise mirror_rate, or the bandwidth between the sites" } else { BY_GATES };
+    let is_within = rpo.allows(Some(bytes), records, Some(ms)) == Some(true);
+    (!is_within)
+        .then(|| format!("rpo {rpo} would be missed: {amount} of the last {ms} ms are at risk; {remedy}"))
+}
+
+const BY_GATES: &str = "set durability = \"site\", and write through gates";
+
+/// An idle group has nothing at risk, but its next write would be.
+fn never_lossless(group: &Group) -> Option<String> {
+    let rpo = group.spec.policy.rpo.filter(|rpo| rpo.is_zero())?;
+    let remedy = match group.spec.kind {
+        GroupKind::Redis(_) if group.spec.durability() != Durability::Site => BY_GATES,
+        GroupKind::Kafka(_) => "no setting makes a mirror wait, so choose an rpo such as \"5s\"",
+        GroupKind::Redis(_) | GroupKind::Endpoint => return None,
+    };
+    Some(format!("rpo {rpo} would be missed: a write is acknowledged before another site has it; {remedy}"))
+}

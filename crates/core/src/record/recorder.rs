@@ -1,0 +1,269 @@
+//! Writes transitions and periods into the journal, and announces and starts the drills that are due.
+
+use super::outlook::{ClusterTimes, Outlook, Trends, above_rpo};
+use super::{Contact, outage};
+use crate::run::{self, schedule};
+use crate::view::{Facts, retain_in_group};
+use crate::{
+    Cause, Draft, Group, GroupName, Journal, Moment, Period, PeriodKind, Policy, Record, Revision, State,
+    Transition, TransitionOutcome, WallTime,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// After the loss of all nodes, up to so much watched time counts as unwatched.
+const MARK_EVERY: Duration = Duration::from_secs(30);
+/// A risk begins and ends a period only when it lasts.
+const LASTS: Duration = Duration::from_secs(5);
+/// How often an idle group is looked at, while nothing is wrong with it.
+const IDLE_EVERY: Duration = Duration::from_secs(5);
+
+/// What the leader remembers between its rounds. It needs a new one when a round was not committed.
+#[derive(Debug)]
+pub struct Recorder {
+    decode: fn(&[u8]) -> Option<Record>,
+    last_round: Option<Moment>,
+    groups: BTreeMap<GroupName, GroupMemory>,
+}
+
+/// What the leader remembers of one group.
+#[derive(Debug, Default)]
+struct GroupMemory {
+    /// The revision up to which its transitions are in the journal.
+    copied: Option<Revision>,
+    /// Its delay while it was last well.
+    at_risk_ms: Option<u64>,
+    /// Since when its risk differs from what is recorded.
+    differs_since: Option<Moment>,
+    /// Until when it needs no look, if it stays idle.
+    rests_until: Moment,
+}
+
+/// The periods that hold now, each with its begin and its detail.
+type PresentPeriods = BTreeMap<(GroupName, PeriodKind), (WallTime, String)>;
+
+impl Recorder {
+    /// How often the leader calls [`Recorder::record`] at least.
+    pub const EVERY: Duration = Duration::from_secs(1);
+
+    /// `decode` reads the bytes of a record.
+    pub fn new(decode: fn(&[u8]) -> Option<Record>) -> Recorder {
+        Recorder { decode, last_round: None, groups: BTreeMap::new() }
+    }
+
+    /// One round, unless the last one was a moment ago. Returns the outlook of each group that it has looked at.
+    pub fn record(
+        &mut self,
+        facts: &Facts<'_>,
+        times: &ClusterTimes,
+        (contact, trends): (&mut Contact, &mut Trends),
+        draft: &mut Draft,
+    ) -> Vec<(GroupName, Option<Outlook>)> {
+        let Facts { state, view, now, wall } = *facts;
+        if self.last_round.is_some_and(|last| now.since(last) < Self::EVERY / 2) {
+            return vec![];
+        }
+        self.last_round = Some(now);
+        contact.note(now, wall);
+        mark_watched(contact, draft);
+        let troubled = draft.progress.open.iter().filter(|period| period.kind != PeriodKind::Managed);
+        let open: BTreeSet<_> =
+            troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect();
+        let (mut present, mut due, mut outlooks) = (PresentPeriods::new(), Vec::new(), Vec::new());
+        for (name, group) in &state.groups {
+            let memory = self.groups.entry(name.clone()).or_default();
+            memory.copy_transitions(state, group, self.decode, draft);
+            if group.primary.is_some() {
+                present.insert((name.clone(), PeriodKind::Managed), (wall, String::new()));
+            }
+            if now < memory.rests_until && view.is_idle(group, now) {
+                continue;
+            }
+            let outlook = Outlook::of(facts, group, times, trends);
+            follow_trends(name, outlook.as_ref(), trends);
+            if let Some(outlook) = &outlook {
+                let periods =
+                    memory.periods(facts, group, outlook, |kind| open.contains(&(name.clone(), kind)));
+                present.extend(periods.into_iter().map(|(kind, period)| ((name.clone(), kind), period)));
+                announce_drill(state, name, outlook, draft);
+                due.extend(outlook.drill_planned_at.filter(|planned| *planned <= wall).map(|_| name.clone()));
+            }
+            outlooks.push((name.clone(), outlook));
+        }
+        if self.groups.len() > state.groups.len() {
+            self.groups.retain(|name, _| state.groups.contains_key(name));
+            trends.retain(|(name, _), _| state.groups.contains_key(name));
+        }
+        draft.progress.drills.retain(|name, _| state.groups.contains_key(name));
+        draft.progress.evacuated.retain(|evacuated| state.groups.contains_key(&evacuated.group));
+        open_and_close(present, draft);
+        run::start_scheduled(facts, &due, times.rtt(), draft);
+        outlooks
+    }
+}
+
+impl GroupMemory {
+    /// A transition is written again when its loss has been counted.
+    fn copy_transitions(
+        &mut self,
+        state: &State,
+        group: &Group,
+        decode: fn(&[u8]) -> Option<Record>,
+        draft: &mut Draft,
+    ) {
+        if self.copied.replace(group.revision) == Some(group.revision) {
+            return;
+        }
+        self.rests_until = Moment(0);
+        let journal = &state.overseen.journal;
+        for t in group.history.iter().filter(|t| t.started_at > journal.dropped_until) {
+            let key = Journal::key_of_epoch(t.epoch);
+            let (objectives, at_risk_ms) =
+                match journal.records.get(&key).and_then(|record| decode(&record.bytes)) {
+                    Some(Record::Transition { transition, .. }) if *transition == *t => continue,
+                    Some(Record::Transition { objectives, at_risk_ms, .. }) => (objectives, at_risk_ms),
+                    Some(Record::Period(_) | Record::Run(_)) | None => {
+                        alert_transition(t, draft);
+                        let Policy { rto_ms, rpo, .. } = group.spec.policy;
+                        (Policy { rto_ms, rpo, ..Policy::default() }, self.at_risk_ms)
+                    }
+                };
+            let record = Record::Transition { transition: Box::new(t.clone()), objectives, at_risk_ms };
+            draft.put(key, t.opened_at.unwrap_or(t.started_at), record);
+        }
+    }
+
+    /// The periods of trouble that hold now. Without any, and without a planned drill, an idle group rests.
+    fn periods(
+        &mut self,
+        facts: &Facts<'_>,
+        group: &Group,
+        outlook: &Outlook,
+        is_open: impl Fn(PeriodKind) -> bool,
+    ) -> Vec<(PeriodKind, (WallTime, String))> {
+        let periods = [
+            (PeriodKind::Outage, outage::present(facts, group, is_open(PeriodKind::Outage))),
+            (PeriodKind::AboveRpo, self.risk(facts, group, outlook, is_open(PeriodKind::AboveRpo))),
+            (
+                PeriodKind::DrillOverdue,
+                outlook.drill_overdue.then(|| (facts.wall, "a drill is overdue".to_owned())),
+            ),
+        ];
+        let periods: Vec<_> =
+            periods.into_iter().filter_map(|(kind, period)| Some((kind, period?))).collect();
+        let is_well =
+            periods.is_empty() && self.differs_since.is_none() && outlook.drill_planned_at.is_none();
+        let rests = is_well && facts.view.is_idle(group, facts.now);
+        self.rests_until = if rests { facts.now.after(IDLE_EVERY) } else { facts.now };
+        periods
+    }
+
+    fn risk(
+        &mut self,
+        &Facts { now, wall, .. }: &Facts<'_>,
+        group: &Group,
+        outlook: &Outlook,
+        is_open: bool,
+    ) -> Option<(WallTime, String)> {
+        let above = above_rpo(group, outlook.at_risk);
+        if let Some(at_risk) = outlook.at_risk.filter(|_| group.transition.is_none()) {
+            self.at_risk_ms = Some(at_risk.ms);
+        }
+        if above.is_some() == is_open {
+            self.differs_since = None;
+        } else if now.since(*self.differs_since.get_or_insert(now)) < LASTS {
+            return is_open.then(|| (wall, String::new()));
+        }
+        above.map(|detail| (wall.before(LASTS), detail))
+    }
+}
+
+/// Adds the delay of each measured link to its trend, and forgets the trends of the group's other links.
+fn follow_trends(group: &GroupName, outlook: Option<&Outlook>, trends: &mut Trends) {
+    let links = outlook.into_iter().flat_map(|outlook| &outlook.links);
+    let delays: BTreeMap<_, _> =
+        links.filter_map(|link| Some((&link.member, link.round_trip + link.processing?))).collect();
+    retain_in_group(trends, group, |(_, member)| delays.contains_key(member));
+    for (member, delay) in delays {
+        trends.entry((group.clone(), member.clone())).or_default().add(delay.as_micros() as u64);
+    }
+}
+
+/// Records the time that no leader has watched, and how far the record reaches.
+fn mark_watched(contact: &Contact, draft: &mut Draft) {
+    let recorded = draft.progress.watched_until;
+    let gap = contact.gap(recorded);
+    if let Some((from, to)) = gap {
+        let detail = format!("no leader is known to have watched from {from} to {to}");
+        draft.alert("unwatched", None, ("warning", "event"), detail.clone());
+        close(Period { kind: PeriodKind::Unwatched, group: None, from, to: None, detail }, to, draft);
+    }
+    if gap.is_some() || draft.at.since(recorded) >= MARK_EVERY {
+        draft.progress.watched_until = contact.since.max(draft.at);
+    }
+}
+
+fn close(period: Period, to: WallTime, draft: &mut Draft) {
+    let key = Journal::key_of_number(draft.next_number());
+    draft.put(key, to, Record::Period(Period { to: Some(to), ..period }));
+}
+
+/// Makes the open periods those that hold now.
+fn open_and_close(mut present: PresentPeriods, draft: &mut Draft) {
+    let alert = |draft: &mut Draft, period: &Period, status| {
+        let severity = match period.kind {
+            PeriodKind::Outage => "critical",
+            PeriodKind::AboveRpo | PeriodKind::DrillOverdue => "warning",
+            PeriodKind::Managed | PeriodKind::Unwatched => return,
+        };
+        draft.alert(period.kind.word(), period.group.as_ref(), (severity, status), period.detail.clone());
+    };
+    for period in std::mem::take(&mut draft.progress.open) {
+        if period.group.clone().is_some_and(|group| present.remove(&(group, period.kind)).is_some()) {
+            draft.progress.open.push(period);
+        } else {
+            alert(draft, &period, "resolved");
+            close(period, draft.at, draft);
+        }
+    }
+    for ((group, kind), (from, detail)) in present {
+        let period = Period { kind, group: Some(group), from, to: None, detail };
+        alert(draft, &period, "firing");
+        draft.progress.open.push(period);
+    }
+}
+
+fn alert_transition(t: &Transition, draft: &mut Draft) {
+    let (name, severity) = match (t.outcome, t.planned) {
+        // The history of an upgraded cluster is no news.
+        _ if t.cause == Cause::Initial || draft.at.since(t.phase_since) > Duration::from_hours(24) => return,
+        (Some(TransitionOutcome::RolledBack), _) => ("rolled_back", "warning"),
+        (_, true) => ("switchover", "info"),
+        (_, false) => ("failover", "warning"),
+    };
+    let from = t.from.as_ref().map_or("", |from| from.as_str());
+    let cost = || format!("{:.0} ms without writes, {}", t.outage_ms().unwrap_or(0.0), t.lost);
+    let summary =
+        format!("{from} to {} ({}): {}", t.to, t.cause.word(), t.failure.clone().unwrap_or_else(cost));
+    draft.alert(name, Some(&t.group), (severity, "event"), summary);
+}
+
+fn announce_drill(state: &State, group: &GroupName, outlook: &Outlook, draft: &mut Draft) {
+    let (at, drills) = (draft.at, &mut draft.progress.drills);
+    if !schedule::is_near(state, group, outlook.drill_passed_at, at) {
+        drills.entry(group.clone()).and_modify(|times| times.announced_at = None);
+        return;
+    }
+    let times = drills.entry(group.clone()).or_default();
+    if times.announced_at.is_none() {
+        times.announced_at = Some(at);
+        if let Some(drill) = schedule::AnnouncedDrill::of(state, group, times) {
+            draft.alert(
+                "drill_announced",
+                Some(group),
+                ("info", "event"),
+                format!("a drill starts at {}", drill.next(at)),
+            );
+        }
+    }
+}

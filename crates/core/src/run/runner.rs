@@ -1,0 +1,252 @@
+//! Carries out a run, step by step.
+//!
+//! A step is committed as begun before its transition starts, and the transition names the step in its reason. So the next
+//! leader finds that transition, and starts another only if that one was rolled back.
+//!
+//! Each leader times a step by its own monotonic clock, from when it first finds the step begun.
+
+use super::planning::{standbys_outside, transition};
+use crate::detect::{self, Health};
+use crate::view::Facts;
+use crate::{
+    Draft, Epoch, Evacuated, GroupKind, GroupName, MemberSpec, Moment, OnFailure, Run, RunKind, RunRequest,
+    RunStep, StartTransition, StepState, TransitionOutcome,
+};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a step waits for its checks to pass. A former Kafka cluster needs some seconds to be a standby.
+const STARTS_WITHIN: Duration = Duration::from_secs(45);
+const ENDS_WITHIN: Duration = Duration::from_mins(2);
+
+/// What the leader does for a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Propose this transition.
+    Start(Box<StartTransition>),
+    /// Try a read and a write, and pass the result to [`Runner::tried`].
+    Try(Trial),
+}
+
+/// A read and a write on a Redis server that a step has made the primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trial {
+    /// The group.
+    pub group: GroupName,
+    /// The server.
+    pub member: MemberSpec,
+    epoch: Epoch,
+}
+
+/// What one leader remembers of the run under way.
+#[derive(Debug, Default)]
+pub struct Runner {
+    id: u64,
+    /// Since when this leader knows that a step has begun.
+    begun: BTreeMap<usize, Moment>,
+    /// The trial of each group's primary, and its result once that is known.
+    trials: BTreeMap<(GroupName, Epoch), Option<Result<(), String>>>,
+}
+
+/// What a step needs next.
+enum Next {
+    Start(Box<StartTransition>),
+    /// The new primary is open, and must be tried.
+    Try(Trial),
+    /// The new primary serves, as the note says.
+    Done(String),
+    /// For so long from the begin of the step. Then it fails for this reason.
+    Wait(Duration, String),
+}
+
+impl Runner {
+    /// How often the leader calls [`Runner::advance`] while a run is under way.
+    pub const EVERY: Duration = Duration::from_millis(20);
+
+    /// Takes the run in `draft` as far as it can go now. The effects are only for steps that are committed as begun.
+    pub fn advance(&mut self, facts: &Facts<'_>, draft: &mut Draft) -> Vec<Effect> {
+        let Some(mut run) = draft.progress.run.take() else { return vec![] };
+        if self.id != run.id {
+            *self = Runner { id: run.id, ..Runner::default() };
+        }
+        let moving: Vec<usize> =
+            (0..run.steps.len()).filter(|n| run.steps[*n].state == StepState::Moving).collect();
+        let effects = moving.into_iter().filter_map(|n| self.pursue(facts, &mut run, n, draft)).collect();
+        let must_roll_back =
+            run.request.on_failure == OnFailure::RollBack && run.count(StepState::Failed) > 0;
+        if must_roll_back && run.count(StepState::Moving) == 0 && !run.steps.iter().any(|step| step.undoes) {
+            roll_back(&mut run.steps);
+        }
+        begin_steps(&mut run, draft);
+        if run.count(StepState::Moving) == 0 {
+            super::end(run, draft);
+        } else {
+            draft.progress.run = Some(run);
+        }
+        effects
+    }
+
+    /// Takes in the result of a trial.
+    pub fn tried(&mut self, trial: &Trial, result: Result<(), String>) {
+        if let Some(known) = self.trials.get_mut(&(trial.group.clone(), trial.epoch)) {
+            *known = Some(result);
+        }
+    }
+
+    fn pursue(&mut self, facts: &Facts<'_>, run: &mut Run, n: usize, draft: &mut Draft) -> Option<Effect> {
+        let waited = facts.now.since(*self.begun.entry(n).or_insert(facts.now));
+        let (reason, step) = (run.reason_of_step(n), &mut run.steps[n]);
+        let ended = match next(facts, &run.request, step, reason) {
+            Next::Start(start) if waited < ENDS_WITHIN => return Some(Effect::Start(start)),
+            Next::Start(start) => Err(format!("the transition to {} was not committed", start.to)),
+            Next::Wait(within, _) if waited < within => return None,
+            Next::Wait(_, why) => Err(why),
+            Next::Done(note) => Ok(note),
+            Next::Try(trial) => {
+                let (key, to) = ((trial.group.clone(), trial.epoch), &trial.member.name);
+                match self.trials.insert(key, None) {
+                    Some(None) => return None,
+                    Some(Some(Ok(()))) => Ok(format!("{to} answers a read and a write")),
+                    Some(Some(Err(why))) if waited >= STARTS_WITHIN => {
+                        Err(format!("{to} is the primary, and fails: {why}"))
+                    }
+                    Some(Some(Err(_))) | None => return Some(Effect::Try(trial)),
+                }
+            }
+        };
+        self.trials.retain(|(group, _), _| *group != step.group);
+        (step.state, step.note) = match ended {
+            Ok(note) => (StepState::Done, note),
+            Err(why) => (StepState::Failed, why),
+        };
+        step.since = draft.at;
+        if step.outage_us.is_some() {
+            note_move(&run.request, step, &mut draft.progress.evacuated);
+        }
+        None
+    }
+}
+
+/// Begins the steps that wait for no other, as many as may move at once.
+fn begin_steps(run: &mut Run, draft: &Draft) {
+    let goes_on = run.count(StepState::Failed) == 0 || run.request.on_failure == OnFailure::Continue;
+    let room = (run.request.at_once.max(1) as usize).saturating_sub(run.count(StepState::Moving));
+    let may_begin = |step: &RunStep| {
+        let has_ended = |other: &RunStep| {
+            other.state == StepState::Done || (step.undoes && other.state == StepState::Failed)
+        };
+        let is_free = step.after.iter().all(|other| run.steps.get(*other as usize).is_none_or(has_ended));
+        step.state == StepState::Waiting && (goes_on || step.undoes) && is_free
+    };
+    let beginning: Vec<usize> =
+        (0..run.steps.len()).filter(|n| may_begin(&run.steps[*n])).take(room).collect();
+    for n in beginning {
+        (run.steps[n].state, run.steps[n].since) = (StepState::Moving, draft.at);
+    }
+}
+
+/// Adds a step back for each move, in the reverse order.
+fn roll_back(steps: &mut Vec<RunStep>) {
+    let moved: Vec<RunStep> =
+        steps.iter().rev().filter(|step| step.state == StepState::Done).cloned().collect();
+    for RunStep { group, from, to, expected_ms, rto_ms, .. } in moved {
+        let after =
+            steps.last().filter(|last| last.undoes).map(|_| steps.len() as u32 - 1).into_iter().collect();
+        steps.push(RunStep { after, undoes: true, ..RunStep::new(group, (to, from), expected_ms, rto_ms) });
+    }
+}
+
+/// Keeps track of what a return must bring back.
+fn note_move(request: &RunRequest, step: &RunStep, evacuated: &mut Vec<Evacuated>) {
+    let leaves_site = match request.kind {
+        RunKind::Drill => return,
+        RunKind::Evacuation => !step.undoes,
+        RunKind::Return => step.undoes,
+    };
+    evacuated.retain(|one| one.group != step.group || one.site != request.subject);
+    if leaves_site {
+        evacuated.push(Evacuated {
+            group: step.group.clone(),
+            site: request.subject.clone(),
+            member: step.from.clone(),
+        });
+    }
+}
+
+/// Also notes in the step what its transition has cost.
+fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: String) -> Next {
+    let fail = |why: &str| Next::Wait(Duration::ZERO, why.to_owned());
+    let found = facts.state.groups.get(&step.group).and_then(|group| Some((group, group.primary_member()?)));
+    let Some((group, present)) = found else { return fail("the group was removed") };
+    let leaves = (request.kind == RunKind::Evacuation && !step.undoes).then_some(request.subject.as_str());
+    let attempts: Vec<_> = group.newest_first().filter(|t| t.reason.as_ref() == Some(&reason)).collect();
+    let mut own = attempts.first().copied();
+    if let Some(t) = own.filter(|t| t.outcome == Some(TransitionOutcome::RolledBack)) {
+        let why = t.failure.as_deref().unwrap_or("it was rolled back");
+        let ended_at = facts.view.phase_since.get(&step.group).copied().unwrap_or(facts.view.leading_since);
+        match pause_after(attempts.len(), request.kind) {
+            None => return fail(why),
+            Some(pause) if facts.now.since(ended_at) < pause => {
+                return Next::Wait(ENDS_WITHIN, why.to_owned());
+            }
+            Some(_) => own = None,
+        }
+    }
+    // A failover may have done the work of the step.
+    let has_arrived =
+        leaves.map_or(step.to.as_ref() == Some(&present.name), |site| present.site.as_str() != site);
+    match own.or_else(|| group.promotion().filter(|_| has_arrived)) {
+        Some(t) if t.opened_at.is_none() => {
+            Next::Wait(ENDS_WITHIN, format!("transition {} is still in phase {}", t.epoch, t.phase))
+        }
+        Some(t) => {
+            (step.to, step.epoch, step.lost) = (Some(t.to.clone()), Some(t.epoch), Some(t.lost));
+            step.outage_us = Some((t.outage_ms().unwrap_or(0.0) * 1_000.0) as u64);
+            match (detect::verdict(group, &present.name, facts.view, facts.now).health, &group.spec.kind) {
+                _ if present.name != t.to => fail("another failover has followed"),
+                (Health::Up, GroupKind::Redis(_)) => {
+                    Next::Try(Trial { group: step.group.clone(), member: present.clone(), epoch: t.epoch })
+                }
+                (Health::Up, GroupKind::Endpoint | GroupKind::Kafka(_)) => {
+                    Next::Done(format!("{} answers its probe", t.to))
+                }
+                (health, _) => Next::Wait(STARTS_WITHIN, format!("{} is {}", t.to, health.word())),
+            }
+        }
+        None if request.kind == RunKind::Drill && step.from.as_ref() != Some(&present.name) => {
+            fail("a failover has come between")
+        }
+        None => {
+            let to = match leaves {
+                Some(site) => standbys_outside(facts, group, site).first().copied(),
+                None => step.to.as_ref().and_then(|to| group.spec.member(to)),
+            };
+            let start = to.ok_or_else(|| "no standby can take over".to_owned());
+            match start.and_then(|to| transition(facts, group, &to.name, request, reason)) {
+                Ok(start) => Next::Start(Box::new(start)),
+                // The plan has known that already.
+                Err(why) if step.to.is_none() => fail(&why),
+                Err(why) => Next::Wait(STARTS_WITHIN, why),
+            }
+        }
+    }
+}
+
+/// How long a step waits after so many switchovers that were rolled back; none if it gives up. A busy server may miss a
+/// time limit once, but each attempt interrupts the writes. A drill must report the first failure.
+fn pause_after(attempts: usize, kind: RunKind) -> Option<Duration> {
+    let pauses = [2, 5, 10].map(Duration::from_secs);
+    pauses.get(attempts.checked_sub(1)?).copied().filter(|_| kind != RunKind::Drill)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switchover_is_repeated_three_times_in_an_evacuation_and_never_in_a_drill() {
+        let pauses = |kind| (1..).map_while(|attempts| pause_after(attempts, kind)).collect::<Vec<_>>();
+        assert_eq!((pauses(RunKind::Evacuation).len(), pauses(RunKind::Drill).len()), (3, 0));
+        assert!(pauses(RunKind::Return).iter().sum::<Duration>() < STARTS_WITHIN / 2);
+    }
+}

@@ -1,0 +1,349 @@
+//! The connections of a port: their limits, their handshakes, and how long they may be silent.
+//!
+//! A port takes TLS and plain connections, and tells them apart by the first byte. Each handshake has a task of its own,
+//! so a slow one delays no other. Clients' handshakes compute one at a time, so a burst of them does not delay Raft.
+//! Connections beyond a limit are closed at once.
+//!
+//! This module must not know the protocol above TLS, or what a caller may do.
+
+use super::Api;
+use super::limits::{self, Rate, Slot, Slots};
+use crate::certificates::note_failed_handshake;
+use crate::observe::NodeHosts;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use metrics::counter;
+use parking_lot::Mutex;
+use primacy_config::TlsSection;
+use primacy_core::{Identity, WallTime};
+use primacy_runtime::{Sleep, Stream, Task, now, sleep, spawn, timeout};
+use primacy_tls::Protocol;
+use rustix::net::sockopt;
+use std::future::Future;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+
+/// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+const KEEPALIVE_AFTER: Duration = Duration::from_mins(1);
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 22;
+/// The length of the preface of HTTP/2. Its keep-alive messages begin only after that.
+const PREFACE_BYTES: usize = 24;
+/// A connection is closed when so many of its requests were refused for the lack of an identity.
+const REFUSALS_MAX: u32 = 100;
+
+/// When silence closes a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Silence {
+    /// Only before the preface is complete: the protocol has keep-alive messages of its own.
+    BeforePreface(Duration),
+    /// Only before the first byte: the protocol has limits of its own.
+    AtFirst(Duration),
+    /// At any time.
+    Between(Duration),
+}
+
+/// Where a connection comes from.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    pub(crate) address: SocketAddr,
+    pub(crate) is_tls: bool,
+    /// What its certificate proves, and when that ends.
+    pub(crate) certified: Option<(Identity, WallTime)>,
+    pub(crate) refusals: AtomicU32,
+}
+
+/// What a port accepts.
+struct Rules {
+    /// The label in the metrics.
+    port: &'static str,
+    silence: Silence,
+    protocol: Protocol,
+    tls: Option<TlsSection>,
+    hosts: Arc<NodeHosts>,
+    slots: Arc<Slots>,
+    handshakes: Mutex<Rate>,
+    /// Held while a client's handshake computes.
+    computing: tokio::sync::Mutex<()>,
+}
+
+/// A listener that accepts only as many connections as its limits permit.
+pub(crate) struct Guests {
+    listener: TcpListener,
+    rules: Arc<Rules>,
+    greeting: FuturesUnordered<Task<Option<Guest>>>,
+}
+
+impl Guests {
+    /// `port` is the label in the metrics.
+    pub(crate) fn new(
+        listener: TcpListener,
+        api: &Api,
+        port: &'static str,
+        protocol: Protocol,
+        silence: Silence,
+    ) -> Self {
+        let (tls, hosts) = (api.config.tls.clone(), api.neighbours.hosts.clone());
+        let (slots, handshakes) =
+            (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
+        let computing = tokio::sync::Mutex::default();
+        let rules = Arc::new(Rules { port, silence, protocol, tls, hosts, slots, handshakes, computing });
+        Self { listener, rules, greeting: FuturesUnordered::new() }
+    }
+
+    /// The next connection that is ready for its protocol.
+    pub(crate) async fn next(&mut self) -> Guest {
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                Some(greeted) = self.greeting.next() => match greeted {
+                    Ok(Some(guest)) => return guest,
+                    Ok(None) | Err(_) => continue,
+                },
+                accepted = self.listener.accept() => accepted,
+            };
+            let rules = &self.rules;
+            match accepted {
+                Ok((stream, address)) => {
+                    // An IPv4 caller of an IPv6 socket has a mapped address.
+                    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+                    match rules.slots.take(address.ip(), rules.hosts.contains(address.ip())) {
+                        Some(slot) => self.greeting.push(spawn(greet(rules.clone(), stream, address, slot))),
+                        None => rules.count_refusal(),
+                    }
+                }
+                // The client has closed the connection before it was accepted.
+                Err(e)
+                    if matches!(
+                        e.kind(),
+                        io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
+                    ) => {}
+                Err(error) => {
+                    tracing::warn!(port = rules.port, %error, "connections cannot be accepted");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+}
+
+impl Rules {
+    fn count_refusal(&self) {
+        counter!("primacy_connections_refused_total", "port" => self.port).increment(1);
+    }
+}
+
+async fn greet(rules: Arc<Rules>, stream: TcpStream, address: SocketAddr, slot: Slot) -> Option<Guest> {
+    // Small messages must not wait. If the option cannot be set, they only take longer.
+    let _ = stream.set_nodelay(true);
+    // Without these, a silent peer that is gone keeps its slot until the next write.
+    let _ =
+        sockopt::set_socket_keepalive(&stream, true).and(sockopt::set_tcp_keepidle(&stream, KEEPALIVE_AFTER));
+    let (Silence::BeforePreface(limit) | Silence::AtFirst(limit) | Silence::Between(limit)) = rules.silence;
+    let guest = |stream: Box<dyn Stream>, is_tls, certified| {
+        let origin = Arc::new(Origin { address, is_tls, certified, refusals: AtomicU32::new(0) });
+        let patience = Some(Box::pin(sleep(limit)));
+        Some(Guest { stream, origin, silence: rules.silence, patience, read_bytes: 0, _slot: slot })
+    };
+    let Some(tls) = &rules.tls else { return guest(Box::new(stream), false, None) };
+    let mut first = [0];
+    timeout(limit, stream.peek(&mut first)).await.ok()?.ok()?;
+    if first != [HANDSHAKE] {
+        return guest(Box::new(stream), false, None);
+    }
+    let is_node = rules.hosts.contains(address.ip());
+    if !is_node && !rules.handshakes.lock().admits(address.ip(), now()) {
+        rules.count_refusal();
+        return None;
+    }
+    let handshake = tls.present.accept(stream, rules.protocol);
+    let handshake =
+        async { if is_node { handshake.await } else { limits::in_turn(&rules.computing, handshake).await } };
+    let secured = timeout(HANDSHAKE_WITHIN, handshake).await;
+    let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
+    let certified = secured.peer().and_then(|peer| Some((peer.identity(&tls.names)?, peer.ends_at)));
+    guest(Box::new(secured), true, certified)
+}
+
+impl axum::serve::Listener for Guests {
+    type Io = Guest;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Guest, SocketAddr) {
+        let guest = self.next().await;
+        let address = guest.origin.address;
+        (guest, address)
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+/// An accepted connection.
+pub(crate) struct Guest {
+    stream: Box<dyn Stream>,
+    pub(crate) origin: Arc<Origin>,
+    silence: Silence,
+    /// Ends when the connection has been silent for too long; `None` if it may be silent.
+    patience: Option<Pin<Box<Sleep>>>,
+    read_bytes: usize,
+    _slot: Slot,
+}
+
+impl Guest {
+    fn heard(&mut self, bytes: usize) {
+        self.read_bytes = self.read_bytes.saturating_add(bytes);
+        match self.silence {
+            Silence::BeforePreface(_) if self.read_bytes < PREFACE_BYTES => {}
+            Silence::BeforePreface(_) | Silence::AtFirst(_) => self.patience = None,
+            Silence::Between(limit) => self.patience = Some(Box::pin(sleep(limit))),
+        }
+    }
+}
+
+impl tonic::transport::server::Connected for Guest {
+    type ConnectInfo = Arc<Origin>;
+
+    fn connect_info(&self) -> Arc<Origin> {
+        self.origin.clone()
+    }
+}
+
+impl AsyncRead for Guest {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.origin.refusals.load(Ordering::Relaxed) >= REFUSALS_MAX {
+            return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
+        }
+        let before = buf.filled().len();
+        match Pin::new(&mut self.stream).poll_read(cx, buf) {
+            Poll::Ready(Ok(())) if buf.filled().len() > before => {
+                self.heard(buf.filled().len() - before);
+                Poll::Ready(Ok(()))
+            }
+            Poll::Ready(end) => Poll::Ready(end),
+            Poll::Pending => match self.patience.as_mut().map(|patience| patience.as_mut().poll(cx)) {
+                Some(Poll::Ready(())) => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
+                Some(Poll::Pending) | None => Poll::Pending,
+            },
+        }
+    }
+}
+
+impl AsyncWrite for Guest {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    const LONG: Duration = Duration::from_secs(30);
+
+    async fn guests(all: u32, one: u32, silence: Silence) -> (Guests, SocketAddr) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let rules = Rules {
+            port: "test",
+            silence,
+            protocol: Protocol::Other,
+            tls: None,
+            hosts: Arc::default(),
+            slots: Slots::new(limits::Bounds { all, one }),
+            handshakes: Mutex::new(Rate::new(limits::HANDSHAKES)),
+            computing: tokio::sync::Mutex::default(),
+        };
+        (Guests { listener, rules: Arc::new(rules), greeting: FuturesUnordered::new() }, address)
+    }
+
+    /// Whether the other side closes the connection instead of being silent.
+    async fn is_closed(stream: &mut TcpStream) -> bool {
+        matches!(stream.read(&mut [0; 1]).await, Ok(0) | Err(_))
+    }
+
+    #[tokio::test]
+    async fn connections_beyond_the_limit_of_an_address_are_refused_until_one_closes() {
+        let (mut guests, address) = guests(9, 2, Silence::BeforePreface(LONG)).await;
+        let _first = TcpStream::connect(address).await.unwrap();
+        let _second = TcpStream::connect(address).await.unwrap();
+        let held = guests.next().await;
+        let _also = guests.next().await;
+        let mut third = TcpStream::connect(address).await.unwrap();
+        tokio::select! {
+            _ = guests.next() => panic!("a third was let in"),
+            closed = is_closed(&mut third) => assert!(closed),
+        }
+        drop(held);
+        let _fourth = TcpStream::connect(address).await.unwrap();
+        guests.next().await;
+    }
+
+    #[tokio::test]
+    async fn a_silent_connection_is_closed() {
+        let limit = Duration::from_millis(20);
+        for silence in [Silence::BeforePreface(limit), Silence::Between(limit)] {
+            let (mut guests, address) = guests(1, 1, silence).await;
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            let mut guest = guests.next().await;
+            let error = guest.read_u8().await.unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+            drop(guest);
+            assert!(is_closed(&mut stream).await);
+        }
+    }
+
+    #[tokio::test]
+    async fn silence_closes_a_connection_within_the_preface_and_after_it_only_under_between() {
+        let limit = Duration::from_millis(50);
+        let before = Silence::BeforePreface(limit);
+        for (silence, sent, lives) in
+            [(before, 24, true), (before, 23, false), (Silence::Between(limit), 24, false)]
+        {
+            let (mut guests, address) = guests(1, 1, silence).await;
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(&vec![0; sent]).await.unwrap();
+            let mut guest = guests.next().await;
+            guest.read_exact(&mut vec![0; sent]).await.unwrap();
+            let again = tokio::time::timeout(limit * 4, guest.read_u8()).await;
+            assert_eq!(again.is_err(), lives, "{silence:?}: {again:?}");
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! What an operator should correct about the cluster as a whole.
+
+use crate::api::versions::WITHOUT_AUDIT;
+use primacy_config::NodeConfig;
+use primacy_config::RENEW_BEFORE;
+use primacy_consensus::Consensus;
+use primacy_core::{State, WallTime};
+use primacy_runtime::wall;
+use primacy_wire::v1;
+use std::time::Duration;
+
+/// An emergency is shown for so long.
+const EMERGENCY_SHOWN: Duration = Duration::from_hours(24);
+
+pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeStatus]) -> Vec<String> {
+    let at = wall();
+    let named = |is: &dyn Fn(&v1::NodeStatus) -> bool| {
+        let names: Vec<String> =
+            nodes.iter().filter(|node| is(node)).map(|node| format!("n{}", node.id)).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    let open = named(&|node| node.facts.as_ref().is_some_and(|facts| facts.tls != "require"));
+    let open = open.map(|open| format!("the cluster is open: a program that reaches {open} can do everything; `primacy check -c node.toml` says how to close it"));
+    let old = named(&|node| node.version.as_deref().is_some_and(|version| WITHOUT_AUDIT.contains(&version)));
+    let old = old.map(|old| {
+        format!("there are no roles and no audit trail before every node runs 0.3.0; upgrade {old}")
+    });
+    let of_nodes = nodes.iter().flat_map(|node| certificate(node, at));
+    let of_state = consensus.read(|state| {
+            let no_admin = (config.is_closed() && !state.overseen.settings.has_admin())
+                .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
+            no_admin.into_iter().chain(emergency(state, at))
+        });
+    open.into_iter().chain(old).chain(of_nodes).chain(of_state).collect()
+}
+
+fn certificate(node: &v1::NodeStatus, at: WallTime) -> Vec<String> {
+    let (Some(facts), id) = (&node.facts, node.id) else { return vec![] };
+    let ends_at = facts.certificate_ends_us.map(WallTime).filter(|ends_at| ends_at.since(at) < RENEW_BEFORE);
+    let ends = ends_at.map(|ends_at| {
+        format!("the certificate of n{id} ends on {ends_at}; renew it: primacy cert create-node -c node.toml")
+    });
+    let unused = facts
+        .tls_problem
+        .iter()
+        .map(|problem| format!("n{id} goes on with its certificates from before: {problem}"));
+    ends.into_iter().chain(unused).collect()
+}
+
+fn emergency(state: &State, at: WallTime) -> Option<String> {
+    let mut recent = state
+        .overseen
+        .audit
+        .entries()
+        .iter()
+        .rev()
+        .take_while(|entry| at.since(entry.act.at) < EMERGENCY_SHOWN);
+    recent.find_map(|entry| {
+        let (act, reason) = (&entry.act, entry.act.emergency.as_ref()?);
+        Some(format!(
+            "emergency: {} ran {} without an approval on {}: {reason:?}; see primacy audit",
+            act.by, act.action, act.at
+        ))
+    })
+}

@@ -1,0 +1,121 @@
+//! Proves the identity of a caller, and checks its role.
+
+use super::acceptor::Origin;
+use super::caller::Caller;
+use super::trail::Trail;
+use metrics::counter;
+use primacy_config::NodeConfig;
+use primacy_consensus::Consensus;
+use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope, State};
+use primacy_runtime::wall;
+use primacy_wire::Refusal;
+use primacy_wire::refusal::{EMERGENCY, MISSING_ROLE, NO_IDENTITY};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tonic::metadata::{BinaryMetadataValue, MetadataMap};
+
+/// Checks identities and roles.
+pub(super) struct Guard {
+    pub(super) config: Arc<NodeConfig>,
+    pub(super) consensus: Consensus,
+    pub(super) trail: Arc<Trail>,
+}
+
+impl Guard {
+    /// A node that has not joined yet knows no members.
+    pub(super) fn may_be_member(&self, node: NodeId) -> bool {
+        let nodes = self.consensus.membership().nodes;
+        nodes.is_empty() || nodes.contains_key(&node)
+    }
+
+    /// Refuses a caller that lacks the role for one of the groups, or for the cluster if there are none.
+    pub(super) fn permit_all(
+        &self,
+        caller: &Caller,
+        role: AccessRole,
+        groups: &[GroupName],
+        action: &str,
+    ) -> Result<(), Refusal> {
+        let of_cluster = groups.is_empty().then_some(Scope::Cluster);
+        groups
+            .iter()
+            .map(Scope::Group)
+            .chain(of_cluster)
+            .try_for_each(|scope| self.permit(caller, role, scope, action))
+    }
+
+    /// The identity that a token proves, or else the certificate of the connection.
+    pub(crate) fn identify(&self, origin: &Origin, token: Option<&str>) -> Result<Option<Identity>, Refusal> {
+        match (token, &origin.certified) {
+            // A node without `[tls]` knows no tokens, and serves every caller.
+            (Some(_), _) if self.config.tls.is_none() => Ok(None),
+            (Some(_), _) if !origin.is_tls => {
+                Err(stranger(origin, "a token counts only over TLS; this one is exposed: revoke it"))
+            }
+            (Some(secret), _) => {
+                let known =
+                    self.consensus.read(|state| state.overseen.settings.token_of(secret.trim(), wall()));
+                known.map(Some).ok_or_else(|| {
+                    stranger(origin, "the token is unknown, revoked or has ended; ask an admin for a new one")
+                })
+            }
+            // A node keeps its connections when it renews its certificate.
+            (None, Some((identity, ends_at)))
+                if matches!(identity, Identity::Node(_)) || wall() <= *ends_at =>
+            {
+                Ok(Some(identity.clone()))
+            }
+            (None, Some(_)) => Err(stranger(
+                origin,
+                "the certificate of this connection has expired; connect with a new one",
+            )),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Refuses a caller without an identity, unless this node is open.
+    pub(crate) fn check_open(&self, origin: &Origin) -> Result<(), Refusal> {
+        if self.config.is_closed() {
+            let message = "this cluster serves only callers with an identity; name its authority and your certificate or \
+                           token: --ca-file, with --cert-file and --key-file, or with --token-file";
+            return Err(stranger(origin, message));
+        }
+        counter!("primacy_plain_requests_total").increment(1);
+        Ok(())
+    }
+
+    /// Refuses a caller without that role. The audit trail gets the refusal if the caller has any role.
+    pub(crate) fn permit(
+        &self,
+        caller: &Caller,
+        role: AccessRole,
+        scope: Scope<'_>,
+        action: &str,
+    ) -> Result<(), Refusal> {
+        if self.consensus.read(|state| caller.may(state, role, scope)) {
+            return Ok(());
+        }
+        counter!("primacy_requests_refused_total", "reason" => "role").increment(1);
+        let (name, role) = (caller.name(""), role.word());
+        let (place, flag, groups) = match scope {
+            Scope::Group(group) => {
+                (format!(" for group {group}"), format!(" --groups {group}"), vec![group.clone()])
+            }
+            Scope::Cluster => (" for all groups".to_owned(), String::new(), vec![]),
+            Scope::Some => Default::default(),
+        };
+        let lack = format!("{name} lacks the role {role}{place}");
+        self.trail.note_refusal(caller, action, groups, &lack);
+        Err(Refusal::rule(
+            MISSING_ROLE,
+            format!("{lack}; an admin grants it: primacy access grant {name} {role}{flag}"),
+        ))
+    }
+}
+
+/// Strangers are only counted, so that they cannot fill the log of Raft.
+pub(super) fn stranger(origin: &Origin, message: &str) -> Refusal {
+    counter!("primacy_requests_refused_total", "reason" => "no_identity").increment(1);
+    origin.refusals.fetch_add(1, Ordering::Relaxed);
+    Refusal::rule(NO_IDENTITY, message)
+}

@@ -1,0 +1,112 @@
+//! The services of a node: gRPC on `listen`, HTTP on `http`, and the protocol of Sentinel on `sentinel`.
+//!
+//! Each service only translates between the API and the committed state, the view or a proposal. None of them
+//! decides anything. Every request is limited in size and in time, and the number of concurrent requests is
+//! limited, too.
+
+mod acceptor;
+mod admin;
+mod admission;
+mod answer;
+mod caller;
+mod directory;
+mod grpc;
+mod guard;
+mod health;
+mod http;
+mod limits;
+mod recovery;
+mod refusals;
+mod refuse;
+mod router;
+mod sentinel;
+mod site;
+mod trail;
+mod versions;
+mod watch;
+
+pub(crate) use grpc::{For, routes, serve as serve_grpc};
+pub(crate) use health::run as follow_health;
+pub(crate) use http::serve as serve_http;
+pub(crate) use sentinel::serve as serve_sentinel;
+
+use crate::lead::Recovery;
+use crate::observe::{ClusterView, Neighbours};
+use crate::site::SiteServices;
+use guard::Guard;
+use primacy_config::NodeConfig;
+use primacy_consensus::Consensus;
+use primacy_core::Moment;
+use primacy_core::view::View;
+use primacy_runtime::watch::Receiver;
+use router::Router;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+use trail::Trail;
+use versions::Versions;
+
+/// The most watch streams of a node.
+const WATCHERS_MAX: usize = 1_024;
+
+/// What the handlers of requests use.
+pub(crate) struct Api {
+    config: Arc<NodeConfig>,
+    consensus: Consensus,
+    cluster_view: Arc<ClusterView>,
+    neighbours: Arc<Neighbours>,
+    services: Arc<SiteServices>,
+    recovery: Arc<Recovery>,
+    router: Arc<Router>,
+    versions: Arc<Versions>,
+    trail: Arc<Trail>,
+    guard: Arc<Guard>,
+    watchers: Arc<Semaphore>,
+    /// Becomes true when the node stops, which ends the streams.
+    stopping: Receiver<bool>,
+}
+
+impl Api {
+    pub(crate) fn new(
+        services: Arc<SiteServices>,
+        neighbours: Arc<Neighbours>,
+        recovery: Arc<Recovery>,
+        stopping: Receiver<bool>,
+    ) -> Api {
+        let (me, config, consensus) = (services.me, services.config.clone(), services.consensus.clone());
+        let cluster_view = services.cluster_view.clone();
+        let router = Arc::new(Router { me, consensus: consensus.clone(), peers: services.peers.clone() });
+        let versions = Arc::new(Versions {
+            me,
+            consensus: consensus.clone(),
+            cluster_view: cluster_view.clone(),
+            neighbours: neighbours.clone(),
+        });
+        let trail = Arc::new(Trail::new(consensus.clone(), router.clone(), versions.clone()));
+        let guard =
+            Arc::new(Guard { config: config.clone(), consensus: consensus.clone(), trail: trail.clone() });
+        let watchers = Arc::new(Semaphore::new(WATCHERS_MAX));
+        Api {
+            config,
+            consensus,
+            cluster_view,
+            neighbours,
+            services,
+            recovery,
+            router,
+            versions,
+            trail,
+            guard,
+            watchers,
+            stopping,
+        }
+    }
+
+    /// Writes refusals into the audit trail until it is dropped.
+    pub(crate) async fn keep_trail(self: Arc<Self>) {
+        self.trail.keep().await;
+    }
+
+    fn with_view<R>(&self, at: Moment, f: impl Fn(&View) -> R) -> R {
+        self.cluster_view.read_or_own(&self.consensus, at, f)
+    }
+}

@@ -1,0 +1,217 @@
+//! `primacy.v1.Recovery`.
+
+use super::caller::Caller;
+use super::router::{UNARY_WITHIN, at_leader};
+use super::trail::{Operation, Requester};
+use super::{Api, refuse};
+use futures::StreamExt;
+use primacy_core::{AccessRole, GroupKind, GroupName, MemberSpec, State};
+use primacy_core::{Journal, Period, PeriodKind, Record, RunKind, RunRequest, approval, run};
+use primacy_runtime::{now, wall};
+use primacy_wire::Refusal;
+use primacy_wire::v1;
+use primacy_wire::v1::recovery_client::RecoveryClient;
+use primacy_wire::v1::recovery_server::Recovery;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+/// About the size of one page.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// The service.
+pub(crate) struct RecoveryService(pub(crate) Arc<Api>);
+
+#[tonic::async_trait]
+impl Recovery for RecoveryService {
+    async fn records(
+        &self,
+        request: Request<v1::RecordsRequest>,
+    ) -> Result<Response<v1::RecordsResponse>, Status> {
+        at_leader!(self, request, RecoveryClient::records, async |message, metadata| {
+            Ok(self.0.records(&Caller::of(metadata), message).await?)
+        })
+    }
+
+    async fn start_run(&self, request: Request<v1::StartRunRequest>) -> Result<Response<v1::Run>, Status> {
+        at_leader!(
+            self,
+            request,
+            RecoveryClient::start_run,
+            async |message: v1::StartRunRequest, metadata| {
+                Ok(self.0.start_run(&Requester::of(metadata, &message.requested_by), message).await?)
+            }
+        )
+    }
+
+    async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::Run>, Status> {
+        at_leader!(self, request, RecoveryClient::get_run, async |message: v1::GetRunRequest, metadata| {
+            self.0.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
+            let run = self.0.consensus.read(|state| {
+                let journal = &state.overseen.journal;
+                let record = match journal.progress.run.as_ref().filter(|run| run.id == message.id) {
+                    Some(run) => v1::RecoveryRecord { run: Some(run.into()), ..Default::default() },
+                    None => v1::RecoveryRecord::decode(
+                        &*journal.records.get(&Journal::key_of_number(message.id))?.bytes,
+                    )
+                    .ok()?,
+                };
+                shown(&Caller::of(metadata), state, record)?.run
+            });
+            Ok(run.ok_or_else(|| Refusal::NotFound {
+                code: "unknown_run".to_owned(),
+                message: format!("there is no run {}", message.id),
+            })?)
+        })
+    }
+}
+
+/// The record, if the caller may see all its groups.
+fn shown(caller: &Caller, state: &State, record: v1::RecoveryRecord) -> Option<v1::RecoveryRecord> {
+    let steps = record.run.iter().flat_map(|run| &run.steps).map(|step| &step.group);
+    let mut groups =
+        record.transition.iter().map(|t| &t.group).chain(record.period.iter().map(|p| &p.group)).chain(steps);
+    let is_seen = groups.all(|group| group.is_empty() || caller.sees(state, group));
+    is_seen.then_some(record)
+}
+
+impl Api {
+    async fn records(
+        &self,
+        caller: &Caller,
+        request: v1::RecordsRequest,
+    ) -> Result<v1::RecordsResponse, Refusal> {
+        self.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
+        self.versions.require_audit(UNARY_WITHIN).await?;
+        let (mut page, progress) = self.consensus.read(|state| {
+            let journal = &state.overseen.journal;
+            let mut page = v1::RecordsResponse {
+                now_us: wall().0,
+                dropped_until_us: journal.dropped_until.0,
+                ..Default::default()
+            };
+            let mut bytes = 0;
+            for (key, record) in journal
+                .records
+                .range(request.from_key..)
+                .filter(|(_, record)| record.at.0 >= request.since_us)
+            {
+                if bytes > PAGE_BYTES {
+                    page.next_key = Some(*key);
+                    break;
+                }
+                bytes += record.bytes.len();
+                page.records.extend(v1::RecoveryRecord::decode(&*record.bytes).ok());
+            }
+            (page, journal.progress.clone())
+        });
+        if page.next_key.is_none() {
+            // The recorder has not noted the newest gap yet.
+            let gap = self.recovery.unwatched_since(progress.watched_until).map(|(from, to)| Period {
+                kind: PeriodKind::Unwatched,
+                group: None,
+                from,
+                to: Some(to),
+                detail: String::new(),
+            });
+            let periods = progress.open.iter().cloned().chain(gap).map(Record::Period);
+            page.records
+                .extend(periods.chain(progress.run.clone().map(Record::Run)).map(|record| (&record).into()));
+            page.memory = self.standby_memory(caller).await;
+        }
+        page.records = self.consensus.read(|state| {
+            page.records.into_iter().filter_map(|record| shown(caller, state, record)).collect()
+        });
+        Ok(page)
+    }
+
+    async fn standby_memory(&self, caller: &Caller) -> Vec<v1::StandbyMemory> {
+        let standbys: Vec<(GroupName, MemberSpec)> = self.consensus.read(|state| {
+            let groups = state
+                .groups
+                .values()
+                .filter(|g| g.spec.is_redis() && caller.sees(state, g.spec.name.as_str()));
+            let members =
+                groups.flat_map(|group| group.spec.members.iter().map(move |member| (group, member)));
+            members
+                .filter(|(group, member)| group.primary_member() != Some(member))
+                .map(|(g, m)| (g.spec.name.clone(), m.clone()))
+                .collect()
+        });
+        let asked = standbys.into_iter().map(|(group, member)| async move {
+            (self.services.links.used_memory(&group, &member).await, group)
+        });
+        let mut sums: BTreeMap<String, u64> = BTreeMap::new();
+        for (bytes, group) in futures::stream::iter(asked).buffer_unordered(256).collect::<Vec<_>>().await {
+            *sums.entry(group.to_string()).or_default() += bytes.unwrap_or(0);
+        }
+        sums.into_iter().map(|(group, bytes)| v1::StandbyMemory { group, bytes }).collect()
+    }
+
+    async fn start_run(
+        &self,
+        requester: &Requester,
+        message: v1::StartRunRequest,
+    ) -> Result<v1::Run, Refusal> {
+        let mut request = RunRequest::try_from(message)?;
+        let (kind, action) = (request.kind, request.kind.word());
+        // A site has the groups of every team.
+        let scope = Vec::from_iter(request.drilled_group());
+        self.guard.permit_all(&requester.caller, AccessRole::Operator, &scope, action)?;
+        if kind == RunKind::Drill {
+            GroupName::new(&request.subject)
+                .map_err(|e| primacy_wire::WireError::new("subject", e.to_string()))?;
+        }
+        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        self.versions.require_audit(requester.within).await?;
+        request.requested_by.clone_from(&requester.by);
+        request.ungraceful &= kind == RunKind::Evacuation;
+        request.reason = request.reason.map(|reason| reason.chars().take(500).collect());
+        let (_writing, mut draft) = self.recovery.draft().await;
+        let rtt = self.neighbours.times().rtt();
+        let planned = self
+            .cluster_view
+            .read_facts(&self.consensus, (now(), wall()), |facts| run::plan(facts, request, rtt));
+        let planned = planned.ok_or_else(|| self.router.refuse_as_follower())??;
+        let request = &planned.request;
+        if request.dry_run || (kind != RunKind::Drill && !planned.may_start()) {
+            return Ok((&planned).into());
+        }
+        let groups = if scope.is_empty() {
+            planned.steps.iter().map(|step| step.group.clone()).collect()
+        } else {
+            scope
+        };
+        let ungraceful = if request.ungraceful { ", ungraceful" } else { "" };
+        let detail =
+            format!("of {}{ungraceful} {}", request.subject, request.reason.as_deref().unwrap_or_default());
+        let mut operation = Operation::new(action, groups, detail.trim());
+        operation.emergency = self
+            .emergency(&requester.caller, request, &operation.groups)
+            .map_err(|refusal| self.trail.refused(requester, &operation, refusal))?;
+        let started = run::start(planned, &mut draft)?;
+        if let Some(command) = self.recovery.command(draft) {
+            self.trail.commit(requester, &operation, command).await?;
+        }
+        self.recovery.note_run_started();
+        Ok((&started).into())
+    }
+
+    /// The caller's reason of an emergency, if the run needs one.
+    fn emergency(
+        &self,
+        caller: &Caller,
+        request: &RunRequest,
+        groups: &[GroupName],
+    ) -> Result<Option<String>, Refusal> {
+        let reason = caller.emergency.clone().filter(|reason| !reason.trim().is_empty());
+        if !self
+            .consensus
+            .read(|state| approval::is_emergency_run(state, request, groups, reason.is_some()))?
+        {
+            return Ok(None);
+        }
+        self.guard.permit_all(caller, AccessRole::Admin, &[], "emergency").map(|()| reason)
+    }
+}

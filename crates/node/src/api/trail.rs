@@ -1,0 +1,215 @@
+//! Writes requests and their outcomes into the audit trail.
+//!
+//! A change and its entry are one entry of the log, so neither exists without the other. A refusal waits in a short
+//! queue, so that no caller can fill the log with them.
+
+use super::caller::Caller;
+use super::refuse;
+use super::router::{Route, Router, UNARY_WITHIN};
+use super::versions::Versions;
+use metrics::counter;
+use parking_lot::Mutex;
+use primacy_consensus::{Committed, Consensus};
+use primacy_core::{AccessRole, Act, ActOutcome, Command, GroupName, Identity, Oversight, Scope};
+use primacy_runtime::{sleep, timeout, wall};
+use primacy_wire::v1::site_client::SiteClient;
+use primacy_wire::{Refusal, v1};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::metadata::MetadataMap;
+
+const REFUSAL_EVERY: Duration = Duration::from_millis(100);
+/// So many refusals of one identity wait at most, and ten times as many in all. Further ones are only counted.
+const WAITING_MAX: usize = 20;
+/// The longest text of an entry.
+const TEXT_BYTES_MAX: usize = 2_000;
+
+/// Writes the audit trail.
+pub(super) struct Trail {
+    consensus: Consensus,
+    router: Arc<Router>,
+    versions: Arc<Versions>,
+    /// The refusals that wait for their entries.
+    refusals: Mutex<VecDeque<Act>>,
+}
+
+/// The admitted caller of a change, and how long it waits.
+#[derive(Clone, Debug)]
+pub(crate) struct Requester {
+    pub(crate) caller: Caller,
+    /// The name for the history.
+    pub(crate) by: String,
+    /// The id of its approval, and who gave that.
+    pub(crate) approved: Option<(String, Identity)>,
+    pub(crate) within: Duration,
+}
+
+/// What a request would do.
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    pub(crate) action: &'static str,
+    pub(crate) groups: Vec<GroupName>,
+    pub(crate) detail: String,
+    /// Set if it needs an approval, and goes without one.
+    pub(crate) emergency: Option<String>,
+}
+
+impl Requester {
+    pub(crate) fn of(metadata: &MetadataMap, claimed: &str) -> Requester {
+        let caller = Caller::of(metadata);
+        Requester {
+            by: caller.name(claimed),
+            caller,
+            approved: None,
+            within: refuse::deadline(metadata, UNARY_WITHIN),
+        }
+    }
+
+    fn act(&self, operation: &Operation, outcome: ActOutcome) -> Act {
+        let clip = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+        Act {
+            at: wall(),
+            by: clip(&self.by),
+            proven: self.caller.identity.is_some(),
+            via: self.caller.via.clone(),
+            action: operation.action.to_owned(),
+            groups: operation.groups.clone(),
+            detail: clip(&operation.detail),
+            outcome,
+            approved_by: self.approved.as_ref().map(|(_, by)| by.to_string()),
+            emergency: operation.emergency.as_deref().map(clip),
+        }
+    }
+}
+
+impl Operation {
+    pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Operation {
+        Operation { action, groups, detail: detail.into(), emergency: None }
+    }
+}
+
+impl Trail {
+    pub(super) fn new(consensus: Consensus, router: Arc<Router>, versions: Arc<Versions>) -> Trail {
+        Trail { consensus, router, versions, refusals: Mutex::default() }
+    }
+
+    /// Commits a command together with its entry. While a node is too old for the trail, commits the command alone.
+    pub(crate) async fn commit(
+        &self,
+        requester: &Requester,
+        operation: &Operation,
+        command: Command,
+    ) -> Result<Committed, Refusal> {
+        if self.versions.begin_audit(requester.within).await.is_ok() {
+            return self.audit(requester, operation, ActOutcome::Done, Some(command)).await;
+        }
+        self.consensus.propose(command, requester.within).await.map_err(refuse::propose)
+    }
+
+    /// Commits an entry and its effect. Every node must know the trail.
+    pub(crate) async fn audit(
+        &self,
+        requester: &Requester,
+        operation: &Operation,
+        outcome: ActOutcome,
+        effect: Option<Command>,
+    ) -> Result<Committed, Refusal> {
+        let (act, ends) =
+            (requester.act(operation, outcome), requester.approved.as_ref().map(|(id, _)| id.clone()));
+        let command = Oversight::Audit { act, ends, effect: effect.map(Box::new) }.into();
+        let committed = self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
+        if let Some(reason) = &operation.emergency {
+            counter!("primacy_emergencies_total").increment(1);
+            tracing::error!(
+                by = requester.by,
+                action = operation.action,
+                detail = operation.detail,
+                reason,
+                "emergency: a request went without its approval"
+            );
+        }
+        Ok(committed)
+    }
+
+    /// The entry that rejects a waiting request.
+    pub(crate) fn rejection(requester: &Requester, operation: &Operation, id: &str) -> Command {
+        Oversight::Audit {
+            act: requester.act(operation, ActOutcome::Done),
+            ends: Some(id.to_owned()),
+            effect: None,
+        }
+        .into()
+    }
+
+    /// Records a refusal by a rule, and passes it on.
+    pub(crate) fn refused(&self, requester: &Requester, operation: &Operation, refusal: Refusal) -> Refusal {
+        if matches!(refusal, Refusal::Rule { .. } | Refusal::Invalid { .. }) {
+            self.note_refusal(
+                &requester.caller,
+                operation.action,
+                operation.groups.clone(),
+                &format!("{refusal} ({})", operation.detail),
+            );
+        }
+        refusal
+    }
+
+    /// Queues the refusal of a caller that has any role.
+    pub(crate) fn note_refusal(&self, caller: &Caller, action: &str, groups: Vec<GroupName>, detail: &str) {
+        if caller.identity.is_none()
+            || !self.consensus.read(|state| caller.may(state, AccessRole::Viewer, Scope::Some))
+        {
+            return;
+        }
+        let requester =
+            Requester { caller: caller.clone(), by: caller.name(""), approved: None, within: UNARY_WITHIN };
+        let act = requester.act(&Operation::new("", groups, detail), ActOutcome::Refused);
+        self.queue_refusal(Act { action: action.to_owned(), ..act });
+    }
+
+    pub(super) fn queue_refusal(&self, act: Act) {
+        let mut waiting = self.refusals.lock();
+        if waiting.len() < 10 * WAITING_MAX
+            && waiting.iter().filter(|other| other.by == act.by).count() < WAITING_MAX
+        {
+            waiting.push_back(act);
+        }
+    }
+
+    /// Commits a refusal, or passes it to the leader. Returns false if it should be tried again.
+    async fn record_refusal(&self, act: &Act) -> bool {
+        match self.router.route(&MetadataMap::new()) {
+            Ok(Route::Here) if self.versions.begin_audit(UNARY_WITHIN).await.is_err() => true,
+            Ok(Route::Here) => {
+                let command = Oversight::Audit { act: act.clone(), ends: None, effect: None }.into();
+                self.consensus.propose(command, UNARY_WITHIN).await.is_ok()
+            }
+            Ok(Route::Leader(channel)) => {
+                let answer =
+                    timeout(UNARY_WITHIN, SiteClient::new(channel).record_refusal(v1::Act::from(act))).await;
+                answer.is_ok_and(|answer| {
+                    answer.err().is_none_or(|status| status.code() == tonic::Code::Unimplemented)
+                })
+            }
+            Err(_) => false,
+        }
+    }
+
+    /// Begins the trail when every node knows it, and empties the queue of refusals.
+    pub(super) async fn keep(&self) {
+        loop {
+            sleep(REFUSAL_EVERY).await;
+            if self.consensus.has_authority() {
+                // `status` names a node that is too old.
+                let _ = self.versions.begin_audit(UNARY_WITHIN).await;
+            }
+            let next = self.refusals.lock().front().cloned();
+            if let Some(act) = next
+                && self.record_refusal(&act).await
+            {
+                self.refusals.lock().pop_front();
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The leader's access to the journal, which its loop, its webhooks and the requests of operators share.
+//!
+//! The rules are in `run` and `record` of `primacy_core`. No failover waits for this module.
+
+mod gauges;
+mod rounds;
+mod webhooks;
+
+pub(super) use rounds::RecoveryRounds;
+
+use crate::observe::Neighbours;
+use parking_lot::Mutex;
+use primacy_config::NodeConfig;
+use primacy_consensus::Consensus;
+use primacy_core::record::{Contact, Trends};
+use primacy_core::{Command, Draft, Oversight, WallTime};
+use primacy_runtime::{now, sleep, wall};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, OwnedMutexGuard};
+
+const CONTACT_EVERY: Duration = Duration::from_millis(250);
+const WRITE_WITHIN: Duration = Duration::from_secs(10);
+
+/// What a node keeps in memory beside the journal.
+pub(crate) struct Recovery {
+    config: Arc<NodeConfig>,
+    consensus: Consensus,
+    neighbours: Arc<Neighbours>,
+    /// Held from reading the journal until the change is committed.
+    writing: Arc<tokio::sync::Mutex<()>>,
+    run_started: Notify,
+    contact: Mutex<Contact>,
+    trends: Mutex<Trends>,
+}
+
+impl Recovery {
+    pub(crate) fn new(
+        config: Arc<NodeConfig>,
+        consensus: Consensus,
+        neighbours: Arc<Neighbours>,
+    ) -> Recovery {
+        Recovery {
+            config,
+            consensus,
+            neighbours,
+            writing: Arc::default(),
+            run_started: Notify::new(),
+            contact: Mutex::default(),
+            trends: Mutex::default(),
+        }
+    }
+
+    /// Notes each contact with a leader, and delivers alerts, until it is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let contact = async {
+            loop {
+                if self.consensus.staleness().is_some_and(|age| age <= Contact::GAP_MAX / 4) {
+                    self.contact.lock().note(now(), wall());
+                }
+                sleep(CONTACT_EVERY).await;
+            }
+        };
+        let deliveries = self.config.webhooks.iter().map(|webhook| webhooks::deliver(&self, webhook));
+        tokio::join!(contact, futures::future::join_all(deliveries));
+    }
+
+    /// Begins a change. No other change begins on this node before the guard is dropped.
+    pub(crate) async fn draft(&self) -> (OwnedMutexGuard<()>, Draft) {
+        let writing = self.writing.clone().lock_owned().await;
+        (writing, self.consensus.read(|state| Draft::new(&state.overseen.journal, wall())))
+    }
+
+    /// The command that commits a draft; none if nothing has changed.
+    pub(crate) fn command(&self, draft: Draft) -> Option<Command> {
+        let webhooks = self.config.webhooks.iter().map(|webhook| webhook.name.as_str());
+        draft.finish(webhooks, primacy_wire::encode_record).map(|change| Oversight::Write(change).into())
+    }
+
+    /// Wakes the leader's loop for a run that was committed.
+    pub(crate) fn note_run_started(&self) {
+        self.run_started.notify_one();
+    }
+
+    /// The time after `recorded` in which no leader is known to have watched.
+    pub(crate) fn unwatched_since(&self, recorded: WallTime) -> Option<(WallTime, WallTime)> {
+        self.contact.lock().gap(recorded)
+    }
+
+    pub(crate) fn trends(&self) -> Trends {
+        self.trends.lock().clone()
+    }
+
+    fn keeps_journal(&self) -> bool {
+        self.consensus.has_authority() && self.consensus.read(|state| state.overseen.since.is_some())
+    }
+}

@@ -1,0 +1,111 @@
+//! The records that the mirrors of this node saved, because only a replaced Kafka cluster had them, or because their
+//! topic was deleted.
+
+use crate::credentials::cluster_access;
+use primacy_config::NodeConfig;
+use primacy_core::{Epoch, GroupName, MemberName, MemberSpec};
+pub use primacy_kafka::export::{ExportFile, ReplayError};
+use primacy_kafka::link::authority;
+use primacy_kafka::{Cluster, ClusterAccess, LinkError, Security, export};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The files from one cluster, after one change of the active cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Export {
+    /// The epoch of the active cluster that lacked the records.
+    pub epoch: Epoch,
+    /// The member that had them.
+    pub member: MemberName,
+    /// One file for each partition.
+    pub files: Vec<ExportFile>,
+}
+
+/// The exports of a group, the oldest first.
+///
+/// # Errors
+/// A directory or a file that cannot be read.
+pub async fn list(node: &NodeConfig, group: &GroupName) -> io::Result<Vec<Export>> {
+    let of_group = of_group(&node.node.data_dir, group);
+    // Unlike the exports, the data directory must be there.
+    if !node.node.data_dir.read_dir().and_then(|_| of_group.try_exists())? {
+        return Ok(Vec::new());
+    }
+    let mut exports = Vec::new();
+    for entry in of_group.read_dir()? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let Some((epoch, member)) = name.to_str().and_then(|name| name.split_once('-')) else { continue };
+        let (Ok(epoch), Ok(member)) = (epoch.parse(), MemberName::new(member)) else { continue };
+        exports.push(Export { epoch: Epoch(epoch), member, files: export::list(&entry.path()).await? });
+    }
+    exports.sort_by_key(|export| export.epoch);
+    Ok(exports)
+}
+
+/// Writes the records of a file to the active cluster, through this node's gate. It logs in as the node's user, or
+/// as a `mirror_user` if that one may not write.
+///
+/// # Errors
+/// The node has no gate to the group; the first batch that is not acknowledged.
+pub async fn replay(node: &NodeConfig, group: &GroupName, file: &mut ExportFile) -> Result<(), ReplayError> {
+    let mut gates = node.gates.iter().filter(|gate| gate.group == *group);
+    let (port, gate) =
+        gates.find_map(|gate| Some((gate.listen.port(), gate.kafka.as_ref()?))).ok_or_else(|| {
+            LinkError::Configuration(format!(
+                "this node has no [[gate]] with ports to {group}, which a replay needs"
+            ))
+        })?;
+    let own = node.kafka.of(group);
+    let logins = std::iter::once(own.sasl.clone()).chain(own.writers.iter().cloned().map(Some)).map(|sasl| {
+        let tls = own.tls.clone().filter(|_| gate.tls.is_some());
+        Cluster::new(ClusterAccess {
+            bootstrap: vec![authority(&gate.announce, port.into())],
+            security: Security { tls, sasl, writers: Vec::new() },
+            client_id: "primacy-replay".to_owned(),
+            continuity: None,
+        })
+    });
+    export::replay(file, &logins.collect::<Result<Vec<_>, _>>()?).await
+}
+
+/// The files of each deletion of a topic that this node has, the latest first.
+///
+/// # Errors
+/// A directory or a file that cannot be read.
+pub async fn of_deleted(
+    node: &NodeConfig,
+    group: &GroupName,
+    topic: &str,
+) -> io::Result<Vec<Vec<ExportFile>>> {
+    node.node.data_dir.read_dir()?;
+    export::list_deleted(&deleted_dir(&node.node.data_dir, group), topic).await
+}
+
+/// Has the mirror into a standby copy topics anew: these, or else all that are translated. Returns their names.
+///
+/// # Errors
+/// The standby lacks a topic, does not answer, or still has the old copy after a minute.
+pub async fn recopy(
+    node: &NodeConfig,
+    group: &GroupName,
+    standby: &MemberSpec,
+    topics: &[String],
+) -> Result<Vec<String>, String> {
+    let standby = cluster_access(&node.kafka, group, standby.addresses());
+    primacy_kafka::mirror::recopy(standby, group.as_str(), topics).await
+}
+
+/// The directory with the records of a group's deleted topics.
+pub(crate) fn deleted_dir(data_dir: &Path, group: &GroupName) -> PathBuf {
+    data_dir.join("deleted").join(group.as_str())
+}
+
+/// The directory of one export.
+pub(crate) fn dir(data_dir: &Path, group: &GroupName, member: &MemberName, epoch: Epoch) -> PathBuf {
+    of_group(data_dir, group).join(format!("{epoch}-{member}"))
+}
+
+fn of_group(data_dir: &Path, group: &GroupName) -> PathBuf {
+    data_dir.join("orphaned").join(group.as_str())
+}

@@ -1,0 +1,159 @@
+//! Follows the copy of a Redis primary's stream that held replies wait for, on this node or on another.
+
+use crate::site::covered::Covered;
+use crate::site::{SiteServices, tails};
+use primacy_core::{Epoch, GroupName, NodeId, RepliesOn};
+use primacy_redis::Tail;
+use primacy_runtime::{sleep, timeout, watch};
+use primacy_wire::v1;
+use primacy_wire::v1::site_client::SiteClient;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+const AGAIN_AFTER: Duration = Duration::from_millis(50);
+/// A followed node that sends nothing for this long is asked again. It sends a sign of life six times as
+/// often.
+const SILENT_AFTER: Duration = Duration::from_millis(1_500);
+
+/// Another primary has taken over, under a later epoch.
+struct EpochOver;
+
+/// Finds the node that keeps the copy of the stream, and follows how far the copy reaches.
+pub(super) struct Source {
+    pub(super) services: Weak<SiteServices>,
+    pub(super) group: GroupName,
+    pub(super) epoch: Epoch,
+    pub(super) on: RepliesOn,
+}
+
+impl Source {
+    /// Raises `covered` as the copy of this epoch's stream grows, until the epoch is over.
+    pub(super) async fn follow(self, covered: Arc<Covered>) {
+        loop {
+            let Some(services) = self.services.upgrade() else { return };
+            let mut changed = services.changed.subscribe();
+            let Ok(holds) = self.who(&services) else { return };
+            match holds {
+                Some(node) if node == services.me => {
+                    let own = self.own(&services);
+                    drop(services);
+                    let following = async {
+                        follow_own(own, &covered).await;
+                        sleep(AGAIN_AFTER).await;
+                    };
+                    tokio::select! {
+                        () = following => {}
+                        changed = changed.changed() => if changed.is_err() { return },
+                        () = self.until_another(node) => {}
+                    }
+                }
+                Some(node) => {
+                    let channel = services.channel_to(node);
+                    drop(services);
+                    if let Some(channel) = channel {
+                        self.other(node, SiteClient::new(channel), &covered).await;
+                    }
+                    sleep(AGAIN_AFTER).await;
+                }
+                None => {
+                    drop(services);
+                    sleep(AGAIN_AFTER).await;
+                }
+            }
+        }
+    }
+
+    /// The node that keeps the copy.
+    fn who(&self, services: &SiteServices) -> Result<Option<NodeId>, EpochOver> {
+        services.consensus.read(|state| {
+            let primary = state.groups.get(&self.group).and_then(|g| g.primary.as_ref());
+            let primary = primary.filter(|p| p.epoch == self.epoch).ok_or(EpochOver)?;
+            Ok(match self.on {
+                RepliesOn::Witness => primary.witness,
+                RepliesOn::RemoteCopy(node) => Some(node),
+                RepliesOn::NoNode => None,
+            })
+        })
+    }
+
+    /// This node's own copy.
+    fn own(&self, services: &SiteServices) -> Option<Own> {
+        match self.on {
+            RepliesOn::Witness => services.tail(&self.group, self.epoch).map(Own::Tail),
+            RepliesOn::RemoteCopy(_) => services.acknowledged(&self.group, self.epoch).map(Own::Word),
+            RepliesOn::NoNode => None,
+        }
+    }
+
+    /// Follows the copy of another node, until a different node keeps it.
+    async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &Covered) {
+        tokio::select! {
+            () = self.until_another(node) => {}
+            () = async {
+                match self.on {
+                    RepliesOn::Witness => self.tail_of(client, covered).await,
+                    RepliesOn::RemoteCopy(_) => self.word_of(client, covered).await,
+                    RepliesOn::NoNode => {}
+                }
+            } => {}
+        }
+    }
+
+    async fn until_another(&self, node: NodeId) {
+        loop {
+            sleep(tails::SIGN_OF_LIFE_EVERY).await;
+            let Some(services) = self.services.upgrade() else { return };
+            if !matches!(self.who(&services), Ok(Some(present)) if present == node) {
+                return;
+            }
+        }
+    }
+
+    /// Follows how far the tail of another node's witness reaches.
+    async fn tail_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &Covered) {
+        let request = v1::FetchTailRequest {
+            group: self.group.as_str().to_owned(),
+            of_epoch: self.epoch.0,
+            replid: String::new(),
+            from_bytes: tails::FROM_ITS_END,
+            follow: true,
+        };
+        let Ok(Ok(chunks)) = timeout(SILENT_AFTER, client.fetch_tail(request)).await else { return };
+        let mut chunks = chunks.into_inner();
+        while let Ok(Ok(Some(chunk))) = timeout(SILENT_AFTER, chunks.message()).await {
+            covered.raise(chunk.at_bytes + chunk.data.len() as u64);
+        }
+    }
+
+    /// Follows what the node that keeps the remote copy acknowledges.
+    async fn word_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &Covered) {
+        let request = v1::WatchTailRequest { group: self.group.as_str().to_owned(), of_epoch: self.epoch.0 };
+        let Ok(Ok(ends)) = timeout(SILENT_AFTER, client.watch_tail(request)).await else { return };
+        let mut ends = ends.into_inner();
+        while let Ok(Ok(Some(end))) = timeout(SILENT_AFTER, ends.message()).await {
+            covered.raise(end.end_bytes);
+        }
+    }
+}
+
+/// This node's own copy of the stream.
+enum Own {
+    /// The tail of its witness.
+    Tail(Tail),
+    /// The remote copy: the offset that it acknowledges.
+    Word(watch::Receiver<u64>),
+}
+
+/// Follows this node's own copy until it ends.
+async fn follow_own(own: Option<Own>, covered: &Covered) {
+    match own {
+        None => {}
+        Some(Own::Tail(tail)) => covered.follow(tail).await,
+        Some(Own::Word(mut acknowledged)) => loop {
+            covered.raise(*acknowledged.borrow_and_update());
+            if acknowledged.changed().await.is_err() {
+                return;
+            }
+        },
+    }
+}

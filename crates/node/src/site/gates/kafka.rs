@@ -1,0 +1,74 @@
+//! The gates of this node to Kafka groups.
+//!
+//! A gate opens as soon as the promotion is committed and it has a lease. In a switchover it pauses, so that
+//! clients get the answers to their writes, and keep their connections if the switchover is rolled back.
+
+use crate::credentials::cluster_access;
+use crate::site::{Intent, SiteServices, intent};
+use primacy_config::{GateConfig, KafkaAccess};
+use primacy_core::{Group, Moment};
+use primacy_kafka_gate::{KafkaGate, KafkaGateOptions, Route};
+use rustls::client::{ResolvesClientCert, Resumption};
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, SignatureScheme};
+use std::sync::Arc;
+
+/// The options of a gate, if it is one for Kafka.
+pub(super) fn options(config: &GateConfig, access: &KafkaAccess) -> Option<KafkaGateOptions> {
+    let kafka = config.kafka.as_ref()?;
+    // The node's own certificate would give the node's rights to every client, and so would a resumed session.
+    let for_clients = |own: &Arc<ClientConfig>| {
+        let mut tls = ClientConfig::clone(own);
+        tls.client_auth_cert_resolver = Arc::new(Certificate(kafka.broker_certificate.clone()));
+        tls.resumption = Resumption::disabled();
+        Arc::new(tls)
+    };
+    Some(KafkaGateOptions {
+        group: config.group.to_string(),
+        announce: kafka.announce.clone(),
+        ports: kafka.ports.clone(),
+        connections_max: config.connections_max,
+        tls: kafka.tls.clone(),
+        broker_tls: access.of(&config.group).tls.as_ref().map(for_clients),
+    })
+}
+
+/// Makes a gate match the state of its group. Returns whether it leads to the active cluster.
+pub(super) fn follow(gate: &KafkaGate, services: &SiteServices, group: &Group, at: Moment) -> bool {
+    let route = match intent(group) {
+        Intent::None => route(services, group, at),
+        Intent::Unplanned => None,
+        Intent::Planned => {
+            gate.pause();
+            return false;
+        }
+    };
+    let leads = route.is_some();
+    // The group still has its gates, so that a failover can start.
+    gate.lead(route.filter(|_| group.reset_since().is_none()));
+    leads
+}
+
+fn route(services: &SiteServices, group: &Group, at: Moment) -> Option<Route> {
+    let (name, primary) = (&group.spec.name, group.primary.as_ref()?);
+    let until = services.leases.until(name, primary.epoch, at)?;
+    let mut cluster =
+        cluster_access(&services.config.kafka, name, group.spec.member(&primary.member)?.addresses());
+    let shared = &services.cluster_view.kafka;
+    cluster.continuity = Some(shared.follow(group, &primary.member));
+    Some(Route { epoch: primary.epoch, cluster, until, tags_producers: shared.tags_producers() })
+}
+
+/// The certificate that brokers get, if any.
+#[derive(Debug)]
+struct Certificate(Option<Arc<CertifiedKey>>);
+
+impl ResolvesClientCert for Certificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.0.clone()
+    }
+
+    fn has_certs(&self) -> bool {
+        self.0.is_some()
+    }
+}

@@ -1,0 +1,363 @@
+//! The leases of this node. Each counts from the moment of its request by this node's clock, and ends `ttl`
+//! later.
+//!
+//! The clock is the kernel's boot-time clock, so the leases of a suspended machine are over when it wakes.
+//!
+//! A node that cannot reach the leader may reach another node that can, and that node passes the request on.
+//! So a cut between the leader and the primary's site alone does not stop the primary. The path that worked
+//! last is tried first, and the next one as soon as one fails or is slow.
+
+use super::SiteServices;
+use crate::observe::{Granted, LeaseAsk};
+use crate::peers::Channel;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use primacy_core::{Epoch, GroupName, MemberName, Moment, NodeId, WallTime};
+use primacy_runtime::{now, sleep, timeout};
+use primacy_wire::v1;
+use primacy_wire::v1::site_client::SiteClient;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tonic::Request;
+
+/// After the deadline divided by this without an answer, the request is also sent by the next path.
+const HESITATES_AFTER: u32 = 4;
+/// The pause before the next request after a refusal, or while there is no leader.
+pub(super) const AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// The leases that this node has.
+pub(super) struct Leases {
+    held: Mutex<BTreeMap<GroupName, Lease>>,
+    /// When this node last closed its witness of a group. The leader was told, and may have let another node
+    /// take over.
+    let_go: Mutex<BTreeMap<GroupName, Moment>>,
+    /// When this process started. Witnesses of earlier processes were closed before.
+    began: Moment,
+    /// Added to a moment of this process, so that moments of the next process compare as later.
+    epoch_us: u64,
+}
+
+#[derive(Clone, Debug)]
+struct Lease {
+    epoch: Epoch,
+    until: Moment,
+    witness_until: Moment,
+    /// Until when this node may run the mirror into each member.
+    mirrors_until: BTreeMap<MemberName, Moment>,
+}
+
+/// The leases that a node needs for a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Want {
+    pub(super) epoch: Epoch,
+    pub(super) witness: bool,
+    /// Whether the node's gates release replies once the witness at the primary's site has their writes.
+    pub(super) on_witness: bool,
+    /// The members into which this node could run the mirror.
+    pub(super) mirrors: Vec<MemberName>,
+}
+
+impl Want {
+    pub(super) fn ask(&self, group: &GroupName, leases: &Leases) -> LeaseAsk {
+        LeaseAsk {
+            group: group.clone(),
+            epoch: self.epoch,
+            witness: self.witness,
+            on_witness: self.on_witness,
+            closed_before: leases.stamp(leases.closed_before(group)),
+            mirrors: self.mirrors.clone(),
+        }
+    }
+}
+
+impl Leases {
+    pub(super) fn new(began: Moment, wall: WallTime) -> Leases {
+        let epoch_us = wall.0.saturating_sub(began.0);
+        Leases { held: Mutex::default(), let_go: Mutex::default(), began, epoch_us }
+    }
+
+    /// A moment in the form that the leader gets. The leader compares it only with other moments of this
+    /// node.
+    pub(super) fn stamp(&self, at: Moment) -> Moment {
+        Moment(self.epoch_us + at.0)
+    }
+
+    /// Until when the primary of `epoch` stays the primary; `None` without a lease.
+    pub(super) fn until(&self, group: &GroupName, epoch: Epoch, at: Moment) -> Option<Moment> {
+        self.held(group, epoch).map(|lease| lease.until).filter(|until| *until > at)
+    }
+
+    /// Until when this node may be the witness.
+    pub(super) fn witness(&self, group: &GroupName, epoch: Option<Epoch>, at: Moment) -> Option<Moment> {
+        self.held(group, epoch?).map(|lease| lease.witness_until).filter(|until| *until > at)
+    }
+
+    /// Until when this node may run the mirror into a member.
+    pub(super) fn mirror(
+        &self,
+        group: &GroupName,
+        member: &MemberName,
+        epoch: Epoch,
+        at: Moment,
+    ) -> Option<Moment> {
+        let until = self.held(group, epoch)?.mirrors_until.get(member).copied();
+        until.filter(|until| *until > at)
+    }
+
+    /// When the next lease of a group ends.
+    pub(super) fn next_end(&self, group: &GroupName, at: Moment) -> Option<Moment> {
+        let leases = self.held.lock();
+        let lease = leases.get(group)?;
+        let ends = lease.mirrors_until.values().copied().chain([lease.until, lease.witness_until]);
+        ends.filter(|end| *end > at).min()
+    }
+
+    fn held(&self, group: &GroupName, epoch: Epoch) -> Option<Lease> {
+        let leases = self.held.lock();
+        leases.get(group).filter(|lease| lease.epoch == epoch).cloned()
+    }
+
+    /// When this node last closed its witness of a group.
+    fn closed_before(&self, group: &GroupName) -> Moment {
+        let let_go = self.let_go.lock();
+        let_go.get(group).copied().unwrap_or(self.began)
+    }
+
+    /// Notes that the witness of a group is closed. To attach again, this node needs a lease that it requests
+    /// later.
+    pub(super) fn let_go(&self, group: &GroupName, at: Moment) {
+        self.let_go.lock().insert(group.clone(), at);
+        let mut leases = self.held.lock();
+        if let Some(lease) = leases.get_mut(group) {
+            lease.witness_until = Moment::default();
+        }
+    }
+
+    /// Takes in leases that were requested at `asked_at` and hold from then on. Returns them without the right
+    /// to be the witness where this node has closed its witness since the request.
+    pub(super) fn take_in(&self, asked_at: Moment, granted: Granted) -> Vec<LeaseAsk> {
+        let (until, mut leases) = (asked_at.after(granted.ttl), granted.leases);
+        for grant in &mut leases {
+            grant.witness &= asked_at > self.closed_before(&grant.group);
+            self.granted(grant, until);
+        }
+        leases
+    }
+
+    fn granted(&self, grant: &LeaseAsk, until: Moment) {
+        let mut leases = self.held.lock();
+        let fresh = Lease {
+            epoch: grant.epoch,
+            until,
+            witness_until: Moment::default(),
+            mirrors_until: BTreeMap::new(),
+        };
+        let lease = leases.entry(grant.group.clone()).or_insert_with(|| fresh.clone());
+        match lease.epoch.cmp(&grant.epoch) {
+            Ordering::Equal => {}
+            Ordering::Less => *lease = fresh,
+            // A late answer, overtaken by one about the next primary.
+            Ordering::Greater => return,
+        }
+        lease.until = lease.until.max(until);
+        if grant.witness {
+            lease.witness_until = lease.witness_until.max(until);
+        }
+        for member in &grant.mirrors {
+            let before = lease.mirrors_until.entry(member.clone()).or_default();
+            *before = (*before).max(until);
+        }
+        debug_assert!(
+            lease.mirrors_until.values().chain([&lease.witness_until]).all(|right| *right <= lease.until),
+            "a right outlasts its lease"
+        );
+    }
+}
+
+/// The answer to a request for leases.
+pub(super) struct Answer {
+    asked_at: Moment,
+    granted: Option<Granted>,
+    way: Option<Way>,
+}
+
+/// The path by which an answer came from another node.
+#[derive(Clone, Copy)]
+struct Way {
+    by: NodeId,
+    /// The leader at that time, as far as this node knew.
+    leader: Option<NodeId>,
+}
+
+/// The requests for leases, one at a time: for all groups each `lease_renew`, and in between for those that lack one.
+#[derive(Default)]
+pub(super) struct Asking {
+    wanted: BTreeMap<GroupName, Want>,
+    /// The groups that no request has named since their wish changed.
+    new: BTreeSet<GroupName>,
+    /// The groups of the last request that have no lease from it: all of them while it is under way.
+    lacking: BTreeSet<GroupName>,
+    last_at: Moment,
+    /// When all leases are due again.
+    renew_at: Moment,
+    /// The path of the last answer.
+    way: Option<Way>,
+    under_way: Option<BoxFuture<'static, Answer>>,
+}
+
+impl Asking {
+    /// Sets the leases that this node needs for a group.
+    pub(super) fn want(&mut self, group: &GroupName, want: Option<Want>) {
+        let Some(want) = want else {
+            self.wanted.remove(group);
+            self.new.remove(group);
+            self.lacking.remove(group);
+            return;
+        };
+        if self.wanted.insert(group.clone(), want.clone()) != Some(want) {
+            self.new.insert(group.clone());
+        }
+    }
+
+    /// Sends a request when it is due. Returns when the next one is.
+    pub(super) fn plan(&mut self, services: &SiteServices, at: Moment) -> Option<Moment> {
+        if self.wanted.is_empty() || self.under_way.is_some() {
+            return None;
+        }
+        let again_at = if self.lacking.is_empty() { self.renew_at } else { self.last_at.after(AGAIN_AFTER) };
+        let due = again_at.min(self.renew_at);
+        if at < due && self.new.is_empty() {
+            return Some(due);
+        }
+        self.lacking.append(&mut self.new);
+        if at >= self.renew_at {
+            self.lacking = self.wanted.keys().cloned().collect();
+        }
+        if self.lacking.len() == self.wanted.len() {
+            self.renew_at = at.after(services.config.cluster.timings.lease_renew);
+        }
+        let asks = self
+            .lacking
+            .iter()
+            .filter_map(|group| Some(self.wanted.get(group)?.ask(group, &services.leases)));
+        self.last_at = at;
+        self.under_way = Some(ask(services, asks.collect(), self.way, at));
+        None
+    }
+
+    /// The answer to the request under way. Never returns without one.
+    pub(super) async fn answered(&mut self) -> Answer {
+        match &mut self.under_way {
+            Some(asking) => asking.await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns the groups of the request.
+    pub(super) fn take_in(&mut self, services: &SiteServices, answer: Answer) -> BTreeSet<GroupName> {
+        self.under_way = None;
+        self.way = answer.way;
+        let asked = self.lacking.clone();
+        for grant in services.leases.take_in(answer.asked_at, answer.granted.unwrap_or_default()) {
+            // A refused mirror lease is no reason to hurry: another node runs that mirror.
+            let is_enough = |want: &Want| grant.epoch == want.epoch && (grant.witness || !want.witness);
+            if self.wanted.get(&grant.group).is_some_and(is_enough) {
+                self.lacking.remove(&grant.group);
+            }
+        }
+        asked
+    }
+}
+
+pub(super) fn request(me: NodeId, asks: &[LeaseAsk], wait: Duration) -> v1::RenewRequest {
+    let asks = asks.iter().map(|ask| v1::LeaseAsk {
+        group: ask.group.as_str().to_owned(),
+        epoch: ask.epoch.0,
+        witness: ask.witness,
+        on_witness: ask.on_witness,
+        closed_before_us: ask.closed_before.0,
+        mirrors: ask.mirrors.iter().map(ToString::to_string).collect(),
+    });
+    v1::RenewRequest { node_id: me.0, asks: asks.collect(), wait_us: wait.as_micros() as u64 }
+}
+
+/// Requests leases from the leader, which may be this node. `asked_at` is taken before anything is sent.
+fn ask(
+    services: &SiteServices,
+    asks: Vec<LeaseAsk>,
+    last: Option<Way>,
+    asked_at: Moment,
+) -> BoxFuture<'static, Answer> {
+    let within = services.config.cluster.timings.lease_renew;
+    if services.consensus.leadership().borrow().leading {
+        let granted = services
+            .consensus
+            .has_authority()
+            .then(|| services.cluster_view.grant(services.me, &asks, now(), &services.consensus));
+        return Box::pin(std::future::ready(Answer { asked_at, granted: granted.flatten(), way: None }));
+    }
+    let leader = services.consensus.leadership().borrow().leader.as_ref().map(|leader| leader.id);
+    let ways = ways(services, leader, last.filter(|way| way.leader == leader));
+    let me = services.me;
+    Box::pin(async move {
+        let request = request(me, &asks, Duration::ZERO);
+        let answered = timeout(within, first_answer(ways, &request, within)).await.ok().flatten();
+        let (way, granted) = answered.map(|(by, response)| (Way { by, leader }, read(response))).unzip();
+        Answer { asked_at, granted, way }
+    })
+}
+
+/// The paths to the leader: the leader itself and the other nodes, which may reach it. The node that answered
+/// last comes first.
+fn ways(services: &SiteServices, leader: Option<NodeId>, last: Option<Way>) -> Vec<(NodeId, Channel)> {
+    let membership = services.consensus.membership();
+    let others = membership.nodes.iter().filter(|(id, _)| **id != services.me);
+    let mut ways: Vec<_> =
+        others.filter_map(|(id, node)| Some((*id, services.peers.channel(&node.address)?))).collect();
+    ways.sort_by_key(|(id, _)| (last.is_none_or(|way| way.by != *id), leader != Some(*id)));
+    ways
+}
+
+/// The first answer of a leader, by any path.
+async fn first_answer(
+    ways: Vec<(NodeId, Channel)>,
+    request: &v1::RenewRequest,
+    within: Duration,
+) -> Option<(NodeId, v1::RenewResponse)> {
+    let mut ways = ways.into_iter();
+    let mut asked = FuturesUnordered::new();
+    loop {
+        if let Some((id, channel)) = ways.next() {
+            asked.push(async move {
+                let mut message = Request::new(request.clone());
+                message.set_timeout(within);
+                (id, SiteClient::new(channel).renew(message).await)
+            });
+        } else if asked.is_empty() {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            Some((id, answer)) = asked.next() => if let Ok(answer) = answer {
+                return Some((id, answer.into_inner()));
+            },
+            () = sleep(within / HESITATES_AFTER), if ways.len() > 0 => {}
+        }
+    }
+}
+
+/// The granted leases. All of them last for the shortest time in the answer.
+pub(super) fn read(response: v1::RenewResponse) -> Granted {
+    let ttl_us = response.grants.iter().map(|grant| grant.ttl_us).min().unwrap_or_default();
+    let leases = response.grants.into_iter().filter_map(|grant| {
+        let group = GroupName::new(grant.group).ok()?;
+        let mirrors = grant.mirrors.into_iter().map(MemberName::new).collect::<Result<_, _>>().ok()?;
+        let (epoch, closed_before) = (Epoch(grant.epoch), Moment::default());
+        let (witness, on_witness) = (grant.witness, false);
+        Some(LeaseAsk { group, epoch, witness, on_witness, closed_before, mirrors })
+    });
+    Granted { leases: leases.collect(), ttl: Duration::from_micros(ttl_us) }
+}

@@ -1,0 +1,64 @@
+//! Stops the mirror into the candidate of a transition, so that the candidate can become the active cluster.
+//!
+//! No lease is granted during a transition. The mirror drains under the rest of its last one, which lasts for
+//! `lease_ttl` less `lease_renew` at least.
+
+use super::{Handle, Key, Work};
+use crate::site::SiteServices;
+use primacy_core::view::MirrorEnding;
+use primacy_core::{Epoch, Moment, Phase, Transition};
+use primacy_runtime::{Task, now, spawn, timeout};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the mirror may copy while the gates are closed.
+const DRAIN_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long it may take to save its progress. Without that, the next mirror compares more records.
+const SAVE_WITHIN: Duration = Duration::from_millis(500);
+
+impl SiteServices {
+    /// Begins to stop a mirror if that is due: when the gates are closed, or at once if its source is lost.
+    pub(super) fn end_mirror(
+        self: &Arc<Self>,
+        key: &Key,
+        handle: &Handle,
+        t: &Transition,
+    ) -> Option<(Epoch, Task<()>)> {
+        let sampled_at = handle.report(now()).sampled_at;
+        let is_lost = !t.planned
+            && self
+                .cluster_view
+                .own_answer(&key.0, t.from.as_ref()?)
+                .is_none_or(|(at, _)| now().since(at.max(sampled_at.unwrap_or_default())) > DRAIN_WITHIN);
+        if t.phase != Phase::Rescue && !(t.phase == Phase::Fence && is_lost) {
+            return None;
+        }
+        let (services, key, handle) = (Arc::downgrade(self), key.clone(), handle.clone());
+        let (epoch, is_planned) = (t.epoch, t.planned);
+        let ending = async move {
+            let failure = match &handle.work {
+                Work::Others(_) => Some("an external mirror copies the records".to_owned()),
+                Work::Ours(mirror) => {
+                    let lost = || "the old cluster does not answer".to_owned();
+                    let failure = if is_lost {
+                        Some(lost())
+                    } else {
+                        mirror.drain(DRAIN_WITHIN, is_planned).await.err()
+                    };
+                    if !is_planned {
+                        let _ = timeout(SAVE_WITHIN, mirror.delete_saved_topics()).await;
+                    }
+                    let _ = timeout(SAVE_WITHIN, mirror.stop()).await;
+                    failure
+                }
+            };
+            handle.until.set(Moment(0));
+            handle.ended.get_or_init(|| MirrorEnding { epoch, failure });
+            if let Some(services) = services.upgrade() {
+                services.tell_mirror(&key, handle.report(now()));
+            }
+        };
+        Some((epoch, spawn(ending)))
+    }
+}

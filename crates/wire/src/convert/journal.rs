@@ -1,0 +1,321 @@
+//! Converts the journal: its records, the work in progress, and runs.
+
+use super::{chosen, each, mirror, optional, parsed, required};
+use crate::{WireError, v1};
+use primacy_core::{
+    Alert, DrillTimes, Epoch, Evacuated, OnFailure, Period, PeriodKind, Progress, Record, Run, RunCheck,
+    RunKind, RunRequest, RunStep, StepState, WallTime,
+};
+use prost::Message;
+use std::fmt::Display;
+use std::str::FromStr;
+
+mirror!(PeriodKind { Managed, Outage, AboveRpo, DrillOverdue, Unwatched });
+mirror!(RunKind { Drill, Evacuation, Return });
+
+/// Encodes a record of the journal.
+pub fn encode_record(record: &Record) -> Vec<u8> {
+    v1::RecoveryRecord::from(record).encode_to_vec()
+}
+
+/// Decodes a record of the journal; none if it is of no kind that this version knows.
+pub fn decode_record(bytes: &[u8]) -> Option<Record> {
+    match v1::RecoveryRecord::decode(bytes).ok()? {
+        v1::RecoveryRecord { transition: Some(transition), objectives, at_risk_ms, .. } => {
+            Some(Record::Transition {
+                transition: Box::new(transition.try_into().ok()?),
+                objectives: objectives.unwrap_or_default().try_into().ok()?,
+                at_risk_ms,
+            })
+        }
+        v1::RecoveryRecord { period: Some(period), .. } => period.try_into().ok().map(Record::Period),
+        v1::RecoveryRecord { run, .. } => run?.try_into().ok().map(Record::Run),
+    }
+}
+
+impl From<&Record> for v1::RecoveryRecord {
+    fn from(record: &Record) -> Self {
+        match record {
+            Record::Transition { transition, objectives, at_risk_ms } => Self {
+                transition: Some(transition.as_ref().into()),
+                objectives: Some(objectives.into()),
+                at_risk_ms: *at_risk_ms,
+                ..Self::default()
+            },
+            Record::Period(period) => Self { period: Some(period.into()), ..Self::default() },
+            Record::Run(run) => Self { run: Some(run.into()), ..Self::default() },
+        }
+    }
+}
+
+pub(super) fn encode_progress(progress: &Progress) -> Vec<u8> {
+    let us = |at: Option<WallTime>| at.map(|at| at.0);
+    let evacuated = progress.evacuated.iter().map(|one| v1::Evacuated {
+        group: one.group.to_string(),
+        site: one.site.clone(),
+        member: text(one.member.as_ref()),
+    });
+    let drilled = progress.drills.iter().map(|(group, times)| v1::Drilled {
+        group: group.to_string(),
+        passed_at_us: us(times.passed_at),
+        announced_at_us: us(times.announced_at),
+        tried_at_us: us(times.tried_at),
+    });
+    let alerts = progress.alerts.iter().cloned().map(
+        |Alert { number, at, name, group, severity, summary, status }| v1::Alert {
+            number,
+            at_us: at.0,
+            name,
+            group: text(group.as_ref()),
+            severity,
+            summary,
+            status,
+        },
+    );
+    let delivered = progress
+        .delivered
+        .iter()
+        .map(|(webhook, number)| v1::Delivered { webhook: webhook.clone(), number: *number });
+    let state = v1::RecoveryState {
+        watched_until_us: progress.watched_until.0,
+        last_number: progress.last_number,
+        open: progress.open.iter().map(Into::into).collect(),
+        run: progress.run.as_ref().map(Into::into),
+        evacuated: evacuated.collect(),
+        drilled: drilled.collect(),
+        alerts: alerts.collect(),
+        delivered: delivered.collect(),
+    };
+    state.encode_to_vec()
+}
+
+pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
+    let state = v1::RecoveryState::decode(bytes).map_err(|e| WireError::new("journal", e.to_string()))?;
+    let evacuated = state.evacuated.into_iter().map(|v1::Evacuated { group, site, member }| {
+        Ok(Evacuated {
+            group: parsed(&group, "evacuated.group")?,
+            site,
+            member: name(&member, "evacuated.member")?,
+        })
+    });
+    let drills = state.drilled.into_iter().map(|one| {
+        let [passed_at, announced_at, tried_at] =
+            [one.passed_at_us, one.announced_at_us, one.tried_at_us].map(|us| us.map(WallTime));
+        Ok((parsed(&one.group, "drilled.group")?, DrillTimes { passed_at, announced_at, tried_at }))
+    });
+    let alerts = state.alerts.into_iter().map(|alert| {
+        let group = name(&alert.group, "alerts.group")?;
+        let v1::Alert { number, at_us, name, severity, summary, status, .. } = alert;
+        Ok(Alert { number, at: WallTime(at_us), name, group, severity, summary, status })
+    });
+    Ok(Progress {
+        watched_until: WallTime(state.watched_until_us),
+        last_number: state.last_number,
+        open: each(state.open, "open")?,
+        run: optional(state.run, "run")?,
+        evacuated: evacuated.collect::<Result<_, WireError>>()?,
+        drills: drills.collect::<Result<_, WireError>>()?,
+        alerts: alerts.collect::<Result<_, WireError>>()?,
+        delivered: state.delivered.into_iter().map(|one| (one.webhook, one.number)).collect(),
+    })
+}
+
+impl From<&Period> for v1::RecordedPeriod {
+    fn from(period: &Period) -> Self {
+        Self {
+            kind: v1::PeriodKind::from(period.kind).into(),
+            group: text(period.group.as_ref()),
+            from_us: period.from.0,
+            to_us: period.to.map(|to| to.0),
+            detail: period.detail.clone(),
+        }
+    }
+}
+
+impl TryFrom<v1::RecordedPeriod> for Period {
+    type Error = WireError;
+
+    fn try_from(period: v1::RecordedPeriod) -> Result<Self, WireError> {
+        Ok(Self {
+            kind: chosen::<v1::PeriodKind, _>(period.kind, "kind")?,
+            group: name(&period.group, "group")?,
+            from: WallTime(period.from_us),
+            to: period.to_us.map(WallTime),
+            detail: period.detail,
+        })
+    }
+}
+
+impl From<&RunRequest> for v1::StartRunRequest {
+    fn from(request: &RunRequest) -> Self {
+        let RunRequest {
+            kind,
+            subject,
+            dry_run,
+            at_once,
+            on_failure,
+            ungraceful,
+            allow_unprotected,
+            requested_by,
+            reason,
+        } = request.clone();
+        let on_failure = match on_failure {
+            OnFailure::Stop => v1::OnFailure::Stop,
+            OnFailure::Continue => v1::OnFailure::Continue,
+            OnFailure::RollBack => v1::OnFailure::RollBack,
+        };
+        let (kind, on_failure) = (v1::RunKind::from(kind).into(), on_failure.into());
+        Self {
+            kind,
+            subject,
+            dry_run,
+            at_once,
+            on_failure,
+            ungraceful,
+            allow_unprotected,
+            requested_by,
+            reason,
+        }
+    }
+}
+
+impl TryFrom<v1::StartRunRequest> for RunRequest {
+    type Error = WireError;
+
+    fn try_from(request: v1::StartRunRequest) -> Result<Self, WireError> {
+        // Version 0.3.0 stored an unknown value as it came, and stopped then.
+        let on_failure = match request.on_failure() {
+            v1::OnFailure::Stop => OnFailure::Stop,
+            v1::OnFailure::Continue => OnFailure::Continue,
+            v1::OnFailure::RollBack => OnFailure::RollBack,
+        };
+        let v1::StartRunRequest {
+            kind,
+            subject,
+            dry_run,
+            at_once,
+            ungraceful,
+            allow_unprotected,
+            requested_by,
+            reason,
+            ..
+        } = request;
+        let kind = chosen::<v1::RunKind, _>(kind, "kind")?;
+        Ok(Self {
+            kind,
+            subject,
+            dry_run,
+            at_once,
+            on_failure,
+            ungraceful,
+            allow_unprotected,
+            requested_by,
+            reason,
+        })
+    }
+}
+
+impl From<&Run> for v1::Run {
+    fn from(run: &Run) -> Self {
+        let checks = run.checks.iter().cloned().map(|RunCheck { name, passed, detail }| v1::Check {
+            name,
+            passed,
+            detail,
+        });
+        Self {
+            id: run.id,
+            request: Some((&run.request).into()),
+            started_at_us: run.started_at.0,
+            ended_at_us: run.ended_at.map(|at| at.0),
+            steps: run.steps.iter().map(Into::into).collect(),
+            checks: checks.collect(),
+            passed: run.passed,
+        }
+    }
+}
+
+impl TryFrom<v1::Run> for Run {
+    type Error = WireError;
+
+    fn try_from(run: v1::Run) -> Result<Self, WireError> {
+        let checks = run.checks.into_iter().map(|v1::Check { name, passed, detail }| RunCheck {
+            name,
+            passed,
+            detail,
+        });
+        Ok(Self {
+            id: run.id,
+            request: required(run.request, "request")?,
+            started_at: WallTime(run.started_at_us),
+            ended_at: run.ended_at_us.map(WallTime),
+            steps: each(run.steps, "steps")?,
+            checks: checks.collect(),
+            passed: run.passed,
+        })
+    }
+}
+
+impl From<&RunStep> for v1::RunStep {
+    fn from(step: &RunStep) -> Self {
+        let state = match step.state {
+            StepState::Waiting => v1::StepState::Waiting,
+            StepState::Moving => v1::StepState::Moving,
+            StepState::Done => v1::StepState::Done,
+            StepState::Failed => v1::StepState::Failed,
+            StepState::Skipped => v1::StepState::Skipped,
+        };
+        Self {
+            group: step.group.to_string(),
+            from: text(step.from.as_ref()),
+            to: text(step.to.as_ref()),
+            after: step.after.clone(),
+            state: state.into(),
+            since_us: step.since.0,
+            expected_ms: step.expected_ms,
+            note: step.note.clone(),
+            epoch: step.epoch.map(|epoch| epoch.0),
+            outage_us: step.outage_us,
+            lost: step.lost.as_ref().map(Into::into),
+            undoes: step.undoes,
+            rto_ms: step.rto_ms,
+        }
+    }
+}
+
+impl TryFrom<v1::RunStep> for RunStep {
+    type Error = WireError;
+
+    fn try_from(step: v1::RunStep) -> Result<Self, WireError> {
+        let state = match step.state() {
+            v1::StepState::Waiting => StepState::Waiting,
+            v1::StepState::Moving => StepState::Moving,
+            v1::StepState::Done => StepState::Done,
+            v1::StepState::Failed => StepState::Failed,
+            v1::StepState::Skipped => StepState::Skipped,
+        };
+        Ok(Self {
+            group: parsed(&step.group, "group")?,
+            from: name(&step.from, "from")?,
+            to: name(&step.to, "to")?,
+            after: step.after,
+            state,
+            since: WallTime(step.since_us),
+            expected_ms: step.expected_ms,
+            note: step.note,
+            epoch: step.epoch.map(Epoch),
+            outage_us: step.outage_us,
+            lost: optional(step.lost, "lost")?,
+            undoes: step.undoes,
+            rto_ms: step.rto_ms,
+        })
+    }
+}
+
+/// In these messages an empty text stands for no name.
+fn text(name: Option<&impl Display>) -> String {
+    name.map(ToString::to_string).unwrap_or_default()
+}
+
+fn name<T: FromStr<Err: Display>>(text: &str, field: &str) -> Result<Option<T>, WireError> {
+    (!text.is_empty()).then(|| parsed(text, field)).transpose()
+}

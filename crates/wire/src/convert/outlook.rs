@@ -1,0 +1,32 @@
+//! Converts the outlook of a group. It is only ever sent.
+
+use crate::v1;
+use primacy_core::check::forecast::Forecast;
+use primacy_core::record::{AtRisk, LinkDelay, Outlook};
+
+impl From<Outlook> for v1::Outlook {
+    fn from(outlook: Outlook) -> Self {
+        let forecast = |Forecast { fault, ms, remedy }| v1::Forecast { fault: fault.to_owned(), ms, remedy };
+        let risk = |AtRisk { bytes, records, ms }| v1::AtRisk { bytes, records, ms };
+        let link = |link: LinkDelay| v1::LinkDelay {
+            member: link.member.to_string(),
+            site: link.site.to_string(),
+            round_trip_us: link.round_trip.as_micros() as u64,
+            processing_us: link.processing.map(|processing| processing.as_micros() as u64),
+            trend: link.trend.word().to_owned(),
+            at_risk: link.at_risk.map(risk),
+            bytes_per_second: link.bytes_per_second,
+        };
+        Self {
+            forecasts: outlook.forecasts.into_iter().map(forecast).collect(),
+            at_risk: outlook.at_risk.map(risk),
+            links: outlook.links.into_iter().map(link).collect(),
+            problems: outlook.problems,
+            drill_passed_us: outlook.drill_passed_at.map(|at| at.0),
+            drill_planned_us: outlook.drill_planned_at.map(|at| at.0),
+            drill_overdue: outlook.drill_overdue,
+            would_block: outlook.would_block.map(|would_block| would_block.to_string()),
+            failover_pause_ms: outlook.failover_pause.map(|pause| pause.as_millis() as u64),
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Grants, approvals and the audit trail.
+
+use super::{group_name, member_name, number, text, wall};
+use primacy_core::apply::Overseen;
+use primacy_core::{
+    AccessRole, Act, ActOutcome, Alert, Approval, Command, DrillPlan, DrillTimes, Epoch, Evacuated, Grant,
+    GroupPattern, Identity, JournalChange, JournalRecord, Loss, NodeId, OnFailure, Oversight, Period,
+    PeriodKind, Progress, Retention, Run, RunCheck, RunKind, RunRequest, RunStep, Settings, StepState, Token,
+    WallTime,
+};
+use proptest::collection::{btree_map, btree_set, vec};
+use proptest::prelude::*;
+use proptest::{option, sample::select};
+
+fn identity() -> impl Strategy<Value = Identity> {
+    prop_oneof![
+        "[a-z]{1,8}".prop_map(Identity::Client),
+        "[a-z]{1,8}".prop_map(Identity::Token),
+        (1..9u64).prop_map(|id| Identity::Node(NodeId(id))),
+    ]
+}
+
+fn settings() -> impl Strategy<Value = Settings> {
+    let grant = (identity(), select(AccessRole::ALL.to_vec()), "[a-z]{0,4}\\*")
+        .prop_map(|(identity, role, groups)| Grant { identity, role, groups: groups.parse().unwrap() });
+    let token =
+        (text(), wall(), text()).prop_map(|(hash, ends_at, created_by)| Token { hash, ends_at, created_by });
+    let retention = (number(), number()).prop_map(|(days, bytes)| Retention { days, bytes });
+    (number(), btree_set(grant, 0..3), btree_map("[a-z]{1,8}", token, 0..3), retention).prop_map(
+        |(version, grants, tokens, retention)| Settings {
+            version,
+            grants,
+            tokens,
+            retention,
+            drills: vec![DrillPlan {
+                groups: vec![GroupPattern::all()],
+                every_ms: version,
+                notice_ms: 1,
+                window: Some("w".into()),
+            }],
+        },
+    )
+}
+
+prop_compose! {
+    fn act()(
+        (at, by, proven, via) in (wall(), text(), any::<bool>(), option::of(text())),
+        (action, groups, detail) in (text(), vec(group_name(), 0..3), text()),
+        outcome in select(vec![ActOutcome::Done, ActOutcome::Begun, ActOutcome::Waiting, ActOutcome::Refused]),
+        (approved_by, emergency) in (option::of(text()), option::of(text())),
+    ) -> Act {
+        Act { at, by, proven, via, action, groups, detail, outcome, approved_by, emergency }
+    }
+}
+
+prop_compose! {
+    fn approval()(
+        (id, requested_by, action, detail) in (text(), identity(), text(), text()),
+        (role, groups) in (select(AccessRole::ALL.to_vec()), vec(group_name(), 0..3)),
+        (request, ends_at) in (vec(any::<u8>(), 0..9), wall()),
+    ) -> Approval {
+        Approval { id, requested_by, action, detail, role, groups, request, ends_at }
+    }
+}
+
+prop_compose! {
+    fn run()(
+        (kind, on_failure, state) in (
+            select(vec![RunKind::Drill, RunKind::Evacuation, RunKind::Return]),
+            select(vec![OnFailure::Stop, OnFailure::Continue, OnFailure::RollBack]),
+            select(vec![StepState::Waiting, StepState::Moving, StepState::Done, StepState::Failed, StepState::Skipped]),
+        ),
+        (group, from, to) in (group_name(), option::of(member_name()), option::of(member_name())),
+        (id, us, at, words, flags) in (number(), option::of(number()), wall(), text(), any::<[bool; 4]>()),
+    ) -> Run {
+        let request = RunRequest::new(kind, group.as_str(), &words);
+        let request = RunRequest { on_failure, at_once: 3, ungraceful: flags[0], allow_unprotected: flags[1], ..request };
+        let step = RunStep::new(group, (from, to), id, us);
+        let (epoch, lost) = (us.map(Epoch), us.map(Loss::AtMost));
+        let step = RunStep { state, since: at, after: vec![0], epoch, lost, outage_us: us, undoes: flags[2], ..step };
+        let checks = vec![RunCheck { name: "movable".to_owned(), passed: flags[3], detail: words }];
+        Run { id, request, started_at: at, ended_at: us.map(WallTime), steps: vec![step], checks, passed: flags[3] }
+    }
+}
+
+prop_compose! {
+    fn progress()(
+        (at, later, number, words) in (wall(), option::of(wall()), number(), text()),
+        (group, of, member, run) in (group_name(), option::of(group_name()), option::of(member_name()), option::of(run())),
+        kind in select(vec![PeriodKind::Managed, PeriodKind::Outage, PeriodKind::AboveRpo, PeriodKind::DrillOverdue, PeriodKind::Unwatched]),
+    ) -> Progress {
+        let [name, severity, status] = ["failover", "warning", "event"].map(str::to_owned);
+        Progress {
+            watched_until: at,
+            last_number: number,
+            open: vec![Period { kind, group: of.clone(), from: at, to: later, detail: words.clone() }],
+            run,
+            evacuated: vec![Evacuated { group: group.clone(), site: "east".to_owned(), member }],
+            drills: [(group, DrillTimes { passed_at: later, announced_at: Some(at), tried_at: None })].into(),
+            alerts: vec![Alert { number, at, name, group: of, severity, summary: words.clone(), status }],
+            delivered: [(words, number)].into(),
+        }
+    }
+}
+
+fn change() -> impl Strategy<Value = JournalChange> {
+    let record = (wall(), vec(any::<u8>(), 0..9)).prop_map(|(at, bytes)| JournalRecord { at, bytes });
+    (vec((number(), record), 0..3), progress().boxed()).prop_map(|(records, progress)| JournalChange {
+        version: 0,
+        records,
+        progress: progress.into(),
+    })
+}
+
+pub(super) fn oversight() -> impl Strategy<Value = Oversight> {
+    let effect = option::of((group_name(), wall()).prop_map(|(group, at)| Command::Unblock { group, at }));
+    prop_oneof![
+        wall().prop_map(|at| Oversight::Begin { at }),
+        (act(), option::of(text()), effect).prop_map(|(act, ends, effect)| Oversight::Audit {
+            act,
+            ends,
+            effect: effect.map(Box::new)
+        }),
+        change().prop_map(Oversight::Write),
+        settings().prop_map(Oversight::ChangeSettings),
+        (approval(), wall()).prop_map(|(approval, at)| Oversight::AwaitApproval { approval, at }),
+    ]
+}
+
+pub(super) fn overseen() -> impl Strategy<Value = Overseen> {
+    let begun = (settings(), vec(act(), 1..4), vec(approval(), 0..3), change()).prop_map(
+        |(settings, acts, approvals, change)| {
+            let approvals = approvals.into_iter().map(|approval| (approval.id.clone(), approval)).collect();
+            let mut overseen =
+                Overseen { since: Some(acts[0].at), settings, approvals, ..Overseen::default() };
+            overseen.journal.apply(&change);
+            for act in acts {
+                overseen.audit.append(act, Retention::default());
+            }
+            overseen
+        },
+    );
+    option::of(begun).prop_map(Option::unwrap_or_default)
+}
