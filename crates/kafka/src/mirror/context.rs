@@ -1,16 +1,16 @@
 //! What the parts of one mirror share.
 
-use super::deletions::DeletionState;
-use super::producers::Producers;
-use super::recent::Recent;
-use super::retention::{self, Repeats};
-use super::translation::Translation;
-use super::writers::Writers;
+use super::fencing::producers::Producers;
+use super::fencing::writers::Writers;
+use super::metadata::deletions::DeletionState;
+use super::metadata::retention::{self, Repeats};
+use super::plan::own_name;
+use super::prepare::recent::Recent;
+use super::progress::translation::Translation;
 use super::{MirrorPlan, MirrorStatus};
 use crate::batch::Producer;
 use crate::calls::{Place, init_producer, renew_producer};
 use crate::link::{Cluster, Holding, LinkError, Topology};
-use crate::pattern::OWN_PREFIX;
 use crate::rate::RateLimit;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -170,11 +170,6 @@ impl Context {
     pub(super) fn own_name(&self) -> String {
         own_name(&self.plan.group)
     }
-}
-
-/// The same for the mirrors of any group.
-pub(super) fn own_name(group: &str) -> String {
-    format!("{OWN_PREFIX}{group}")
 }
 
 /// Names the first few of some things. None if there are none.

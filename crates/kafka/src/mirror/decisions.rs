@@ -3,8 +3,8 @@
 //! A record that was copied to a wrong offset cannot be moved, because a log only grows. So each decision
 //! here is to leave the topic alone, unless the facts prove that the copy is exact.
 
-use super::kept::Kept;
-use super::translation::Translation;
+use super::progress::saved::Kept;
+use super::progress::translation::Translation;
 use super::{Gaps, Remedy, Unaligned};
 use crate::batch::{BadBatch, Header};
 use kafka_protocol::error::ResponseError;
@@ -333,8 +333,8 @@ pub(super) fn refused(partition: i32, offset: Option<i64>, why: &str) -> Unalign
 #[cfg(test)]
 #[allow(clippy::panic)]
 mod tests {
-    use super::super::kept::Moved;
     use super::*;
+    use crate::mirror::progress::saved::Moved;
 
     const A: Uuid = Uuid::from_u128(1);
     const B: Uuid = Uuid::from_u128(2);

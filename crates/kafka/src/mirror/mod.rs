@@ -7,60 +7,54 @@
 //! The mirror writes with its own producer id. So the target drops repeated batches and refuses batches that
 //! are out of order, and the first batch of a newer owner fences an older owner. If the mirror has users of
 //! its own, the brokers refuse older owners before it writes anything.
+//!
+//! | folder | job |
+//! |---|---|
+//! | `prepare` | finds the offset at which copying a partition starts |
+//! | `engine` | copies records |
+//! | `progress` | says how far a partition is copied, and how its offsets correspond |
+//! | `metadata` | copies topics, offsets of groups, ACLs, quotas and deletions |
+//! | `fencing` | keeps earlier owners from writing |
+//! | `transition` | does the mirror's part when another cluster becomes active |
+//! | `status` | says what the mirror does, and what an operator can do |
+//!
+//! An *owner* is one run of a mirror on one node. The *source* is the active cluster, and the *target* is the
+//! standby. A *gap* is a range of offsets without a record that consumers see.
 
-mod clock;
 mod context;
 mod decisions;
-mod deletions;
-mod divergence;
-mod drain;
 mod engine;
-mod fill;
-mod inherit;
-mod kept;
-mod ledger;
-mod offsets;
-mod part;
+mod fencing;
+mod metadata;
 mod plan;
 mod prepare;
-mod producers;
-mod pull;
-mod push;
-mod recent;
-mod recheck;
+mod progress;
 mod records;
-mod remedy;
-mod report;
-mod retention;
-mod rights;
 mod status;
 mod survey;
-mod tombstones;
-mod topics;
-mod translation;
-mod verify;
-mod writers;
+mod transition;
 
-pub use deletions::recopy;
 pub use engine::COPYING;
-pub use ledger::translated_topics;
+pub use metadata::deletions::recopy;
+pub use metadata::rights::CLIENT_RIGHTS;
 pub use plan::{Authority, Deletions, Exports, Gaps, MirrorPlan};
-pub use remedy::Remedy;
-pub use rights::CLIENT_RIGHTS;
+pub use progress::translated_topics;
 pub use status::{
-    GroupStatus, Lag, MirrorStatus, Mode, PartitionStatus, Progress, Side, TopicState, TopicStatus, Unaligned,
+    GroupStatus, Lag, MirrorStatus, Mode, PartitionStatus, Progress, Remedy, Side, TopicState, TopicStatus,
+    Unaligned,
 };
 
 use crate::batch::Producer;
 use crate::calls::is_superseded;
 use crate::link::LinkError;
 use context::Context;
-use engine::{Ended, Engine};
-use ledger::Ledger;
+use engine::{Ended, Engine, Ledger};
+use metadata::{deletions, offsets, retention, rights};
 use primacy_runtime::Task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use transition::{divergence, drain};
 
 /// How long to pause when the mirror cannot start at the target.
 const REST: Duration = Duration::from_millis(500);
@@ -209,7 +203,7 @@ async fn open(context: &Arc<Context>) -> Option<(Producer, Ledger)> {
         }
     };
     loop {
-        match progress(context).await {
+        match load_progress(context).await {
             Ok(ledger) => {
                 context.status.send_modify(|status| status.stopped = None);
                 return Some((producer, ledger));
@@ -221,8 +215,8 @@ async fn open(context: &Arc<Context>) -> Option<(Producer, Ledger)> {
 
 /// Finds out how far both clusters are equal. After a change of the active cluster, it first exports what only the
 /// target has.
-async fn progress(context: &Context) -> Result<Ledger, String> {
-    let mut kept = ledger::saved(context, &context.target).await.map_err(words)?;
+async fn load_progress(context: &Context) -> Result<Ledger, String> {
+    let mut kept = progress::load(&context.plan.group, &context.target).await.map_err(words)?;
     if let Some(exports) = &context.plan.exports {
         divergence::resolve(context, exports, &mut kept).await?;
     }

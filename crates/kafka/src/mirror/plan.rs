@@ -1,6 +1,7 @@
 //! The configuration of a mirror.
 
 use crate::batch::Fillers;
+use crate::pattern::OWN_PREFIX;
 use crate::{ClusterAccess, Patterns, RateLimit};
 use std::fmt;
 use std::path::PathBuf;
@@ -113,4 +114,9 @@ impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Authority({})", self.holds())
     }
+}
+
+/// The transactional id and the consumer group under which the mirrors of a group keep their state on a target.
+pub(super) fn own_name(group: &str) -> String {
+    format!("{OWN_PREFIX}{group}")
 }

@@ -1,9 +1,9 @@
 //! Surveys both clusters repeatedly: their topics, partitions and leaders.
 
 use super::context::{Context, Surveyed};
-use super::deletions;
-use super::topics::Topics;
-use super::writers::Prover;
+use super::fencing::writers::Prover;
+use super::metadata::deletions;
+use super::metadata::topics::Topics;
 use crate::link::{Cluster, LinkError, Topology, Wanted};
 use std::collections::BTreeSet;
 use std::sync::Arc;

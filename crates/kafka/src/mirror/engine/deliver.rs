@@ -1,9 +1,9 @@
 //! Sends batches to the target's brokers, and judges their answers.
 
+use super::partition::Part;
+use super::push::{IN_FLIGHT_MAX, Job, Push, Pushed, Sent, TIMEOUT_MS};
 use super::{Ended, Engine, READING, REST, WRITING};
 use crate::mirror::decisions::{self, Ack};
-use crate::mirror::part::Part;
-use crate::mirror::push::{IN_FLIGHT_MAX, Job, Push, Pushed, Sent, TIMEOUT_MS};
 use crate::wire::produce;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;

@@ -1,9 +1,9 @@
 //! Judges the answer of the source for one partition, and queues its batches.
 
+use super::partition::{Origin, Part};
 use super::{Engine, READING, REST};
 use crate::batch::{self, BadBatch, Header};
 use crate::mirror::decisions::{self, GAP_MAX, Take};
-use crate::mirror::part::{Origin, Part};
 use crate::mirror::{Gaps, Unaligned};
 use crate::wire::fetch::Fetched;
 use bytes::BytesMut;

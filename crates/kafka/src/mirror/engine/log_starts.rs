@@ -9,7 +9,7 @@
 //! with the same leader.
 
 use super::Engine;
-use super::ledger::Aside;
+use super::periodic::Aside;
 use crate::calls::{At, Place, delete_records, ends};
 use crate::link::LinkError;
 use crate::mirror::context::{Context, Surveyed};

@@ -3,11 +3,11 @@
 //! A topic that is left alone is examined again when it is created again or has a new leader on one of the
 //! clusters, because the verdict was about the log of the former one.
 
+use super::partition::Part;
 use super::{Copied, Engine};
 use crate::link::Topology;
 use crate::mirror::Gaps;
 use crate::mirror::context::Surveyed;
-use crate::mirror::part::Part;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;

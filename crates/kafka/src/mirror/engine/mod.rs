@@ -1,0 +1,492 @@
+//! Copies records from the source to the target. One task owns the state of all partitions, so nothing is shared
+//! and each decision sees everything.
+//!
+//! Fetches, produce requests, preparations and surveys run in other tasks and report here. The loop starts
+//! new work and judges the results.
+//!
+//! A batch passes through `pull` (Fetch), `fetched`, the queue of its `partition`, `deliver` and `push` (Produce).
+
+mod deliver;
+mod fetched;
+mod log_starts;
+mod partition;
+mod periodic;
+mod pull;
+mod push;
+mod recognise;
+mod report;
+
+pub(super) use periodic::Ledger;
+
+use super::context::{Context, Surveyed};
+use super::decisions;
+use super::prepare::{self, Asked, Outcome, Prepared};
+use super::progress::saved::Kept;
+use super::{Gaps, Unaligned};
+use crate::batch::Producer;
+use crate::calls::Place;
+use crate::link::LinkError;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, future::BoxFuture};
+use parking_lot::Mutex;
+use partition::{Part, Phase};
+use pull::{Pull, PullKey, Pulled};
+use push::{Push, Pushed};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{Semaphore, mpsc, watch};
+use uuid::Uuid;
+
+/// Connections to each source broker: while one response arrives, the next request is on its way.
+const LANES: u8 = 2;
+
+/// The smallest number of bytes that a fetch asks for.
+const FETCH_BYTES_MIN: usize = 256 << 10;
+
+/// Names of operations for the problems in the status. The topic follows.
+const READING: &str = "reading ";
+const WRITING: &str = "writing to ";
+const PREPARING: &str = "preparing ";
+
+/// How the names of those problems begin that keep records from being copied.
+pub const COPYING: [&str; 3] = [READING, WRITING, PREPARING];
+
+const TICK: Duration = Duration::from_millis(200);
+
+/// How long a partition pauses after a failure.
+const REST: Duration = Duration::from_millis(300);
+
+/// How long to wait for a missing broker before the mirror examines a partition again.
+const PUT_OFF_FOR: Duration = Duration::from_secs(3);
+
+/// Why the loop ended.
+#[derive(Debug)]
+pub(super) enum Ended {
+    /// The mirror was stopped.
+    Stopped,
+    /// A newer owner writes.
+    Fenced,
+}
+
+/// A topic that is copied.
+struct Copied {
+    source_id: Uuid,
+    target_id: Uuid,
+    /// The source's topic whose records the target holds, once that is known.
+    copy_of: Option<Uuid>,
+    unaligned: Option<Unaligned>,
+    parts: BTreeMap<i32, usize>,
+}
+
+pub(super) struct Engine {
+    context: Arc<Context>,
+    parts: Vec<Part>,
+    topics: BTreeMap<Arc<str>, Copied>,
+    pulls: BTreeMap<PullKey, Pull>,
+    meter: report::Meter,
+    ledger: Ledger,
+    /// The current problems of partitions, by operation.
+    troubles: BTreeMap<(&'static str, usize), String>,
+    /// When the source last answered a request for the ends of its logs.
+    looked: Option<Instant>,
+    pushes: BTreeMap<i32, Push>,
+    pulled: FuturesUnordered<BoxFuture<'static, Pulled>>,
+    results: (mpsc::UnboundedSender<Pushed>, mpsc::UnboundedReceiver<Pushed>),
+    prepared: (mpsc::UnboundedSender<Prepared>, mpsc::UnboundedReceiver<Prepared>),
+    /// Tasks beside the copying, each with its result.
+    asides: FuturesUnordered<BoxFuture<'static, periodic::Aside>>,
+    budget: Arc<Semaphore>,
+    surveyed: watch::Receiver<Option<Arc<Surveyed>>>,
+    latest: Option<Arc<Surveyed>>,
+    producer: Producer,
+    log_starts: log_starts::LogStarts,
+    turn: usize,
+    /// The lane that last got a share of the buffer.
+    served: PullKey,
+    /// Whether a lane got no share since the last tick.
+    is_short: bool,
+}
+
+impl Engine {
+    pub(super) fn new(
+        context: Arc<Context>,
+        surveyed: watch::Receiver<Option<Arc<Surveyed>>>,
+        producer: Producer,
+        ledger: Ledger,
+    ) -> Engine {
+        let budget = Arc::new(Semaphore::new(context.plan.buffer_bytes_max.max(FETCH_BYTES_MIN) >> 10));
+        Engine {
+            context,
+            parts: Vec::new(),
+            topics: BTreeMap::new(),
+            pulls: BTreeMap::new(),
+            meter: report::Meter::default(),
+            ledger,
+            troubles: BTreeMap::new(),
+            looked: None,
+            pushes: BTreeMap::new(),
+            pulled: FuturesUnordered::new(),
+            results: mpsc::unbounded_channel(),
+            prepared: mpsc::unbounded_channel(),
+            asides: FuturesUnordered::new(),
+            budget,
+            surveyed,
+            latest: None,
+            producer,
+            log_starts: log_starts::LogStarts::default(),
+            turn: 0,
+            served: PullKey::default(),
+            is_short: false,
+        }
+    }
+
+    /// Copies until the mirror is stopped or a newer owner writes.
+    pub(super) async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Ended {
+        let mut tick = tokio::time::interval(TICK);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let context = self.context.clone();
+        loop {
+            let now = Instant::now();
+            self.push(now);
+            self.pull(now);
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
+                Some(pushed) = self.results.1.recv() => {
+                    if let Some(ended) = self.on_pushed(pushed) {
+                        return ended;
+                    }
+                }
+                Some(pulled) = self.pulled.next(), if !self.pulled.is_empty() => self.on_pulled(pulled),
+                Some(prepared) = self.prepared.1.recv() => self.on_prepared(prepared),
+                Some(aside) = self.asides.next(), if !self.asides.is_empty() => self.on_aside(aside),
+                Ok(()) = self.surveyed.changed() => self.on_survey(),
+                _ = tick.tick() => self.on_tick(),
+                () = context.publish.notified() => report::publish(self, Instant::now()),
+            }
+        }
+    }
+
+    /// Saves the progress at the end.
+    pub(super) async fn close(&mut self) {
+        let due = self.ledger.due(&self.parts, true);
+        // If this fails, the next owner only compares more records.
+        let _ = periodic::write(&self.context, due).await;
+    }
+
+    fn part_of(&self, topic: &str, partition: i32) -> Option<usize> {
+        self.topics.get(topic)?.parts.get(&partition).copied()
+    }
+
+    /// Whether both clusters have a partition, with or without a leader.
+    fn is_on_both_sides(&self, (topic, partition): &Place) -> bool {
+        let has = |topology: &crate::link::Topology| {
+            topology.topics.get(&**topic).is_some_and(|t| t.partitions.contains_key(partition))
+        };
+        self.latest.as_ref().is_some_and(|latest| has(&latest.source) && has(&latest.target))
+    }
+
+    /// Whether the source still has a topic, according to the last survey.
+    fn is_at_source(&self, topic: &str) -> bool {
+        self.latest.as_ref().is_none_or(|latest| latest.source.has(topic))
+    }
+
+    /// Whether the partition's leader has not confirmed yet that it refuses earlier owners.
+    fn is_unproven(&self, place: &Place) -> bool {
+        self.latest.as_ref().is_some_and(|latest| latest.unproven.contains(place))
+    }
+
+    /// Stops copying a topic.
+    fn refuse(&mut self, topic: &str, why: Unaligned) {
+        let Some(copied) = self.topics.get_mut(topic) else { return };
+        if copied.unaligned.is_none() {
+            tracing::warn!(group = self.context.plan.group, topic, "unaligned: {why}");
+            copied.unaligned = Some(why);
+            copied.copy_of = None;
+        }
+        for part in copied.parts.values() {
+            self.parts[*part].stop();
+            self.troubles.retain(|(_, of), _| of != part);
+        }
+    }
+
+    fn refuse_part(&mut self, part: usize, why: Unaligned) {
+        let topic = self.parts[part].place.0.clone();
+        self.refuse(&topic, why);
+    }
+
+    // --- where copying begins ---
+
+    fn prepare(&mut self, now: Instant) {
+        let Some(surveyed) = self.latest.clone() else { return };
+        let mut asked = Vec::new();
+        let mut wrote = false;
+        for (index, part) in self.parts.iter_mut().enumerate() {
+            let due = matches!(part.phase, Phase::Waiting(at) if at <= now) && !part.is_awaited();
+            if due && part.source_leader.is_some() && part.target_leader.is_some() {
+                part.phase = Phase::Preparing;
+                wrote |= part.has_written_as(self.producer);
+                let (generation, kept) = (part.generation, part.kept.clone());
+                let (leader_epoch, refusals) = (part.source_epoch, part.refusals);
+                let place = part.place.clone();
+                asked.push(Asked {
+                    part: index,
+                    generation,
+                    place,
+                    kept,
+                    leader_epoch,
+                    refusals,
+                    has_met_cleaned: part.has_met_cleaned,
+                });
+            }
+        }
+        if asked.is_empty() {
+            return;
+        }
+        let (context, answers) = (self.context.clone(), self.prepared.0.clone());
+        let producer = self.producer;
+        let preparing = async move {
+            // Sequence numbers restart only with a new epoch.
+            let renewed = if wrote { context.new_epoch().await } else { Ok(producer) };
+            match renewed {
+                Ok(producer) => {
+                    prepare::run(context, surveyed, asked, producer, answers).await;
+                    periodic::Aside::Done
+                }
+                Err(e) => periodic::Aside::Unprepared(asked, e),
+            }
+        };
+        self.asides.push(preparing.boxed());
+    }
+
+    fn on_prepared(&mut self, prepared: Prepared) {
+        let Prepared { asked, outcome, producer } = prepared;
+        let Asked { part: index, generation, place, leader_epoch, .. } = asked;
+        if producer.id != self.producer.id || producer.epoch > self.producer.epoch {
+            self.producer = producer;
+        }
+        let part = &mut self.parts[index];
+        if part.generation != generation || part.phase != Phase::Preparing {
+            return;
+        }
+        if part.source_epoch != leader_epoch {
+            // The result is that of the former leader.
+            part.phase = Phase::Waiting(Instant::now());
+            return;
+        }
+        match outcome {
+            Outcome::Ready {
+                source_start,
+                source_end,
+                first_copy,
+                drops_keyless,
+                cleaned_is_safe_for,
+                kept,
+            } => {
+                self.troubles.remove(&(PREPARING, index));
+                part.catches_up_to = source_end;
+                part.first_copy = first_copy;
+                part.has_met_cleaned = false;
+                part.cleaned_is_safe_until = cleaned_is_safe_for.map(|time| Instant::now() + time);
+                if drops_keyless {
+                    part.keyless_before = source_end;
+                }
+                part.kept = Some(Kept { moved: None, ..kept.clone() });
+                part.begins_at(source_start);
+                let next = kept.moved.as_ref().map_or(kept.offset, |moved| moved.reached);
+                let translation = kept.moved.clone().map(|moved| Arc::new(Mutex::new(moved.translation)));
+                part.run(next, kept.offset, translation, producer);
+                part.heard(source_end, Instant::now());
+                if let Some(topic) = self.topics.get_mut(&place.0) {
+                    topic.copy_of = Some(kept.source_id);
+                }
+                self.context.deletions.note_copy(&place.0, kept.source_id, kept.target_id);
+                self.ledger.note(&place, kept);
+                self.publish_translation(index);
+            }
+            Outcome::Refused(why) => match self.silent_replica(&place) {
+                Some(broker) => self.put_off(index, &why, broker),
+                None => self.refuse_part(index, why),
+            },
+            Outcome::Later(why) => {
+                tracing::debug!(topic = %place.0, partition = place.1, why, "not ready to be copied");
+                self.troubles.insert((PREPARING, index), why);
+                part.phase = Phase::Waiting(Instant::now() + REST);
+                self.context.look.notify_one();
+            }
+        }
+    }
+
+    /// A source broker that holds the partition and does not answer. It may have newer records than the others.
+    fn silent_replica(&self, (topic, partition): &Place) -> Option<i32> {
+        let source = &self.latest.as_ref()?.source;
+        let replicas = &source.topics.get(&**topic)?.partitions.get(partition)?.replicas;
+        replicas.iter().copied().find(|broker| source.silent.contains_key(broker))
+    }
+
+    /// Whether the source may have records that the brokers which answer do not know of.
+    fn is_source_in_doubt(&self) -> bool {
+        self.latest.as_ref().is_some_and(|latest| !latest.source.silent.is_empty())
+            && self.parts.iter().any(|part| self.silent_replica(&part.place).is_some())
+    }
+
+    /// Examines a partition again later, because the verdict rests on the word of some brokers alone.
+    fn put_off(&mut self, index: usize, why: &Unaligned, broker: i32) {
+        let told = format!(
+            "{}; bring back broker {broker} of the active cluster, which may have newer records",
+            why.reason
+        );
+        self.troubles.insert((PREPARING, index), told);
+        self.parts[index].phase = Phase::Waiting(Instant::now() + PUT_OFF_FOR);
+    }
+
+    /// Tells the task that copies group offsets where records are.
+    fn publish_translation(&self, index: usize) {
+        let part = &self.parts[index];
+        let mut known = self.context.translations.lock();
+        match &part.translation {
+            Some(translation) => known.insert(part.place.clone(), translation.clone()),
+            None => known.remove(&part.place),
+        };
+    }
+
+    // --- from the source ---
+
+    fn pull(&mut self, now: Instant) {
+        let mut wanted: BTreeMap<PullKey, Vec<usize>> = BTreeMap::new();
+        for (index, part) in self.parts.iter().enumerate() {
+            // Records that the target does not accept now would only fill the buffer.
+            let taken =
+                part.is_running() && part.has_room() && part.target_leader.is_some() && !part.is_failed();
+            if let Some(leader) = part.source_leader.filter(|_| taken) {
+                wanted.entry((leader, index as u8 % LANES)).or_default().push(index);
+            }
+        }
+        let lanes = wanted.len().max(1);
+        // Starts behind the lane that was served last. Otherwise the last lanes would get only what the first
+        // ones leave.
+        let (broker, lane) = self.served;
+        let behind = wanted.split_off(&(broker, lane.saturating_add(1)));
+        for (key, parts) in behind.into_iter().chain(wanted) {
+            let pull = self.pulls.entry(key).or_insert_with(|| Pull::new(now));
+            if pull.busy || pull.not_before > now {
+                continue;
+            }
+            let plan = &self.context.plan;
+            let mut bytes = (plan.buffer_bytes_max / 2 / lanes).max(FETCH_BYTES_MIN);
+            if let Some(rate) = &plan.rate {
+                bytes = bytes.min(usize::try_from(rate.portion_bytes()).unwrap_or(bytes)).max(1 << 10);
+            }
+            let free = self.budget.available_permits() << 10;
+            if free < bytes.min(FETCH_BYTES_MIN) {
+                self.is_short = true;
+                continue;
+            }
+            let bytes = bytes.min(free);
+            let permits = u32::try_from(bytes >> 10).unwrap_or(u32::MAX);
+            let Ok(share) = self.budget.clone().try_acquire_many_owned(permits) else { continue };
+            self.served = key;
+            let committed = plan.gaps != Gaps::Refuse;
+            let pulling = pull.request(key, &self.parts, &parts, committed, bytes, share);
+            let (source, rate) = (self.context.source.clone(), plan.rate.clone());
+            self.pulled.push(pull::pull(source, rate, pulling).boxed());
+        }
+    }
+
+    fn on_pulled(&mut self, pulled: Pulled) {
+        let Pulled { key, asked, mut share, answer } = pulled;
+        let now = Instant::now();
+        let Some(pull) = self.pulls.get_mut(&key) else { return };
+        pull.busy = false;
+        let response = match answer {
+            Ok(response) if response.error == 0 => response,
+            refused => {
+                pull.reset();
+                pull.failures += 1;
+                pull.not_before = now + (REST * pull.failures).min(Duration::from_secs(3));
+                if let Err(e) = refused {
+                    self.context.look.notify_one();
+                    tracing::debug!(broker = key.0, "fetching: {e}");
+                } else {
+                    pull.not_before = now;
+                }
+                return;
+            }
+        };
+        pull.failures = 0;
+        pull.heard = Some(now);
+        pull.opened(response.session_id);
+        for fetched in response.partitions {
+            let Some(part) = self.part_of(&fetched.topic, fetched.partition) else { continue };
+            let fresh = asked.get(&part) == Some(&self.parts[part].wanted()) && self.parts[part].is_running();
+            // Each partition holds its own share of the buffer, so that a partition which the target does not
+            // accept stops no other. What the response did not use is free again at once.
+            let used = ((fetched.records.len() >> 10) + 1).min(share.num_permits());
+            if let Some(own) = share.split(used).filter(|_| fresh) {
+                self.on_fetched(part, fetched, &Arc::new(own), now);
+            }
+        }
+    }
+
+    /// Makes partitions that the target does not accept release their share of the buffer when others need
+    /// it.
+    fn make_room(&mut self, now: Instant) {
+        let others_wait = self.parts.iter().any(|part| part.is_running() && !part.is_stuck());
+        if std::mem::take(&mut self.is_short) && others_wait {
+            self.parts.iter_mut().filter(|part| part.is_stuck()).for_each(|part| part.give_back(now));
+        }
+    }
+
+    // --- other results ---
+
+    fn on_tick(&mut self) {
+        let now = Instant::now();
+        self.make_room(now);
+        self.prepare(now);
+        self.asides.extend(self.ledger.tick(&self.context, &self.parts, self.latest.as_ref()));
+        self.follow_log_starts(now);
+        report::publish(self, now);
+    }
+
+    fn on_aside(&mut self, aside: periodic::Aside) {
+        let now = Instant::now();
+        match aside {
+            periodic::Aside::Unprepared(asked, e) => self.unprepared(asked, &e, now),
+            periodic::Aside::Done => {}
+            periodic::Aside::NotWritten => self.ledger.forget_written(),
+            periodic::Aside::Watched(watched) => self.on_watched(watched, now),
+        }
+    }
+
+    fn on_watched(&mut self, watched: periodic::Watched, now: Instant) {
+        for (part, generation, acked, end) in watched.target {
+            let known = &self.parts[part];
+            let same = known.generation == generation && known.acked == acked && known.is_idle();
+            if same && end > acked {
+                self.refuse_part(part, decisions::another_producer_wrote(known.place.1, acked, end));
+            } else if same && end < acked {
+                self.parts[part].restart(now);
+            }
+        }
+        if watched.is_heard {
+            self.looked = Some(now);
+        }
+        for (part, end) in watched.source {
+            let part = &mut self.parts[part];
+            if part.source_end.is_none_or(|known| end > known) {
+                part.heard(end, now);
+            }
+        }
+    }
+
+    fn unprepared(&mut self, asked: Vec<Asked>, error: &LinkError, now: Instant) {
+        tracing::debug!("no producer id: {error}");
+        for asked in asked {
+            let part = &mut self.parts[asked.part];
+            if part.generation == asked.generation {
+                part.phase = Phase::Waiting(now + REST);
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Saves the progress of a mirror on the target, so that its next owner finds it there, and checks the ends
+//! of logs. It also asks for a producer from time to time: otherwise the target would forget the mirror's
+//! transactional id, and with it the order of its owners.
+
+use super::partition::Part;
+use crate::calls::{At, Committed, Place, commit, ends};
+use crate::link::{LinkError, Wanted};
+use crate::mirror::context::{Context, Surveyed};
+use crate::mirror::metadata::retention::Repeats;
+use crate::mirror::prepare::Asked;
+use crate::mirror::progress::saved::Kept;
+use futures::FutureExt;
+use futures::future::{BoxFuture, OptionFuture};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How often to save the progress. After a crash, the next owner compares what was copied since.
+const WRITE_EVERY: Duration = Duration::from_secs(5);
+
+/// How often to check the ends of logs.
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+/// The name of the operation in the status.
+const NOTING: &str = "saving how far both clusters are equal";
+
+/// The result of a task beside the copying.
+pub(super) enum Aside {
+    /// Nothing to act on.
+    Done,
+    /// There was no producer id, so these partitions could not be prepared.
+    Unprepared(Vec<Asked>, LinkError),
+    /// The progress could not be saved.
+    NotWritten,
+    /// The ends of logs.
+    Watched(Watched),
+}
+
+/// The ends of logs, read apart from fetches and acknowledgements.
+pub(super) struct Watched {
+    /// At the target: the part, its generation, what was acknowledged at the time of the request, and the
+    /// end.
+    pub(super) target: Vec<(usize, u64, i64, i64)>,
+    /// At the source: the part and the end.
+    pub(super) source: Vec<(usize, i64)>,
+    /// Whether the source has answered.
+    pub(super) is_heard: bool,
+}
+
+/// The saved progress, and when to save it again.
+pub(in crate::mirror) struct Ledger {
+    kept: BTreeMap<Place, Kept>,
+    /// Where the target ended, and how far the source was copied, when this was last saved.
+    written: BTreeMap<Place, (i64, i64)>,
+    write: Instant,
+    write_all: Instant,
+    watch: Instant,
+    renew: Instant,
+    repeats: Repeats,
+}
+
+impl Ledger {
+    /// Begins with the progress of earlier mirrors.
+    pub(in crate::mirror) async fn open(
+        context: &Context,
+        kept: BTreeMap<Place, Kept>,
+    ) -> Result<Ledger, LinkError> {
+        let (repeats, ()) = tokio::try_join!(context.repeats(), context.producers.load(context))?;
+        let now = Instant::now();
+        Ok(Ledger {
+            kept,
+            written: BTreeMap::new(),
+            write: now,
+            write_all: now,
+            watch: now,
+            renew: now + repeats.producer,
+            repeats,
+        })
+    }
+
+    pub(super) fn kept(&self, place: &Place) -> Option<Kept> {
+        self.kept.get(place).cloned()
+    }
+
+    /// Notes up to where a partition is known to be equal on both clusters.
+    pub(super) fn note(&mut self, place: &Place, kept: Kept) {
+        self.kept.insert(place.clone(), kept);
+        self.write = Instant::now();
+    }
+
+    /// The progress to save: what changed, or all of it.
+    pub(super) fn due(&mut self, parts: &[Part], all: bool) -> BTreeMap<Place, Committed> {
+        let running = parts.iter().filter(|part| part.is_running());
+        let due = running.filter_map(|part| {
+            let now = (part.acked, part.reached);
+            let changed = self.written.insert(part.place.clone(), now) != Some(now);
+            if !changed && !all {
+                return None;
+            }
+            let kept = part.kept_now()?;
+            let committed = Committed { offset: part.acked, metadata: kept.metadata() };
+            Some((part.place.clone(), committed))
+        });
+        due.collect()
+    }
+
+    /// Makes the next save cover all partitions.
+    pub(super) fn forget_written(&mut self) {
+        self.written.clear();
+    }
+
+    /// Starts the tasks that are due.
+    pub(super) fn tick(
+        &mut self,
+        context: &Arc<Context>,
+        parts: &[Part],
+        surveyed: Option<&Arc<Surveyed>>,
+    ) -> Vec<BoxFuture<'static, Aside>> {
+        let now = Instant::now();
+        let mut started = Vec::new();
+        if self.write <= now && context.plan.authority.holds() {
+            let all = self.write_all <= now;
+            if all {
+                self.write_all = now + self.repeats.offsets;
+            }
+            self.write = now + WRITE_EVERY;
+            let due = self.due(parts, all);
+            if !due.is_empty() {
+                let context = context.clone();
+                let aside = |written| if written { Aside::Done } else { Aside::NotWritten };
+                started.push(async move { write(&context, due).map(aside).await }.boxed());
+            }
+        }
+        if self.renew <= now {
+            self.renew = now + self.repeats.producer;
+            started.push(renew(context.clone()).boxed());
+        }
+        if let Some(surveyed) = surveyed.filter(|_| self.watch <= now) {
+            self.watch = now + WATCH_EVERY;
+            let all = (0..).zip(parts);
+            let idle = all.clone().filter(|(_, part)| part.is_idle());
+            let idle = idle.map(|(i, part)| (i, part.generation, part.acked, part.place.clone())).collect();
+            let all = all.map(|(i, part)| (i, part.place.clone())).collect();
+            started.push(look(context.clone(), surveyed.clone(), idle, all).boxed());
+        }
+        started
+    }
+}
+
+/// Asks for a new epoch of the mirror's producer. The mirror writes with the epoch that it has, until
+/// partitions start anew.
+async fn renew(context: Arc<Context>) -> Aside {
+    if let Some(last) = context.producers.last()
+        && let Err(e) = context.new_epoch_after(last).await
+    {
+        tracing::debug!(group = context.plan.group, "asking for a producer again: {e}");
+    }
+    Aside::Done
+}
+
+/// Saves progress. Returns whether that succeeded.
+pub(super) async fn write(context: &Context, due: BTreeMap<Place, Committed>) -> bool {
+    let name = context.own_name();
+    let ids =
+        OptionFuture::from(due.keys().next().map(|place| context.producers.save(context, place.clone())));
+    let (written, _) = tokio::join!(commit(&context.target, &name, &due), ids);
+    if let Err(e) = &written {
+        tracing::debug!(group = context.plan.group, "saving the progress: {e}");
+    }
+    context.tell(NOTING, written.as_ref().err());
+    written.is_ok()
+}
+
+/// Asks for the ends of logs. At the target it asks only for idle partitions: an end beyond what they
+/// acknowledged shows that another producer writes. At the source it asks for all, because partitions that
+/// are not fetched have a lag too.
+async fn look(
+    context: Arc<Context>,
+    surveyed: Arc<Surveyed>,
+    idle: Vec<(usize, u64, i64, Place)>,
+    all: Vec<(usize, Place)>,
+) -> Aside {
+    let at_target: Vec<Place> = idle.iter().map(|(.., place)| place.clone()).collect();
+    let at_source: Vec<Place> = all.iter().map(|(_, place)| place.clone()).collect();
+    let (target, source) = tokio::join!(
+        ends(&context.target, &surveyed.target, &at_target, At::LogEnd),
+        ends(&context.source, &surveyed.source, &at_source, At::End)
+    );
+    let (target, source) = (target.unwrap_or_default(), source.unwrap_or_default());
+    // A source without a mirrored topic has no end to tell.
+    let is_heard = !source.is_empty() || has_no_topic(&context).await;
+    let target = idle
+        .into_iter()
+        .filter_map(|(i, generation, acked, place)| Some((i, generation, acked, *target.get(&place)?)));
+    let source = all.into_iter().filter_map(|(i, place)| Some((i, *source.get(&place)?)));
+    Aside::Watched(Watched { target: target.collect(), source: source.collect(), is_heard })
+}
+
+async fn has_no_topic(context: &Context) -> bool {
+    context.source.topology(Wanted::All).await.is_ok_and(|source| {
+        source.silent.is_empty() && source.places(|name, _| context.plan.topics.match_topic(name)).is_empty()
+    })
+}

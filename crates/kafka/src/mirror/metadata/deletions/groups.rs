@@ -1,0 +1,135 @@
+//! Deletes the offsets and the groups on the target that the source has deleted or forgotten.
+//!
+//! The pairing of each topic remembers its readers. A reader is a number that stands for a group and the partitions of
+//! which it has offsets. When a reader is gone at the source, the mirror compares that group on both clusters. So it
+//! leaves alone the groups that only ever read on the target.
+
+use super::pairing::Pairings;
+use crate::calls::{GroupKind, Place, committed, delete_group, delete_offsets};
+use crate::link::LinkError;
+use crate::mirror::context::Context;
+use crate::mirror::metadata::offsets::list;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The low bits of a reader stand for the partitions.
+const PARTITION_BITS: u32 = 16;
+
+const SUBJECT: &str = "deleted groups";
+
+/// The readers of each topic.
+#[derive(Clone, Default)]
+pub(in crate::mirror) struct Readers(BTreeMap<Arc<str>, BTreeSet<u64>>);
+
+impl Readers {
+    /// Adds a group with offsets of these partitions, in their order.
+    pub(in crate::mirror) fn add<'a>(&mut self, group: &str, places: impl Iterator<Item = &'a Place>) {
+        let mut sums: BTreeMap<&Arc<str>, u32> = BTreeMap::new();
+        for (topic, partition) in places {
+            let sum = sums.entry(topic).or_default();
+            *sum = crc32c::crc32c_append(*sum, &partition.to_be_bytes());
+        }
+        for (topic, sum) in sums {
+            let reader = key(group) << PARTITION_BITS | u64::from(sum >> (u32::BITS - PARTITION_BITS));
+            self.0.entry(topic.clone()).or_default().insert(reader);
+        }
+    }
+}
+
+/// The readers at the source.
+#[derive(Default)]
+pub(super) struct KnownReaders {
+    present: Readers,
+    /// Those that were gone at some look since the last pass.
+    former: Readers,
+}
+
+impl KnownReaders {
+    pub(super) fn update(&mut self, present: Readers) {
+        for (topic, readers) in std::mem::replace(&mut self.present, present).0 {
+            let gone = readers
+                .into_iter()
+                .filter(|reader| !self.present.0.get(&topic).is_some_and(|now| now.contains(reader)));
+            for reader in gone {
+                self.former.0.entry(topic.clone()).or_default().insert(reader);
+            }
+        }
+    }
+}
+
+/// Makes the readers of each pairing those of the source. One stays until its offsets are deleted on the target.
+pub(super) async fn follow(context: &Context, pairings: &mut Pairings) -> Result<(), LinkError> {
+    let known = context
+        .deletions
+        .readers
+        .lock()
+        .as_mut()
+        .map(|known| (known.present.clone(), std::mem::take(&mut known.former)));
+    let Some((present, former)) = known else { return Ok(()) };
+    let mut gone: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
+    let is_present = |name: &str, reader: &u64| present.0.get(name).is_some_and(|now| now.contains(reader));
+    // The offsets of a deleted topic go with it.
+    for (name, pairing) in pairings.iter_mut().filter(|(_, pairing)| pairing.deleted.is_none()) {
+        pairing
+            .readers
+            .extend([&present, &former].into_iter().filter_map(|readers| readers.0.get(&**name)).flatten());
+        for reader in pairing.readers.iter().filter(|reader| !is_present(name, reader)) {
+            gone.entry(reader >> PARTITION_BITS).or_default().insert(name.clone());
+        }
+    }
+    let mut failures = BTreeMap::new();
+    if !gone.is_empty() {
+        let (at_source, at_target) = tokio::try_join!(list(&context.source), list(&context.target))?;
+        for (group, kind) in at_target.iter().filter(|(group, _)| context.plan.groups.match_group(group)) {
+            if let Some(topics) = gone.get(&key(group)).filter(|_| *kind != GroupKind::Share)
+                && let Err(e) = delete(context, group, topics, at_source.contains_key(group)).await
+            {
+                failures.insert(key(group), e);
+            }
+        }
+    }
+    for (name, pairing) in pairings.iter_mut().filter(|(_, pairing)| pairing.deleted.is_none()) {
+        pairing
+            .readers
+            .retain(|reader| is_present(name, reader) || failures.contains_key(&(reader >> PARTITION_BITS)));
+    }
+    let (passing, lasting): (Vec<_>, Vec<_>) = failures.into_values().partition(LinkError::is_transient);
+    let told = |e: &LinkError| {
+        format!("a group has offsets that the active cluster has deleted: {e}; {}", e.remedy())
+    };
+    context.tell_difference(SUBJECT, lasting.first().map(told));
+    passing.into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Deletes the offsets of these topics that the group lacks at the source. If nothing is left of a group that the
+/// source does not list, it deletes the group.
+async fn delete(
+    context: &Context,
+    group: &str,
+    topics: &BTreeSet<String>,
+    is_listed: bool,
+) -> Result<(), LinkError> {
+    let names: Vec<&str> = topics.iter().map(String::as_str).collect();
+    let (source, at_source, at_target) = tokio::try_join!(
+        context.source.topology(crate::link::Wanted::Named(&names)),
+        committed(&context.source, group),
+        committed(&context.target, group)
+    )?;
+    // Brokers leave out the offsets of a topic that they hide, and a deleted topic may still be restored.
+    let is_gone = |place: &&Place| source.topics.contains_key(&*place.0) && !at_source.contains_key(*place);
+    let gone: Vec<Place> = at_target.keys().filter(is_gone).cloned().collect();
+    let is_all = !is_listed && at_source.is_empty() && gone.len() == at_target.len();
+    if !is_all && gone.is_empty() {
+        return Ok(());
+    }
+    context.may_delete().await?;
+    if is_all {
+        delete_group(&context.target, group).await
+    } else {
+        delete_offsets(&context.target, group, gone).await
+    }
+}
+
+fn key(group: &str) -> u64 {
+    crc32c::crc32c(group.as_bytes()).into()
+}

@@ -1,0 +1,246 @@
+//! Brings the deletions of topics and consumer groups to the target.
+//!
+//! The problem: absence is no deletion. Brokers hide topics from a user without Describe, a restored cluster lacks
+//! them too, and the target may have topics of its own. The idea: both clusters remember which topics were copies of
+//! each other. The mirror deletes a topic only if the source denies the id of its original, and has lost nothing else.
+
+mod groups;
+mod pairing;
+mod recopy;
+mod topics;
+
+pub(in crate::mirror) use groups::Readers;
+pub(in crate::mirror) use pairing::pairings_group;
+pub use recopy::recopy;
+pub(in crate::mirror) use topics::delete_saved;
+
+use crate::calls::is_denied;
+use crate::link::{LinkError, Topology, Wanted};
+use crate::mirror::context::{Context, list};
+use crate::pattern::is_internal;
+use pairing::{Pairing, Pairings, Stored, cluster_key};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+const EVERY: Duration = Duration::from_secs(2);
+
+/// The shortest pause between two passes.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The subjects in the status.
+const DELETIONS: &str = "deletions";
+const OUTSIDE: &str = "topics outside";
+const STRANGERS: &str = "topics of the standby";
+
+/// How the internal topics of Kafka Streams end. They begin with the name of its group.
+const OF_STREAMS: [&str; 4] = ["-changelog", "-repartition", "-registration-topic", "-response-topic"];
+
+/// What a mirror knows beside the pairings that the clusters store.
+#[derive(Default)]
+pub(in crate::mirror) struct DeletionState {
+    /// The copies that this owner has made or verified, by name: the ids at the source and on the target.
+    copies: Mutex<BTreeMap<String, (Uuid, Uuid)>>,
+    /// The groups with offsets at the source, once they were read.
+    readers: Mutex<Option<groups::KnownReaders>>,
+    /// The target's pairings as of the last pass; none before the first. Locked during a pass.
+    pairings: tokio::sync::Mutex<Option<Pairings>>,
+    has_saved: AtomicBool,
+    wake: Notify,
+}
+
+impl DeletionState {
+    /// Notes that a topic of the target is a copy. It stays that of its first original.
+    pub(in crate::mirror) fn note_copy(&self, name: &str, source_id: Uuid, target_id: Uuid) {
+        let mut copies = self.copies.lock();
+        if !source_id.is_nil()
+            && !target_id.is_nil()
+            && copies.get(name).is_none_or(|(_, id)| *id != target_id)
+        {
+            copies.insert(name.to_owned(), (source_id, target_id));
+            self.wake.notify_one();
+        }
+    }
+
+    /// Notes all groups that have offsets at the source now.
+    pub(in crate::mirror) fn note_readers(&self, readers: Readers) {
+        self.readers.lock().get_or_insert_default().update(readers);
+    }
+
+    /// Whether a topic waits for its deletion, and is saved.
+    pub(in crate::mirror) fn has_saved(&self) -> bool {
+        self.has_saved.load(Ordering::Relaxed)
+    }
+}
+
+/// Follows the source until it is dropped.
+pub(in crate::mirror) async fn run(context: Arc<Context>) {
+    loop {
+        if let Err(e) = follow(&context, false).await {
+            tracing::debug!(group = context.plan.group, "following deletions: {e}");
+        }
+        tokio::time::sleep(PAUSE).await;
+        let _ = tokio::time::timeout(EVERY, context.deletions.wake.notified()).await;
+    }
+}
+
+/// One pass. In a planned switch no deletion waits any longer.
+pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> Result<(), LinkError> {
+    let outcome = pass(context, is_switching).await;
+    let refusal = outcome.as_ref().err().filter(|e| e.is_refused_right());
+    if outcome.is_ok() || refusal.is_some() {
+        context.tell_note(DELETIONS, refusal.map(|e| format!("deletions are not copied: {e}")));
+    }
+    outcome
+}
+
+/// Deletes the offsets and groups that the source has deleted since the last pass.
+pub(in crate::mirror) async fn follow_groups(context: &Context) -> Result<(), LinkError> {
+    match &mut *context.deletions.pairings.lock().await {
+        Some(pairings) => groups::follow(context, pairings).await,
+        None => Ok(()),
+    }
+}
+
+/// When the copy of a topic began, in milliseconds since 1970, if that is known.
+pub(in crate::mirror) async fn copy_began_ms(
+    context: &Context,
+    target: &Topology,
+    name: &str,
+) -> Result<Option<u64>, LinkError> {
+    match Stored::read(&context.target, &context.plan.group).await {
+        Ok(stored) => Ok(stored.pairings(target).get(name).map(|pairing| pairing.began_ms)),
+        Err(e) if e.is_refused_right() => Ok(None),
+        Err(e) => Err(e),
+    }
+}
+
+/// The topics of the target whose copies the source has deleted. No record of these is missed there.
+pub(in crate::mirror) async fn deleted_at_source(
+    context: &Context,
+    source: &Topology,
+    target: &Topology,
+) -> Result<BTreeSet<String>, LinkError> {
+    let stored = match Stored::read(&context.target, &context.plan.group).await {
+        Err(e) if e.is_refused_right() => return Ok(BTreeSet::new()),
+        stored => stored?,
+    };
+    let mut deleted = BTreeSet::new();
+    for (name, pairing) in stored.pairings(target) {
+        if let Some(id) = pairing.missing_original(source, &name)
+            && is_denied(&context.source, source, &name, id).await?
+        {
+            deleted.insert(name);
+        }
+    }
+    Ok(deleted)
+}
+
+async fn pass(context: &Context, is_switching: bool) -> Result<(), LinkError> {
+    let mut known = context.deletions.pairings.lock().await;
+    let (group, copies) = (&context.plan.group, context.deletions.copies.lock().clone());
+    let (topologies, stored) = tokio::join!(
+        async {
+            tokio::try_join!(context.source.topology(Wanted::All), context.target.topology(Wanted::All))
+        },
+        async {
+            tokio::try_join!(Stored::read(&context.source, group), Stored::read(&context.target, group))
+        },
+    );
+    let (source, target) = topologies?;
+    name_topics_outside(context, &source);
+    let (at_source, at_target) = stored?;
+    let (mut of_source, mut pairings) = (at_source.pairings(&source), at_target.pairings(&target));
+    context.deletions.copies.lock().retain(|name, ids| target.has(name) || copies.get(name) != Some(ids));
+    pairings.retain(|name, _| context.plan.topics.match_topic(name));
+    pair(&mut pairings, (&source, &of_source), &target, &copies);
+    name_strangers(context, &source, &target, &pairings);
+    let pairings = known.insert(pairings);
+    // What can be done of one kind of deletions does not wait for another kind.
+    let topics = topics::follow(context, (&source, &target), pairings, &at_target, is_switching).await;
+    let groups = groups::follow(context, pairings).await;
+    share(pairings, (&source, &mut of_source), &target);
+    context.may_write()?;
+    // The source first. If only it knows of a new copy, no mirror deletes anything by mistake.
+    at_source.write(&context.source, &of_source).await?;
+    at_target.write(&context.target, pairings).await?;
+    topics.and(groups)
+}
+
+/// Adds to the target's pairings what the source and this owner know.
+fn pair(
+    pairings: &mut Pairings,
+    (source, of_source): (&Topology, &Pairings),
+    target: &Topology,
+    copies: &BTreeMap<String, (Uuid, Uuid)>,
+) {
+    for (name, topic) in &target.topics {
+        let new = || Pairing::new(topic.id, primacy_runtime::wall().0 / 1_000);
+        let original = of_source
+            .get(name)
+            .filter(|original| original.copies.get(&cluster_key(target)) == Some(&topic.id));
+        if let Some(original) = original.filter(|_| copies.contains_key(name) || pairings.contains_key(name))
+        {
+            let pairing = pairings.entry(name.clone()).or_insert_with(new);
+            pairing.copies.extend(&original.copies);
+            pairing.copies.remove(&cluster_key(target));
+            pairing.copies.insert(cluster_key(source), original.id);
+            pairing.readers.extend(&original.readers);
+        } else if let Some((source_id, _)) = copies.get(name).filter(|(_, id)| *id == topic.id) {
+            pairings
+                .entry(name.clone())
+                .or_insert_with(new)
+                .copies
+                .entry(cluster_key(source))
+                .or_insert(*source_id);
+        }
+    }
+}
+
+/// Makes the source's pairings name the target's copies, for the day when the target is the active cluster.
+fn share(pairings: &mut Pairings, (source, of_source): (&Topology, &mut Pairings), target: &Topology) {
+    for (name, pairing) in pairings {
+        let Some(id) = pairing.living_original(source, name) else { continue };
+        pairing.deleted = None;
+        let original = of_source.entry(name.clone()).or_insert_with(|| Pairing::new(id, pairing.began_ms));
+        original.copies.insert(cluster_key(target), pairing.id);
+        (original.readers, original.deleted) = (pairing.readers.clone(), None);
+    }
+}
+
+/// Names the topics that stay behind in a switch. An application whose group moves must not lose its own.
+fn name_topics_outside(context: &Context, source: &Topology) {
+    let outside =
+        source.topics.keys().filter(|name| !is_internal(name) && !context.plan.topics.match_topic(name));
+    let groups: Vec<String> =
+        context.status.borrow().groups.keys().map(|group| format!("{group}-")).collect();
+    let (of_streams, others): (Vec<&String>, Vec<&String>) = outside.partition(|name| {
+        OF_STREAMS.iter().any(|end| name.ends_with(end)) && groups.iter().any(|group| name.starts_with(group))
+    });
+    let told =
+        |names| format!("a Kafka Streams application would lose its state; add these to `topics`: {names}");
+    context.tell_difference(OUTSIDE, list(of_streams).map(told));
+    context.tell_note(
+        OUTSIDE,
+        list(others).map(|names| format!("these topics are outside `topics`, and stay behind: {names}")),
+    );
+}
+
+/// Names the topics of the target that no mirror knows as copies, and that the source lacks.
+fn name_strangers(context: &Context, source: &Topology, target: &Topology, pairings: &Pairings) {
+    let is_copy = |name: &str| {
+        pairings.get(name).is_some_and(|pairing| pairing.copies.contains_key(&cluster_key(source)))
+    };
+    let strangers = target.topics.keys().filter(|name| context.plan.topics.match_topic(name));
+    let strangers = list(strangers.filter(|name| !source.has(name) && !is_copy(name)));
+    let told = |names| {
+        format!(
+            "only the standby has these topics; delete them there unless clients shall find them: {names}"
+        )
+    };
+    context.tell_note(STRANGERS, strangers.map(told));
+}

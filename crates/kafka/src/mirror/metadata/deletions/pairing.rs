@@ -1,0 +1,184 @@
+//! What a cluster remembers of one of its topics: its copies on other clusters, its groups, and its deletion.
+//!
+//! It is stored as the metadata of an offset of the topic's first partition. So it goes away with the topic, and
+//! survives the mirror's node.
+
+use crate::calls::{Committed, Place, commit, committed};
+use crate::link::{Cluster, LinkError, Topology};
+use crate::mirror::plan::own_name;
+use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
+
+/// The most groups that a topic remembers. Brokers accept 4 KiB of metadata.
+const READERS_MAX: usize = 250;
+
+/// The offset that asks the mirror to copy the topic anew. Otherwise it is zero.
+const RECOPY: i64 = 1;
+
+/// By the name of the topic.
+pub(super) type Pairings = BTreeMap<String, Pairing>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Pairing {
+    /// The id of the topic on this cluster.
+    pub(super) id: Uuid,
+    /// When its copy began, in milliseconds since 1970.
+    pub(super) began_ms: u64,
+    /// Its ids on other clusters, by [`cluster_key`].
+    pub(super) copies: BTreeMap<u32, Uuid>,
+    /// The groups that had offsets of it at the source: see `groups`.
+    pub(super) readers: BTreeSet<u64>,
+    pub(super) deleted: Option<Deleted>,
+}
+
+/// The source has deleted the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Deleted {
+    /// When the mirror found that, in milliseconds since 1970.
+    pub(super) at_ms: u64,
+    /// The sum of the ends of its partitions, if its records are saved in files.
+    pub(super) saved_ends: Option<i64>,
+}
+
+/// The consumer group whose offsets hold the pairings. Nodes of version 0.3.0 could not read a progress with them.
+pub(in crate::mirror) fn pairings_group(group: &str) -> String {
+    format!("{}:topics", own_name(group))
+}
+
+/// Stands for a cluster id, which may be any text.
+pub(super) fn cluster_key(cluster: &Topology) -> u32 {
+    crc32c::crc32c(cluster.cluster_id.as_bytes())
+}
+
+impl Pairing {
+    pub(super) fn new(id: Uuid, began_ms: u64) -> Pairing {
+        let (copies, readers) = (BTreeMap::new(), BTreeSet::new());
+        Pairing { id, began_ms, copies, readers, deleted: None }
+    }
+
+    /// The id of its original, if the source lists that one under this name.
+    pub(super) fn living_original(&self, source: &Topology, name: &str) -> Option<Uuid> {
+        let id = source.topics.get(name)?.id;
+        (self.copies.get(&cluster_key(source)) == Some(&id)).then_some(id)
+    }
+
+    /// The id of its original, if the source lists none or another one under this name.
+    pub(super) fn missing_original(&self, source: &Topology, name: &str) -> Option<Uuid> {
+        self.copies
+            .get(&cluster_key(source))
+            .copied()
+            .filter(|_| self.living_original(source, name).is_none())
+    }
+
+    fn text(&self) -> String {
+        let number = |number: Option<i64>| number.map(|number| number.to_string()).unwrap_or_default();
+        let copies: Vec<String> =
+            self.copies.iter().map(|(cluster, id)| format!("{cluster:x}={id}")).collect();
+        let readers: Vec<String> =
+            self.readers.iter().take(READERS_MAX).map(|reader| format!("{reader:x}")).collect();
+        let deleted = self.deleted.map(|deleted| format!("{}={}", deleted.at_ms, number(deleted.saved_ends)));
+        let (Pairing { id, began_ms, .. }, deleted) = (self, deleted.unwrap_or_default());
+        format!("{id};{began_ms};{};{};{deleted}", copies.join(","), readers.join(","))
+    }
+
+    /// Later versions may add fields at the end.
+    fn parse(text: &str) -> Option<Pairing> {
+        let fields: Vec<&str> = text.split(';').collect();
+        let [id, began_ms, copies, readers, deleted, ..] = fields[..] else {
+            return None;
+        };
+        let copy = |copy: &str| {
+            let (cluster, id) = copy.split_once('=')?;
+            Some((u32::from_str_radix(cluster, 16).ok()?, id.parse().ok()?))
+        };
+        let deleted = deleted.split_once('=').and_then(|(at_ms, saved_ends)| {
+            Some(Deleted { at_ms: at_ms.parse().ok()?, saved_ends: saved_ends.parse().ok() })
+        });
+        Some(Pairing {
+            id: id.parse().ok()?,
+            began_ms: began_ms.parse().ok()?,
+            copies: copies.split(',').filter_map(copy).collect(),
+            readers: readers.split(',').filter_map(|reader| u64::from_str_radix(reader, 16).ok()).collect(),
+            deleted,
+        })
+    }
+}
+
+/// What one cluster stores.
+pub(super) struct Stored {
+    group: String,
+    offsets: BTreeMap<Place, Committed>,
+}
+
+impl Stored {
+    pub(super) async fn read(cluster: &Cluster, group: &str) -> Result<Stored, LinkError> {
+        let group = pairings_group(group);
+        Ok(Stored { offsets: committed(cluster, &group).await?, group })
+    }
+
+    /// The pairings of the topics that this cluster has now.
+    pub(super) fn pairings(&self, topology: &Topology) -> Pairings {
+        let of_topic = |(name, topic): (&String, &crate::link::Topic)| {
+            Some((name.clone(), self.pairing(name).filter(|pairing| pairing.id == topic.id)?))
+        };
+        topology.topics.iter().filter_map(of_topic).collect()
+    }
+
+    /// Writes those pairings that differ from the stored ones.
+    pub(super) async fn write(&self, cluster: &Cluster, pairings: &Pairings) -> Result<(), LinkError> {
+        let is_stored = |name: &str, pairing: &Pairing| {
+            self.pairing(name).is_some_and(|stored| stored.text() == pairing.text())
+        };
+        let changed = pairings.iter().filter(|(name, pairing)| !is_stored(name, pairing));
+        let offsets =
+            changed.map(|(name, pairing)| (place(name), Committed { offset: 0, metadata: pairing.text() }));
+        commit(cluster, &self.group, &offsets.collect()).await
+    }
+
+    /// Whether an operator wants the topic copied anew.
+    pub(super) fn wants_recopy(&self, name: &str) -> bool {
+        self.offsets.get(&place(name)).is_some_and(|stored| stored.offset == RECOPY)
+    }
+
+    /// Asks the mirror to copy these topics anew, or takes that back.
+    pub(super) async fn want_recopy(
+        &self,
+        cluster: &Cluster,
+        names: &[&String],
+        wants: bool,
+    ) -> Result<(), LinkError> {
+        let request = |name: &&String| {
+            let metadata =
+                self.offsets.get(&place(name)).map(|stored| stored.metadata.clone()).unwrap_or_default();
+            (place(name), Committed { offset: if wants { RECOPY } else { 0 }, metadata })
+        };
+        commit(cluster, &self.group, &names.iter().map(request).collect()).await
+    }
+
+    fn pairing(&self, name: &str) -> Option<Pairing> {
+        Pairing::parse(&self.offsets.get(&place(name))?.metadata)
+    }
+}
+
+fn place(name: &str) -> Place {
+    (name.into(), 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pairing_survives_its_text_and_fits_into_an_offset() {
+        let mut pairing = Pairing::new(Uuid::max(), u64::MAX);
+        assert_eq!(Pairing::parse(&pairing.text()).as_ref(), Some(&pairing));
+        pairing.copies = (0..8).map(|cluster| (u32::MAX - cluster, Uuid::max())).collect();
+        pairing.readers = (0..READERS_MAX as u64).map(|reader| (1 << 48) - 1 - reader).collect();
+        for saved_ends in [None, Some(i64::MAX)] {
+            pairing.deleted = Some(Deleted { at_ms: u64::MAX, saved_ends });
+            assert_eq!(Pairing::parse(&format!("{};later", pairing.text())).as_ref(), Some(&pairing));
+            assert!(pairing.text().len() <= 4_096, "{}", pairing.text().len());
+        }
+        assert_eq!(Pairing::parse(""), None);
+    }
+}

@@ -1,0 +1,376 @@
+//! Copies the offsets of consumer groups, twice a second and on request.
+//!
+//! Records have the same offsets on both clusters, so a group's offset is valid on both. It must not lie
+//! beyond the target's end, or consumers would start over. Behind gaps, offsets are translated. What the source
+//! deletes of a group is left to `deletions`. Kafka deletes the offsets of a topic with the topic. So the mirror reads back what it wrote every
+//! few seconds, and writes again what is missing. Offsets that do not change are written again long before the
+//! target would forget them, even while the source is lost.
+
+mod protocols;
+
+use super::deletions::Readers;
+use crate::calls::{Committed, GroupKind, Place, commit, committed};
+use crate::link::LinkError;
+use crate::mirror::context::Context;
+use crate::mirror::{GroupStatus, MirrorStatus};
+use futures::StreamExt;
+pub(in crate::mirror) use protocols::list;
+use protocols::{describe, is_at_work, read, uncopied, write};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot};
+use uuid::Uuid;
+
+const EVERY: Duration = Duration::from_millis(500);
+
+/// How often to read back the written offsets.
+const READ_BACK_EVERY: Duration = Duration::from_secs(5);
+
+/// The names of the operations in the status.
+const LISTING: &str = "listing consumer groups";
+const RENEWING: &str = "renewing the offsets of groups";
+
+/// How many groups to read or write at once.
+const AT_ONCE: usize = 16;
+
+/// Answers a caller that waits until all offsets are copied.
+pub(in crate::mirror) type Ask = oneshot::Sender<Result<(), LinkError>>;
+
+/// The offsets that are known to be on the target, so that only changes are written.
+#[derive(Default)]
+struct Copied {
+    /// Whether the groups could be listed last time. Later failures are reported for each group.
+    listed: bool,
+    offsets: BTreeMap<String, BTreeMap<Place, Both>>,
+    made: BTreeSet<String>,
+    /// When the offsets of a group were first written, or last renewed. Those of share groups do not expire.
+    renewed: BTreeMap<String, Instant>,
+    /// When all of it was last read back.
+    read_back: Option<Instant>,
+}
+
+impl Copied {
+    /// Notes which offsets of a group the target has. They are deleted with their topic, and consumers there
+    /// move them.
+    fn found(&mut self, group: &str, there: &BTreeMap<Place, Committed>) {
+        let Some(known) = self.offsets.get_mut(group) else { return };
+        known.retain(|place, both| {
+            let found = there.get(place);
+            both.target.offset = found.map_or(both.target.offset, |found| found.offset);
+            found.is_some()
+        });
+        if there.is_empty() {
+            // The group itself may be deleted.
+            self.made.remove(group);
+        }
+    }
+
+    /// What to write of a group: the offsets that changed. An offset that consumers on the target have moved
+    /// stays as it is.
+    fn due(&self, group: &str, mut wanted: BTreeMap<Place, Both>) -> BTreeMap<Place, Both> {
+        if let Some(known) = self.offsets.get(group) {
+            wanted.retain(|place, both| known.get(place).is_none_or(|known| both.is_news_after(known)));
+        }
+        wanted
+    }
+
+    /// Forgets the offsets that a group has lost at the source, so that the target forgets them in time too.
+    fn keep(&mut self, group: &str, at_source: &BTreeMap<Place, Committed>) {
+        if let Some(known) = self.offsets.get_mut(group) {
+            known.retain(|place, _| at_source.contains_key(place));
+        }
+    }
+}
+
+/// An offset at the source, and the matching offset on the target.
+#[derive(Clone, Debug)]
+struct Both {
+    source: i64,
+    target: Committed,
+    /// The id of the topic on the target.
+    target_id: Uuid,
+}
+
+impl Both {
+    /// Whether this must be written after `known`. A translation may know less than before, so the target's
+    /// offset moves forward only, as long as the source's offset is the same.
+    fn is_news_after(&self, known: &Both) -> bool {
+        let same_topic = self.target_id == known.target_id;
+        let same_record = self.source == known.source && self.target.metadata == known.target.metadata;
+        !(same_topic && same_record) || self.target.offset > known.target.offset
+    }
+}
+
+/// Copies until it is dropped.
+pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<Ask>) {
+    let mut copied = Copied::default();
+    loop {
+        let ask = tokio::select! {
+            biased;
+            ask = asked.recv() => match ask {
+                Some(ask) => Some(ask),
+                None => return,
+            },
+            () = tokio::time::sleep(EVERY) => None,
+        };
+        let outcome = copy(&context, &mut copied, ask.is_some()).await;
+        if let Err(e) = &outcome {
+            tracing::debug!(group = context.plan.group, "copying group offsets: {e}");
+        }
+        if context.plan.authority.holds() {
+            context.tell(LISTING, outcome.as_ref().err().filter(|_| !copied.listed));
+        }
+        if let Some(ask) = ask {
+            // The caller may have stopped waiting.
+            let _ = ask.send(outcome);
+        }
+        renew(&context, &mut copied).await;
+    }
+}
+
+/// Commits the copied offsets again as the target has them, long before it would forget them. This needs no
+/// answer of the source: when that is lost, they are all that is left.
+async fn renew(context: &Context, copied: &mut Copied) {
+    let Ok(repeats) = context.repeats().await else { return };
+    let old = copied.renewed.iter().filter(|(_, at)| at.elapsed() >= repeats.offsets);
+    let old: Vec<String> = old.map(|(name, _)| name.clone()).collect();
+    let known = &copied.offsets;
+    let renewing = futures::stream::iter(old).map(|name| async move {
+        let again = async {
+            let mut there = committed(&context.target, &name).await?;
+            there.retain(|place, _| known.get(&name).is_some_and(|known| known.contains_key(place)));
+            context.may_write()?;
+            commit(&context.target, &name, &there).await
+        };
+        let outcome = again.await;
+        (name, outcome)
+    });
+    let renewed: Vec<_> = renewing.buffer_unordered(AT_ONCE).collect().await;
+    let mut failure = None;
+    for (name, outcome) in renewed {
+        // A group with active members keeps its offsets.
+        match outcome.err().filter(|e| !is_at_work(e)) {
+            None => drop(copied.renewed.insert(name, Instant::now())),
+            Some(e) => failure = Some(e),
+        }
+    }
+    context.tell(RENEWING, failure.as_ref().filter(|_| context.plan.authority.holds()));
+}
+
+/// Writes the offsets that changed. It also writes offsets again that the target has lost, which it checks if
+/// `thoroughly` is set, and every few seconds.
+async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Result<(), LinkError> {
+    let plan = &context.plan;
+    context.may_write()?;
+    copied.listed = false;
+    let mut found = list(&context.source).await?;
+    copied.listed = true;
+    found.retain(|name, _| plan.groups.match_group(name));
+    let (mut statuses, mut failure) = (BTreeMap::new(), None);
+    for (name, why) in uncopied(&context.target, &found).await {
+        let problem = Some(why.as_ref().map_or_else(describe, |why| (*why).to_owned()));
+        statuses.insert(name, GroupStatus { problem, ..GroupStatus::default() });
+        failure = why.err().or(failure);
+    }
+    found.retain(|name, _| !statuses.contains_key(name));
+    copied.offsets.retain(|name, _| found.contains_key(name));
+    copied.made.retain(|name| found.contains_key(name));
+    copied.renewed.retain(|name, _| found.get(name).is_some_and(|kind| *kind != GroupKind::Share));
+    let reads_back = thoroughly || copied.read_back.is_none_or(|at| at.elapsed() >= READ_BACK_EVERY);
+    let written: BTreeSet<String> = copied.offsets.keys().filter(|_| reads_back).cloned().collect();
+    let written = &written;
+    // The offsets are read before the ends of the target, so that none is cut back more than necessary.
+    let reading = futures::stream::iter(found).map(|(name, kind)| async move {
+        let at_target = async {
+            let reads = written.contains(&name);
+            if reads { read(&context.target, &name, kind).await.map(Some) } else { Ok(None) }
+        };
+        let offsets = tokio::try_join!(read(&context.source, &name, kind), at_target);
+        (name, kind, offsets)
+    });
+    let mut reading = std::pin::pin!(reading.buffer_unordered(AT_ONCE));
+    let (mut wanted, mut readers) = (Vec::new(), Readers::default());
+    while let Some((name, kind, offsets)) = reading.next().await {
+        match offsets {
+            Ok((offsets, at_target)) => {
+                if let Some(there) = at_target {
+                    copied.found(&name, &there);
+                }
+                copied.keep(&name, &offsets);
+                readers.add(&name, offsets.keys());
+                let translate = |place: &Place, offset| {
+                    let translation = context.translation(place)?;
+                    Some(translation.lock().floor(offset))
+                };
+                let (clamped, status) = clamp(offsets, &context.status.borrow(), translate);
+                statuses.insert(name.clone(), status);
+                wanted.push((name, kind, clamped));
+            }
+            Err(e) => {
+                statuses.insert(name, GroupStatus { problem: Some(describe(&e)), ..GroupStatus::default() });
+                failure = Some(e);
+            }
+        }
+    }
+    context.deletions.note_readers(readers);
+    if reads_back && failure.is_none() {
+        copied.read_back = Some(Instant::now());
+    }
+    let failed = write_due(context, copied, wanted, &mut statuses).await;
+    context.status.send_if_modified(|status| {
+        let changed = status.groups != statuses;
+        status.groups = statuses;
+        changed
+    });
+    failed.or(failure).map_or(Ok(()), Err)
+}
+
+/// The offsets of a group that its target should have.
+type Wanted = (String, GroupKind, BTreeMap<Place, Both>);
+
+/// Writes what is due of these groups, and reports which failed. Returns the last error.
+async fn write_due(
+    context: &Context,
+    copied: &mut Copied,
+    wanted: Vec<Wanted>,
+    statuses: &mut BTreeMap<String, GroupStatus>,
+) -> Option<LinkError> {
+    let due = wanted.into_iter().map(|(name, kind, wanted)| {
+        let due = copied.due(&name, wanted);
+        (name, kind, due)
+    });
+    let writes: Vec<Wanted> = due.filter(|(.., due)| !due.is_empty()).collect();
+    let made = &copied.made;
+    let writing = futures::stream::iter(writes).map(|(name, kind, due)| async move {
+        let offsets = due.iter().map(|(place, both)| (place.clone(), both.target.clone())).collect();
+        let written = write(context, &name, kind, &offsets, made.contains(&name)).await;
+        (name, kind, due, written)
+    });
+    let written: Vec<_> = writing.buffer_unordered(AT_ONCE).collect().await;
+    let mut failure = None;
+    for (name, kind, due, written) in written {
+        if kind == GroupKind::Consumer && written.as_ref().err().is_none_or(is_at_work) {
+            copied.made.insert(name.clone());
+        }
+        match written {
+            Ok(()) => {
+                if kind != GroupKind::Share {
+                    copied.renewed.entry(name.clone()).or_insert_with(Instant::now);
+                }
+                copied.offsets.entry(name).or_default().extend(due);
+            }
+            Err(e) => {
+                if let Some(status) = statuses.get_mut(&name) {
+                    status.problem = Some(describe(&e));
+                }
+                failure = Some(e);
+            }
+        }
+    }
+    failure
+}
+
+/// The offsets that may be committed on the target now, and the status of the group. `translate` converts
+/// offsets that differ there.
+fn clamp(
+    offsets: BTreeMap<Place, Committed>,
+    held: &MirrorStatus,
+    translate: impl Fn(&Place, i64) -> Option<i64>,
+) -> (BTreeMap<Place, Both>, GroupStatus) {
+    let mut status = GroupStatus { partitions: 0, behind_records: 0, problem: None };
+    let mut clamped = BTreeMap::new();
+    for (place, committed) in offsets {
+        let Some(topic) = held.topics.get(&*place.0) else { continue };
+        let Some(partition) = topic.partitions.get(&place.1) else { continue };
+        let ends = partition.target_end.zip(partition.copied_to).filter(|_| topic.state.is_copied());
+        let Some((target_end, copied_to)) = ends else { continue };
+        status.partitions += 1;
+        status.behind_records += (committed.offset - copied_to).max(0).unsigned_abs();
+        // The translation may be newer than the status. It never leads beyond the target's end.
+        let offset = translate(&place, committed.offset).unwrap_or_else(|| committed.offset.min(target_end));
+        let target = Committed { offset, metadata: committed.metadata };
+        clamped.insert(place, Both { source: committed.offset, target, target_id: topic.target_id });
+    }
+    (clamped, status)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::{PartitionStatus, TopicState, TopicStatus};
+
+    /// The offsets to commit on the target when nothing is translated.
+    fn clamp(
+        offsets: BTreeMap<Place, Committed>,
+        held: &MirrorStatus,
+    ) -> (BTreeMap<Place, Committed>, GroupStatus) {
+        let (clamped, status) = super::clamp(offsets, held, |_, _| None);
+        (clamped.into_iter().map(|(place, both)| (place, both.target)).collect(), status)
+    }
+
+    fn held(state: TopicState, target_end: Option<i64>) -> MirrorStatus {
+        let mut status = MirrorStatus::new("events", 1);
+        let partition = PartitionStatus { target_end, copied_to: target_end, ..PartitionStatus::default() };
+        let topic = TopicStatus {
+            state,
+            copy_of: None,
+            target_id: Uuid::nil(),
+            partitions: BTreeMap::from([(0, partition)]),
+        };
+        status.topics.insert("orders".into(), topic);
+        status
+    }
+
+    fn at(offset: i64) -> BTreeMap<Place, Committed> {
+        BTreeMap::from([(("orders".into(), 0), Committed { offset, metadata: "m".into() })])
+    }
+
+    #[test]
+    fn a_copied_offset_never_lies_beyond_the_end_of_the_target() {
+        assert_eq!(clamp(at(5), &held(TopicState::Aligned, Some(8))).0, at(5));
+        let (clamped, status) = clamp(at(12), &held(TopicState::Aligned, Some(8)));
+        assert_eq!((clamped, status.behind_records, status.partitions), (at(8), 4, 1));
+    }
+
+    #[test]
+    fn a_translated_offset_never_moves_back() {
+        let translated = held(TopicState::Translated { partition: 0, offset: 4 }, Some(8));
+        let (both, _) = super::clamp(at(12), &translated, |_, offset| Some(offset - 5));
+        let both = both[&("orders".into(), 0)].clone();
+        assert_eq!((both.source, both.target.offset), (12, 7));
+        let of = |source, offset| {
+            let target = Committed { offset, ..both.target.clone() };
+            Both { source, target, ..both.clone() }
+        };
+        assert!(of(12, 8).is_news_after(&both) && of(11, 6).is_news_after(&both));
+        assert!(!of(12, 7).is_news_after(&both) && !of(12, 5).is_news_after(&both));
+        // Nothing is known yet of a topic that was created again.
+        let anew = Both { target_id: Uuid::from_u128(1), ..of(12, 0) };
+        assert!(anew.is_news_after(&both));
+    }
+
+    #[test]
+    fn lost_offsets_are_written_again_and_those_moved_by_consumers_are_kept() {
+        let clamped = |offset| super::clamp(at(offset), &held(TopicState::Aligned, Some(8)), |_, _| None).0;
+        let wanted = clamped(5);
+        let mut copied = Copied::default();
+        copied.made.insert("readers".into());
+        for (there, written_again) in [(at(5), false), (at(7), false), (at(3), true), (BTreeMap::new(), true)]
+        {
+            copied.offsets.insert("readers".into(), wanted.clone());
+            copied.found("readers", &there);
+            let known = &copied.offsets["readers"];
+            let news = wanted.iter().any(|(p, both)| known.get(p).is_none_or(|k| both.is_news_after(k)));
+            assert_eq!(news, written_again, "{there:?}");
+            assert_eq!(copied.made.contains("readers"), !there.is_empty());
+        }
+    }
+
+    #[test]
+    fn no_offset_is_copied_for_a_topic_that_is_not_copied() {
+        assert!(clamp(at(5), &held(TopicState::Verifying, Some(8))).0.is_empty());
+        assert!(clamp(at(5), &held(TopicState::Aligned, None)).0.is_empty());
+        assert!(clamp(at(5), &MirrorStatus::new("events", 1)).0.is_empty());
+    }
+}

@@ -1,0 +1,107 @@
+//! How often to repeat what the standby's brokers forget after some days: the offsets of groups without
+//! members, and transactional ids.
+//!
+//! The problem: a standby has no consumers, and most offsets rarely change. If they were written only once,
+//! they could expire soon after the active cluster is lost. The idea: the mirror writes them again long before
+//! that. It reads from a broker how long this cluster keeps them.
+
+use super::deletions::pairings_group;
+use crate::calls::{WITHIN, commit, committed, text};
+use crate::link::{Cluster, LinkError, Wanted};
+use crate::mirror::context::Context;
+use futures::future::OptionFuture;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The resource type of a broker.
+const BROKER: i8 = 4;
+
+const OFFSETS_MINUTES: &str = "offsets.retention.minutes";
+const IDS_MS: &str = "transactional.id.expiration.ms";
+
+/// Kafka's default for both.
+const DEFAULT: Duration = Duration::from_hours(7 * 24);
+
+/// After an outage of both sites, a standby must still keep nearly as long as it is configured to.
+const TIMES: u32 = 10;
+
+/// The pause before the first renewal, and after one that failed.
+const RENEW_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// Intervals, each a small part of the time after which the standby forgets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::mirror) struct Repeats {
+    /// How often to write offsets that did not change.
+    pub(in crate::mirror) offsets: Duration,
+    /// How often to ask for a producer.
+    pub(in crate::mirror) producer: Duration,
+}
+
+/// Writes again what the mirror saves once, until it is dropped: the pairings on both clusters, and the progress from
+/// the time when the source was a standby. A replaced cluster needs that progress, however long it is away.
+pub(in crate::mirror) async fn renew(context: Arc<Context>) {
+    let (pairings, progress) = (pairings_group(&context.plan.group), context.own_name());
+    let has_progress = context.plan.exports.is_some();
+    tokio::join!(
+        renew_group(&context, &context.target, &pairings),
+        renew_group(&context, &context.source, &pairings),
+        OptionFuture::from(has_progress.then(|| renew_group(&context, &context.source, &progress))),
+    );
+}
+
+async fn renew_group(context: &Context, cluster: &Cluster, group: &str) {
+    let mut pause = RENEW_AGAIN_AFTER;
+    loop {
+        tokio::time::sleep(pause).await;
+        let renewing = async {
+            let (repeats, offsets) = tokio::try_join!(repeats(cluster), committed(cluster, group))?;
+            context.may_write()?;
+            commit(cluster, group, &offsets).await.map(|()| repeats.offsets)
+        };
+        let renewed = renewing.await.inspect_err(|e| tracing::debug!(group, "renewing its offsets: {e}"));
+        pause = renewed.unwrap_or(RENEW_AGAIN_AFTER);
+    }
+}
+
+/// Reads the settings of a broker. If our user may not read them, or this node does not reach that broker, the
+/// defaults count.
+///
+/// # Errors
+/// Those of the link.
+pub(in crate::mirror) async fn repeats(cluster: &Cluster) -> Result<Repeats, LinkError> {
+    let brokers = cluster.topology(Wanted::None).await?.brokers;
+    let broker = brokers.into_keys().next().unwrap_or(0);
+    let keys = [OFFSETS_MINUTES, IDS_MS].map(text).to_vec();
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(text(&broker.to_string()))
+        .with_configuration_keys(Some(keys));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let Ok(connection) = cluster.broker(broker).await else { return Ok(of(&BTreeMap::new())) };
+    let answer = connection.call(&request, WITHIN).await?;
+    let settings = answer.results.into_iter().flat_map(|result| result.configs);
+    Ok(of(&settings.filter_map(|c| Some((c.name.to_string(), c.value?.parse().ok()?))).collect()))
+}
+
+fn of(settings: &BTreeMap<String, u64>) -> Repeats {
+    let kept = |key: &str, unit_ms: u64| {
+        settings.get(key).map_or(DEFAULT, |value| Duration::from_millis(value.saturating_mul(unit_ms)))
+    };
+    Repeats { offsets: kept(OFFSETS_MINUTES, 60_000) / TIMES, producer: kept(IDS_MS, 1) / TIMES }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_that_forgets_sooner_is_written_to_more_often() {
+        let hours = |hours: f64| Duration::from_secs_f64(hours * 3_600.0);
+        assert_eq!(of(&BTreeMap::new()), Repeats { offsets: hours(16.8), producer: hours(16.8) });
+        let set = BTreeMap::from([(OFFSETS_MINUTES.to_owned(), 600), (IDS_MS.to_owned(), 36_000_000)]);
+        assert_eq!(of(&set), Repeats { offsets: hours(1.0), producer: hours(1.0) });
+    }
+}

@@ -1,0 +1,262 @@
+//! Copies the ACLs of clients, so that an authorizer on the standby lets them work there after a failover.
+//!
+//! The problem: clients must not change the standby's topics before the failover, and no client may get a
+//! right there that it lacks on the active cluster. The idea: the mirror copies each ACL as it is, denials
+//! first, and leaves out those about changes of topics, and those that may concern other topics or groups of
+//! the standby. The status names what is missing. ACLs of the mirror's own users are left alone. An ACL that both
+//! clusters had is deleted when the source deletes it.
+
+mod memory;
+mod quotas;
+
+use super::topics::{SOURCE, STANDBY};
+use crate::Security;
+use crate::calls::{Acl, Resource, acls, create_acls, delete_acls, scram_users};
+use crate::link::{LinkError, Topology, Wanted};
+use crate::mirror::context::{Context, list};
+use crate::pattern::OWN_PREFIX;
+use memory::Memory;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const EVERY: Duration = Duration::from_secs(5);
+
+/// The names of operations and subjects in the status.
+const COPYING: &str = "copying ACLs";
+const USERS: &str = "users";
+
+/// The name under which the status has what clients lack on the standby. It stays while the source does not
+/// answer, because that is when it is needed.
+pub const CLIENT_RIGHTS: &str = "rights of clients";
+
+/// Copies until it is dropped.
+pub(in crate::mirror) async fn run(context: Arc<Context>) {
+    loop {
+        if context.plan.authority.holds()
+            && let Err(e) = follow(&context, false).await
+        {
+            tracing::debug!(group = context.plan.group, "copying rights: {e}");
+        }
+        tokio::time::sleep(EVERY).await;
+    }
+}
+
+/// Copies ACLs and quotas, and compares the users. The status names the errors that last.
+///
+/// # Errors
+/// One that may pass.
+pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> Result<(), LinkError> {
+    let _alone = context.copying_rights.lock().await;
+    let (lacking, quotas, users) =
+        tokio::join!(copy(context), quotas::follow(context, is_switching), compare_users(context));
+    // The status already says which cluster does not answer.
+    context.tell(COPYING, lacking.as_ref().err().filter(|e| !e.is_transient()));
+    let acls = lacking.map(|lacking| context.tell_words(CLIENT_RIGHTS, lacking));
+    [acls, quotas, users]
+        .into_iter()
+        .find(|outcome| outcome.as_ref().is_err_and(LinkError::is_transient))
+        .unwrap_or(Ok(()))
+}
+
+/// Returns what an operator should know.
+async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
+    let both = tokio::try_join!(acls(&context.source, SOURCE), acls(&context.target, STANDBY))?;
+    let (source, Some(target)) = both else { return Ok(None) };
+    let scope = Scope { context, at_source: context.source.topology(Wanted::All).await? };
+    let Some(source) = source else { return Ok(closed_topics(&scope, &target)) };
+    let memory = Memory::of(context, &source, &target);
+    let gone = target.difference(&source).filter(|acl| memory.has(acl) && scope.has_held(acl));
+    let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.partition(|acl| scope.is_safe(acl));
+    let staying: Vec<&Acl> = target.iter().filter(|acl| !revoked.contains(acl)).collect();
+    let missing = source.iter().filter(|acl| scope.holds(acl) && !staying.iter().any(|t| t.includes(acl)));
+    // Some clusters let all users in where no ACL is found. There the first ACL would shut out all others.
+    let is_first = |acl: &Acl| !target.iter().any(|known| known.covers(acl));
+    let Sorted { denials, rights, left } =
+        sort(missing.collect(), |acl| scope.is_safe(acl) && !is_first(acl));
+    let common = target.intersection(&source).filter(|acl| scope.has_held(acl));
+    let common: Vec<&Acl> = common.chain([&denials, &rights, &gone].into_iter().flatten().copied()).collect();
+    for created in [denials, rights] {
+        context.may_write()?;
+        create_acls(&context.target, &created).await?;
+    }
+    if !revoked.is_empty() {
+        context.may_delete().await?;
+        delete_acls(&context.target, &revoked).await?;
+    }
+    for acl in revoked {
+        tracing::info!(group = context.plan.group, %acl, "deleted on the standby, as on the active cluster");
+    }
+    memory.replace(context, &common).await?;
+    gone.retain(|acl| scope.holds(acl));
+    let told = [
+        (left, "are not on the standby; create them when the clients move there"),
+        (gone, "were deleted on the active cluster only; delete them on the standby too"),
+    ];
+    let told = told.iter().filter_map(|(acls, what)| Some(format!("these ACLs {what}: {}", list(acls)?)));
+    Ok(Some(told.collect::<Vec<_>>().join("; ")).filter(|told| !told.is_empty()))
+}
+
+/// Names the SCRAM users that only one cluster has. No broker gives out their secrets.
+async fn compare_users(context: &Context) -> Result<(), LinkError> {
+    let both = tokio::try_join!(scram_users(&context.source, SOURCE), scram_users(&context.target, STANDBY));
+    let (source, target) = both.inspect_err(|e| {
+        if e.is_refused_right() {
+            context.tell_note(USERS, Some(format!("SCRAM users are not compared: {e}")));
+        }
+    })?;
+    let only = |one: &BTreeSet<String>, other| {
+        list(one.difference(other).filter(|user| !is_own_user(context, user)))
+    };
+    let missing = only(&source, &target).map(|users| {
+        format!(
+            "these SCRAM users cannot log in, and their secrets cannot be copied; create them there: {users}"
+        )
+    });
+    context.tell_difference(USERS, missing);
+    let surplus =
+        only(&target, &source).map(|users| format!("only the standby has these SCRAM users: {users}"));
+    context.tell_note(USERS, surplus);
+    Ok(())
+}
+
+/// Names the mirrored topics that no ACL of the standby opens to a client. The source has no authorizer, so there
+/// is nothing to copy.
+fn closed_topics(scope: &Scope<'_>, target: &BTreeSet<Acl>) -> Option<String> {
+    let rights = target.iter().filter(|acl| acl.is_of_topic() && !acl.denies() && scope.holds(acl));
+    let rights: Vec<&Acl> = rights.collect();
+    let mirrored = scope.at_source.topics.keys().filter(|topic| scope.context.plan.topics.match_topic(topic));
+    let closed: Vec<&String> =
+        mirrored.filter(|topic| !rights.iter().any(|acl| acl.pattern.matches(topic))).collect();
+    list(closed).map(|closed| {
+        format!(
+            "only the standby runs an authorizer, and no ACL there lets a client use these topics; create ACLs \
+             for the clients and their groups before they move: {closed}"
+        )
+    })
+}
+
+/// What to do with ACLs that the standby lacks.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Sorted<'a> {
+    /// To copy first.
+    denials: Vec<&'a Acl>,
+    /// To copy then.
+    rights: Vec<&'a Acl>,
+    /// Not to copy.
+    left: Vec<&'a Acl>,
+}
+
+fn sort(missing: Vec<&Acl>, is_safe: impl Fn(&Acl) -> bool) -> Sorted<'_> {
+    let mut sorted = Sorted::default();
+    let (denials, rights): (Vec<&Acl>, Vec<&Acl>) = missing.into_iter().partition(|acl| acl.denies());
+    // A denial for all users would shut out the mirror too.
+    (sorted.left, sorted.denials) = denials
+        .into_iter()
+        .partition(|acl| acl.is_for_all_users() || acl.is_about_changes() || !is_safe(acl));
+    let denied = sorted.left.clone();
+    for acl in rights {
+        // Without the denial, the right would be larger than on the active cluster.
+        let is_limited = denied.iter().any(|denial| denial.limits(acl));
+        let copied = !is_limited && !acl.is_about_changes() && is_safe(acl);
+        if copied { sorted.rights.push(acl) } else { sorted.left.push(acl) }
+    }
+    sorted
+}
+
+/// The topics and groups of a mirror.
+struct Scope<'a> {
+    context: &'a Context,
+    at_source: Topology,
+}
+
+impl Scope<'_> {
+    /// Whether an ACL is about something that is mirrored, and not one of the mirror's own users.
+    fn holds(&self, acl: &Acl) -> bool {
+        let (plan, status) = (&self.context.plan, self.context.status.borrow());
+        let is_in_use = match (acl.pattern.literal(), acl.resource()) {
+            (Some(_), _) | (None, Resource::TransactionalId) => true,
+            (None, Resource::Topic) => {
+                self.at_source.topics.keys().any(|t| plan.topics.match_topic(t) && acl.pattern.matches(t))
+            }
+            (None, Resource::Group) => status.groups.keys().any(|group| acl.pattern.matches(group)),
+        };
+        is_in_use && self.has_held(acl)
+    }
+
+    /// The same, also for an ACL of many names whose topics or groups are gone.
+    fn has_held(&self, acl: &Acl) -> bool {
+        let plan = &self.context.plan;
+        let is_meant = acl.pattern.literal().is_none_or(|name| match acl.resource() {
+            Resource::Topic => plan.topics.match_topic(name),
+            Resource::Group => plan.groups.match_group(name),
+            Resource::TransactionalId => !name.starts_with(OWN_PREFIX),
+        });
+        is_meant && !acl.principal.strip_prefix("User:").is_some_and(|user| is_own_user(self.context, user))
+    }
+
+    /// Whether the mirror may copy or delete an ACL: it is only about names that are mirrored, and the mirror knows
+    /// its own name among the users.
+    fn is_safe(&self, acl: &Acl) -> bool {
+        let plan = &self.context.plan;
+        let is_mirrored = acl.pattern.literal().is_some()
+            || match acl.resource() {
+                Resource::Topic => plan.topics.match_all_with(acl.pattern.prefix()),
+                Resource::Group => plan.groups.match_all_with(acl.pattern.prefix()),
+                Resource::TransactionalId => true,
+            };
+        let by_certificate = |security: &Security| {
+            let certified = |tls: &Arc<rustls::ClientConfig>| tls.client_auth_cert_resolver.has_certs();
+            security.sasl.is_none() && security.tls.as_ref().is_some_and(certified)
+        };
+        is_mirrored && !by_certificate(&plan.target.security)
+    }
+}
+
+/// Whether the mirror logs in as this user. Without a login, that is the user of all such clients.
+fn is_own_user(context: &Context, name: &str) -> bool {
+    [&context.plan.source.security, &context.plan.target.security].into_iter().any(|security| {
+        let users = security.sasl.iter().chain(&security.writers).map(|sasl| sasl.username.as_str());
+        users.chain(security.sasl.is_none().then_some("ANONYMOUS")).any(|user| user == name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::calls::acl;
+
+    /// Sorts ACLs in words. Those of the topic `other` are not safe.
+    fn sorted(missing: &[&str]) -> [String; 3] {
+        let missing: Vec<Acl> = missing.iter().map(|words| acl(words)).collect();
+        let is_other = acl("Read on topic other for User:a").pattern;
+        let sorted = sort(missing.iter().collect(), |acl| acl.pattern != is_other);
+        [sorted.denials, sorted.rights, sorted.left].map(|acls| list(acls).unwrap_or_default())
+    }
+
+    #[test]
+    fn rights_to_read_are_copied_and_rights_to_change_topics_are_left() {
+        let (read, write) = ("Read on topic orders for User:a", "Write on topic orders for User:a");
+        let (deny, group) = ("no Read on topic orders for User:b", "All on group * for User:a");
+        let found = sorted(&[write, read, group, deny, "Read on topic other for User:a"]);
+        assert_eq!(found[0], deny);
+        assert_eq!(found[1], format!("{read}, {group}"));
+        assert_eq!(found[2], format!("{write}, Read on topic other for User:a"));
+    }
+
+    #[test]
+    fn no_right_is_copied_without_the_denial_that_limits_it() {
+        let deny = "no Read on topic clicks-* for User:* from 10.0.0.1";
+        let (limited, free) = ("Read on topic clicks-eu for User:a", "Read on topic orders for User:a");
+        assert_eq!(
+            sorted(&[limited, free, deny]),
+            [String::new(), free.into(), format!("{deny}, {limited}")]
+        );
+    }
+
+    #[test]
+    fn a_long_list_is_cut() {
+        let acls: Vec<Acl> = (0..12).map(|n| acl(&format!("Read on topic t{n} for User:a"))).collect();
+        assert!(list(&acls).is_some_and(|list| list.ends_with("t9 for User:a, and 2 more")));
+    }
+}

@@ -1,0 +1,78 @@
+//! Copies the quotas of users and client ids.
+//!
+//! A default for all clients would also hold back the mirror, and a quota that only the standby has may be meant for
+//! it. So both are made equal only in a planned switch. The quotas that both clusters had are remembered as ACLs are,
+//! in notes: quotas of client ids whose names are lists of fingerprints.
+
+use super::is_own_user;
+use super::memory::lists;
+use crate::calls::{Quota, alter_quotas, quotas};
+use crate::link::LinkError;
+use crate::mirror::context::Context;
+use crate::mirror::metadata::topics::{SOURCE, STANDBY};
+use crate::pattern::OWN_PREFIX;
+use std::collections::{BTreeMap, BTreeSet};
+
+const QUOTAS: &str = "quotas";
+
+const CLIENT_ID: &str = "client-id";
+
+type Quotas = BTreeMap<Quota, f64>;
+
+pub(super) async fn follow(context: &Context, is_switching: bool) -> Result<(), LinkError> {
+    let both = tokio::try_join!(quotas(&context.source, SOURCE), quotas(&context.target, STANDBY));
+    let refusal = both.as_ref().err().filter(|e| e.is_refused_right());
+    context.tell_note(QUOTAS, refusal.map(|e| format!("quotas are not copied: {e}")));
+    let (source, target) = both?;
+    let altered = make_equal(context, &source, &target, is_switching).await;
+    let lasting = altered.as_ref().err().filter(|e| !e.is_transient());
+    context.tell_difference(QUOTAS, lasting.map(|e| format!("quotas differ: {e}; {}", e.remedy())));
+    altered
+}
+
+async fn make_equal(
+    context: &Context,
+    source: &Quotas,
+    target: &Quotas,
+    is_switching: bool,
+) -> Result<(), LinkError> {
+    let prefix = format!("{}:quotas:", context.own_name());
+    let noted =
+        source.keys().chain(target.keys()).filter_map(|quota| client_id(quota)?.strip_prefix(&prefix));
+    let known: BTreeSet<&str> = noted.flat_map(|list| list.split('-')).collect();
+    let is_copied = |quota: &&Quota| {
+        let user = quota.entity.get("user").and_then(Option::as_deref);
+        let is_own = user.is_some_and(|user| is_own_user(context, user))
+            || client_id(quota).is_some_and(|id| id.starts_with(OWN_PREFIX));
+        // Brokers see the addresses of gates, which differ by site.
+        let is_of_clients = !quota.entity.contains_key("ip") && !is_own;
+        is_of_clients && (is_switching || quota.entity.values().any(Option::is_some))
+    };
+    let copied = source.iter().filter(|(quota, _)| is_copied(quota));
+    let note = |list| Quota {
+        entity: [(CLIENT_ID.to_owned(), Some(format!("{prefix}{list}")))].into(),
+        key: "consumer_byte_rate".to_owned(),
+    };
+    let notes = lists(copied.clone().map(|(quota, _)| quota.fingerprint())).map(|list| (note(list), 1.0));
+    let wanted: Quotas = copied.map(|(quota, value)| (quota.clone(), *value)).chain(notes).collect();
+    let is_ours = |quota: &&Quota| {
+        client_id(quota).is_some_and(|id| id.starts_with(&prefix))
+            || is_copied(quota) && (is_switching || known.contains(quota.fingerprint().as_str()))
+    };
+    let gone = target.keys().filter(|quota| !wanted.contains_key(quota)).filter(is_ours);
+    let mut changes: Vec<_> = gone.map(|quota| (quota, None)).collect();
+    if !changes.is_empty() {
+        context.may_delete().await?;
+    }
+    let changed = wanted.iter().filter(|(quota, value)| target.get(quota) != Some(value));
+    changes.extend(changed.map(|(quota, value)| (quota, Some(*value))));
+    if changes.is_empty() {
+        return Ok(());
+    }
+    context.may_write()?;
+    alter_quotas(&context.target, &changes).await
+}
+
+fn client_id(quota: &Quota) -> Option<&str> {
+    quota.entity.get(CLIENT_ID)?.as_deref()
+}

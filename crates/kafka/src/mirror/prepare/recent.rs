@@ -1,0 +1,70 @@
+//! `rejoin = "recent"`: a topic that diverged gets only the records from now on.
+//!
+//! The problem: a whole copy of a large topic takes hours, and new records have no standby meanwhile. The idea:
+//! begin at the present end. Fillers keep the offsets equal where that is quick. Otherwise offsets are translated.
+//!
+//! The choice is kept in memory. A mirror that restarts before it has begun a partition copies that one whole.
+
+use crate::calls::Place;
+use crate::mirror::Gaps;
+use crate::mirror::context::Context;
+use crate::mirror::decisions::Facts;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+/// A broker takes about ten seconds for so many fillers.
+const FILLERS_MAX: i64 = 7_000_000;
+
+/// How a partition reaches the present end of its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::mirror) enum Leap {
+    Fill,
+    Translate,
+}
+
+/// The partitions that have yet to begin at the present end.
+#[derive(Default)]
+pub(in crate::mirror) struct Recent(Mutex<BTreeMap<Place, Leap>>);
+
+impl Recent {
+    /// Notes partitions with the ends of their sources.
+    pub(in crate::mirror) fn note(&self, ends: &BTreeMap<Place, i64>, gaps: Gaps) {
+        let is_slow = ends.values().sum::<i64>() > FILLERS_MAX;
+        let leap = if is_slow && gaps == Gaps::Translate { Leap::Translate } else { Leap::Fill };
+        self.0.lock().extend(ends.keys().map(|place| (place.clone(), leap)));
+    }
+
+    /// How this partition begins, once its deletion shows on the standby. A later deletion gives a whole copy.
+    pub(in crate::mirror) fn take(&self, place: &Place, facts: &Facts) -> Option<Leap> {
+        (facts.target_log_end == 0).then(|| self.0.lock().remove(place))?.filter(|_| facts.source_end > 0)
+    }
+}
+
+/// The source's offset before which an earlier start has left records out.
+pub(in crate::mirror) fn first(context: &Context, facts: &Facts) -> i64 {
+    let is_recent = context.plan.exports.as_ref().is_some_and(|exports| exports.is_recent);
+    match facts.kept.as_ref().filter(|kept| kept.target_id == facts.target_id) {
+        _ if facts.target_log_end == 0 => 0,
+        Some(kept) => kept.first,
+        // The mirror has ended between the fillers and the saving of its progress.
+        None if is_recent => facts.target_start,
+        None => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_are_translated_only_where_fillers_are_slow_and_gaps_are_allowed() {
+        let leap = |end, gaps| {
+            let (recent, place) = (Recent::default(), ("orders".into(), 0));
+            recent.note(&[(place, end), (("orders".into(), 1), end)].into(), gaps);
+            recent.0.into_inner().into_values().next()
+        };
+        assert_eq!(leap(FILLERS_MAX / 2, Gaps::Translate), Some(Leap::Fill));
+        assert_eq!(leap(FILLERS_MAX, Gaps::Translate), Some(Leap::Translate));
+        assert_eq!(leap(FILLERS_MAX, Gaps::Fill), Some(Leap::Fill));
+    }
+}
