@@ -1,7 +1,7 @@
-//! The requests that pass, and their highest versions.
+//! The requests that the gate lets pass, and their highest versions.
 //!
-//! A later version of Kafka may put an address, an id or an epoch into any answer. So only versions pass
-//! whose fields are known, and clients learn of no others.
+//! A later version of Kafka may put an address, an id or an epoch into any answer. So the gate passes only
+//! versions whose fields it knows, and advertises no others to clients.
 
 use kafka_protocol::messages::ApiKey;
 
@@ -10,8 +10,8 @@ pub(crate) fn version_max(key: ApiKey) -> Option<i16> {
     CAPPED.iter().chain(&PASSED).find(|(known, _)| *known == key).map(|(_, version)| *version)
 }
 
-/// Whether a planned switch waits for the answer. A broker may hold the others for seconds, and they change
-/// nothing that the mirror copies.
+/// Whether a switchover waits for the answer. A broker may hold the other requests for seconds, and they
+/// change nothing that the mirror copies.
 pub(crate) fn is_awaited(key: ApiKey) -> bool {
     !matches!(key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }

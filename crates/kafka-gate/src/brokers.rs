@@ -20,7 +20,7 @@ impl Brokers {
         Brokers { ports: vec![None; ports], addresses: BTreeMap::new(), turn: 0 }
     }
 
-    /// Takes in the list of all live brokers.
+    /// Replaces the list of all live brokers.
     pub(crate) fn replace(&mut self, addresses: BTreeMap<i32, String>) {
         self.addresses = addresses;
         for id in self.addresses.keys().copied().collect::<Vec<_>>() {
@@ -28,7 +28,7 @@ impl Brokers {
         }
     }
 
-    /// Takes in one live broker.
+    /// Adds one live broker.
     pub(crate) fn add(&mut self, id: i32, address: String) {
         self.addresses.insert(id, address);
     }

@@ -1,8 +1,9 @@
-//! Refuses a commit of offsets that a consumer has learnt on the previous cluster, where they meant other records.
+//! Refuses a commit of offsets that a consumer has learnt on the previous cluster, where they meant other
+//! records.
 //!
-//! Only topics with translated offsets have that problem. The brokers refuse the commit of a member that they do not
-//! know, but they take one without a generation. The gate passes that only from a client that has asked this cluster
-//! for the offsets of its group.
+//! Only topics with translated offsets have that problem. The brokers refuse the commit of a member that they
+//! do not know, but they accept a commit without a generation. The gate passes such a commit only from a
+//! client that has asked this cluster for the offsets of its group.
 
 use crate::message::{Message, refuse};
 use crate::requests::Request;
@@ -33,7 +34,7 @@ const LOOK_UP_EVERY: Duration = Duration::from_secs(30);
 /// A client, as far as a gate can tell: its host and its client id.
 pub(crate) type Client<'a> = (Option<IpAddr>, &'a str);
 
-/// What a gate knows since it leads to another cluster than before.
+/// What a gate has learnt about commits since the active cluster changed.
 #[derive(Default)]
 pub(crate) struct Commits {
     hasher: RandomState,
@@ -81,7 +82,8 @@ impl Commits {
         informed.len() >= CLIENTS_MAX || informed.contains(&self.hasher.hash_one((client, group)))
     }
 
-    /// If the cluster does not tell, the last answer holds. Without one, no topic counts as translated.
+    /// If the cluster does not answer, the previous answer holds. Without any answer, no topic counts as
+    /// translated.
     async fn is_translated(&self, commit: &OffsetCommitRequest, session: &Session) -> bool {
         let mut known = self.translated.lock().await;
         if known.as_ref().is_none_or(|(at, _)| now().since(*at) >= LOOK_UP_EVERY) {

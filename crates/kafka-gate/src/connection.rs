@@ -25,7 +25,7 @@ const CONNECT_AGAIN_AFTER: Duration = Duration::from_millis(250);
 /// How long a client may take for its TLS handshake.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 
-/// How long a planned switch waits for one connection. Then the gate cuts it, because its client may have
+/// How long a switchover waits for one connection. Then the gate cuts it, because its client may have
 /// stopped reading.
 const DRAIN_WITHIN: Duration = Duration::from_millis(600);
 
@@ -41,7 +41,7 @@ pub(crate) struct Connection<'a> {
     pub(crate) port: Option<usize>,
     /// The address of the broker that it leads to.
     pub(crate) broker: String,
-    /// Each request of this connection that a planned switch waits for holds a reference.
+    /// Each request of this connection that a switchover waits for holds a reference.
     pub(crate) awaited: Arc<()>,
 }
 
@@ -92,8 +92,8 @@ async fn greet(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn 
     Ok(Box::new(handshake.map_err(|_| io::ErrorKind::TimedOut)??))
 }
 
-/// Connects to the broker of the port, or else to another one. That tells the client where its partitions are.
-/// Tries until a broker accepts.
+/// Connects to the broker of the port, or else to another broker, whose metadata tells the client where its
+/// partitions are. Tries until a broker accepts.
 pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> Broker {
     session.learn_brokers().await;
     loop {

@@ -31,7 +31,7 @@ const GROWTH_BYTES_MAX: usize = 16 << 20;
 /// How long one large answer may keep its memory. Clients give up on a request after this time too.
 const HELD_WITHIN: Duration = Duration::from_secs(30);
 
-/// What the connections of one gate share.
+/// The memory and the threads for removing fillers, which the connections of one gate share.
 pub(crate) struct Room {
     bytes: Semaphore,
     /// The threads that decode batches. Each may hold a decompressed batch.
@@ -45,7 +45,8 @@ impl Default for Room {
     }
 }
 
-/// What the answers of one connection have shown.
+/// Removes the fillers from the Fetch answers of one connection, and remembers whether earlier answers had
+/// any.
 #[derive(Default)]
 pub(crate) struct Fetches {
     answers: u8,

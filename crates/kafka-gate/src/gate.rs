@@ -45,7 +45,7 @@ pub struct KafkaGateOptions {
 pub struct Route {
     /// The epoch under which the cluster is active. Another epoch ends every connection.
     pub epoch: Epoch,
-    /// The active cluster. The gate uses the login only for its own questions: clients log in themselves.
+    /// The active cluster. The gate uses the login only for its own requests: clients log in themselves.
     pub cluster: ClusterAccess,
     /// The end of the lease by [`primacy_runtime::now`]. From that moment on nothing passes.
     pub until: Moment,

@@ -31,7 +31,7 @@ fn hash(name: &str) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// The id for a new idempotent producer. No cluster hands it out to another producer.
+/// The id for a new idempotent producer. No cluster gives this id to another producer.
 pub(crate) fn new_producer_id() -> i64 {
     PRODUCER_ID_MIN | (rand::random::<i64>() & (PRODUCER_ID_MIN - 1))
 }
@@ -57,11 +57,11 @@ fn flipped(id: i64, high: u32) -> i64 {
 /// What the id of a client's producer says of the epoch in which it began.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Tagged {
-    /// Nothing: it is not transactional, or did not get its id from a gate that tags.
+    /// The id has no tag: the producer is not transactional, or did not get its id from a gate that tags.
     No,
-    /// It is the present epoch, and the brokers know the producer under this id.
+    /// The tag is that of the present epoch, and the brokers know the producer under this id.
     Present(i64),
-    /// It is another epoch.
+    /// The tag is that of another epoch.
     Stale,
 }
 

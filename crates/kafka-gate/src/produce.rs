@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// Where the producer id begins in a batch.
 const PRODUCER_ID: usize = 43;
 
-/// What a request was.
+/// What the gate must remember of a Produce request that it has passed on.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Produced {
     pub(crate) is_answered: bool,

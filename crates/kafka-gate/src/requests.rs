@@ -1,4 +1,4 @@
-//! From a client to its broker.
+//! Passes the requests of a client on to its broker.
 
 use crate::connection::Connection;
 use crate::pipe::{Pipe, malformed};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 /// The largest request that is decoded. Requests with records are not decoded.
 const DECODED_BYTES_MAX: usize = 4 << 20;
 
-/// How long a connection to another broker than that of its port is left alone: enough to ask for metadata.
+/// How long a connection may lead to another broker than that of its port: enough to ask for metadata.
 const SUBSTITUTE_FOR: Duration = Duration::from_secs(1);
 
 /// Passes requests on until the client closes its stream.

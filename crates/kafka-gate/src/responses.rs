@@ -1,4 +1,4 @@
-//! From a broker to its client. Brokers answer in the order of the requests.
+//! Passes the answers of a broker on to its client. Brokers answer in the order of the requests.
 
 use crate::fillers::Fetches;
 use crate::pipe::{Pipe, malformed};
@@ -17,7 +17,7 @@ const DECODED_BYTES_MAX: usize = 100 << 20;
 pub(crate) struct Expected {
     /// None for a SASL token without a header.
     pub(crate) request: Option<Request>,
-    /// Set if a planned switch waits for the answer.
+    /// Set if a switchover waits for the answer.
     pub(crate) awaited: Option<Awaited>,
 }
 

@@ -158,8 +158,8 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
     }
 }
 
-/// A consumer that has joined its group on the previous cluster ends when there is no such group. When only the
-/// member is unknown, it joins again.
+/// A consumer that has joined its group on the previous cluster fails for good when the group is unknown.
+/// When only the member is unknown, the consumer joins again.
 fn let_join_again(error_code: &mut i16) {
     if *error_code == ResponseError::GroupIdNotFound.code() {
         *error_code = ResponseError::UnknownMemberId.code();

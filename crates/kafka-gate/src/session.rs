@@ -47,7 +47,7 @@ pub(crate) struct Session {
     tags_producers: AtomicBool,
     until_us: AtomicU64,
     stage: watch::Sender<Stage>,
-    /// The requests that a planned switch waits for.
+    /// The requests that a switchover waits for.
     awaited: AtomicUsize,
     first_look: OnceCell<()>,
     /// When the gate last asked for all topics.
@@ -55,7 +55,7 @@ pub(crate) struct Session {
     lacks_ports: Once,
 }
 
-/// A request that was begun. It is awaited until this is dropped.
+/// Counts a request as in flight until this guard is dropped.
 pub(crate) struct Awaited {
     session: Arc<Session>,
     _of_connection: Arc<()>,
@@ -136,7 +136,7 @@ impl Session {
         let _ = self.stage.subscribe().wait_for(|stage| wanted(*stage)).await;
     }
 
-    /// Returns when the session has ended, or its lease.
+    /// Returns when the session or its lease has ended.
     pub(crate) async fn is_over(&self) {
         while self.is_open() {
             tokio::select! {
@@ -146,8 +146,8 @@ impl Session {
         }
     }
 
-    /// Begins a request, unless the session is paused. It counts before the stage is read: so a session that
-    /// was seen drained begins none.
+    /// Begins a request, unless the session is paused. The request is counted before the stage is read, so no
+    /// request begins once the session counts as drained.
     pub(crate) fn begin(self: &Arc<Self>, of_connection: &Arc<()>) -> Option<Awaited> {
         self.awaited.fetch_add(1, Ordering::SeqCst);
         let awaited = Awaited { session: self.clone(), _of_connection: of_connection.clone() };
@@ -181,7 +181,8 @@ impl Session {
         }
     }
 
-    /// Asks as the node's own user. If that fails, the answers to clients teach the same later.
+    /// Asks the cluster as the node's own user. If that fails, the gate learns the same later from the
+    /// answers to clients.
     async fn look_up(&self, wanted: Wanted<'_>) {
         let Ok(cluster) = Cluster::new(self.access.clone()) else { return };
         let Ok(Ok(topology)) = timeout(LOOK_UP_WITHIN, cluster.topology(wanted)).await else { return };

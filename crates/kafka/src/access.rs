@@ -13,7 +13,8 @@ pub struct ClusterAccess {
     pub security: Security,
     /// The client id, for the logs and quotas of the brokers.
     pub client_id: String,
-    /// If it is the active cluster: what it must still have. No connection opens to a cluster that lacks it.
+    /// Set for the active cluster: the data that it must still have. No connection opens to a cluster that
+    /// has lost this data.
     pub continuity: Option<Continuity>,
 }
 

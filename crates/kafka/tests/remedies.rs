@@ -1,4 +1,4 @@
-//! The status prints a remedy for each topic that is left alone. When an operator follows it, the topic is
+//! The status prints a remedy for each topic that is not copied. When an operator follows it, the topic is
 //! copied.
 
 use crate::common::{

@@ -26,8 +26,9 @@ fn attributes(batch: &[u8]) -> i16 {
     i16::from_be_bytes(field(batch, ATTRIBUTES))
 }
 
-/// Joins the records of all `batches` into one batch. They must be whole and without gaps. The first one gives the
-/// producer. The result is compressed if one of them was. The codec of records goes before that of fillers.
+/// Joins the records of all `batches` into one batch. They must be whole and without gaps. The first one
+/// gives the producer. The result is compressed if one of them was. If records and fillers have different
+/// codecs, that of the records is used.
 pub(crate) fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Result<BytesMut, BadBatch> {
     let first = batches.clone().next().ok_or(BadBatch::Malformed)?;
     let base_of = |batch: &Bytes| i64::from_be_bytes(field(batch, BASE_TIMESTAMP));

@@ -24,7 +24,7 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    /// The producer in the mirror's range that stands for this one of a coordinator.
+    /// Maps the producer that a transaction coordinator gave to one in the mirror's range.
     pub(crate) fn of_mirror(self) -> Producer {
         let id = (self.id << 2 | i64::from(self.epoch >> EPOCH_BITS)) & ((1 << RANGE_BIT) - 1);
         Producer { id: 1 << RANGE_BIT | id, epoch: (self.epoch & ((1 << EPOCH_BITS) - 1)) << 1 }

@@ -15,7 +15,7 @@ const BY_ID_FROM: i16 = 12;
 /// broker says that it is not allowed.
 ///
 /// # Errors
-/// Those of the link to any broker.
+/// A failed connection or request to any broker.
 pub(crate) async fn is_denied(
     cluster: &Cluster,
     topology: &Topology,

@@ -59,7 +59,7 @@ impl Acl {
         Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
     }
 
-    /// 16 hexadecimal digits that stand for it. They are stored, so they must not change.
+    /// 16 hexadecimal digits that identify the ACL. They are stored, so they must not change.
     pub(crate) fn fingerprint(&self) -> String {
         let Acl { principal, pattern: Pattern { name, kind }, resource, operation, permission, host } = self;
         fingerprint(&format!("{resource} {kind} {operation} {permission} {host} {principal}\n{name}"))
@@ -95,7 +95,7 @@ impl Acl {
         self.is_of_topic() && !reads && !denies_all
     }
 
-    /// Whether the other one adds nothing to this one.
+    /// Whether the other ACL adds nothing to this one.
     pub(crate) fn includes(&self, other: &Acl) -> bool {
         (self.resource, self.permission) == (other.resource, other.permission)
             && (self.principal == other.principal || self.is_for_all_users())
@@ -109,7 +109,7 @@ impl Acl {
         self.resource == other.resource && self.pattern.covers(&other.pattern)
     }
 
-    /// Whether this denial takes away a part of the other one, which is a right.
+    /// Whether this deny ACL takes away a part of what the other ACL allows.
     pub(crate) fn limits(&self, right: &Acl) -> bool {
         let everything = [self.operation, right.operation].contains(&ALL_OPERATIONS);
         self.resource == right.resource
@@ -138,7 +138,7 @@ impl fmt::Display for Acl {
 /// Reads all ACLs of topics, groups and transactional ids. None if the cluster has no authorizer.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSet<Acl>>, LinkError> {
     let answer = cluster.any().await?.call(&all_of(ANY_RESOURCE, ANY_OPERATION), WITHIN).await?;
     if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
@@ -166,7 +166,7 @@ pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSe
 /// Deletes exactly these ACLs.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
     if acls.is_empty() {
         return Ok(());
@@ -192,7 +192,7 @@ pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), 
 /// Creates ACLs.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn create_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
     if acls.is_empty() {
         return Ok(());

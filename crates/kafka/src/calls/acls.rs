@@ -74,7 +74,7 @@ impl WriteAcls {
     /// Reads the ACLs from any broker.
     ///
     /// # Errors
-    /// Those of the link; a cluster without an authorizer; a missing right, which the error names.
+    /// A failed connection or request; a cluster without an authorizer; a missing right, which the error names.
     pub(crate) async fn read(cluster: &Cluster) -> Result<WriteAcls, LinkError> {
         let mut acls = WriteAcls::default();
         let connection = cluster.any().await?;
@@ -129,7 +129,7 @@ pub(super) fn all_of(resource: i8, operation: i8) -> DescribeAclsRequest {
 /// Denies these principals write access to these topics.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, Pattern)]) -> Result<(), LinkError> {
     let creations = denials.iter().map(|(principal, pattern)| {
         AclCreation::default()
@@ -152,7 +152,7 @@ pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, Pattern)])
 /// Deletes every such denial of a principal.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn allow_write(cluster: &Cluster, principal: &str) -> Result<(), LinkError> {
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(TOPIC)

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// The answer of the partition's leader, which may be a refusal.
 ///
 /// # Errors
-/// Those of the link.
+/// The connection or the request fails.
 pub(crate) async fn append(
     cluster: &Cluster,
     leader: i32,

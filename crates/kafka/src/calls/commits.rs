@@ -29,7 +29,7 @@ pub(crate) struct Committed {
 /// All offsets of a group.
 ///
 /// # Errors
-/// Those of the link; a group that our user may not read.
+/// A failed connection or request; a group that our user may not read.
 pub(crate) async fn committed(
     cluster: &Cluster,
     group: &str,
@@ -61,7 +61,7 @@ pub(crate) async fn committed(
 /// cluster mean nothing here.
 ///
 /// # Errors
-/// Those of the link; `UnknownMemberId` when the group has active consumers.
+/// A failed connection or request; `UnknownMemberId` when the group has active consumers.
 pub(crate) async fn commit(
     cluster: &Cluster,
     group: &str,
@@ -123,7 +123,7 @@ async fn commit_some(
 /// Deletes some offsets of a group.
 ///
 /// # Errors
-/// Those of the link; a group that has active consumers; a missing right, which the error names.
+/// A failed connection or request; a group that has active consumers; a missing right, which the error names.
 pub(crate) async fn delete_offsets(
     cluster: &Cluster,
     group: &str,

@@ -26,7 +26,7 @@ pub(crate) enum At {
 /// broker refuses when it knows another leader epoch than `topology` (KIP-320).
 ///
 /// # Errors
-/// Those of the link, if no leader answered.
+/// A failed request, if no leader answered.
 pub(crate) async fn ends(
     cluster: &Cluster,
     topology: &Topology,
@@ -60,7 +60,7 @@ pub(crate) async fn ends(
 /// Asks one broker, and leaves out the partitions that it refuses.
 ///
 /// # Errors
-/// Those of the link; a missing right.
+/// A failed connection or request; a missing right.
 pub(crate) async fn ends_at(
     broker: &Connection,
     topology: &Topology,

@@ -25,7 +25,7 @@ pub(crate) enum GroupKind {
 /// Lists all groups that have offsets.
 ///
 /// # Errors
-/// Those of the link. A list without the groups of one broker would look as if they were deleted.
+/// The connection or the request fails. A list without the groups of one broker would look as if they were deleted.
 pub(crate) async fn groups(
     cluster: &Cluster,
     brokers: impl Iterator<Item = i32>,
@@ -63,7 +63,7 @@ impl GroupKind {
 /// cluster fails if its group does not exist.
 ///
 /// # Errors
-/// Those of the link; a cluster that is too old for such groups.
+/// A failed connection or request; a cluster that is too old for such groups.
 pub(crate) async fn create_consumer_group(
     cluster: &Cluster,
     group: &str,

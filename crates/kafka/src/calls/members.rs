@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 /// its session times out.
 ///
 /// # Errors
-/// Those of the link.
+/// The connection or the request fails.
 pub(crate) async fn remove_members(cluster: &Cluster, group: &str, kind: GroupKind) -> Result<(), LinkError> {
     let connection = cluster.coordinator(Coordinating::Group, group).await?;
     let id = GroupId(text(group));

@@ -59,7 +59,7 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// Stands for a text, in 16 characters.
+/// A hash of a text, in 16 characters.
 fn fingerprint(text: &str) -> String {
     let hash = digest(&SHA256, text.as_bytes()).as_ref().first_chunk().copied().unwrap_or_default();
     format!("{:016x}", u64::from_be_bytes(hash))

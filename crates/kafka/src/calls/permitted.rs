@@ -20,7 +20,7 @@ pub(crate) struct Permitted {
 /// Asks the broker of this connection.
 ///
 /// # Errors
-/// Those of the link.
+/// The connection or the request fails.
 pub(crate) async fn permitted(
     connection: &Connection,
     topics: impl IntoIterator<Item = &str>,

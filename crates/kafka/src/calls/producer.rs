@@ -10,7 +10,7 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalI
 /// partition refuses batches of earlier epochs. The mirror never begins a transaction.
 ///
 /// # Errors
-/// Those of the link; transient while the coordinator is not ready.
+/// A failed connection or request; transient while the coordinator is not ready.
 pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> Result<Producer, LinkError> {
     ask(cluster, transactional_id, Producer { id: -1, epoch: -1 }).await
 }
@@ -19,7 +19,7 @@ pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> 
 /// (KIP-360), see [`is_superseded`].
 ///
 /// # Errors
-/// Those of the link; transient while the coordinator is not ready.
+/// A failed connection or request; transient while the coordinator is not ready.
 pub(crate) async fn renew_producer(
     cluster: &Cluster,
     transactional_id: &str,
@@ -28,7 +28,7 @@ pub(crate) async fn renew_producer(
     ask(cluster, transactional_id, last).await
 }
 
-/// Whether the coordinator refused because there is a newer producer.
+/// Whether the coordinator refused because there is a producer with a newer epoch.
 pub(crate) fn is_superseded(error: &LinkError) -> bool {
     matches!(error.api(), Some(ResponseError::ProducerFenced | ResponseError::InvalidProducerEpoch))
 }

@@ -1,4 +1,4 @@
-//! A question that a broker must pass on to the controller.
+//! Reads the state of the KRaft quorum, which a broker must ask the controller for.
 
 use super::topic_name;
 use crate::link::{Connection, LinkError};

@@ -16,7 +16,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// Stands for the clients and the key.
+    /// A hash of the clients and the key.
     pub(crate) fn fingerprint(&self) -> String {
         let parts =
             self.entity.iter().map(|(kind, name)| [kind, name.as_deref().unwrap_or_default()].join("="));
@@ -27,7 +27,7 @@ impl Quota {
 /// All quotas with their values.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn quotas(cluster: &Cluster, side: &str) -> Result<BTreeMap<Quota, f64>, LinkError> {
     let answer = cluster.any().await?.call(&DescribeClientQuotasRequest::default(), WITHIN).await?;
     let doing = format!("reading quotas {side}");
@@ -49,7 +49,7 @@ pub(crate) async fn quotas(cluster: &Cluster, side: &str) -> Result<BTreeMap<Quo
 /// Sets quotas, and removes those without a value.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn alter_quotas(
     cluster: &Cluster,
     changes: &[(&Quota, Option<f64>)],

@@ -16,7 +16,7 @@ const ANSWER_BYTES: i32 = 1 << 20;
 /// The shortest pause after a response without the partition.
 const THROTTLED_MIN: Duration = Duration::from_millis(100);
 
-/// How long a broker may take to find records that it had not at hand, as those in tiered storage.
+/// How long a broker may take to find records that it cannot read at once, such as those in tiered storage.
 const SLOW_READ_WAIT_MS: i32 = 5_000;
 
 /// Why the reader stopped.
@@ -63,8 +63,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Fetches one batch at a time, and only what the broker has at hand. A broker returns one batch, however large
-    /// it is.
+    /// Fetches one batch at a time, and only what the broker can read at once. A broker returns one batch,
+    /// however large it is.
     pub(crate) fn batchwise(self) -> Reader<'a> {
         Reader { answer_bytes: 1, ..self }
     }
@@ -198,7 +198,7 @@ mod tests {
 
     const METADATA_VERSION: i16 = 8;
 
-    /// Plays a broker whose partition ends at 3, and whose records are at hand only for the second fetch.
+    /// Plays a broker whose partition ends at 3, and that returns its records only for the second fetch.
     async fn serve(mut client: TcpStream, port: u16) {
         let mut fetches = 0;
         while let Ok(size) = client.read_u32().await {

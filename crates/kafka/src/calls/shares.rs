@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// All start offsets of a share group. A group that does not exist has none.
 ///
 /// # Errors
-/// Those of the link; a group that our user may not read.
+/// A failed connection or request; a group that our user may not read.
 pub(crate) async fn start_offsets(
     cluster: &Cluster,
     group: &str,
@@ -32,7 +32,7 @@ pub(crate) async fn start_offsets(
 /// needs Kafka 4.2.
 ///
 /// # Errors
-/// Those of the link; `NonEmptyGroup` when the group has active consumers; `GroupIdNotFound` when a group of
+/// A failed connection or request; `NonEmptyGroup` when the group has active consumers; `GroupIdNotFound` when a group of
 /// another protocol has its name.
 pub(crate) async fn set_start_offsets(
     cluster: &Cluster,

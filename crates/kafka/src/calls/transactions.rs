@@ -15,7 +15,7 @@ const ONGOING: &str = "Ongoing";
 /// Brokers before 3.0 list no transactions, and each ends at its own timeout.
 ///
 /// # Errors
-/// Those of the link; a missing right on a transactional id.
+/// A failed connection or request; a missing right on a transactional id.
 pub(crate) async fn end_transactions(
     cluster: &Cluster,
     topology: &Topology,

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 /// Deletes the records of partitions before an offset of each. All have the same leader.
 ///
 /// # Errors
-/// Those of the link; the broker's refusal, as for a compacted topic.
+/// A failed connection or request; the broker's refusal, as for a compacted topic.
 pub(crate) async fn delete_records(
     cluster: &Cluster,
     leader: i32,
@@ -36,7 +36,7 @@ pub(crate) async fn delete_records(
 /// Deletes topics with all their records.
 ///
 /// # Errors
-/// Those of the link; the first refusal.
+/// A failed connection or request; the first refusal.
 pub(crate) async fn delete_topics(cluster: &Cluster, names: &[&str]) -> Result<(), LinkError> {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.iter().map(|name| topic_name(name)).collect())

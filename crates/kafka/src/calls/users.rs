@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// The names of all users.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn scram_users(cluster: &Cluster, side: &str) -> Result<BTreeSet<String>, LinkError> {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
     let answer = cluster.any().await?.call(&request, WITHIN).await?;

@@ -109,7 +109,7 @@ impl External {
     /// Reads what is new.
     ///
     /// # Errors
-    /// Those of the link; no topic of offset syncs; several topics, and no hint which of them is meant.
+    /// A failed connection or request; no topic of offset syncs; several topics, and no hint which of them is meant.
     pub async fn look(&mut self) -> Result<&ExternalStatus, LinkError> {
         let (source, target) =
             tokio::try_join!(self.source.topology(Wanted::All), self.target.topology(Wanted::All))?;

@@ -29,7 +29,7 @@ const ASK: Duration = Duration::from_secs(10);
 pub enum Lane {
     /// Short requests and changes.
     Control,
-    /// Questions whose answer is compared with that of another broker.
+    /// Metadata requests whose answer is compared with that of another broker.
     Compare,
     /// Records from the cluster. There may be several such connections, told apart by number.
     Fetch(u8),
@@ -37,7 +37,7 @@ pub enum Lane {
     Produce,
     /// Group offsets.
     Offsets,
-    /// Questions that a broker passes on to the controller. They hang while there is none.
+    /// Requests that a broker passes on to the controller. They hang while there is no controller.
     Controller,
 }
 
@@ -65,7 +65,7 @@ struct Shared {
 struct Known {
     addresses: BTreeMap<i32, String>,
     connections: BTreeMap<(i32, Lane), Arc<Connection>>,
-    /// The connection for questions that any broker can answer.
+    /// The connection for requests that any broker can answer.
     entry: Option<Arc<Connection>>,
     /// How many addresses to pass over when `entry` is opened.
     turn: usize,
@@ -90,7 +90,7 @@ impl Cluster {
     /// brokers.
     ///
     /// # Errors
-    /// Those of the link; [`LinkError::Outdated`] if only brokers answer that are cut off from the others.
+    /// A failed connection or request; [`LinkError::Outdated`] if only brokers answer that are cut off from the others.
     pub async fn topology(&self, wanted: Wanted<'_>) -> Result<Topology, LinkError> {
         let topology = match wanted {
             Wanted::All => self.newest().await?.1,
@@ -121,8 +121,8 @@ impl Cluster {
         if compares { self.newest().await.map(|(entry, _)| entry) } else { self.entry().await }
     }
 
-    /// Asks one broker whether the cluster answers, with a single short request. Nothing is compared, so a
-    /// broker that is cut off counts until the next question about all topics.
+    /// Checks with a single short request to one broker whether the cluster answers. Nothing is compared, so
+    /// a broker that is cut off counts until the next request for all topics.
     ///
     /// # Errors
     /// As [`Cluster::any`].
@@ -174,7 +174,7 @@ impl Cluster {
     /// A connection to one broker, for short requests.
     ///
     /// # Errors
-    /// Those of the link; a broker that is not in the cluster.
+    /// A failed connection or request; a broker that is not in the cluster.
     pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, LinkError> {
         self.lane(id, Lane::Control).await
     }
@@ -182,7 +182,7 @@ impl Cluster {
     /// A connection to one broker, for one kind of traffic.
     ///
     /// # Errors
-    /// Those of the link; a broker that is not in the cluster.
+    /// A failed connection or request; a broker that is not in the cluster.
     pub async fn lane(&self, id: i32, lane: Lane) -> Result<Arc<Connection>, LinkError> {
         if !self.known().addresses.contains_key(&id) {
             self.topology(Wanted::None).await?;
@@ -190,7 +190,7 @@ impl Cluster {
         self.reach(id, lane).await
     }
 
-    /// Does the same for a broker whose address is known.
+    /// A connection for one kind of traffic to a broker whose address is known.
     async fn reach(&self, id: i32, lane: Lane) -> Result<Arc<Connection>, LinkError> {
         let open = self.known().connections.get(&(id, lane)).cloned();
         if let Some(connection) = open.filter(|c| !c.is_closed()) {
@@ -207,7 +207,7 @@ impl Cluster {
     /// A connection to the controller, which executes changes.
     ///
     /// # Errors
-    /// Those of the link.
+    /// The connection or the request fails.
     pub async fn controller(&self) -> Result<Arc<Connection>, LinkError> {
         let topology = self.topology(Wanted::None).await?;
         match topology.controller {
@@ -219,7 +219,7 @@ impl Cluster {
     /// A connection to the broker that coordinates a group or a transactional id.
     ///
     /// # Errors
-    /// Those of the link; transient while the cluster has not chosen the coordinator.
+    /// A failed connection or request; transient while the cluster has not chosen the coordinator.
     pub async fn coordinator(&self, kind: Coordinating, key: &str) -> Result<Arc<Connection>, LinkError> {
         let known = self.known().coordinators.get(&(kind, key.to_owned())).copied();
         let id = match known {

@@ -77,7 +77,7 @@ impl Connection {
     /// Sends a request in the highest version that both sides support, and returns the response.
     ///
     /// # Errors
-    /// Those of the link. After a timeout the connection is closed.
+    /// The connection or the request fails. After a timeout the connection is closed.
     pub async fn call<R: Request>(&self, request: &R, within: Duration) -> Result<R::Response, LinkError> {
         let version = self.negotiated::<R>()?;
         let deadline = primacy_runtime::now().after(within);
@@ -87,8 +87,8 @@ impl Connection {
         self.wire.answer::<R>(answered, version, deadline).await
     }
 
-    /// Sends an encoded request, in the order of the calls. The returned future yields the response from
-    /// behind its correlation id.
+    /// Sends an encoded request, in the order of the calls. The returned future yields the response without
+    /// its correlation id.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         key: ApiKey,

@@ -1,10 +1,10 @@
-//! Makes sure that the active cluster is still the one that was made active, with all that it had.
+//! Makes sure that the active cluster is still the one that was made active, with all its data.
 //!
-//! The problem: a cluster that was formatted again, or restored from a backup, answers like a healthy one. Clients
-//! would write from old offsets on, and the mirror would take the loss for deletions. The idea: a node remembers how
-//! far the cluster had come. Every such change restarts the brokers. So the node keeps a connection to each broker,
-//! and examines one whose connection has ended before a gate or the mirror uses it. The node may restart with the
-//! brokers, so it keeps what it remembers in a file.
+//! The problem: a cluster that was formatted again, or restored from a backup, answers like a healthy one.
+//! Clients would write from old offsets on, and the mirror would take the loss for deletions. The idea: a
+//! node remembers the end offsets of the cluster's logs. Formatting and restoring both restart the brokers.
+//! So the node keeps a connection to each broker, and examines a broker whose connection has ended before a
+//! gate or the mirror uses it. The node may restart with the brokers, so it keeps the offsets in a file.
 
 mod baseline;
 
@@ -28,7 +28,7 @@ use std::time::Duration;
 /// How long a client waits for a controller's answer. Brokers serve without a controller too.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
 
-/// A connection to a broker that was examined, and when its last answered question was asked.
+/// A connection to a broker that was examined, and when the last answered request was sent.
 type Examined = Arc<tokio::sync::Mutex<Option<(Connection, Moment)>>>;
 
 /// What a node knows of the state of one cluster. Cheap to clone; clones share it.
@@ -44,7 +44,7 @@ pub struct ActiveCluster<'a> {
     pub cluster_id: &'a str,
     /// Since when the group is blocked because the cluster has lost its data.
     pub reset_since: Option<WallTime>,
-    /// Where this node remembers how far the cluster had come.
+    /// The file in which this node remembers the end offsets of the cluster's logs.
     pub file: PathBuf,
 }
 
@@ -70,22 +70,23 @@ impl Active {
 }
 
 impl Continuity {
-    /// Says that the cluster is active. None for a standby, which may lose what it likes. Another epoch begins without
-    /// any memory.
+    /// Declares the cluster active. None declares it a standby, whose loss of data is not checked. Another
+    /// epoch starts with an empty baseline.
     pub fn expect(&self, cluster: Option<ActiveCluster<'_>>) {
         let mut known = self.0.lock();
         let reset_since = cluster.as_ref().and_then(|cluster| cluster.reset_since);
         if known.as_ref().map(|known| known.epoch) != cluster.as_ref().map(|cluster| cluster.epoch) {
             *known = cluster.map(Active::open);
         }
-        // The metadata of a restored cluster grows by itself, so a node that starts later might take it for whole.
+        // The metadata log of a restored cluster grows by itself, so a node that starts later might take the
+        // cluster for intact.
         if let Some(active) = known.as_mut().filter(|active| active.reset_since != reset_since) {
             active.reset_since = reset_since;
             active.baseline.doubt(reset_since.is_some());
         }
     }
 
-    /// Set while the active cluster lacks what it had.
+    /// Set while the active cluster lacks data that it had.
     pub fn reset(&self) -> Option<Reset> {
         self.with(|baseline| baseline.reset(now()))?
     }
@@ -118,7 +119,7 @@ impl Continuity {
         }
     }
 
-    /// Examines a broker now. Returns whether the cluster has lost none of this.
+    /// Examines a broker now. Returns whether the cluster still has the required data.
     pub(crate) async fn has(&self, broker: &Connection, holding: Holding) -> Result<bool, LinkError> {
         let is_current = self.examine(broker).await?;
         Ok(self.with(|baseline| is_current && baseline.has(holding)).unwrap_or(true))
@@ -177,7 +178,7 @@ impl ClusterAccess {
     /// Confirms that a connection which was opened to `address` before this call leads to the active cluster.
     ///
     /// # Errors
-    /// [`LinkError::Reset`] if it lacks what it had; those of the link if that is not known.
+    /// [`LinkError::Reset`] if it lacks what it had; a failed request if that is not known.
     pub async fn confirm(&self, address: &str) -> Result<(), LinkError> {
         let Some(continuity) = &self.continuity else { return Ok(()) };
         continuity.confirm(self, address).await

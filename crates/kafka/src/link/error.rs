@@ -47,7 +47,7 @@ pub enum LinkError {
     /// The broker does not know leaders that another broker has named before.
     #[error("{0} is cut off from its cluster, which has elected newer leaders")]
     Outdated(String),
-    /// The active cluster lacks what it had, for this reason.
+    /// The active cluster has lost data, for this reason.
     #[error("the active cluster {0}")]
     Reset(String),
     /// The answer is not in Kafka's protocol.
@@ -85,7 +85,7 @@ impl LinkError {
         if code == 0 { Ok(()) } else { Err(LinkError::Api { code, doing: doing.into() }) }
     }
 
-    /// Does the same, and names `right` if the user lacks it.
+    /// Like [`LinkError::check`], and names `right` if the user lacks it.
     pub fn check_right(code: i16, doing: impl Into<String>, right: &str) -> Result<(), LinkError> {
         let refused = LinkError::check(code, doing);
         refused.map_err(|error| match error {

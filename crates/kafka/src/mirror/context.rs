@@ -108,7 +108,8 @@ impl Context {
         Ok(producer)
     }
 
-    /// Does the same, unless a newer owner got an epoch after `last`: see `calls::is_superseded`.
+    /// Like [`Context::new_epoch`], unless a newer owner got an epoch after `last`: see
+    /// `calls::is_superseded`.
     pub(super) async fn new_epoch_after(&self, last: Producer) -> Result<Producer, LinkError> {
         self.may_write()?;
         let producer = renew_producer(&self.target, &self.own_name(), last).await?;
@@ -116,7 +117,7 @@ impl Context {
         Ok(producer)
     }
 
-    /// How often to repeat what the target would forget.
+    /// How often to write again what the target would let expire.
     pub(super) async fn repeats(&self) -> Result<Repeats, LinkError> {
         self.repeats.get_or_try_init(|| retention::repeats(&self.target)).await.copied()
     }
@@ -132,13 +133,15 @@ impl Context {
         if self.plan.authority.holds() { Ok(()) } else { Err(refused()) }
     }
 
-    /// Whether the source has lost none of this. Ask it between finding that something is absent and deleting that.
+    /// Whether the source still has the required data. Call it after finding that something is absent at the
+    /// source, and before deleting that on the target.
     pub(super) async fn source_has(&self, holding: Holding) -> Result<bool, LinkError> {
         let Some(continuity) = &self.plan.source.continuity else { return Ok(true) };
         continuity.has(&*self.source.any().await?, holding).await
     }
 
-    /// Checks the same and the lease, right before the deletion of an ACL, a quota or a group.
+    /// Checks that the source has lost no metadata, and checks the lease. Call it right before the deletion
+    /// of an ACL, a quota or a group.
     pub(super) async fn may_delete(&self) -> Result<(), LinkError> {
         let doubt =
             || LinkError::Reset("has lost data or has no controller, so nothing is deleted".to_owned());
@@ -151,7 +154,7 @@ impl Context {
         self.tell_words(doing, error.map(|e| format!("{e}; {}", e.remedy())));
     }
 
-    /// Does the same with a text.
+    /// Reports the problem of an operation in the status, or removes that report.
     pub(super) fn tell_words(&self, doing: &str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.problems, doing.to_owned(), told));
     }
@@ -161,7 +164,7 @@ impl Context {
         self.status.send_if_modified(|status| set(&mut status.differences, subject, told));
     }
 
-    /// Reports what does not move with the clients, or removes that report.
+    /// Reports what a switchover does not carry to the target, or removes that report.
     pub(super) fn tell_note(&self, subject: &'static str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.notes, subject, told));
     }
@@ -172,7 +175,7 @@ impl Context {
     }
 }
 
-/// Names the first few of some things. None if there are none.
+/// Lists the first few items as text. None if there are none.
 pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> Option<String> {
     const NAMED_MAX: usize = 10;
     let mut items = items.into_iter().fuse();

@@ -1,7 +1,7 @@
 //! The decisions of a mirror, without the code that acts on them.
 //!
 //! A record that was copied to a wrong offset cannot be moved, because a log only grows. So each decision
-//! here is to leave the topic alone, unless the facts prove that the copy is exact.
+//! here is to stop copying the topic, unless the facts prove that the copy is exact.
 
 use super::progress::saved::Kept;
 use super::progress::translation::Translation;
@@ -42,11 +42,11 @@ pub(super) enum Beginning {
     /// The target ends at `from` and the source begins at `to`: fill the offsets of records that the source
     /// has deleted.
     Fill { from: i64, to: i64 },
-    /// Leave the topic alone.
+    /// Do not copy the topic.
     Refuse(Unaligned),
 }
 
-/// From where on to compare both clusters when there were gaps.
+/// The offsets between which to compare both clusters when there were gaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rejoin {
     pub(super) source: i64,
@@ -182,7 +182,7 @@ pub(super) enum Take {
     FillInstead(i64),
     /// Some of its offsets have no record: rewrite it with fillers, without the offsets that the target has.
     Rebuild,
-    /// Leave the topic alone.
+    /// Stop copying the topic.
     Refuse(Unaligned),
 }
 

@@ -114,7 +114,7 @@ impl Mirror {
     }
 
     /// Copies everything that the source has, when no client writes there any more. It aborts the transactions
-    /// that clients have left open. For a planned switch it also carries out every deletion, and copies every right.
+    /// that clients have left open. For a switchover it also carries out every deletion, and copies every right.
     ///
     /// # Errors
     /// What the target may still lack after `within`, in words.
@@ -156,7 +156,7 @@ async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Re
             opened = open(&context) => opened,
         };
         let Some((producer, ledger)) = opened else { return end(&context) };
-        // Not before: what only the target has must be exported first.
+        // Deletions start only now: what only the target has must be exported first.
         let _deletions = primacy_runtime::spawn(deletions::run(context.clone()));
         let mut engine = Engine::new(context.clone(), surveyed.clone(), producer, ledger);
         let ended = tokio::select! {

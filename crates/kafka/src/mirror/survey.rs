@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// How often to survey without a request.
+/// How often to survey when no task asks for it.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// The shortest pause between two surveys.
@@ -81,7 +81,8 @@ async fn look_again(context: &Context, known: &mut BTreeSet<String>) -> Result<T
     Ok(topology)
 }
 
-/// Why the standby may lack records although it has all that the other brokers know of.
+/// Names a broker that did not answer. The standby may lack its records, although it has all that the other
+/// brokers know of.
 fn missing_answer(source: &Topology) -> Option<String> {
     let error = source.silent.values().next()?;
     Some(format!("{error}, and may have records that the standby lacks; {}", error.remedy()))

@@ -1,7 +1,7 @@
 //! Finds out whether a cluster has a controller that works.
 //!
-//! The metadata of a KRaft cluster names any broker as the controller, also when the controllers are gone. So the
-//! probe asks a question that a broker must pass on to the controller.
+//! The metadata of a KRaft cluster names any broker as the controller, also when the controllers are gone. So
+//! the probe sends a request that a broker must pass on to the controller.
 
 use crate::calls;
 use crate::link::{Cluster, Lane, Topology};

@@ -48,9 +48,9 @@ pub struct ClusterProbe {
     partitions_at: Option<Moment>,
     /// Since when the controller has been missing, or most partitions have had no leader that answers.
     unavailable_since: Option<Moment>,
-    /// Whether no controller answered the last question.
+    /// Whether no controller answered the last request.
     lacks_controller: bool,
-    /// Whether a question has failed since the last answer.
+    /// Whether a request has failed since the last answer.
     is_interrupted: bool,
     rights: Vec<String>,
     rights_at: Option<Moment>,
@@ -60,7 +60,7 @@ impl ClusterProbe {
     /// Sends nothing yet. Rights are checked on the topics that `topics` selects, or on none.
     pub fn new(mut access: ClusterAccess, topics: Option<Patterns>) -> ClusterProbe {
         ClusterProbe {
-            // The probe must go on asking a cluster that was reset, and tells what it finds.
+            // The probe must continue to ask a cluster that has lost data, and reports what it finds.
             continuity: access.continuity.take().unwrap_or_default(),
             access,
             topics,
@@ -95,7 +95,7 @@ impl ClusterProbe {
     /// Checks with the cheapest request whether the cluster answers.
     ///
     /// # Errors
-    /// Those of the link.
+    /// The connection or the request fails.
     pub async fn ask(&mut self) -> Result<ClusterAnswer, LinkError> {
         let cluster = match &self.cluster {
             Some(cluster) => cluster.clone(),

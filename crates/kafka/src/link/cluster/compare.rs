@@ -1,10 +1,10 @@
 //! Compares what brokers say about topics and leaders.
 //!
-//! The problem: a broker that has lost its controller goes on to answer clients, with the leaders, topics and
-//! records of the moment when it was cut off. The idea: each question about all topics goes to a second broker
-//! too, each time to the next one. The epoch of a partition's leader only grows, and all brokers learn of
-//! changes in the same order. So the answer with a higher epoch is newer as a whole. An answer that is older
-//! than an earlier one is refused.
+//! The problem: a broker that has lost its controller continues to answer clients, with the leaders, topics
+//! and records of the moment when it was cut off. The idea: each Metadata request for all topics goes to a
+//! second broker too, each time to the next one. The epoch of a partition's leader only grows, and all
+//! brokers learn of changes in the same order. So the answer with a higher epoch is newer as a whole. An
+//! answer that is older than an earlier one is refused.
 
 use super::{ASK, Cluster, Connection, Known, Lane, LinkError, Topology, Wanted, ask};
 use std::collections::BTreeMap;
@@ -108,7 +108,7 @@ impl Cluster {
 }
 
 impl Known {
-    /// Asks this broker from now on, unless another request has had a newer answer meanwhile.
+    /// Sends requests to this broker from now on, unless another request has had a newer answer meanwhile.
     fn believe(&mut self, broker: &Arc<Connection>, epochs: Epochs) {
         if is_older(&epochs, &self.compared.epochs) {
             return;

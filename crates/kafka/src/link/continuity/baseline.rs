@@ -1,8 +1,10 @@
-//! How far the active cluster had come, and whether it has gone back. It is pure: time is an argument.
+//! Remembers the end offsets of the active cluster's logs, and detects that the cluster has lost data. It is
+//! pure: time is an argument.
 //!
-//! Two things only grow: the log of a KRaft cluster's metadata, and each partition. A cluster was set back if its
-//! metadata is shorter and a partition is missing or shorter. It also was if most of the partitions that were written
-//! last are shorter. One partition that loses its end, as in an unclean election, is left to the mirror.
+//! Two things only grow: the metadata log of a KRaft cluster, and each partition. A cluster counts as set
+//! back if its metadata log is shorter and a partition is missing or shorter. It also counts as set back if
+//! most of the partitions that were written last are shorter. One partition that loses its end, as in an
+//! unclean election, is left to the mirror.
 
 use crate::calls::Place;
 use crate::link::Topology;
@@ -22,9 +24,9 @@ const EXAMINED_EVERY: Duration = Duration::from_secs(2);
 /// The text of a baseline has the end of the metadata in these steps. An idle cluster adds two records a second.
 const METADATA_STEP: i64 = 32;
 
-/// One look at a cluster.
+/// The topics and end offsets of a cluster at one moment.
 pub(crate) struct Seen<'a> {
-    /// What was known only after this moment may be newer than this look.
+    /// When the request was sent. What the node learnt after this moment may be newer than this sample.
     pub(crate) asked_at: Moment,
     /// With all topics.
     pub(crate) topology: &'a Topology,
@@ -33,12 +35,12 @@ pub(crate) struct Seen<'a> {
     pub(crate) metadata_end: Option<i64>,
 }
 
-/// What a cluster must still have, so that something that it lacks counts as deleted.
+/// What a cluster must still have before a missing topic, group or ACL counts as deleted rather than lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Holding {
-    /// Its log of metadata, and so much else that it does not count as set back.
+    /// Its metadata log, and enough partitions that it does not count as set back.
     Metadata,
-    /// Each partition too.
+    /// The metadata log and every partition.
     Everything,
 }
 
@@ -69,7 +71,8 @@ struct Partition {
 enum State {
     Whole,
     Shorter,
-    /// Its topic is not listed, and the metadata does not show that it was deleted. Or it must be seen again.
+    /// Its topic is not listed, and the metadata does not show that it was deleted. Also the state of each
+    /// partition of a cluster that was set back, until a sample shows the partition intact.
     Missing,
 }
 
@@ -104,14 +107,15 @@ impl Baseline {
         let lacks_any = self.partitions.values().any(|partition| partition.state != State::Whole);
         self.is_set_back =
             lacks_any && (self.is_set_back || self.is_metadata_shorter || self.lacks_last_writes());
-        // A backup may have topics that the right disks lack.
+        // A restored backup may have topics that the original disks lack.
         if !self.is_set_back {
             self.whole_at = now;
             self.learn(seen, now);
         }
     }
 
-    /// Takes the cluster for set back until each of its partitions was seen whole, or ends that.
+    /// With `doubts`, counts the cluster as set back until each of its partitions was seen intact. Without,
+    /// counts it as intact.
     pub(super) fn doubt(&mut self, doubts: bool) {
         if self.is_set_back != doubts {
             let state = if doubts { State::Missing } else { State::Whole };
@@ -133,7 +137,7 @@ impl Baseline {
         text
     }
 
-    /// Takes in the text of an earlier process, as far as it can be read.
+    /// Loads the text that an earlier process saved, as far as it can be parsed.
     pub(super) fn recall(&mut self, text: &str) {
         let partition = |line: &str| {
             let [id, number, end, leader_epoch, is_recent] = line.split(' ').collect::<Vec<_>>()[..] else {
@@ -256,7 +260,7 @@ mod tests {
     use super::*;
     use crate::link::{self, Topic};
 
-    /// A cluster whose topics have one partition each. Looks are 10 s apart.
+    /// A cluster whose topics have one partition each. Samples are 10 s apart.
     struct Looks(Baseline, Moment);
 
     impl Looks {

@@ -38,7 +38,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, mpsc, watch};
 use uuid::Uuid;
 
-/// Connections to each source broker: while one response arrives, the next request is on its way.
+/// Fetch connections to each source broker: while one response arrives, the next request is on its way.
 const LANES: u8 = 2;
 
 /// The smallest number of bytes that a fetch asks for.
@@ -49,7 +49,7 @@ const READING: &str = "reading ";
 const WRITING: &str = "writing to ";
 const PREPARING: &str = "preparing ";
 
-/// How the names of those problems begin that keep records from being copied.
+/// The prefixes of the problems in the status that keep records from being copied.
 pub const COPYING: [&str; 3] = [READING, WRITING, PREPARING];
 
 const TICK: Duration = Duration::from_millis(200);
@@ -94,7 +94,7 @@ pub(super) struct Engine {
     pulled: FuturesUnordered<BoxFuture<'static, Pulled>>,
     results: (mpsc::UnboundedSender<Pushed>, mpsc::UnboundedReceiver<Pushed>),
     prepared: (mpsc::UnboundedSender<Prepared>, mpsc::UnboundedReceiver<Prepared>),
-    /// Tasks beside the copying, each with its result.
+    /// The background tasks that are running, each with its result.
     asides: FuturesUnordered<BoxFuture<'static, periodic::Aside>>,
     budget: Arc<Semaphore>,
     surveyed: watch::Receiver<Option<Arc<Surveyed>>>,
@@ -102,9 +102,9 @@ pub(super) struct Engine {
     producer: Producer,
     log_starts: log_starts::LogStarts,
     turn: usize,
-    /// The lane that last got a share of the buffer.
+    /// The fetch session that last got a share of the buffer.
     served: PullKey,
-    /// Whether a lane got no share since the last tick.
+    /// Whether a fetch session got no share since the last tick.
     is_short: bool,
 }
 
@@ -331,7 +331,7 @@ impl Engine {
             && self.parts.iter().any(|part| self.silent_replica(&part.place).is_some())
     }
 
-    /// Examines a partition again later, because the verdict rests on the word of some brokers alone.
+    /// Examines a partition again later, because a broker that may have newer records did not answer.
     fn put_off(&mut self, index: usize, why: &Unaligned, broker: i32) {
         let told = format!(
             "{}; bring back broker {broker} of the active cluster, which may have newer records",
@@ -364,8 +364,8 @@ impl Engine {
             }
         }
         let lanes = wanted.len().max(1);
-        // Starts behind the lane that was served last. Otherwise the last lanes would get only what the first
-        // ones leave.
+        // Starts after the fetch session that was served last. Otherwise the last sessions would get only
+        // what the first ones leave.
         let (broker, lane) = self.served;
         let behind = wanted.split_off(&(broker, lane.saturating_add(1)));
         for (key, parts) in behind.into_iter().chain(wanted) {

@@ -1,6 +1,6 @@
-//! Saves the progress of a mirror on the target, so that its next owner finds it there, and checks the ends
-//! of logs. It also asks for a producer from time to time: otherwise the target would forget the mirror's
-//! transactional id, and with it the order of its owners.
+//! The periodic tasks of the engine. They save the progress on the target, so that the next owner finds it
+//! there, and read the ends of logs. They also ask for a producer epoch from time to time: otherwise the
+//! target would forget the mirror's transactional id, and with it the order of its owners.
 
 use super::partition::Part;
 use crate::calls::{At, Committed, Place, commit, ends};
@@ -24,7 +24,7 @@ const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// The name of the operation in the status.
 const NOTING: &str = "saving how far both clusters are equal";
 
-/// The result of a task beside the copying.
+/// The result of a background task of the engine.
 pub(super) enum Aside {
     /// Nothing to act on.
     Done,
@@ -36,18 +36,18 @@ pub(super) enum Aside {
     Watched(Watched),
 }
 
-/// The ends of logs, read apart from fetches and acknowledgements.
+/// The ends of logs, read by ListOffsets rather than learnt from fetches and acknowledgements.
 pub(super) struct Watched {
-    /// At the target: the part, its generation, what was acknowledged at the time of the request, and the
-    /// end.
+    /// At the target: the partition's index, its generation, what was acknowledged at the time of the
+    /// request, and the end.
     pub(super) target: Vec<(usize, u64, i64, i64)>,
-    /// At the source: the part and the end.
+    /// At the source: the partition's index and the end.
     pub(super) source: Vec<(usize, i64)>,
     /// Whether the source has answered.
     pub(super) is_heard: bool,
 }
 
-/// The saved progress, and when to save it again.
+/// The saved progress, and when each periodic task is due.
 pub(in crate::mirror) struct Ledger {
     kept: BTreeMap<Place, Kept>,
     /// Where the target ended, and how far the source was copied, when this was last saved.

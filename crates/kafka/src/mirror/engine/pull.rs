@@ -1,5 +1,5 @@
-//! Fetches records. Each lane to a source broker has one request at a time. It uses a fetch session, so that
-//! a request names only the partitions that changed.
+//! Fetches records. Each connection to a source broker has one request in flight at a time. It uses a fetch
+//! session, so that a request names only the partitions that changed.
 
 use super::partition::Part;
 use crate::calls::Place;
@@ -17,10 +17,10 @@ const MAX_WAIT_MS: i32 = 500;
 /// How long a response may take. A large one takes long on a slow line.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// A lane to a source broker: the broker's id and the number of the lane.
+/// Identifies a fetch session: the id of the source broker, and the number of the connection to it.
 pub(super) type PullKey = (i32, u8);
 
-/// The fetch session of one lane.
+/// The fetch session of one connection.
 #[derive(Debug)]
 pub(super) struct Pull {
     session_id: i32,

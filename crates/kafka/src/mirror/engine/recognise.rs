@@ -1,7 +1,7 @@
-//! Takes over the results of a survey: the selected topics, their partitions and leaders.
+//! Applies the results of a survey: the selected topics, their partitions and leaders.
 //!
-//! A topic that is left alone is examined again when it is created again or has a new leader on one of the
-//! clusters, because the verdict was about the log of the former one.
+//! An unaligned topic is examined again when it is created again or has a new leader on one of the clusters,
+//! because the verdict was about the former log.
 
 use super::partition::Part;
 use super::{Copied, Engine};
@@ -98,7 +98,7 @@ impl Engine {
         }
     }
 
-    /// Examines topics again that are left alone, and whose leaders have changed since the last survey.
+    /// Examines again the unaligned topics whose leaders have changed since the last survey.
     fn reconsider(&mut self, before: &Surveyed, latest: &Surveyed, now: Instant) {
         let is_led_anew = |name: &str| {
             leader_epochs(&before.source, name) != leader_epochs(&latest.source, name)

@@ -66,8 +66,8 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     let left_out =
         parts.iter().filter(|part| engine.is_at_source(&part.place.0)).map(|part| part.left_out).sum();
     let mode = mode(parts, now);
-    // Only lanes with a request in flight count. The ends of all other partitions are read apart from
-    // fetches.
+    // Only fetch sessions with a request in flight count. A periodic task reads the ends of all other
+    // partitions.
     let heard = engine.pulls.values().filter(|pull| pull.busy).filter_map(|pull| pull.heard);
     let sampled = heard.chain(engine.looked).min();
     // The brokers that answer may be cut off, so the lag is as old as the last answer of all.
@@ -173,7 +173,7 @@ fn progress(parts: &[Part], meter: &Meter) -> Progress {
     }
 }
 
-/// Partitions that are left alone do not count, however far the source is ahead.
+/// Partitions that are not copied do not count, however far the source is ahead.
 fn mode(parts: &[Part], now: Instant) -> Mode {
     let settling = parts.iter().any(|part| matches!(part.phase, Phase::Preparing));
     let behind = |part: &&Part| part.is_running() && part.source_end.is_some_and(|end| end > part.reached);

@@ -1,9 +1,10 @@
-//! Remembers the producer ids of this mirror, so that it knows its own batches on the standby.
+//! Remembers the producer ids of this mirror, so that it recognises its own batches on the standby.
 //!
 //! The problem: a cluster forgets a transactional id that has asked for no producer for some days, and gives
 //! it another producer id afterwards. Batches with the former id would look like those of another program.
-//! The idea: the ids are saved beside the progress. A batch that equals the source's shows an id too, because
-//! the standby may have forgotten the progress as well. A cluster never gives an id to two programs.
+//! The idea: the ids are saved beside the progress. The mirror also learns the id of each batch that equals
+//! the source's, because the standby may have forgotten the progress as well. A cluster never gives an id to
+//! two programs.
 
 use crate::batch::{Header, Producer, coordinator_id};
 use crate::calls::{Committed, Place, commit, committed};
@@ -92,7 +93,8 @@ impl Producers {
     }
 }
 
-/// The consumer group for the ids. Nodes of version 0.1.0 could not read a progress that had them in it.
+/// The consumer group whose offsets hold the ids. It is separate because nodes of version 0.1.0 could not
+/// parse a saved progress that contains ids.
 fn group(context: &Context) -> String {
     format!("{}:producers", context.own_name())
 }

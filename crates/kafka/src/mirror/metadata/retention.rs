@@ -25,13 +25,14 @@ const IDS_MS: &str = "transactional.id.expiration.ms";
 /// Kafka's default for both.
 const DEFAULT: Duration = Duration::from_hours(7 * 24);
 
-/// After an outage of both sites, a standby must still keep nearly as long as it is configured to.
+/// Renewals are this many times more frequent than the expiry. So after an outage of both sites, the standby
+/// still keeps the data nearly as long as it is configured to.
 const TIMES: u32 = 10;
 
 /// The pause before the first renewal, and after one that failed.
 const RENEW_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-/// Intervals, each a small part of the time after which the standby forgets.
+/// How often to renew what expires on the standby. Each interval is a small part of the time to expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::mirror) struct Repeats {
     /// How often to write offsets that did not change.
@@ -70,7 +71,7 @@ async fn renew_group(context: &Context, cluster: &Cluster, group: &str) {
 /// defaults count.
 ///
 /// # Errors
-/// Those of the link.
+/// The connection or the request fails.
 pub(in crate::mirror) async fn repeats(cluster: &Cluster) -> Result<Repeats, LinkError> {
     let brokers = cluster.topology(Wanted::None).await?.brokers;
     let broker = brokers.into_keys().next().unwrap_or(0);

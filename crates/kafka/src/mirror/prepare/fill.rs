@@ -65,7 +65,8 @@ pub(super) async fn fill(
     let delete_before = |offset| delete_records(&context.target, target, [(place.clone(), offset)]);
     delete_before(0).await.map_err(refused)?;
     let (mut next, mut deleted) = (from, from);
-    // A failover may come before they are deleted, so gates must know them. The sequence is one of their own.
+    // A failover may come before the fillers are deleted, so gates must recognise them. They have sequence
+    // numbers of their own.
     let (producer, mut sequence) = (Producer { id: rand::random(), epoch: 0 }.of_mirror().marked(), 0);
     while next < to {
         if !context.plan.authority.holds() {

@@ -58,18 +58,19 @@ pub(super) struct Prepared {
 
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Copy from the end of `kept`. Up to there it is known how both clusters correspond.
+    /// Copy from the end of `saved`. Up to there it is known how both clusters correspond.
     Ready {
         source_start: i64,
         source_end: i64,
         first_copy: bool,
         /// Whether to leave out the records without a key that the source has now.
         drops_keyless: bool,
-        /// For how long no tombstone can be missing in such offsets, if that was asked.
+        /// For how long the log cleaner cannot have removed a tombstone that the target needs, if that was
+        /// checked.
         cleaned_is_safe_for: Option<Duration>,
         kept: Kept,
     },
-    /// Leave the topic alone.
+    /// Do not copy the topic.
     Refused(Unaligned),
     /// Try again later.
     Later(String),
@@ -226,7 +227,7 @@ async fn prepare(
                 moved = Some(Moved { reached: start, translation });
                 from
             }
-            // They are filled like any other gap, and stay.
+            // These offsets are filled like any other gap, and the fillers stay.
             Err(fill::Failure::NoFillers(..)) if gaps == Gaps::Hide => from,
             Err(fill::Failure::Refused(why) | fill::Failure::NoFillers(_, why)) => {
                 return Outcome::Refused(why);

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// A broker takes about ten seconds for so many fillers.
 const FILLERS_MAX: i64 = 7_000_000;
 
-/// How a partition reaches the present end of its source.
+/// How a copy skips to the present end of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::mirror) enum Leap {
     Fill,

@@ -17,7 +17,8 @@ use std::time::Duration;
 /// For how long the answer holds for a topic that is not compacted.
 const NOT_COMPACTED_FOR: Duration = Duration::from_hours(1);
 
-/// For how long copying may pass such offsets. None if it has met none.
+/// For how long copying may pass offsets that the log cleaner has emptied. None if copying has met no such
+/// offset.
 pub(super) async fn safe_for(
     context: &Context,
     surveyed: &Surveyed,
@@ -41,7 +42,7 @@ pub(super) async fn safe_for(
     }
 }
 
-/// None if a tombstone can be missing.
+/// For how long no tombstone can be missing. None if one can be missing already.
 async fn look(context: &Context, surveyed: &Surveyed, asked: &Asked) -> Result<Option<Duration>, LinkError> {
     let life = match tombstone_life(context, &asked.place.0).await {
         Ok(Some(life)) => life,

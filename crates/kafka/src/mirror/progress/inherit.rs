@@ -1,8 +1,8 @@
 //! Derives the progress of a mirror from that of the mirrors before the active cluster changed.
 //!
-//! The source was a standby, and still has the record of which topic it copied, and how far. If that was the
-//! target's topic, the record holds in the other direction too. If the target copied the same topic, both are
-//! equal as far as both got. This module is pure.
+//! The source was a standby, and its saved progress still says which topic it copied, and how far. If that
+//! was the target's topic, the progress holds in the other direction too. If the target copied the same
+//! topic, both are equal as far as both got. This module is pure.
 
 use super::saved::{Kept, Moved};
 use super::translation::Both;

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The topics that mirrors of a group have copied to a cluster with other offsets.
 ///
 /// # Errors
-/// Those of the link.
+/// The connection or the request fails.
 pub async fn translated_topics(group: &str, cluster: &Cluster) -> Result<BTreeSet<String>, LinkError> {
     let translated = load(group, cluster).await?.into_iter().filter(|(_, kept)| kept.moved.is_some());
     Ok(translated.map(|((topic, _), _)| topic.to_string()).collect())

@@ -88,7 +88,7 @@ impl Translation {
         self.push(Run { source: end, target: target + count, count: 0 });
     }
 
-    /// The offset on the standby from which on it has all records that the source has from `offset` on.
+    /// The standby's offset from which a consumer gets every record that the source has at `offset` or later.
     pub(in crate::mirror) fn floor(&self, offset: i64) -> i64 {
         let after = self.runs.partition_point(|run| run.source <= offset);
         let run = after.checked_sub(1).and_then(|at| self.runs.get(at)).unwrap_or(&self.first);

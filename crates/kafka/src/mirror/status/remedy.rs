@@ -1,4 +1,4 @@
-//! What an operator can do about a topic that is left alone.
+//! What an operator can do about a topic that the mirror does not copy.
 //!
 //! The mirror examines such a topic again when the topic has another id or another leader on one of the
 //! clusters, and when the mirror is started with other settings. So each remedy ends with one of these.

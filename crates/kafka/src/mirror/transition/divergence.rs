@@ -57,7 +57,7 @@ struct Comparison<'a> {
     exported: Exported,
 }
 
-/// Exports and deletes what diverged, and adds the inherited progress to `kept`.
+/// Exports and deletes what diverged, and adds the inherited progress to `saved`.
 pub(in crate::mirror) async fn resolve(
     context: &Context,
     exports: &Exports,
@@ -91,7 +91,7 @@ pub(in crate::mirror) async fn resolve(
     comparison.exported.partitions.sort_by_key(|partition| Reverse(partition.records));
     comparison.exported.partitions.truncate(OrphanedPartition::KEPT_MAX);
     context.status.send_modify(|status| status.exported = Some(comparison.exported.clone()));
-    // Also without a tail: the next switchover must find the count in the history.
+    // Also when no record diverged: the next switchover must find the count in the history.
     while !exports.is_counted.holds() {
         sleep(COUNTED_EVERY).await;
     }
@@ -104,8 +104,8 @@ pub(in crate::mirror) async fn resolve(
 }
 
 impl<'c> Comparison<'c> {
-    /// Ends what clients left behind on a former active cluster. An open transaction hides the records behind it,
-    /// and a group with members refuses the mirror's offsets.
+    /// Aborts open transactions and removes the members of groups on a former active cluster. An open
+    /// transaction hides the records after it, and a group with members refuses the mirror's offsets.
     async fn release_clients(&self) -> Result<(), LinkError> {
         let Context { plan, target, .. } = self.context;
         self.context.may_write()?;
@@ -227,7 +227,8 @@ impl<'c> Comparison<'c> {
             }
         }
         target.check_end(place, end)?;
-        // The rest are markers and the like. The source must have nothing else at their offsets.
+        // The remaining offsets hold only transaction markers and the like. The source must have no record
+        // at these offsets.
         let is_rest_equal = match source {
             Some((mut source, source_end)) if is_filled => {
                 source_end >= end && source.next_before(end).await.map_err(unread)?.is_none()

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How often to look whether the mirror has caught up, or a transaction has ended.
+/// How often to check whether the mirror has caught up, or a transaction has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// How often the logs may grow: a request with `acks=0` may still have been on its way.
@@ -75,7 +75,7 @@ fn changes(context: &Context) -> Vec<String> {
     status.differences.values().chain(status.problems.get(CLIENT_RIGHTS)).cloned().collect()
 }
 
-/// The status has named a missing right before the switch.
+/// Ignores the error of a missing right: the status has reported that right before the switchover.
 fn tolerate_refusal(outcome: Result<(), LinkError>) -> Result<(), LinkError> {
     outcome.or_else(|e| if e.is_refused_right() { Ok(()) } else { Err(e) })
 }

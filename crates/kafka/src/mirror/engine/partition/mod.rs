@@ -41,7 +41,7 @@ pub(super) enum Phase {
     Preparing,
     /// Records are copied.
     Running,
-    /// It is left alone.
+    /// The partition is not copied.
     Stopped,
 }
 
@@ -80,9 +80,10 @@ pub(super) struct Part {
     pub(super) joins: bool,
     /// What fills its gaps, if they are filled.
     pub(super) fillers: Fillers,
-    /// Whether copying stopped at offsets that the source's cleaner has emptied. They may have held a tombstone.
+    /// Whether copying stopped at offsets that the source's log cleaner has emptied. They may have held a
+    /// tombstone.
     pub(super) has_met_cleaned: bool,
-    /// Until when no tombstone that the target needs can be missing in such offsets.
+    /// Until this time the log cleaner cannot have removed a tombstone that the target needs.
     pub(super) cleaned_is_safe_until: Option<Instant>,
     /// The source offset before which records without a key are left out. They are older than the compaction of
     /// the topic, and the target refuses them.
@@ -103,7 +104,7 @@ pub(super) struct Part {
     /// Whether the target was empty when copying started.
     pub(super) first_copy: bool,
     pub(super) source_end: Option<i64>,
-    /// Where an open transaction of the source begins. Nothing behind it can be copied yet.
+    /// Where an open transaction of the source begins. No later record can be copied yet.
     pub(super) open_from: Option<i64>,
     pub(super) kept: Option<Kept>,
     /// The producer that the coordinator gave.
@@ -387,7 +388,7 @@ impl Part {
         self.failed = Some(self.failed.map_or(until, |at| at.max(until)));
     }
 
-    /// Whether a sent batch failed, so that those behind it must fail too.
+    /// Whether a sent batch failed, so that the batches sent after it must fail too.
     pub(super) fn is_failed(&self) -> bool {
         self.failed.is_some()
     }
@@ -402,9 +403,9 @@ impl Part {
     }
 
     /// The offset before which the target holds nothing that the source still has, when the source's log
-    /// begins at `start`. None while the source is in doubt: it has lost its end, or has deleted records that
-    /// were not copied. None also during a catch-up: if the source is lost then, the old records are all that is
-    /// left.
+    /// begins at `start`. None while the source may have lost data: its log has become shorter, or it has
+    /// deleted records that were not copied. None also during a catch-up: if the source is lost then, the old
+    /// records are all that is left.
     pub(super) fn deleted_before(&self, start: i64) -> Option<i64> {
         let is_sound = start <= self.reached
             && self.reached >= self.catches_up_to

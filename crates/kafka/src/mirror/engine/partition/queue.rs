@@ -120,7 +120,7 @@ impl Part {
     /// How many of the next batches can be sent as one.
     fn joinable(&self) -> usize {
         let waiting = self.queue.iter().skip(self.sent);
-        // Behind a gap that is left out, the next owner compares batch by batch.
+        // After a gap that is left out, the next owner compares batch by batch.
         let may_join = self.joins && self.translation.is_none() && waiting.len() > 1;
         let Some(first) = self.queue.get(self.sent).filter(|_| may_join) else { return 0 };
         // A marker follows each small transaction, so there even compressed batches must share requests.
@@ -132,8 +132,8 @@ impl Part {
             Some(next.has_only_fillers)
         });
         let have_only_fillers: Vec<bool> = fitting.collect();
-        // Some consumers commit no offset behind the last record of a batch. Fillers alone become a marker, behind
-        // which they do.
+        // Some consumers never commit an offset beyond the last record of a batch. The gate turns a batch of
+        // only fillers into a transaction marker, and these consumers do commit past a marker.
         have_only_fillers.iter().rposition(|only| !only).map_or(have_only_fillers.len(), |last| last + 1)
     }
 }

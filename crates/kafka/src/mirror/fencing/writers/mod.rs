@@ -72,7 +72,7 @@ impl Writers {
     /// Chooses a user that did not write last, and denies write access to all others.
     ///
     /// # Errors
-    /// Those of the link; a missing right, which the error names. `calls::is_superseded` recognises a newer
+    /// A failed connection or request; a missing right, which the error names. `calls::is_superseded` recognises a newer
     /// claim.
     pub(in crate::mirror) async fn claim(&self, context: &Context) -> Result<Producer, LinkError> {
         let target = &context.target;
@@ -206,12 +206,12 @@ impl Writers {
     }
 }
 
-/// The confirmations that a survey relies on. The task that surveys keeps them.
+/// The confirmations of brokers that a survey relies on. The survey task owns them.
 #[derive(Default)]
 pub(in crate::mirror) struct Prover(Proofs);
 
 impl Prover {
-    /// Both clusters, without the leaders that this owner may not write to yet.
+    /// Surveys both clusters, and leaves out the leaders that this owner may not write to yet.
     pub(in crate::mirror) async fn look(
         &mut self,
         context: &Context,

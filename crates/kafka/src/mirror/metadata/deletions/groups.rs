@@ -1,8 +1,8 @@
-//! Deletes the offsets and the groups on the target that the source has deleted or forgotten.
+//! Deletes the offsets and the groups on the target that the source has deleted or let expire.
 //!
-//! The pairing of each topic remembers its readers. A reader is a number that stands for a group and the partitions of
-//! which it has offsets. When a reader is gone at the source, the mirror compares that group on both clusters. So it
-//! leaves alone the groups that only ever read on the target.
+//! The pairing of each topic remembers its readers. A reader is a hash of a consumer group and of the
+//! partitions for which the group has offsets. When a reader is gone at the source, the mirror compares that
+//! group on both clusters. So it does not touch the groups that only ever read on the target.
 
 use super::pairing::Pairings;
 use crate::calls::{GroupKind, Place, committed, delete_group, delete_offsets};
@@ -40,7 +40,7 @@ impl Readers {
 #[derive(Default)]
 pub(super) struct KnownReaders {
     present: Readers,
-    /// Those that were gone at some look since the last pass.
+    /// The readers that were missing in some listing since the last pass.
     former: Readers,
 }
 
@@ -57,7 +57,8 @@ impl KnownReaders {
     }
 }
 
-/// Makes the readers of each pairing those of the source. One stays until its offsets are deleted on the target.
+/// Sets the readers of each pairing to those of the source. A former reader stays until its offsets are
+/// deleted on the target.
 pub(super) async fn follow(context: &Context, pairings: &mut Pairings) -> Result<(), LinkError> {
     let known = context
         .deletions

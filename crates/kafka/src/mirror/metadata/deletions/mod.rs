@@ -1,8 +1,10 @@
-//! Brings the deletions of topics and consumer groups to the target.
+//! Repeats on the target the deletions of topics and consumer groups at the source.
 //!
-//! The problem: absence is no deletion. Brokers hide topics from a user without Describe, a restored cluster lacks
-//! them too, and the target may have topics of its own. The idea: both clusters remember which topics were copies of
-//! each other. The mirror deletes a topic only if the source denies the id of its original, and has lost nothing else.
+//! The problem: a topic that is not listed need not be deleted. Brokers hide topics from a user without
+//! Describe, a restored cluster lacks them too, and the target may have topics of its own. The idea: both
+//! clusters store a *pairing* for each topic, which says which topics are copies of each other. The mirror
+//! deletes a topic only if the source's brokers say that the id of its original is unknown, and the source
+//! has lost no other data.
 
 mod groups;
 mod pairing;
@@ -37,7 +39,7 @@ const DELETIONS: &str = "deletions";
 const OUTSIDE: &str = "topics outside";
 const STRANGERS: &str = "topics of the standby";
 
-/// How the internal topics of Kafka Streams end. They begin with the name of its group.
+/// The suffixes of the internal topics of Kafka Streams. Their names begin with the application's group.
 const OF_STREAMS: [&str; 4] = ["-changelog", "-repartition", "-registration-topic", "-response-topic"];
 
 /// What a mirror knows beside the pairings that the clusters store.
@@ -54,7 +56,7 @@ pub(in crate::mirror) struct DeletionState {
 }
 
 impl DeletionState {
-    /// Notes that a topic of the target is a copy. It stays that of its first original.
+    /// Notes that a topic of the target is a copy. The first original that is noted for a topic stays.
     pub(in crate::mirror) fn note_copy(&self, name: &str, source_id: Uuid, target_id: Uuid) {
         let mut copies = self.copies.lock();
         if !source_id.is_nil()
@@ -88,7 +90,7 @@ pub(in crate::mirror) async fn run(context: Arc<Context>) {
     }
 }
 
-/// One pass. In a planned switch no deletion waits any longer.
+/// Carries out the deletions once. In a switchover no deletion waits for its delay.
 pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> Result<(), LinkError> {
     let outcome = pass(context, is_switching).await;
     let refusal = outcome.as_ref().err().filter(|e| e.is_refused_right());
@@ -119,7 +121,7 @@ pub(in crate::mirror) async fn copy_began_ms(
     }
 }
 
-/// The topics of the target whose copies the source has deleted. No record of these is missed there.
+/// The topics of the target whose copies the source has deleted. The source does not need their records.
 pub(in crate::mirror) async fn deleted_at_source(
     context: &Context,
     source: &Topology,
@@ -160,7 +162,7 @@ async fn pass(context: &Context, is_switching: bool) -> Result<(), LinkError> {
     pair(&mut pairings, (&source, &of_source), &target, &copies);
     name_strangers(context, &source, &target, &pairings);
     let pairings = known.insert(pairings);
-    // What can be done of one kind of deletions does not wait for another kind.
+    // A failure in one kind of deletion does not delay the other kind.
     let topics = topics::follow(context, (&source, &target), pairings, &at_target, is_switching).await;
     let groups = groups::follow(context, pairings).await;
     share(pairings, (&source, &mut of_source), &target);
@@ -212,7 +214,8 @@ fn share(pairings: &mut Pairings, (source, of_source): (&Topology, &mut Pairings
     }
 }
 
-/// Names the topics that stay behind in a switch. An application whose group moves must not lose its own.
+/// Reports the source's topics that are not mirrored, and so are missing after a switchover. An application
+/// whose group moves must not lose its internal topics.
 fn name_topics_outside(context: &Context, source: &Topology) {
     let outside =
         source.topics.keys().filter(|name| !is_internal(name) && !context.plan.topics.match_topic(name));
@@ -230,7 +233,7 @@ fn name_topics_outside(context: &Context, source: &Topology) {
     );
 }
 
-/// Names the topics of the target that no mirror knows as copies, and that the source lacks.
+/// Reports the topics of the target that no mirror knows as copies, and that the source lacks.
 fn name_strangers(context: &Context, source: &Topology, target: &Topology, pairings: &Pairings) {
     let is_copy = |name: &str| {
         pairings.get(name).is_some_and(|pairing| pairing.copies.contains_key(&cluster_key(source)))

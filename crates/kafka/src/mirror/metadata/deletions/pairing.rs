@@ -40,12 +40,13 @@ pub(super) struct Deleted {
     pub(super) saved_ends: Option<i64>,
 }
 
-/// The consumer group whose offsets hold the pairings. Nodes of version 0.3.0 could not read a progress with them.
+/// The consumer group whose offsets hold the pairings. It is separate because nodes of version 0.3.0 could
+/// not parse a saved progress that contains pairings.
 pub(in crate::mirror) fn pairings_group(group: &str) -> String {
     format!("{}:topics", own_name(group))
 }
 
-/// Stands for a cluster id, which may be any text.
+/// A short hash of a cluster id, which may be any text.
 pub(super) fn cluster_key(cluster: &Topology) -> u32 {
     crc32c::crc32c(cluster.cluster_id.as_bytes())
 }

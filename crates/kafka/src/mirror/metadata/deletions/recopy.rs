@@ -1,7 +1,7 @@
 //! An operator's request to copy topics anew.
 //!
-//! The request is stored on the standby, and the mirror deletes the topics. It has the lease that says that this
-//! cluster is still a standby.
+//! The request is stored on the standby, and the mirror deletes the topics. Only the mirror has the lease
+//! that proves that this cluster is still a standby.
 
 use super::pairing::Stored;
 use crate::ClusterAccess;

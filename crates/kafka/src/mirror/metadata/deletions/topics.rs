@@ -1,7 +1,8 @@
 //! Deletes topics of the target: those that the source has deleted, and those that must be copied anew.
 //!
-//! A deleted topic is saved in files at once, and stays for the group's delay. It goes earlier only when it is in the
-//! way: the source has a new topic of its name, or the target becomes active. Then the files are left to undo a mistake.
+//! The mirror saves a deleted topic in files at once, and keeps the topic for the group's delay. It deletes
+//! the topic earlier only when the source has a new topic of that name, or when the target becomes active.
+//! Then an operator can still undo a mistake with the files.
 
 use super::pairing::{Deleted, Pairings, Stored};
 use crate::calls::{At, Place, Reader, delete_topics, ends, is_denied};

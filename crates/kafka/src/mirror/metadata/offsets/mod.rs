@@ -1,10 +1,10 @@
 //! Copies the offsets of consumer groups, twice a second and on request.
 //!
 //! Records have the same offsets on both clusters, so a group's offset is valid on both. It must not lie
-//! beyond the target's end, or consumers would start over. Behind gaps, offsets are translated. What the source
-//! deletes of a group is left to `deletions`. Kafka deletes the offsets of a topic with the topic. So the mirror reads back what it wrote every
-//! few seconds, and writes again what is missing. Offsets that do not change are written again long before the
-//! target would forget them, even while the source is lost.
+//! beyond the target's end, or consumers would start over. After a gap, offsets are translated. `deletions`
+//! handles the offsets that the source deletes. Kafka deletes the offsets of a topic with the topic. So the
+//! mirror reads back what it wrote every few seconds, and writes again what is missing. Offsets that do not
+//! change are written again long before they would expire on the target, even while the source is lost.
 
 mod protocols;
 
@@ -93,8 +93,8 @@ struct Both {
 }
 
 impl Both {
-    /// Whether this must be written after `known`. A translation may know less than before, so the target's
-    /// offset moves forward only, as long as the source's offset is the same.
+    /// Whether this offset must be written when the target has `known`. A translation may have forgotten runs
+    /// since. So while the source's offset stays the same, the target's offset only moves forward.
     fn is_news_after(&self, known: &Both) -> bool {
         let same_topic = self.target_id == known.target_id;
         let same_record = self.source == known.source && self.target.metadata == known.target.metadata;
@@ -129,8 +129,8 @@ pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Recei
     }
 }
 
-/// Commits the copied offsets again as the target has them, long before it would forget them. This needs no
-/// answer of the source: when that is lost, they are all that is left.
+/// Commits the copied offsets again as the target has them, long before they would expire. This needs no
+/// answer of the source: when the source is lost, these offsets are all that is left.
 async fn renew(context: &Context, copied: &mut Copied) {
     let Ok(repeats) = context.repeats().await else { return };
     let old = copied.renewed.iter().filter(|(_, at)| at.elapsed() >= repeats.offsets);

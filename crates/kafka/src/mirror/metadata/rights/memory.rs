@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const PRINCIPAL: &str = "User:primacy-copied-";
 
-/// A name has 32,767 characters at most, and there are 16 of them.
+/// The most fingerprints in one of the 16 lists. A list is a name, which has at most 32,767 characters.
 const FINGERPRINTS_MAX: usize = 1_900;
 
 pub(super) struct Memory<'a> {
@@ -50,7 +50,7 @@ impl<'a> Memory<'a> {
     }
 }
 
-/// Joins fingerprints by `-` into a few texts. One more or less changes only one text.
+/// Joins fingerprints by `-` into a few texts. Adding or removing one fingerprint changes only one text.
 pub(super) fn lists(fingerprints: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
     let mut by_first_digit: BTreeMap<Option<char>, BTreeSet<String>> = BTreeMap::new();
     for fingerprint in fingerprints {

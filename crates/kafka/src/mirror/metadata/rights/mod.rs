@@ -1,10 +1,10 @@
 //! Copies the ACLs of clients, so that an authorizer on the standby lets them work there after a failover.
 //!
 //! The problem: clients must not change the standby's topics before the failover, and no client may get a
-//! right there that it lacks on the active cluster. The idea: the mirror copies each ACL as it is, denials
-//! first, and leaves out those about changes of topics, and those that may concern other topics or groups of
-//! the standby. The status names what is missing. ACLs of the mirror's own users are left alone. An ACL that both
-//! clusters had is deleted when the source deletes it.
+//! right there that it lacks on the active cluster. The idea: the mirror copies each ACL as it is, deny ACLs
+//! first. It leaves out the ACLs about changes of topics, and those that may concern other topics or groups
+//! of the standby. The status names what is missing. The mirror does not touch the ACLs of its own users. An
+//! ACL that both clusters had is deleted when the source deletes it.
 
 mod memory;
 mod quotas;
@@ -42,10 +42,10 @@ pub(in crate::mirror) async fn run(context: Arc<Context>) {
     }
 }
 
-/// Copies ACLs and quotas, and compares the users. The status names the errors that last.
+/// Copies ACLs and quotas, and compares the users. The status names the permanent errors.
 ///
 /// # Errors
-/// One that may pass.
+/// A transient error.
 pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> Result<(), LinkError> {
     let _alone = context.copying_rights.lock().await;
     let (lacking, quotas, users) =
@@ -139,11 +139,11 @@ fn closed_topics(scope: &Scope<'_>, target: &BTreeSet<Acl>) -> Option<String> {
 /// What to do with ACLs that the standby lacks.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Sorted<'a> {
-    /// To copy first.
+    /// The deny ACLs, which are copied first.
     denials: Vec<&'a Acl>,
-    /// To copy then.
+    /// The allow ACLs, which are copied second.
     rights: Vec<&'a Acl>,
-    /// Not to copy.
+    /// The ACLs that are not copied.
     left: Vec<&'a Acl>,
 }
 
@@ -184,7 +184,7 @@ impl Scope<'_> {
         is_in_use && self.has_held(acl)
     }
 
-    /// The same, also for an ACL of many names whose topics or groups are gone.
+    /// Like `holds`, but also true for an ACL of many names whose topics or groups are gone.
     fn has_held(&self, acl: &Acl) -> bool {
         let plan = &self.context.plan;
         let is_meant = acl.pattern.literal().is_none_or(|name| match acl.resource() {

@@ -1,8 +1,8 @@
 //! Copies the quotas of users and client ids.
 //!
-//! A default for all clients would also hold back the mirror, and a quota that only the standby has may be meant for
-//! it. So both are made equal only in a planned switch. The quotas that both clusters had are remembered as ACLs are,
-//! in notes: quotas of client ids whose names are lists of fingerprints.
+//! A default for all clients would also throttle the mirror, and a quota that only the standby has may be
+//! meant for the standby. So both kinds are made equal only in a switchover. The mirror remembers the quotas
+//! that both clusters had in extra quotas, whose client ids are lists of fingerprints.
 
 use super::is_own_user;
 use super::memory::lists;

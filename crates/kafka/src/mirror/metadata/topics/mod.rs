@@ -282,7 +282,8 @@ fn surplus(source: &Topic, standby: &Topic) -> Option<String> {
     })
 }
 
-/// The topics of which the standby refused records by a limit, until all their records are copied.
+/// The topics whose limits are lifted on the standby, because it refused records by a limit. They stay lifted
+/// until all their records are copied.
 fn lifted(context: &Context) -> BTreeSet<Arc<str>> {
     let status = context.status.borrow();
     let is_behind = |topic: &str| {

@@ -39,7 +39,8 @@ const UNLIMITED_MS: &str = "9223372036854775807";
 /// even where the source has only a default.
 const OF_RECORDS: [&str; 4] = [MESSAGE_BYTES, TIMESTAMP_BEFORE, TIMESTAMP_AFTER, "message.timestamp.type"];
 
-/// So are these settings, which can delete records.
+/// These settings can delete records. They too are equal on both clusters where the source has only a
+/// default.
 const OF_DELETION: [&str; 5] =
     [CLEANUP_POLICY, "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"];
 
