@@ -64,7 +64,8 @@ impl Identity {
         }
     }
 
-    /// Records the time that a follower sent with its answer, and for how long it refuses other candidates.
+    /// Records the clock reading in a follower's answer, and for how long that follower refuses other
+    /// candidates.
     pub(crate) fn hear(&self, follower: NodeId, answer: &v1::AppendResponse) {
         if let Some(time) = answer.time {
             let mut heard = self.heard.lock();

@@ -1,11 +1,11 @@
-//! How old a message of the leader is.
+//! Tells a follower how old a message of the leader is.
 //!
 //! The problem: a request of the leader may be delayed for seconds, by a cut network or a frozen process. A
-//! follower that dates it by its receipt takes old news for fresh. The idea: a follower sends the time of its
-//! own clock with each answer. The leader returns the newest of these times with each request, and says how
-//! long ago it received it. The leader cannot have made the request before that, so the follower dates the
-//! request to that moment. The request may look older than it is, by the time that the answer took to reach
-//! the leader. It never looks fresher.
+//! follower that dates the request by its receipt takes an old request for a fresh one. The idea: a follower
+//! sends the time of its own clock with each answer. The leader returns the newest of these times with each
+//! request, and says how long ago it received it. The leader cannot have made the request before that, so the
+//! follower dates the request to that moment. The request may look older than it is, by the time that the
+//! answer took to reach the leader. It never looks fresher.
 
 use primacy_core::Moment;
 use primacy_wire::v1::FollowerTime;

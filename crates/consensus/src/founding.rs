@@ -59,7 +59,7 @@ impl Identity {
         Ok(answer)
     }
 
-    /// Asks every other founding node.
+    /// Asks every other founding node whether a cluster exists.
     async fn ask_around(&self) -> Finding {
         let others = self.config.founding.iter().filter(|peer| peer.id != self.node());
         let answers = join_all(others.map(|peer| async { (peer.id, self.identify(peer).await) })).await;
@@ -100,8 +100,8 @@ impl Identity {
         }
     }
 
-    /// Asks once before an empty node starts, so that a node with an emptied data directory fails at its
-    /// start.
+    /// Asks the founding nodes once before an empty node starts, so that a node with an emptied data
+    /// directory fails at its start.
     pub(crate) async fn refuse_emptied(&self) -> Result<(), Halted> {
         match self.ask_around().await {
             Finding::Emptied => Err(Halted::KnownElsewhere { node: self.node() }),
@@ -110,7 +110,7 @@ impl Identity {
     }
 }
 
-/// Asks until this node knows whether to found the cluster or to wait for its leader.
+/// Asks the founding nodes until this node knows whether to found the cluster or to wait for its leader.
 pub(crate) async fn settle(core: Arc<Core>) {
     let mut pause = ROUND_MIN;
     let mut round = 0_u32;

@@ -97,7 +97,7 @@ impl PeerClient {
         codec::append_to(request, header, knowledge, self.identity.heard(self.to), now)
     }
 
-    /// Takes in the answer to a request of the leader of `term` that was sent at `sent`.
+    /// Records the answer to a request that the leader of `term` sent at `sent`.
     fn answered(&self, answer: v1::AppendResponse, term: u64, sent: Moment) -> AppendResult {
         self.identity.hear(self.to, &answer);
         let result = codec::append_response_from(answer).map_err(|e| nonsense(&e))?;
@@ -107,7 +107,7 @@ impl PeerClient {
         Ok(result)
     }
 
-    /// A copy for another owner.
+    /// A copy that an append request or stream can own.
     fn twin(&self) -> Self {
         Self { identity: self.identity.clone(), to: self.to, link: self.link.clone() }
     }

@@ -47,7 +47,7 @@ impl Reads {
     }
 }
 
-/// Runs the rounds.
+/// Confirms the leadership with a quorum, in one round for all waiting readers.
 pub(crate) async fn serve(core: Arc<Core>, mut waiting: Waiting) {
     let mut readers = Vec::new();
     while waiting.0.recv_many(&mut readers, usize::MAX).await > 0 {

@@ -63,7 +63,8 @@ pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<Leaders
             match (other, core.lost_leader()) {
                 (Some(leader), _) => return core.watch_leader_process(&leader, &mut memory).await,
                 (None, Some(lost)) if !core.leads_itself() => {
-                    // An election is under way, of this node or of another one. Give it its time first.
+                    // This node or another one has started an election. Wait until that election can have
+                    // ended.
                     memory.stood_at.get_or_insert_with(primacy_runtime::now);
                     core.succeed(&lost, &mut memory.stood_at).await;
                 }

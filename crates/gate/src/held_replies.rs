@@ -2,17 +2,18 @@
 //!
 //! The problem: a reply says that a write is done, but the write is safe only once the nodes that keep a copy
 //! of the replication stream have it, and a reply does not say where in the stream its write is. The idea: a
-//! barrier. Replies are grouped into generations by the time at which they were read. When a generation ends,
-//! the gate asks the primary for the end of its stream. That offset lies behind every write that was answered
-//! before the question, so the generation is released once the offset is durable ("covered"). Only one
-//! question is under way at a time: the next generation lasts as long as the answer takes.
+//! barrier, which is a request for the primary's replication offset. Replies are grouped into generations by
+//! the time at which they were read. When a generation ends, the gate sends a barrier. The offset in its
+//! answer includes every write that was answered before the barrier, so the generation is released once the
+//! offset is durable ("covered"). Only one barrier is in flight at a time: the next generation lasts as long
+//! as the answer takes.
 //!
 //! This module must not know what the bytes mean. It holds the replies of transactions, scripts,
 //! subscriptions and reads alike. Holding a read is right, too: it may show a write that is not yet safe.
 //!
-//! A target that is busy with one command does not answer the question. It runs no other command meanwhile,
-//! so what it sends then acknowledges no write. Replies that it sent before it was busy are released after
-//! [`BUSY_FOR`], which gives their writes time to reach the copies.
+//! A target that is busy with one command reports no offset. It runs no other command meanwhile, so what it
+//! sends then acknowledges no write. Replies that it sent before it was busy are released after [`BUSY_FOR`],
+//! which gives their writes time to reach the copies.
 
 use crate::queue::Queue;
 use crate::session::{Stage, UpstreamSession};
@@ -41,14 +42,14 @@ const SHARE_BYTES: usize = 16 * 1024;
 /// After so many connections the task yields, so that other tasks can run.
 const RELEASES_AT_ONCE: usize = 128;
 
-/// The pause before the next question to a busy target, and to one that echoes our questions to its clients.
+/// The pause before the next barrier to a busy target, and to a target that echoes barriers to its clients.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long a target must have been busy before its remaining replies are released: several times what the
 /// stream takes to another site.
 const BUSY_FOR: Duration = Duration::from_millis(500);
-/// After so many questions in a row without a request between them, each waits for [`PAUSE`].
+/// After so many barriers in a row without a client's request between them, each barrier waits for [`PAUSE`].
 const ECHOES_MAX: u32 = 64;
-/// Held replies count as echoes of our questions only below this size.
+/// Held replies count as echoes of barriers only below this size.
 const ECHO_BYTES_MAX: u64 = 4 * 1024;
 /// Two busy answers that are further apart may be about two commands, with other commands between them.
 const BUSY_GAP_MAX: Duration = Duration::from_millis(200);
@@ -108,7 +109,7 @@ impl HeldReplies {
         *covered.borrow() == EVERYTHING
     }
 
-    /// The session has entered another stage.
+    /// Notes that the session has entered another stage.
     pub(crate) fn turned(&self) {
         self.turned.notify_one();
     }
@@ -317,8 +318,8 @@ fn ask_later(tracker: Arc<dyn DurabilityTracker>) -> BoxFuture<'static, io::Resu
     })
 }
 
-/// Detects replies that only echo our own questions, as when a client runs `MONITOR`: no request passes and
-/// the stream does not grow, yet there is always a new reply to ask about.
+/// Detects replies that only echo the gate's own barriers, as when a client runs `MONITOR`: no request passes
+/// and the stream does not grow, yet each barrier causes a new reply that needs the next barrier.
 #[derive(Default)]
 struct Echo {
     questions: u32,

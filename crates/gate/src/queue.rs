@@ -72,7 +72,7 @@ impl Queue {
 }
 
 impl Content {
-    /// Wakes the task of `cx` from now on.
+    /// Registers the task of `cx` as the one that this queue wakes.
     fn follow(&mut self, cx: &Context<'_>) {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
             self.waker = Some(cx.waker().clone());

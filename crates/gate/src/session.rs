@@ -120,8 +120,8 @@ impl UpstreamSession {
         &self.counters
     }
 
-    /// Whether bytes may pass now. Checked right before each write, because the process can freeze at any
-    /// other point.
+    /// Whether bytes may pass now. The relays check this right before each write, because the process can
+    /// freeze at any other point.
     pub(crate) fn is_open(&self) -> bool {
         if self.ended.load(Ordering::SeqCst) {
             return false;
@@ -162,7 +162,7 @@ impl UpstreamSession {
             && self.hold.is_some() == upstream.hold.is_some()
     }
 
-    /// Takes over the end of the lease, the tracker and what passes from `upstream`.
+    /// Copies the end of the lease, the tracker and the value of `passing` from `upstream`.
     pub(crate) fn renew(&self, upstream: &Upstream) {
         self.until_us.store(in_us(upstream.until), Ordering::SeqCst);
         if let (Some(hold), Some(tracker)) = (&self.hold, &upstream.hold) {
@@ -259,7 +259,7 @@ impl UpstreamSession {
         self.failed.notify_one();
     }
 
-    /// Follows the stage on behalf of one relay.
+    /// Subscribes one relay to the changes of the stage.
     pub(crate) fn follow(self: &Arc<Self>) -> Follower {
         let mut tasks = self.tasks();
         let key = tasks.next;

@@ -140,7 +140,7 @@ impl UpstreamController {
         }
     }
 
-    /// Makes the sessions match the current `upstream`. Returns when the next look is due at the latest.
+    /// Makes the sessions match the current `upstream`. Returns the latest time at which to call this again.
     pub(crate) fn follow(&self, upstream: &mut watch::Receiver<Option<Upstream>>) -> Option<Moment> {
         let _turning = self.turning.lock();
         let wanted = upstream.borrow_and_update().clone().filter(|upstream| !upstream.is_over());

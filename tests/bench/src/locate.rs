@@ -10,7 +10,7 @@ use primacy_client::Client;
 use primacy_client::v1::Primary;
 use primacy_testbed::{Cluster, Locate, Target};
 
-/// After a failure a writer waits this long for news before it tries again.
+/// After a failure a writer waits this long for a new primary before it tries again.
 const NEWS: Duration = Duration::from_millis(5);
 
 /// A client of the admin.

@@ -1,4 +1,4 @@
-//! Causes the faults of a schedule.
+//! The nemesis, as in Jepsen: the task that causes the faults of a schedule.
 //!
 //! Several faults may affect the same process or link. So the wanted state is computed from all active
 //! faults, and only the differences from the present state are applied. For instance, a site is reconnected

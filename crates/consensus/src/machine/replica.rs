@@ -149,7 +149,7 @@ impl Replica {
         *self.progress.borrow()
     }
 
-    /// The leader says that at `at` all committed entries had an index below `next`.
+    /// Records the leader's report that at `at` all committed entries had an index below `next`.
     pub(crate) fn heard(&self, at: Moment, next: u64) {
         let mut fresh = self.freshness.lock();
         if self.progress_now().next >= next {

@@ -26,7 +26,8 @@ struct CommitReport {
 }
 
 impl Service {
-    /// Dates the report as early as possible: it left the leader after the follower's time that it returns.
+    /// Dates the report as early as possible: the leader sent it after the follower's clock reading that the
+    /// request returns.
     fn commit_report(&self, request: &v1::AppendRequest) -> CommitReport {
         let committed_next = request.committed.map_or(0, |id| id.index.saturating_add(1));
         let committed_next = committed_next.max(request.quorum_committed_next);

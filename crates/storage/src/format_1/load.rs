@@ -37,7 +37,7 @@ fn schema(body: &[u8]) -> Result<u32, Fault> {
     Ok(u32::from_le_bytes(bytes))
 }
 
-/// Joins the parts of long entries.
+/// Joins the parts of long entries while the database is read in the order of its keys.
 struct Walk {
     state: State,
     chain: Chain,

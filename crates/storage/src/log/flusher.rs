@@ -128,7 +128,7 @@ impl Waiter {
     }
 }
 
-/// The result of a look into the queue.
+/// The result of one poll of the queue.
 enum Next {
     Change(Change),
     /// No change. Do the work that could wait.

@@ -1,15 +1,15 @@
 //! Finds out whether two members accepted writes at the same time.
 //!
-//! A *tenure* is a time in which one process of a member accepted writes, and no client saw it refuse a
+//! A *write period* is a time in which one process of a member accepted writes, and no client saw it refuse a
 //! write, refuse a connection or close one. The member is proven to accept writes from its first
 //! acknowledgement until the last acknowledged write was sent. Each write happened between its sending and
 //! its acknowledgement.
 //!
 //! Two members overlap in two cases: their proven times intersect, or a write of one lies, from its sending
 //! to its acknowledgement, within the proven time of the other. Both cases follow from what clients saw,
-//! without assumptions about epochs. A member that becomes primary again after a refusal begins a new tenure.
-//! Silence does not end a tenure: so a frozen primary that wakes up and acknowledges after its successor did
-//! is found.
+//! without assumptions about epochs. A member that becomes primary again after a refusal begins a new write
+//! period. Silence does not end a write period: so a frozen primary that wakes up and acknowledges after its
+//! successor did is found.
 
 use std::time::Instant;
 
@@ -148,7 +148,7 @@ impl Ledger {
     }
 }
 
-/// Whether a client saw the member refuse between the last write of the tenure and this one.
+/// Whether a client saw the member refuse between the last write of the period and this one.
 fn refused_since(refusals: &[u64], tenure: &Tenure, entry: &Entry) -> bool {
     let since = tenure.writes.last().map_or(0, |write| write.1);
     let next = refusals.partition_point(|at| *at < since);

@@ -19,7 +19,7 @@ struct Names {
     runs: Vec<MemberRun>,
 }
 
-/// The ledger while it is written: one page for each client, each with its own lock, so that clients do not
+/// The ledger while it is written: one log for each client, each with its own lock, so that clients do not
 /// block each other.
 #[derive(Debug)]
 pub(super) struct LoadRecorder {
@@ -127,7 +127,7 @@ impl LoadRecorder {
 
     pub(super) fn ledger(&self) -> Ledger {
         let copy = |pages: &[Mutex<Page>]| pages.iter().map(|page| page.lock().clone()).collect();
-        // The pages first: the names then include all members that the pages mention.
+        // Copy the logs first: the names then include all members that the logs mention.
         let (writers, strays) = (copy(&self.writers), copy(&self.strays));
         let names = self.names.lock();
         Ledger {

@@ -1,4 +1,4 @@
-//! The cost of a fault for the clients of a group. Every side has the same faults, the same writers
+//! The cost of a fault for the clients of a group. Primacy and its peer get the same faults, the same writers
 //! and the same measurements.
 //!
 //! The problem: it is easy to measure an outage at the wrong client, and to overlook a loss. The idea:

@@ -86,7 +86,7 @@ async fn history(d: &Deployment) -> Result<Vec<Value>> {
     Ok(all)
 }
 
-/// The records that were not known to be missing.
+/// The lost records that earlier rounds have not found.
 fn news(lost: Lost, known: &mut BTreeSet<(usize, u64)>) -> Lost {
     Lost {
         records: lost.records.into_iter().filter(|record| known.insert((record.writer, record.n))).collect(),
