@@ -5,12 +5,12 @@ use crate::requests::Request;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
-use primacy_kafka::link::Guarded;
+use primacy_kafka::link::BoundedBytes;
 use std::io;
 
 /// A frame whose header is copied to the new frame already. New frames begin with room for their length.
 pub(crate) struct Message {
-    rest: Guarded,
+    rest: BoundedBytes,
     key: ApiKey,
     version: i16,
     new: Vec<u8>,
@@ -39,7 +39,7 @@ impl Message {
             Header::decode(&mut body, header_version).map_err(|error| broken(key, version, &error))?;
         let new = [&[0; LENGTH_BYTES], &frame[..frame.len() - body.len()]].concat();
         let flexible = key.request_header_version(version) >= 2;
-        Ok((Message { rest: Guarded::new(body, flexible), key, version, new }, header))
+        Ok((Message { rest: BoundedBytes::new(body, flexible), key, version, new }, header))
     }
 
     pub(crate) fn key(&self) -> ApiKey {

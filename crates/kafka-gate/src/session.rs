@@ -8,7 +8,7 @@ use crate::{KafkaGateOptions, Route};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_gate::Counters;
-use primacy_kafka::link::Wanted;
+use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_runtime::{now, sleep_until, timeout};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -169,21 +169,21 @@ impl Session {
     /// Learns the brokers before the first client of the session is connected. Clients of the previous cluster
     /// come to the ports of brokers at once.
     pub(crate) async fn learn_brokers(&self) {
-        self.first_look.get_or_init(|| self.look_up(Wanted::None)).await;
+        self.first_look.get_or_init(|| self.look_up(TopicSelection::None)).await;
     }
 
     /// Learns the ids of all topics, because a client may have learnt an id from another gate or cluster.
     pub(crate) async fn learn_topics(&self) {
         let mut looked_up = self.looked_up.lock().await;
         if looked_up.is_none_or(|at| now().since(at) >= LOOK_UP_EVERY) {
-            self.look_up(Wanted::All).await;
+            self.look_up(TopicSelection::All).await;
             *looked_up = Some(now());
         }
     }
 
     /// Asks the cluster as the node's own user. If that fails, the gate learns the same later from the
     /// answers to clients.
-    async fn look_up(&self, wanted: Wanted<'_>) {
+    async fn look_up(&self, wanted: TopicSelection<'_>) {
         let Ok(cluster) = Cluster::new(self.access.clone()) else { return };
         let Ok(Ok(topology)) = timeout(LOOK_UP_WITHIN, cluster.topology(wanted)).await else { return };
         self.brokers.lock().replace(topology.brokers.into_iter().map(|(id, b)| (id, b.address)).collect());

@@ -5,8 +5,8 @@
 //! transaction markers and aborted batches. After its replay the file is named `OFFSET.log.replayed`.
 
 use crate::batch::{self, Header, Producer};
-use crate::calls::{Place, append};
-use crate::link::{Cluster, LinkError, Wanted};
+use crate::calls::{TopicPartition, append};
+use crate::link::{Cluster, LinkError, TopicSelection};
 use bytes::BytesMut;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeSet;
@@ -136,10 +136,11 @@ async fn deletions(dir: &Path) -> io::Result<BTreeSet<(u64, PathBuf)>> {
 /// The first batch that is not acknowledged. The batches before it stay in the topic.
 pub async fn replay(file: &mut ExportFile, mut logins: &[Cluster]) -> Result<(), ReplayError> {
     let no_leader = || ReplayError::NoLeader(file.topic.clone(), file.partition);
-    let topology = logins.first().ok_or_else(no_leader)?.topology(Wanted::Named(&[&file.topic])).await?;
+    let topology =
+        logins.first().ok_or_else(no_leader)?.topology(TopicSelection::Named(&[&file.topic])).await?;
     let leader = topology.leader(&file.topic, file.partition).ok_or_else(no_leader)?;
-    let place: Place = (file.topic.as_str().into(), file.partition);
-    let mut batches = Batches::open(&file.path).await?;
+    let place: TopicPartition = (file.topic.as_str().into(), file.partition);
+    let mut batches = ExportReader::open(&file.path).await?;
     while let Some((header, mut bytes)) = batches.next().await? {
         if !header.is_dense() {
             bytes = batch::condense(&header, &bytes.freeze())
@@ -165,24 +166,24 @@ pub async fn replay(file: &mut ExportFile, mut logins: &[Cluster]) -> Result<(),
 }
 
 /// Writes one file. It gets its name only when it is complete, synced and read back.
-pub(crate) struct Writer {
+pub(crate) struct ExportWriter {
     file: BufWriter<File>,
     path: PathBuf,
     records: u64,
     bytes: u64,
 }
 
-impl Writer {
+impl ExportWriter {
     pub(crate) async fn create(
         dir: &Path,
-        (topic, partition): &Place,
+        (topic, partition): &TopicPartition,
         first_offset: i64,
-    ) -> io::Result<Writer> {
+    ) -> io::Result<ExportWriter> {
         let dir = dir.join(format!("{topic}-{partition}"));
         DirBuilder::new().recursive(true).mode(0o700).create(&dir).await?;
         let path = dir.join(format!("{first_offset:020}.part"));
         let file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&path).await?;
-        Ok(Writer { file: BufWriter::new(file), path, records: 0, bytes: 0 })
+        Ok(ExportWriter { file: BufWriter::new(file), path, records: 0, bytes: 0 })
     }
 
     pub(crate) async fn write(&mut self, header: &Header, batch: &[u8]) -> io::Result<()> {
@@ -206,7 +207,7 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for ExportWriter {
     fn drop(&mut self) {
         // A finished file has another name already.
         let _ = std::fs::remove_file(&self.path);
@@ -214,14 +215,14 @@ impl Drop for Writer {
 }
 
 /// Reads a file batch by batch.
-struct Batches {
+struct ExportReader {
     file: File,
     rest: BytesMut,
 }
 
-impl Batches {
-    async fn open(path: &Path) -> io::Result<Batches> {
-        Ok(Batches { file: File::open(path).await?, rest: BytesMut::new() })
+impl ExportReader {
+    async fn open(path: &Path) -> io::Result<ExportReader> {
+        Ok(ExportReader { file: File::open(path).await?, rest: BytesMut::new() })
     }
 
     async fn next(&mut self) -> io::Result<Option<(Header, BytesMut)>> {
@@ -245,7 +246,7 @@ impl Batches {
 
 /// The records and the bytes of a file.
 async fn count(path: &Path) -> io::Result<(u64, u64)> {
-    let (mut batches, mut records, mut bytes) = (Batches::open(path).await?, 0, 0);
+    let (mut batches, mut records, mut bytes) = (ExportReader::open(path).await?, 0, 0);
     while let Some((header, batch)) = batches.next().await? {
         records += u64::from(header.count.unsigned_abs());
         bytes += batch.len() as u64;

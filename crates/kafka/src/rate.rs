@@ -13,13 +13,13 @@ use tokio::time::Instant;
 /// A limit in bytes a second. Clones share it.
 #[derive(Clone, Debug)]
 pub struct RateLimit {
-    shared: Arc<Shared>,
+    shared: Arc<RateLimitInner>,
     /// Held by the one fetch of this mirror that waits.
     asking: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct RateLimitInner {
     bucket: Mutex<Bucket>,
     /// Held by the mirror whose turn it is. The others queue here, first come, first served.
     turn: tokio::sync::Mutex<()>,
@@ -31,7 +31,11 @@ impl RateLimit {
     pub fn new(bytes_per_second: u64) -> RateLimit {
         let bucket = Mutex::new(Bucket::new(bytes_per_second.max(1024)));
         RateLimit {
-            shared: Arc::new(Shared { bucket, turn: tokio::sync::Mutex::new(()), started: Instant::now() }),
+            shared: Arc::new(RateLimitInner {
+                bucket,
+                turn: tokio::sync::Mutex::new(()),
+                started: Instant::now(),
+            }),
             asking: Arc::default(),
         }
     }

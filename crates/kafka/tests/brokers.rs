@@ -5,7 +5,7 @@ use crate::common::{
     DEADLINE, Load, Pair, access, assert_same, create_replicated, create_topic, until, until_copied, write,
 };
 use kafka_protocol::messages::MetadataRequest;
-use primacy_kafka::link::Wanted;
+use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{
     Cluster, ClusterAccess, ClusterAnswer, ClusterProbe, LinkError, Mechanism, Mirror, MirrorStatus, Sasl,
     Security,
@@ -53,7 +53,7 @@ fn a_broker_that_is_cut_off_is_not_believed() {
         .await;
         create_replicated(&pair.a, "e-orders", 1, 3, &[]).await;
         write(&pair.a, "e-orders", 0, 50, 10, &[]).await;
-        let topology = Cluster::new(access(&pair.a)).unwrap().topology(Wanted::All).await.unwrap();
+        let topology = Cluster::new(access(&pair.a)).unwrap().topology(TopicSelection::All).await.unwrap();
         let cut_off = topology.leader("e-orders", 0).unwrap();
         let others: Vec<i32> = (1..=3).filter(|id| *id != cut_off).collect();
         let mut plan = pair.plan("e-");
@@ -71,7 +71,7 @@ fn a_broker_that_is_cut_off_is_not_believed() {
         let rest = ClusterAccess { bootstrap: addresses(false), ..access(&pair.a) };
         let rest = Cluster::new(rest).unwrap();
         wait_for("a new leader", DEADLINE, async || {
-            let leader = rest.topology(Wanted::All).await?.leader("e-orders", 0);
+            let leader = rest.topology(TopicSelection::All).await?.leader("e-orders", 0);
             anyhow::ensure!(leader.is_some_and(|leader| leader != cut_off), "{leader:?}");
             Ok(())
         })

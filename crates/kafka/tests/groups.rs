@@ -2,8 +2,8 @@
 //! and their rights. And what the standby would forget if the mirror wrote it only once.
 
 use crate::common::{
-    DEADLINE, Pair, Seen, admin, client, consume, create_topic, group, partitions, read, until, until_copied,
-    write,
+    ConsumedRecord, DEADLINE, Pair, admin, client, consume, create_topic, group, partitions, read, until,
+    until_copied, write,
 };
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
-use primacy_kafka::link::{Connection, Coordinating};
+use primacy_kafka::link::{Connection, CoordinatorKind};
 use primacy_kafka::mirror::CLIENT_RIGHTS;
 use primacy_kafka::{
     Authority, Cluster, ClusterAccess, Exports, Mechanism, Mirror, MirrorPlan, MirrorStatus, Sasl, Security,
@@ -55,7 +55,7 @@ async fn ask<R: Request>(cluster: &KafkaCluster, request: &R) -> R::Response {
 }
 
 /// The broker that coordinates a group or a transactional id. A new cluster chooses it at the first request.
-async fn coordinator(cluster: &KafkaCluster, kind: Coordinating, key: &str) -> Arc<Connection> {
+async fn coordinator(cluster: &KafkaCluster, kind: CoordinatorKind, key: &str) -> Arc<Connection> {
     let link = link(cluster);
     let find = async || Ok(link.coordinator(kind, key).await?);
     wait_for("a coordinator", DEADLINE, find).await.unwrap()
@@ -105,7 +105,7 @@ async fn until_forgotten(cluster: &KafkaCluster, transactional_id: &str) {
 async fn commits(cluster: &KafkaCluster, group: &str) -> usize {
     // The length of the topic's name follows the group.
     let group = format!("{group}\0");
-    let holds = |seen: &Seen| {
+    let holds = |seen: &ConsumedRecord| {
         let key = seen.key.as_deref().unwrap_or_default();
         seen.value.is_some() && key.windows(group.len()).any(|part| part == group.as_bytes())
     };
@@ -154,7 +154,7 @@ async fn a_mirror_outlives_what_its_standby_forgets() {
     let idle = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(text("idle"))))
         .with_transaction_timeout_ms(60_000);
-    let broker = coordinator(&pair.b, Coordinating::Transaction, "idle").await;
+    let broker = coordinator(&pair.b, CoordinatorKind::Transaction, "idle").await;
     assert_eq!(broker.call(&idle, DEADLINE).await.unwrap().error_code, 0);
     until_forgotten(&pair.b, "idle").await;
     assert_eq!(producer_id(&pair.b, own).await, Some(known));
@@ -187,7 +187,7 @@ async fn a_mirror_outlives_what_its_standby_forgets() {
     until_copied(&mirror, &pair.a, "o-orders").await;
     let [a, b] = [&pair.a, &pair.b].map(|cluster| read(cluster, "o-orders", 0));
     let (a, b) = (a.await, b.await);
-    let last = |seen: &[Seen]| seen.last().map(|seen| (seen.timestamp, seen.value.clone()));
+    let last = |seen: &[ConsumedRecord]| seen.last().map(|seen| (seen.timestamp, seen.value.clone()));
     assert_eq!(last(&a), last(&b));
     assert_eq!(mirror.status().unaligned().count(), 0);
 
@@ -211,7 +211,7 @@ async fn a_mirror_outlives_what_its_standby_forgets() {
 
 /// Creates a share group by joining and leaving it.
 async fn share(cluster: &KafkaCluster, topic: &str, group: &str) {
-    let broker = coordinator(cluster, Coordinating::Group, group).await;
+    let broker = coordinator(cluster, CoordinatorKind::Group, group).await;
     let beat = |epoch| {
         ShareGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text(group)))
@@ -285,7 +285,7 @@ async fn run_streams(cluster: &KafkaCluster, topic: &str, group: &str) {
     let head = [&[0, 88, 0, 0, 0, 0, 0, 7, 0, 1, b't', 0][..]].concat();
     let tasks = [empty.repeat(3), word("process"), vec![0xff], empty.to_vec(), null.repeat(4)].concat();
 
-    let broker = coordinator(cluster, Coordinating::Group, group).await;
+    let broker = coordinator(cluster, CoordinatorKind::Group, group).await;
     for (epoch, topology) in [(0, topology), (-1, vec![0xff])] {
         let member = [word(group), word("member"), number(epoch).to_vec(), number(0).to_vec()].concat();
         let rest = [null.repeat(2), number(60_000).to_vec(), topology, tasks.clone()].concat();
@@ -313,7 +313,7 @@ async fn commit(cluster: &KafkaCluster, topic: &str, group: &str, offset: i64) {
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic.with_partitions(vec![partition])]);
-    let broker = coordinator(cluster, Coordinating::Group, group).await;
+    let broker = coordinator(cluster, CoordinatorKind::Group, group).await;
     eventually("the commit", async || {
         broker.call(&request, DEADLINE).await.unwrap().topics[0].partitions[0].error_code == 0
     })

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 /// The answer to an owner that checks its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Word {
+enum LeaseAnswer {
     Holds,
     Lost,
     /// It holds until the owner is ready to write its first record, and is lost then.
@@ -28,8 +28,8 @@ enum Word {
     Frozen,
 }
 
-struct Told {
-    word: Word,
+struct LeaseState {
+    lease_answer: LeaseAnswer,
     /// The owner checked its lease while it was frozen.
     asleep: bool,
     status: Option<watch::Receiver<MirrorStatus>>,
@@ -38,13 +38,14 @@ struct Told {
 /// An owner in a thread of its own, like a process.
 struct Owner {
     mirror: Mirror,
-    lease: Arc<(Mutex<Told>, Condvar)>,
+    lease: Arc<(Mutex<LeaseState>, Condvar)>,
     runtime: Option<tokio::runtime::Runtime>,
 }
 
 impl Owner {
-    fn start(mut plan: MirrorPlan, word: Word) -> Owner {
-        let lease = Arc::new((Mutex::new(Told { word, asleep: false, status: None }), Condvar::new()));
+    fn start(mut plan: MirrorPlan, lease_answer: LeaseAnswer) -> Owner {
+        let lease =
+            Arc::new((Mutex::new(LeaseState { lease_answer, asleep: false, status: None }), Condvar::new()));
         let asked = lease.clone();
         plan.authority = Authority::new(move || answer(&asked));
         let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -55,14 +56,14 @@ impl Owner {
         Owner { mirror, lease, runtime: Some(runtime) }
     }
 
-    fn tell(&self, word: Word) {
-        self.lease.0.lock().unwrap().word = word;
+    fn tell(&self, lease_answer: LeaseAnswer) {
+        self.lease.0.lock().unwrap().lease_answer = lease_answer;
         self.lease.1.notify_all();
     }
 
     /// Freezes the owner with fetched records that it was about to write.
     async fn freeze(&self) {
-        self.tell(Word::Frozen);
+        self.tell(LeaseAnswer::Frozen);
         wait_for("the owner to be frozen", DEADLINE, async || {
             anyhow::ensure!(self.lease.0.lock().unwrap().asleep, "it does not check its lease");
             Ok(())
@@ -74,23 +75,25 @@ impl Owner {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.tell(Word::Lost);
+        self.tell(LeaseAnswer::Lost);
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
     }
 }
 
-fn answer(lease: &(Mutex<Told>, Condvar)) -> bool {
+fn answer(lease: &(Mutex<LeaseState>, Condvar)) -> bool {
     let mut told = lease.0.lock().unwrap();
-    while told.word == Word::Frozen {
+    while told.lease_answer == LeaseAnswer::Frozen {
         told.asleep = true;
         told = lease.1.wait(told).unwrap();
     }
-    if told.word == Word::UntilItBegan && told.status.as_ref().is_some_and(|s| s.borrow().stopped.is_none()) {
-        told.word = Word::Lost;
+    if told.lease_answer == LeaseAnswer::UntilItBegan
+        && told.status.as_ref().is_some_and(|s| s.borrow().stopped.is_none())
+    {
+        told.lease_answer = LeaseAnswer::Lost;
     }
-    told.word != Word::Lost
+    told.lease_answer != LeaseAnswer::Lost
 }
 
 fn holds_no_lease(status: &MirrorStatus) -> bool {
@@ -100,17 +103,17 @@ fn holds_no_lease(status: &MirrorStatus) -> bool {
 /// Returns an older owner that is frozen before it writes the next records, and a newer one that could write
 /// the same records now.
 async fn two_owners(pair: &Pair, topic: &str, plan: impl Fn() -> MirrorPlan, older: Owner) -> (Owner, Owner) {
-    older.tell(Word::Lost);
+    older.tell(LeaseAnswer::Lost);
     write(&pair.a, topic, 0, 100, 10, &[]).await;
     until(&older.mirror, "it has records that it may not write", holds_no_lease).await;
     older.freeze().await;
 
-    let newer = Owner::start(MirrorPlan { epoch: 2, ..plan() }, Word::Lost);
+    let newer = Owner::start(MirrorPlan { epoch: 2, ..plan() }, LeaseAnswer::Lost);
     until(&newer.mirror, "it has no lease yet", holds_no_lease).await;
-    newer.tell(Word::UntilItBegan);
+    newer.tell(LeaseAnswer::UntilItBegan);
     wait_for("the newer owner to have begun", DEADLINE, async || {
         let status = newer.mirror.status();
-        anyhow::ensure!(newer.lease.0.lock().unwrap().word == Word::Lost, "{status:?}");
+        anyhow::ensure!(newer.lease.0.lock().unwrap().lease_answer == LeaseAnswer::Lost, "{status:?}");
         anyhow::ensure!(holds_no_lease(&status), "it has fetched nothing: {status:?}");
         Ok(())
     })
@@ -123,13 +126,13 @@ async fn two_owners(pair: &Pair, topic: &str, plan: impl Fn() -> MirrorPlan, old
 async fn without_an_authorizer_writes_of_an_older_owner_are_detected() {
     let pair = Pair::start().await;
     create_topic(&pair.a, "q-orders", 1, &[]).await;
-    let older = Owner::start(pair.plan("q-"), Word::Holds);
+    let older = Owner::start(pair.plan("q-"), LeaseAnswer::Holds);
     write(&pair.a, "q-orders", 0, 100, 10, &[]).await;
     until_copied(&older.mirror, &pair.a, "q-orders").await;
     let (older, newer) = two_owners(&pair, "q-orders", || pair.plan("q-"), older).await;
     assert_eq!(newer.mirror.status().writes_as, None);
 
-    older.tell(Word::Holds);
+    older.tell(LeaseAnswer::Holds);
     wait_for("the older owner to have written", DEADLINE, async || {
         anyhow::ensure!(ends(&pair.b, "q-orders").await[&0] == 200, "not yet");
         Ok(())
@@ -137,7 +140,7 @@ async fn without_an_authorizer_writes_of_an_older_owner_are_detected() {
     .await
     .unwrap();
     drop(older);
-    newer.tell(Word::Holds);
+    newer.tell(LeaseAnswer::Holds);
     let why = until_unaligned(&newer.mirror, "q-orders").await;
     assert!(why.contains("offset 100") && why.contains("delete the topic"), "{why}");
 
@@ -248,7 +251,7 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     let plan = || plan_as(&["m1", "m2", "m3"]);
 
     // The status names missing rights, and without them the mirror writes nothing.
-    let older = Owner::start(plan(), Word::Holds);
+    let older = Owner::start(plan(), LeaseAnswer::Holds);
     for (operation, name) in [(DESCRIBE, "Describe"), (ALTER, "Alter")] {
         let needed = format!("{name} on cluster kafka-cluster is needed");
         until(&older.mirror, &needed, |s| told(s).contains(&needed)).await;
@@ -263,14 +266,14 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     let second = newer.mirror.status().writes_as.unwrap();
     assert_ne!(first, second);
     let before = ends(&pair.b, "p-orders").await;
-    older.tell(Word::Holds);
+    older.tell(LeaseAnswer::Holds);
     let refused = format!("Write on topic p-orders is needed on the standby by User:{first}");
     until(&older.mirror, "a broker refuses it", |s| told(s).contains(&refused)).await;
     // The older owner asks the coordinator before it changes any ACL, and stops.
     until(&older.mirror, "it ends", |s| s.superseded).await;
     assert_eq!(ends(&pair.b, "p-orders").await, before);
     drop(older);
-    newer.tell(Word::Holds);
+    newer.tell(LeaseAnswer::Holds);
     until_copied(&newer.mirror, &pair.a, "p-orders").await;
     assert_same(&pair, "p-orders").await;
 
@@ -289,7 +292,7 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     let broker = pair.b.broker_mut(3).unwrap();
     broker.spawn().unwrap();
     broker.wait_ready().await.unwrap();
-    newer.tell(Word::Lost);
+    newer.tell(LeaseAnswer::Lost);
 
     // A node that knows no users of the mirror is refused like an older owner.
     let unaware = Mirror::start(plan_as(&[]));
@@ -304,7 +307,7 @@ async fn with_an_authorizer_brokers_refuse_an_older_owner_before_the_newer_one_w
     assert_eq!(ends(&pair.b, "p-orders").await, before);
     drop(rooted);
 
-    newer.tell(Word::Holds);
+    newer.tell(LeaseAnswer::Holds);
     until_copied(&newer.mirror, &pair.a, "p-orders").await;
     assert_same(&pair, "p-orders").await;
     assert_eq!(newer.mirror.status().unaligned().count(), 0);

@@ -69,8 +69,8 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     // Brokers set these timestamps themselves. Everything else is equal.
     let (a, b) =
         (common::read(&pair.a, "r-append-time", 0).await, common::read(&pair.b, "r-append-time", 0).await);
-    let plain = |seen: &[common::Seen]| -> Vec<_> {
-        seen.iter().cloned().map(|s| common::Seen { timestamp: None, ..s }).collect()
+    let plain = |seen: &[common::ConsumedRecord]| -> Vec<_> {
+        seen.iter().cloned().map(|s| common::ConsumedRecord { timestamp: None, ..s }).collect()
     };
     assert_eq!(plain(&a), plain(&b));
 

@@ -2,8 +2,8 @@
 //! copied.
 
 use crate::common::{
-    DEADLINE, Pair, Seen, admin, client, create_topic, delete_topic, partitions, read, set_on_topic,
-    topic_settings, until, until_copied, write,
+    ConsumedRecord, DEADLINE, Pair, admin, client, create_topic, delete_topic, partitions, read,
+    set_on_topic, topic_settings, until, until_copied, write,
 };
 use futures::future::join_all;
 use primacy_kafka::mirror::Remedy;
@@ -276,10 +276,11 @@ async fn delete_surplus_partitions(pair: &Pair) {
 }
 
 /// The records that a compacted topic keeps, without the fillers. Offsets may differ.
-async fn contents(cluster: &KafkaCluster, topic: &str) -> Vec<Seen> {
-    let is_kept = |seen: &Seen| seen.key.as_deref().is_some_and(|key| !key.starts_with(b"primacy-filler"));
+async fn contents(cluster: &KafkaCluster, topic: &str) -> Vec<ConsumedRecord> {
+    let is_kept =
+        |seen: &ConsumedRecord| seen.key.as_deref().is_some_and(|key| !key.starts_with(b"primacy-filler"));
     let seen = read(cluster, topic, 0).await.into_iter();
-    seen.filter(is_kept).map(|seen| Seen { offset: 0, ..seen }).collect()
+    seen.filter(is_kept).map(|seen| ConsumedRecord { offset: 0, ..seen }).collect()
 }
 
 async fn write_keyed(cluster: &KafkaCluster, topic: &str) {

@@ -5,7 +5,7 @@ use crate::common::{Pair, assert_same, create_topic, set_on_topic, write};
 use kafka_protocol::messages::CreateAclsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
-use primacy_kafka::link::{Topology, Wanted};
+use primacy_kafka::link::{TopicSelection, Topology};
 use primacy_kafka::mirror::TopicState;
 use primacy_kafka::{
     Cluster, ClusterAccess, LinkError, Mechanism, Mirror, MirrorPlan, MirrorStatus, Sasl, Security,
@@ -23,7 +23,7 @@ async fn topology(cluster: &KafkaCluster, security: Security) -> Result<Topology
     let bootstrap = cluster.bootstrap();
     let cluster =
         Cluster::new(ClusterAccess { bootstrap, security, client_id: "test".into(), continuity: None })?;
-    cluster.topology(Wanted::All).await
+    cluster.topology(TopicSelection::All).await
 }
 
 fn login(mechanism: Mechanism, password: &str) -> Security {

@@ -3,7 +3,7 @@
 
 use crate::common;
 use crate::common::{
-    DEADLINE, Pair, Seen, assert_same, client, create_topic, delete_topic, read, set_on_topic,
+    ConsumedRecord, DEADLINE, Pair, assert_same, client, create_topic, delete_topic, read, set_on_topic,
     topic_settings, until, until_copied, write,
 };
 use primacy_kafka::mirror::TopicState;
@@ -162,7 +162,7 @@ async fn compacted_later(pair: &Pair, topic: &str) {
     set_on_topic(&pair.a, topic, "cleanup.policy", "compact,delete").await;
 }
 
-async fn with_keys(pair: &Pair, topic: &str) -> Vec<Seen> {
+async fn with_keys(pair: &Pair, topic: &str) -> Vec<ConsumedRecord> {
     read(&pair.a, topic, 0).await.into_iter().filter(|seen| seen.key.is_some()).collect()
 }
 
@@ -202,7 +202,9 @@ async fn records_that_the_source_deletes_or_will_compact_are_not_kept() {
     let mirror = Mirror::start(pair.plan("d-"));
     until_copied(&mirror, &pair.a, "d-keys").await;
     until_copied(&mirror, &pair.a, "d-plain").await;
-    let contents = |seen: Vec<Seen>| seen.into_iter().map(|s| Seen { offset: 0, ..s }).collect::<Vec<_>>();
+    let contents = |seen: Vec<ConsumedRecord>| {
+        seen.into_iter().map(|s| ConsumedRecord { offset: 0, ..s }).collect::<Vec<_>>()
+    };
     let expected = contents(with_keys(&pair, "d-keys").await);
     assert_eq!((expected.len(), expected), (36, contents(read(&pair.b, "d-keys", 0).await)));
 
@@ -224,7 +226,7 @@ async fn records_that_the_source_deletes_or_will_compact_are_not_kept() {
 
     // Where gaps are filled, empty records take their offsets.
     until_copied(&filling, &pair.a, "e-keys").await;
-    let (fillers, records): (Vec<Seen>, Vec<Seen>) = read(&pair.b, "e-keys", 0)
+    let (fillers, records): (Vec<ConsumedRecord>, Vec<ConsumedRecord>) = read(&pair.b, "e-keys", 0)
         .await
         .into_iter()
         .partition(|seen| seen.key.as_deref() == Some(b"primacy-filler"));

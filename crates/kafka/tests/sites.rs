@@ -21,25 +21,25 @@ const RATE: u64 = 1 << 20;
 const BYTES: usize = 4 << 20;
 
 /// A mirror that runs on one host of a WAN.
-struct AtHost {
+struct MirrorAtHost {
     mirror: Mirror,
     runtime: Option<tokio::runtime::Runtime>,
 }
 
-impl AtHost {
-    fn start(host: &Host, plan: MirrorPlan) -> AtHost {
+impl MirrorAtHost {
+    fn start(host: &Host, plan: MirrorPlan) -> MirrorAtHost {
         let start = move || {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             let runtime = builder.worker_threads(1).enable_all().build().unwrap();
             let mirror = runtime.block_on(async { Mirror::start(plan) });
-            AtHost { mirror, runtime: Some(runtime) }
+            MirrorAtHost { mirror, runtime: Some(runtime) }
         };
         // Tokio does not allow waiting for a runtime on a thread of another runtime.
         std::thread::scope(|scope| scope.spawn(|| host.enter(start).unwrap()).join().unwrap())
     }
 }
 
-impl Drop for AtHost {
+impl Drop for MirrorAtHost {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -60,7 +60,7 @@ fn copying_continues_after_a_cut_between_the_sites() {
         .await;
         create_topic(&pair.a, "c-orders", 3, &[]).await;
         let load = Load::start(&pair.a, "c-orders", 3);
-        let at_west = AtHost::start(wan.host("west").unwrap(), pair.plan("c-"));
+        let at_west = MirrorAtHost::start(wan.host("west").unwrap(), pair.plan("c-"));
         let mirror = &at_west.mirror;
         progressed(mirror).await;
 

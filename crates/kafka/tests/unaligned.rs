@@ -2,7 +2,7 @@
 
 use crate::common;
 use crate::common::{
-    DEADLINE, Pair, Seen, assert_same, client, consume, create_topic, delete_topic, group, read,
+    ConsumedRecord, DEADLINE, Pair, assert_same, client, consume, create_topic, delete_topic, group, read,
     read_committed, set_on_topic, topic_settings, until, until_copied, until_unaligned, write,
 };
 use primacy_kafka::mirror::{Mode, TopicState};
@@ -12,12 +12,12 @@ use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use std::time::Duration;
 
 /// The records without their offsets, which differ on the standby.
-fn contents(records: &[Seen]) -> Vec<Seen> {
-    records.iter().map(|seen| Seen { offset: 0, ..seen.clone() }).collect()
+fn contents(records: &[ConsumedRecord]) -> Vec<ConsumedRecord> {
+    records.iter().map(|seen| ConsumedRecord { offset: 0, ..seen.clone() }).collect()
 }
 
 /// The records that a consumer of one partition reads next on this cluster.
-async fn ahead(cluster: &KafkaCluster, topic: &str, readers: &str) -> Vec<Seen> {
+async fn ahead(cluster: &KafkaCluster, topic: &str, readers: &str) -> Vec<ConsumedRecord> {
     let from = group(cluster, topic, readers).await[&0];
     contents(
         &read_committed(cluster, topic, 0).await.into_iter().filter(|s| s.offset >= from).collect::<Vec<_>>(),
@@ -315,7 +315,7 @@ async fn the_next_owner_recognises_a_gap_that_was_not_saved() {
 async fn filled(pair: &Pair, topic: &str) {
     let (a, b) = (read(&pair.a, topic, 0).await, read(&pair.b, topic, 0).await);
     assert_eq!(common::ends(&pair.a, topic).await, common::ends(&pair.b, topic).await);
-    let (fillers, records): (Vec<Seen>, Vec<Seen>) =
+    let (fillers, records): (Vec<ConsumedRecord>, Vec<ConsumedRecord>) =
         b.into_iter().partition(|seen| seen.key.as_deref() == Some(b"primacy-filler"));
     assert!(records == a, "{} records at the source, {} on the standby", a.len(), records.len());
     assert!(fillers.len() > 20 && fillers.iter().all(|seen| seen.value.is_none()), "{}", fillers.len());

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 
 /// The aborted transactions that one fetch response named.
 #[derive(Debug, Default)]
-pub(crate) struct Aborted {
+pub(crate) struct AbortedTransactions {
     /// First offset and producer of each transaction that is still to come, the next one last.
     coming: Vec<(i64, i64)>,
     open: BTreeSet<i64>,
 }
 
-impl Aborted {
+impl AbortedTransactions {
     /// Takes pairs of a producer and the first offset of its transaction.
-    pub(crate) fn new(transactions: Vec<(i64, i64)>) -> Aborted {
+    pub(crate) fn new(transactions: Vec<(i64, i64)>) -> AbortedTransactions {
         let mut coming: Vec<_> =
             transactions.into_iter().map(|(producer, first)| (first, producer)).collect();
         coming.sort_unstable_by(|a, b| b.cmp(a));
-        Aborted { coming, open: BTreeSet::new() }
+        AbortedTransactions { coming, open: BTreeSet::new() }
     }
 
     /// Whether a consumer must skip this batch. Call it for each batch in order.
@@ -46,7 +46,7 @@ mod tests {
     fn an_aborted_transaction_is_hidden_from_its_first_record_to_its_marker() {
         const RECORDS: i16 = 0x10;
         const MARKER: i16 = 0x30;
-        let mut aborted = Aborted::new(vec![(7, 12), (7, 2)]);
+        let mut aborted = AbortedTransactions::new(vec![(7, 12), (7, 2)]);
         let batches = [
             (batch(1, 7, RECORDS), false),
             (batch(2, 7, RECORDS), true),

@@ -24,33 +24,33 @@ const NO_TIMESTAMP: i64 = -1;
 
 /// The kind of fillers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fillers {
+pub(crate) enum FillerKind {
     /// Consumers see them. They have the timestamp of the records beside them.
     Visible,
     /// Gates hide them. They have no timestamp.
     Hidden,
 }
 
-impl Fillers {
+impl FillerKind {
     /// The most fillers in one batch: a third of what a topic accepts by default.
     pub(crate) const BATCH_MAX: i32 = 10_000;
 
     /// A batch of `count` fillers beside records with this timestamp.
     pub(crate) fn batch(self, count: i32, timestamp_ms: i64) -> BytesMut {
         // A long gap needs thousands of these.
-        static FULL: LazyLock<BytesMut> = LazyLock::new(|| hidden(Fillers::BATCH_MAX));
+        static FULL: LazyLock<BytesMut> = LazyLock::new(|| hidden(FillerKind::BATCH_MAX));
         match self {
-            Fillers::Visible => filler(0, count, Some(FILLER_KEY), timestamp_ms.max(0)),
-            Fillers::Hidden if count == Fillers::BATCH_MAX => FULL.clone(),
-            Fillers::Hidden => hidden(count),
+            FillerKind::Visible => filler(0, count, Some(FILLER_KEY), timestamp_ms.max(0)),
+            FillerKind::Hidden if count == FillerKind::BATCH_MAX => FULL.clone(),
+            FillerKind::Hidden => hidden(count),
         }
     }
 
     /// Appends one filler to a batch with this base timestamp.
     pub(super) fn put(self, batch: &mut BytesMut, delta: i64, base_timestamp: i64) {
         match self {
-            Fillers::Visible => put_record(batch, delta, 0, Some(FILLER_KEY), None),
-            Fillers::Hidden => {
+            FillerKind::Visible => put_record(batch, delta, 0, Some(FILLER_KEY), None),
+            FillerKind::Hidden => {
                 put_record(batch, delta, NO_TIMESTAMP.wrapping_sub(base_timestamp), Some(HIDDEN_KEY), None);
             }
         }
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn packed_fillers_hold_the_same_records_in_less_space() {
-        let (plain, packed) = (filler(0, 10_000, Some(HIDDEN_KEY), -1), Fillers::Hidden.batch(10_000, 5));
+        let (plain, packed) = (filler(0, 10_000, Some(HIDDEN_KEY), -1), FillerKind::Hidden.batch(10_000, 5));
         assert!(packed.len() < plain.len() / 5, "{} of {}", packed.len(), plain.len());
         assert_eq!(verify(&packed), Ok(()));
         let read = |batch: BytesMut| RecordBatchDecoder::decode(&mut batch.freeze()).unwrap().records;

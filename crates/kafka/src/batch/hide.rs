@@ -55,7 +55,7 @@ fn marker(header: &Header) -> BytesMut {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::super::rebuild::pack_as;
-    use super::super::{FILLER_KEY, Fillers, Producer, filler, join, may_have_fillers, stamp};
+    use super::super::{FILLER_KEY, FillerKind, Producer, filler, join, may_have_fillers, stamp};
     use super::*;
     use bytes::Bytes;
     use kafka_protocol::records::{Record, RecordBatchDecoder};
@@ -79,7 +79,7 @@ mod tests {
         for codec in 0..=4 {
             // An application may use the key of the fillers that consumers see.
             let records = |at| pack_as(codec, filler(0, 200, Some(FILLER_KEY), at)).unwrap().freeze();
-            let gap = |count| Fillers::Hidden.batch(count, 0).freeze();
+            let gap = |count| FillerKind::Hidden.batch(count, 0).freeze();
             let batch = stored(join([gap(1), records(5_000), gap(3), records(6_000)].iter()).unwrap());
             let wanted =
                 (101..301).map(|offset| (offset, 5_000)).chain((304..504).map(|offset| (offset, 6_000)));
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn fillers_alone_become_a_marker_at_their_last_offset() {
-        for count in [1, 99, Fillers::BATCH_MAX] {
-            let (header, records) = read(&stored(Fillers::Hidden.batch(count, 0)), 0);
+        for count in [1, 99, FillerKind::BATCH_MAX] {
+            let (header, records) = read(&stored(FillerKind::Hidden.batch(count, 0)), 0);
             assert!(header.is_control() && records.len() == 1);
             assert_eq!((header.base_offset, header.end()), (99 + i64::from(count), 100 + i64::from(count)));
         }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_damaged_batch_gets_no_valid_checksum() {
-        let mut batch = stored(Fillers::Hidden.batch(5, 0));
+        let mut batch = stored(FillerKind::Hidden.batch(5, 0));
         batch[30] ^= 1;
         let mut out = Vec::new();
         hide_fillers(&batch, &mut out, &mut 0);

@@ -77,7 +77,7 @@ pub(crate) fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Resu
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::super::{first, placed, verify};
+    use super::super::{first, positioned, verify};
     use super::*;
     use kafka_protocol::indexmap::IndexMap;
     use kafka_protocol::protocol::StrBytes;
@@ -110,8 +110,8 @@ mod tests {
         bytes.freeze()
     }
 
-    fn all(batch: &Bytes) -> Vec<super::super::Placed> {
-        placed(&first(batch).unwrap().unwrap(), batch).unwrap()
+    fn all(batch: &Bytes) -> Vec<super::super::PositionedRecord> {
+        positioned(&first(batch).unwrap().unwrap(), batch).unwrap()
     }
 
     proptest! {

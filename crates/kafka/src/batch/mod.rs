@@ -14,16 +14,16 @@ mod records;
 mod retain;
 mod varint;
 
-pub(crate) use aborted::Aborted;
+pub(crate) use aborted::AbortedTransactions;
 #[cfg(test)]
 pub(crate) use filler::filler;
-pub(crate) use filler::{FILLER_KEY, Fillers};
+pub(crate) use filler::{FILLER_KEY, FillerKind};
 pub use hide::hide_fillers;
 pub(crate) use join::{is_plain, join, plain_bytes};
 pub use producer::{MARK_BYTES, may_have_fillers};
 pub(crate) use producer::{Producer, coordinator_id, is_of_mirror};
 pub(crate) use rebuild::{condense, cut, pack, rebuild};
-pub(crate) use records::{Placed, placed, records};
+pub(crate) use records::{PositionedRecord, positioned, records};
 pub(crate) use retain::{drop_before, drop_fillers, drop_keyless};
 
 use std::fmt;
@@ -263,8 +263,8 @@ mod tests {
             if let Ok(Some(header)) = first(&batch) {
                 let batch = batch.freeze();
                 prop_assert!(header.end() > header.base_offset);
-                let _ = (records(&header, &batch), placed(&header, &batch), condense(&header, &batch));
-                if let Ok(dense) = rebuild(&header, &batch, Fillers::Hidden) {
+                let _ = (records(&header, &batch), positioned(&header, &batch), condense(&header, &batch));
+                if let Ok(dense) = rebuild(&header, &batch, FillerKind::Hidden) {
                     prop_assert!(first(&dense).unwrap().unwrap().is_dense());
                 }
             }

@@ -4,7 +4,7 @@
 use super::compression::{BATCH_BYTES_MAX, COMPRESSION, compress, decompress};
 use super::varint::{get_varint, put_varint};
 use super::{
-    ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, FILLER_KEY, Fillers, HEADER_BYTES, Header,
+    ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, FILLER_KEY, FillerKind, HEADER_BYTES, Header,
     LAST_OFFSET_DELTA, PREFIX_BYTES, field, put, seal,
 };
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 const FILLER_BYTES_MIN: usize = 7 + FILLER_KEY.len();
 
 /// A copy of the batch with a record for each of its offsets, not compressed.
-pub(crate) fn rebuild(header: &Header, batch: &Bytes, fillers: Fillers) -> Result<BytesMut, BadBatch> {
+pub(crate) fn rebuild(header: &Header, batch: &Bytes, fillers: FillerKind) -> Result<BytesMut, BadBatch> {
     let missing = i64::from(header.last_offset_delta) + 1 - i64::from(header.count);
     if usize::try_from(missing).is_ok_and(|missing| missing > BATCH_BYTES_MAX / FILLER_BYTES_MIN) {
         return Err(BadBatch::Malformed);
@@ -167,7 +167,7 @@ mod tests {
             let header = first(&bytes).unwrap().unwrap();
             assert!(!header.is_dense());
             let original = bytes.freeze();
-            let dense = rebuild(&header, &original, Fillers::Visible).unwrap();
+            let dense = rebuild(&header, &original, FillerKind::Visible).unwrap();
             assert_eq!(verify(&dense), Ok(()));
             let rebuilt = first(&dense).unwrap().unwrap();
             assert!(rebuilt.is_dense() && rebuilt.end() == 110 && rebuilt.size == dense.len());

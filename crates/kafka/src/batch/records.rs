@@ -31,14 +31,14 @@ fn record(rest: &mut Bytes) -> Result<KeyValue, BadBatch> {
 
 /// A record with its absolute offset and timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct PositionedRecord {
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
     /// Key, value and headers, still encoded.
     pub(crate) body: Bytes,
 }
 
-impl Placed {
+impl PositionedRecord {
     /// Whether it is one of the fillers that consumers see.
     pub(crate) fn is_visible_filler(&self) -> bool {
         let mut body = self.body.clone();
@@ -47,10 +47,10 @@ impl Placed {
 }
 
 /// The records of a whole batch, with their offsets and timestamps.
-pub(crate) fn placed(header: &Header, batch: &Bytes) -> Result<Vec<Placed>, BadBatch> {
+pub(crate) fn positioned(header: &Header, batch: &Bytes) -> Result<Vec<PositionedRecord>, BadBatch> {
     let base_timestamp = i64::from_be_bytes(super::get(batch, BASE_TIMESTAMP).ok_or(BadBatch::Malformed)?);
     let mut rest = decompress(header.attributes, batch.slice(HEADER_BYTES..))?;
-    let placed = |_| {
+    let positioned = |_| {
         let length = usize::try_from(get_varint(&mut rest)?).map_err(|_| BadBatch::Malformed)?;
         if rest.len() < length {
             return Err(BadBatch::Malformed);
@@ -59,9 +59,9 @@ pub(crate) fn placed(header: &Header, batch: &Bytes) -> Result<Vec<Placed>, BadB
         body.try_get_u8().map_err(|_| BadBatch::Malformed)?;
         let timestamp = base_timestamp.wrapping_add(get_varint(&mut body)?);
         let offset = header.base_offset.wrapping_add(get_varint(&mut body)?);
-        Ok(Placed { offset, timestamp, body })
+        Ok(PositionedRecord { offset, timestamp, body })
     };
-    (0..header.count).map(placed).collect()
+    (0..header.count).map(positioned).collect()
 }
 
 fn field(record: &mut Bytes) -> Result<Option<Bytes>, BadBatch> {
@@ -82,8 +82,8 @@ mod tests {
         assert_eq!(records(&header, &batch).unwrap(), vec![(Some(Bytes::from_static(b"k")), None); 3]);
         assert_eq!(records(&Header { count: 4, ..header }, &batch), Err(BadBatch::Malformed));
         let places: Vec<_> =
-            placed(&header, &batch).unwrap().iter().map(|r| (r.offset, r.timestamp)).collect();
+            positioned(&header, &batch).unwrap().iter().map(|r| (r.offset, r.timestamp)).collect();
         assert_eq!(places, [(0, 0), (1, 0), (2, 0)]);
-        assert_eq!(placed(&Header { count: 4, ..header }, &batch), Err(BadBatch::Malformed));
+        assert_eq!(positioned(&Header { count: 4, ..header }, &batch), Err(BadBatch::Malformed));
     }
 }

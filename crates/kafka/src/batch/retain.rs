@@ -86,7 +86,7 @@ pub(super) fn retain(
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::super::filler::put_record;
-    use super::super::{FILLER_KEY, filler, first, placed, verify};
+    use super::super::{FILLER_KEY, filler, first, positioned, verify};
     use super::*;
     use proptest::prelude::*;
 
@@ -111,7 +111,7 @@ mod tests {
             assert_eq!(first(&bytes), Ok(Some(cleaned)));
             assert_eq!((cleaned.end(), cleaned.count, cleaned.attributes), (6, 2, codec));
             let offsets: Vec<_> =
-                placed(&cleaned, &bytes.freeze()).unwrap().iter().map(|r| r.offset).collect();
+                positioned(&cleaned, &bytes.freeze()).unwrap().iter().map(|r| r.offset).collect();
             assert_eq!(offsets, [1, 4]);
         }
     }

@@ -1,6 +1,6 @@
 //! Single ACLs of topics, groups and transactional ids, to compare and copy them.
 
-use super::acls::{ALL_OPERATIONS, ALL_USERS, ALLOW, DENY, EVERYWHERE, LITERAL, Pattern, TOPIC, all_of};
+use super::acls::{ALL_OPERATIONS, ALL_USERS, ALLOW, AclPattern, DENY, EVERYWHERE, LITERAL, TOPIC, all_of};
 use super::{WITHIN, fingerprint, text};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::error::ResponseError;
@@ -45,7 +45,7 @@ pub(crate) enum Resource {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Acl {
     pub(crate) principal: String,
-    pub(crate) pattern: Pattern,
+    pub(crate) pattern: AclPattern,
     resource: i8,
     operation: i8,
     permission: i8,
@@ -55,13 +55,14 @@ pub(crate) struct Acl {
 impl Acl {
     /// An ACL that only stores the text of `principal`: it lets a user that does not exist describe `group`.
     pub(crate) fn note(group: &str, principal: String) -> Acl {
-        let (pattern, host) = (Pattern { name: group.to_owned(), kind: LITERAL }, EVERYWHERE.to_owned());
+        let (pattern, host) = (AclPattern { name: group.to_owned(), kind: LITERAL }, EVERYWHERE.to_owned());
         Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
     }
 
     /// 16 hexadecimal digits that identify the ACL. They are stored, so they must not change.
     pub(crate) fn fingerprint(&self) -> String {
-        let Acl { principal, pattern: Pattern { name, kind }, resource, operation, permission, host } = self;
+        let Acl { principal, pattern: AclPattern { name, kind }, resource, operation, permission, host } =
+            self;
         fingerprint(&format!("{resource} {kind} {operation} {permission} {host} {principal}\n{name}"))
     }
 
@@ -150,7 +151,7 @@ pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSe
     for of in
         answer.resources.into_iter().filter(|of| [TOPIC, GROUP, TRANSACTIONAL_ID].contains(&of.resource_type))
     {
-        let pattern = Pattern { name: of.resource_name.to_string(), kind: of.pattern_type };
+        let pattern = AclPattern { name: of.resource_name.to_string(), kind: of.pattern_type };
         found.extend(of.acls.into_iter().map(|acl| Acl {
             principal: acl.principal.to_string(),
             pattern: pattern.clone(),
@@ -227,7 +228,7 @@ pub(crate) mod tests {
         let operation = OPERATIONS.iter().find(|(_, name)| *name == words[0]);
         Acl {
             principal: words[5].to_owned(),
-            pattern: Pattern {
+            pattern: AclPattern {
                 name: name.unwrap_or(words[3]).to_owned(),
                 kind: if name.is_some() { 4 } else { 3 },
             },

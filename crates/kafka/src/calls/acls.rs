@@ -25,12 +25,12 @@ pub(super) const EVERYWHERE: &str = "*";
 
 /// The topics of an ACL: a name, and whether it is literal or a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Pattern {
+pub(crate) struct AclPattern {
     pub(super) name: String,
     pub(super) kind: i8,
 }
 
-impl Pattern {
+impl AclPattern {
     /// The name, if the pattern is for this name alone.
     pub(crate) fn literal(&self) -> Option<&str> {
         (self.kind == LITERAL && self.name != "*").then_some(&self.name)
@@ -45,7 +45,7 @@ impl Pattern {
     }
 
     /// Whether it holds for every name for which the other one holds.
-    pub(super) fn covers(&self, other: &Pattern) -> bool {
+    pub(super) fn covers(&self, other: &AclPattern) -> bool {
         match other.literal() {
             Some(name) => self.matches(name),
             None => self.literal().is_none() && other.prefix().starts_with(self.prefix()),
@@ -53,7 +53,7 @@ impl Pattern {
     }
 
     /// Whether some name may match both.
-    pub(super) fn meets(&self, other: &Pattern) -> bool {
+    pub(super) fn meets(&self, other: &AclPattern) -> bool {
         self.covers(other) || other.covers(self)
     }
 
@@ -66,8 +66,8 @@ impl Pattern {
 /// The ACLs for writing to topics, by principal.
 #[derive(Debug, Default)]
 pub(crate) struct WriteAcls {
-    allowed: BTreeMap<String, BTreeSet<Pattern>>,
-    denied: BTreeMap<String, BTreeSet<Pattern>>,
+    allowed: BTreeMap<String, BTreeSet<AclPattern>>,
+    denied: BTreeMap<String, BTreeSet<AclPattern>>,
 }
 
 impl WriteAcls {
@@ -81,14 +81,15 @@ impl WriteAcls {
         for operation in [WRITE, ALL_OPERATIONS] {
             let answer = connection.call(&all_of(TOPIC, operation), WITHIN).await?;
             check(answer.error_code, "reading ACLs on the standby", "Describe")?;
-            acls.take_in(answer);
+            acls.add_response(answer);
         }
         Ok(acls)
     }
 
-    fn take_in(&mut self, answer: DescribeAclsResponse) {
+    fn add_response(&mut self, answer: DescribeAclsResponse) {
         for resource in answer.resources {
-            let pattern = Pattern { name: resource.resource_name.to_string(), kind: resource.pattern_type };
+            let pattern =
+                AclPattern { name: resource.resource_name.to_string(), kind: resource.pattern_type };
             for acl in resource.acls {
                 let by_principal = match acl.permission_type {
                     ALLOW => &mut self.allowed,
@@ -102,7 +103,7 @@ impl WriteAcls {
 
     /// The patterns under which ACLs allow a principal to write. Each of them has an ACL already, so a
     /// further ACL there does not change the rights of other users. (The first ACL of a topic may.)
-    pub(crate) fn open_to<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a Pattern> {
+    pub(crate) fn open_to<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a AclPattern> {
         let denied = self.denied.get(principal);
         let allowed = [principal, ALL_USERS].into_iter().filter_map(|who| self.allowed.get(who));
         allowed.flatten().filter(move |pattern| denied.is_none_or(|denied| !denied.contains(pattern)))
@@ -130,7 +131,7 @@ pub(super) fn all_of(resource: i8, operation: i8) -> DescribeAclsRequest {
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, Pattern)]) -> Result<(), LinkError> {
+pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, AclPattern)]) -> Result<(), LinkError> {
     let creations = denials.iter().map(|(principal, pattern)| {
         AclCreation::default()
             .with_resource_type(TOPIC)
@@ -198,7 +199,7 @@ mod tests {
                 .with_resource_name(text(name))
                 .with_pattern_type(*kind)
                 .with_acls(vec![acl]);
-            acls.take_in(DescribeAclsResponse::default().with_resources(vec![resource]));
+            acls.add_response(DescribeAclsResponse::default().with_resources(vec![resource]));
         }
         acls
     }

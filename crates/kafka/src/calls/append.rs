@@ -1,8 +1,8 @@
 //! Writes one batch, and waits for its acknowledgement.
 
-use super::{Place, WITHIN};
+use super::{TopicPartition, WITHIN};
 use crate::link::{Cluster, LinkError};
-use crate::wire::produce::{self, Produced};
+use crate::wire::produce::{self, ProducePartitionResponse};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 pub(crate) async fn append(
     cluster: &Cluster,
     leader: i32,
-    (topic, partition): &Place,
+    (topic, partition): &TopicPartition,
     batch: Bytes,
-) -> Result<Produced, LinkError> {
+) -> Result<ProducePartitionResponse, LinkError> {
     let batches = BTreeMap::from([(&**topic, vec![(*partition, batch)])]);
     let connection = cluster.broker(leader).await?;
     let segments = produce::encode(&batches, 10_000);

@@ -1,7 +1,7 @@
 //! Offsets that consumer groups have committed.
 
-use super::{Place, WITHIN, by_topic, text, topic_name};
-use crate::link::{Cluster, Coordinating, LinkError};
+use super::{TopicPartition, WITHIN, by_topic, text, topic_name};
+use crate::link::{Cluster, CoordinatorKind, LinkError};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -21,7 +21,7 @@ const AT_ONCE: usize = 200;
 
 /// One offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Committed {
+pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
     pub(crate) metadata: String,
 }
@@ -33,15 +33,15 @@ pub(crate) struct Committed {
 pub(crate) async fn committed(
     cluster: &Cluster,
     group: &str,
-) -> Result<BTreeMap<Place, Committed>, LinkError> {
-    let connection = cluster.coordinator(Coordinating::Group, group).await?;
+) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
+    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
     let answer = connection.call(&request, WITHIN).await?;
     let check = |code| {
         let doing = format!("reading the offsets of group {group}");
         LinkError::check_right(code, doing, &format!("Describe on group {group}"))
     };
-    noticed(cluster, group, check(answer.error_code))?;
+    forget_coordinator_if_transient(cluster, group, check(answer.error_code))?;
     let mut found = BTreeMap::new();
     for topic in answer.topics {
         let name: Arc<str> = topic.name.as_str().into();
@@ -49,7 +49,7 @@ pub(crate) async fn committed(
             check(partition.error_code)?;
             if partition.committed_offset >= 0 {
                 let metadata = partition.metadata.map(|m| m.to_string()).unwrap_or_default();
-                let one = Committed { offset: partition.committed_offset, metadata };
+                let one = CommittedOffset { offset: partition.committed_offset, metadata };
                 found.insert((name.clone(), partition.partition_index), one);
             }
         }
@@ -65,9 +65,9 @@ pub(crate) async fn committed(
 pub(crate) async fn commit(
     cluster: &Cluster,
     group: &str,
-    offsets: &BTreeMap<Place, Committed>,
+    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
 ) -> Result<(), LinkError> {
-    let offsets: Vec<(&Place, &Committed)> = offsets.iter().collect();
+    let offsets: Vec<(&TopicPartition, &CommittedOffset)> = offsets.iter().collect();
     let mut outcome = Ok(());
     for some in offsets.chunks(AT_ONCE) {
         match commit_some(cluster, group, some).await {
@@ -82,9 +82,9 @@ pub(crate) async fn commit(
 async fn commit_some(
     cluster: &Cluster,
     group: &str,
-    offsets: &[(&Place, &Committed)],
+    offsets: &[(&TopicPartition, &CommittedOffset)],
 ) -> Result<(), LinkError> {
-    let partition = |(index, committed): (i32, Committed)| {
+    let partition = |(index, committed): (i32, CommittedOffset)| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(index)
             .with_committed_offset(committed.offset)
@@ -101,7 +101,7 @@ async fn commit_some(
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.collect());
-    let connection = cluster.coordinator(Coordinating::Group, group).await?;
+    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
     let answer = connection.call(&request, WITHIN).await?;
     for topic in answer.topics {
         for result in topic.partitions {
@@ -114,7 +114,11 @@ async fn commit_some(
                 _ => format!("Read on group {group}"),
             };
             let doing = format!("committing offsets of group {group}");
-            noticed(cluster, group, LinkError::check_right(result.error_code, doing, &right))?;
+            forget_coordinator_if_transient(
+                cluster,
+                group,
+                LinkError::check_right(result.error_code, doing, &right),
+            )?;
         }
     }
     Ok(())
@@ -127,7 +131,7 @@ async fn commit_some(
 pub(crate) async fn delete_offsets(
     cluster: &Cluster,
     group: &str,
-    places: Vec<Place>,
+    places: Vec<TopicPartition>,
 ) -> Result<(), LinkError> {
     let partition = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
     let topics =
@@ -137,7 +141,7 @@ pub(crate) async fn delete_offsets(
         });
     let request =
         OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
-    let answer = cluster.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = cluster.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
     let codes =
         answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
     codes.chain([answer.error_code]).try_for_each(|code| check_deleted(cluster, group, code))
@@ -149,23 +153,27 @@ pub(crate) async fn delete_offsets(
 /// As [`delete_offsets`].
 pub(crate) async fn delete_group(cluster: &Cluster, group: &str) -> Result<(), LinkError> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-    let answer = cluster.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = cluster.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
     answer.results.iter().try_for_each(|result| check_deleted(cluster, group, result.error_code))
 }
 
 fn check_deleted(cluster: &Cluster, group: &str, code: i16) -> Result<(), LinkError> {
     let doing = format!("deleting offsets of group {group} on the standby");
-    noticed(cluster, group, LinkError::check_right(code, doing, &format!("Delete on group {group}")))
+    forget_coordinator_if_transient(
+        cluster,
+        group,
+        LinkError::check_right(code, doing, &format!("Delete on group {group}")),
+    )
 }
 
 /// After a transient error, makes the next call look for the coordinator again.
-pub(super) fn noticed(
+pub(super) fn forget_coordinator_if_transient(
     cluster: &Cluster,
     group: &str,
     outcome: Result<(), LinkError>,
 ) -> Result<(), LinkError> {
     if outcome.as_ref().is_err_and(LinkError::is_transient) {
-        cluster.forget_coordinator(Coordinating::Group, group);
+        cluster.forget_coordinator(CoordinatorKind::Group, group);
     }
     outcome
 }

@@ -1,6 +1,6 @@
 //! Where logs begin and end.
 
-use super::{Place, WITHIN, by_topic, topic_name};
+use super::{TopicPartition, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, Connection, LinkError, Topology};
 use futures::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Which offset is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum At {
+pub(crate) enum OffsetSpec {
     /// The first offset that still exists.
     Start,
     /// The end that consumers may read to.
@@ -30,10 +30,10 @@ pub(crate) enum At {
 pub(crate) async fn ends(
     cluster: &Cluster,
     topology: &Topology,
-    places: &[Place],
-    at: At,
-) -> Result<BTreeMap<Place, i64>, LinkError> {
-    let mut by_leader: BTreeMap<i32, Vec<Place>> = BTreeMap::new();
+    places: &[TopicPartition],
+    at: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, i64>, LinkError> {
+    let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for place in places {
         if let Some(leader) = topology.leader(&place.0, place.1) {
             by_leader.entry(leader).or_default().push(place.clone());
@@ -64,18 +64,18 @@ pub(crate) async fn ends(
 pub(crate) async fn ends_at(
     broker: &Connection,
     topology: &Topology,
-    places: Vec<Place>,
-    at: At,
-) -> Result<Vec<(Place, i64)>, LinkError> {
-    let with_epoch = |place: Place| {
+    places: Vec<TopicPartition>,
+    at: OffsetSpec,
+) -> Result<Vec<(TopicPartition, i64)>, LinkError> {
+    let with_epoch = |place: TopicPartition| {
         let known = topology.topics.get(&*place.0).and_then(|topic| topic.partitions.get(&place.1));
         (place, known.map_or(-1, |known| known.leader_epoch))
     };
     let (timestamp, replica) = match at {
-        At::Start => (-2, -1),
-        At::End => (-1, -1),
-        At::LogEnd => (-1, -2),
-        At::Time(ms) => (ms.max(0), -1),
+        OffsetSpec::Start => (-2, -1),
+        OffsetSpec::End => (-1, -1),
+        OffsetSpec::LogEnd => (-1, -2),
+        OffsetSpec::Time(ms) => (ms.max(0), -1),
     };
     let partition = |(index, leader_epoch): &(i32, i32)| {
         ListOffsetsPartition::default()

@@ -1,8 +1,8 @@
 //! Lists consumer groups, and creates groups of the newer protocol.
 
-use super::commits::noticed;
+use super::commits::forget_coordinator_if_transient;
 use super::{WITHIN, text, topic_name};
-use crate::link::{Cluster, Coordinating, LinkError};
+use crate::link::{Cluster, CoordinatorKind, LinkError};
 use futures::future::join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, ListGroupsRequest};
@@ -69,7 +69,7 @@ pub(crate) async fn create_consumer_group(
     group: &str,
     topic: &str,
 ) -> Result<(), LinkError> {
-    let connection = cluster.coordinator(Coordinating::Group, group).await?;
+    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
     let member = Uuid::from_u128(rand::random()).to_string();
     let join = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
@@ -91,7 +91,11 @@ fn check_joined(cluster: &Cluster, code: i16, group: &str, topic: &str) -> Resul
         Some(ResponseError::TopicAuthorizationFailed) => format!("Describe on topic {topic}"),
         _ => format!("Read on group {group}"),
     };
-    noticed(cluster, group, LinkError::check_right(code, format!("making group {group}"), &right))
+    forget_coordinator_if_transient(
+        cluster,
+        group,
+        LinkError::check_right(code, format!("making group {group}"), &right),
+    )
 }
 
 #[cfg(test)]

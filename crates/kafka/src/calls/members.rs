@@ -1,7 +1,7 @@
 //! Removes the members of a consumer group.
 
 use super::{GroupKind, WITHIN, text};
-use crate::link::{Cluster, Connection, Coordinating, LinkError};
+use crate::link::{Cluster, Connection, CoordinatorKind, LinkError};
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest, GroupId,
@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 /// # Errors
 /// The connection or the request fails.
 pub(crate) async fn remove_members(cluster: &Cluster, group: &str, kind: GroupKind) -> Result<(), LinkError> {
-    let connection = cluster.coordinator(Coordinating::Group, group).await?;
+    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
     let id = GroupId(text(group));
     match kind {
         GroupKind::Classic => of_classic_group(&connection, id).await,

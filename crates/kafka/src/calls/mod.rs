@@ -22,10 +22,10 @@ pub(crate) use absence::is_denied;
 #[cfg(test)]
 pub(crate) use acl::tests::acl;
 pub(crate) use acl::{Acl, Resource, acls, create_acls, delete_acls};
-pub(crate) use acls::{Pattern, WriteAcls, allow_write, deny_write};
+pub(crate) use acls::{AclPattern, WriteAcls, allow_write, deny_write};
 pub(crate) use append::append;
-pub(crate) use commits::{Committed, commit, committed, delete_group, delete_offsets};
-pub(crate) use ends::{At, ends, ends_at};
+pub(crate) use commits::{CommittedOffset, commit, committed, delete_group, delete_offsets};
+pub(crate) use ends::{OffsetSpec, ends, ends_at};
 pub(crate) use groups::{GroupKind, create_consumer_group, groups};
 pub(crate) use members::remove_members;
 pub(crate) use permitted::permitted;
@@ -46,7 +46,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A partition of a topic.
-pub(crate) type Place = (Arc<str>, i32);
+pub(crate) type TopicPartition = (Arc<str>, i32);
 
 /// The time limit of one such request.
 pub(crate) const WITHIN: Duration = Duration::from_secs(15);
@@ -66,7 +66,9 @@ fn fingerprint(text: &str) -> String {
 }
 
 /// Groups partitions by topic, as requests need them.
-fn by_topic<T: Clone>(places: impl IntoIterator<Item = (Place, T)>) -> BTreeMap<Arc<str>, Vec<(i32, T)>> {
+fn by_topic<T: Clone>(
+    places: impl IntoIterator<Item = (TopicPartition, T)>,
+) -> BTreeMap<Arc<str>, Vec<(i32, T)>> {
     let mut topics: BTreeMap<Arc<str>, Vec<(i32, T)>> = BTreeMap::new();
     for ((topic, partition), value) in places {
         topics.entry(topic).or_default().push((partition, value));

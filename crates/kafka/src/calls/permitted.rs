@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// A topic, and what the user of the connection may do on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Permitted {
+pub(crate) struct TopicPermissions {
     pub(crate) topic: String,
     /// The protocol's error code, 0 for none.
     pub(crate) error: i16,
@@ -25,7 +25,7 @@ pub(crate) async fn permitted(
     connection: &Connection,
     topics: impl IntoIterator<Item = &str>,
     within: Duration,
-) -> Result<Vec<Permitted>, LinkError> {
+) -> Result<Vec<TopicPermissions>, LinkError> {
     let named =
         topics.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
     let request = MetadataRequest::default()
@@ -33,7 +33,7 @@ pub(crate) async fn permitted(
         .with_allow_auto_topic_creation(false)
         .with_include_topic_authorized_operations(true);
     let answer = connection.call(&request, within).await?;
-    let of = answer.topics.into_iter().map(|topic| Permitted {
+    let of = answer.topics.into_iter().map(|topic| TopicPermissions {
         topic: topic.name.map(|name| name.to_string()).unwrap_or_default(),
         error: topic.error_code,
         operations: Some(topic.topic_authorized_operations).filter(|bits| *bits != i32::MIN),

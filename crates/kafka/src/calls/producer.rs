@@ -2,7 +2,7 @@
 
 use super::{WITHIN, text};
 use crate::batch::Producer;
-use crate::link::{Cluster, Coordinating, LinkError};
+use crate::link::{Cluster, CoordinatorKind, LinkError};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalId};
 
@@ -34,7 +34,7 @@ pub(crate) fn is_superseded(error: &LinkError) -> bool {
 }
 
 async fn ask(cluster: &Cluster, transactional_id: &str, last: Producer) -> Result<Producer, LinkError> {
-    let connection = cluster.coordinator(Coordinating::Transaction, transactional_id).await?;
+    let connection = cluster.coordinator(CoordinatorKind::Transaction, transactional_id).await?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(text(transactional_id))))
         .with_transaction_timeout_ms(60_000)
@@ -43,7 +43,7 @@ async fn ask(cluster: &Cluster, transactional_id: &str, last: Producer) -> Resul
     let answer = connection.call(&request, WITHIN).await?;
     let right = format!("Write on transactional id {transactional_id}");
     if let Err(e) = LinkError::check_right(answer.error_code, "asking for a producer id", &right) {
-        cluster.forget_coordinator(Coordinating::Transaction, transactional_id);
+        cluster.forget_coordinator(CoordinatorKind::Transaction, transactional_id);
         return Err(e);
     }
     Ok(Producer { id: answer.producer_id.0, epoch: answer.producer_epoch })

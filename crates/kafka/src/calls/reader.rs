@@ -1,8 +1,8 @@
 //! Reads the batches of one partition from an offset on, one fetch at a time. Fillers that gates hide are left out.
 
-use super::{Place, WITHIN};
-use crate::batch::{self, Aborted, BadBatch, Header};
-use crate::link::{Cluster, Lane, LinkError};
+use super::{TopicPartition, WITHIN};
+use crate::batch::{self, AbortedTransactions, BadBatch, Header};
+use crate::link::{Cluster, LinkError, TrafficClass};
 use crate::wire::fetch;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
@@ -36,19 +36,24 @@ impl From<LinkError> for ReadError {
 pub(crate) struct Reader<'a> {
     cluster: &'a Cluster,
     leader: i32,
-    place: &'a Place,
+    place: &'a TopicPartition,
     offset: i64,
     rest: BytesMut,
     next: Option<(Header, Bytes)>,
     /// The aborted transactions, if only committed records are read.
-    aborted: Option<Aborted>,
+    aborted: Option<AbortedTransactions>,
     hidden: bool,
     drops_keyless: bool,
     answer_bytes: i32,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, leader: i32, place: &'a Place, offset: i64) -> Reader<'a> {
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        leader: i32,
+        place: &'a TopicPartition,
+        offset: i64,
+    ) -> Reader<'a> {
         Reader {
             cluster,
             leader,
@@ -76,7 +81,7 @@ impl<'a> Reader<'a> {
 
     /// Reads only committed records, and knows which transactions were aborted.
     pub(crate) fn committed(self) -> Reader<'a> {
-        Reader { aborted: Some(Aborted::default()), ..self }
+        Reader { aborted: Some(AbortedTransactions::default()), ..self }
     }
 
     /// Whether the batch at the position belongs to an aborted transaction.
@@ -120,7 +125,7 @@ impl<'a> Reader<'a> {
             let (records, aborted) = self.fetch().await?;
             self.rest = records;
             if let Some(known) = &mut self.aborted {
-                *known = Aborted::new(aborted);
+                *known = AbortedTransactions::new(aborted);
             }
             if self.rest.is_empty() {
                 return Ok(None);
@@ -172,7 +177,7 @@ impl<'a> Reader<'a> {
             wanted: BTreeMap::from([(&**topic, vec![(*partition, from)])]),
             forgotten: BTreeMap::new(),
         };
-        let connection = self.cluster.lane(self.leader, Lane::Fetch(u8::MAX)).await?;
+        let connection = self.cluster.connection_for(self.leader, TrafficClass::Fetch(u8::MAX)).await?;
         let answer =
             connection.begin(ApiKey::Fetch, fetch::VERSION, vec![request.encode()], WITHIN).await?.await?;
         fetch::decode(answer).map_err(|_| LinkError::Protocol {

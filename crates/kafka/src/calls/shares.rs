@@ -1,8 +1,8 @@
 //! The start offsets of share groups (KIP-932). A group has finished all records before its start offset.
 
-use super::commits::noticed;
-use super::{Committed, Place, WITHIN, by_topic, text, topic_name};
-use crate::link::{Cluster, Coordinating, LinkError};
+use super::commits::forget_coordinator_if_transient;
+use super::{CommittedOffset, TopicPartition, WITHIN, by_topic, text, topic_name};
+use crate::link::{Cluster, CoordinatorKind, LinkError};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub(crate) async fn start_offsets(
     cluster: &Cluster,
     group: &str,
-) -> Result<BTreeMap<Place, Committed>, LinkError> {
+) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
     match describe(cluster, group, None).await {
         Err(e) if e.api() == Some(ResponseError::GroupIdNotFound) => Ok(BTreeMap::new()),
         described => described,
@@ -37,7 +37,7 @@ pub(crate) async fn start_offsets(
 pub(crate) async fn set_start_offsets(
     cluster: &Cluster,
     group: &str,
-    offsets: &BTreeMap<Place, Committed>,
+    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
 ) -> Result<(), LinkError> {
     alter(cluster, group, offsets).await?;
     // A coordinator may report a success although the broker that stores the offsets has refused them.
@@ -58,15 +58,19 @@ async fn describe(
     cluster: &Cluster,
     group: &str,
     topics: Option<Vec<DescribeShareGroupOffsetsRequestTopic>>,
-) -> Result<BTreeMap<Place, Committed>, LinkError> {
+) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
     let asked = DescribeShareGroupOffsetsRequestGroup::default()
         .with_group_id(GroupId(text(group)))
         .with_topics(topics);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
-    let answer = cluster.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = cluster.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
     let check = |code| {
         let doing = format!("reading the offsets of group {group}");
-        noticed(cluster, group, LinkError::check_right(code, doing, &format!("Describe on group {group}")))
+        forget_coordinator_if_transient(
+            cluster,
+            group,
+            LinkError::check_right(code, doing, &format!("Describe on group {group}")),
+        )
     };
     let mut found = BTreeMap::new();
     for described in answer.groups {
@@ -76,7 +80,7 @@ async fn describe(
             for partition in topic.partitions {
                 check(partition.error_code)?;
                 if partition.start_offset >= 0 {
-                    let start = Committed { offset: partition.start_offset, metadata: String::new() };
+                    let start = CommittedOffset { offset: partition.start_offset, metadata: String::new() };
                     found.insert((name.clone(), partition.partition_index), start);
                 }
             }
@@ -88,7 +92,7 @@ async fn describe(
 async fn alter(
     cluster: &Cluster,
     group: &str,
-    offsets: &BTreeMap<Place, Committed>,
+    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
 ) -> Result<(), LinkError> {
     let partition = |(index, offset): (i32, i64)| {
         AlterShareGroupOffsetsRequestPartition::default()
@@ -104,10 +108,10 @@ async fn alter(
     let request = AlterShareGroupOffsetsRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_topics(topics.collect());
-    let answer = cluster.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = cluster.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
     let check = |code, right: &str| {
         let doing = format!("setting the offsets of group {group}");
-        noticed(cluster, group, LinkError::check_right(code, doing, right))
+        forget_coordinator_if_transient(cluster, group, LinkError::check_right(code, doing, right))
     };
     check(answer.error_code, &format!("Read on group {group}"))?;
     for topic in answer.responses {

@@ -1,6 +1,6 @@
 //! Deletes records from the beginning of a log.
 
-use super::{Place, WITHIN, by_topic, topic_name};
+use super::{TopicPartition, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
@@ -12,7 +12,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 pub(crate) async fn delete_records(
     cluster: &Cluster,
     leader: i32,
-    before: impl IntoIterator<Item = (Place, i64)>,
+    before: impl IntoIterator<Item = (TopicPartition, i64)>,
 ) -> Result<(), LinkError> {
     let partition = |(index, offset): (i32, i64)| {
         DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset)

@@ -11,8 +11,8 @@
 mod messages;
 
 use crate::batch;
-use crate::calls::{At, Place, ReadError, Reader, ends};
-use crate::link::{Cluster, LinkError, Topology, Wanted};
+use crate::calls::{OffsetSpec, ReadError, Reader, TopicPartition, ends};
+use crate::link::{Cluster, LinkError, TopicSelection, Topology};
 use crate::{ClusterAccess, Patterns};
 use messages::{Checkpoint, OffsetSync, alias_in_heartbeat};
 use std::collections::BTreeMap;
@@ -76,15 +76,15 @@ pub struct External {
     target: Cluster,
     /// The topics of offset syncs and of checkpoints.
     topics: (String, Option<String>),
-    syncs: Journal,
-    checkpoints: Journal,
+    syncs: ReadPositions,
+    checkpoints: ReadPositions,
     status: ExternalStatus,
 }
 
 /// How far each partition of a topic has been read.
 #[derive(Default)]
-struct Journal {
-    read: BTreeMap<Place, i64>,
+struct ReadPositions {
+    read: BTreeMap<TopicPartition, i64>,
 }
 
 impl External {
@@ -100,8 +100,8 @@ impl External {
             source,
             target,
             topics: Default::default(),
-            syncs: Journal::default(),
-            checkpoints: Journal::default(),
+            syncs: ReadPositions::default(),
+            checkpoints: ReadPositions::default(),
             status: ExternalStatus::default(),
         })
     }
@@ -111,12 +111,14 @@ impl External {
     /// # Errors
     /// A failed connection or request; no topic of offset syncs; several topics, and no hint which of them is meant.
     pub async fn look(&mut self) -> Result<&ExternalStatus, LinkError> {
-        let (source, target) =
-            tokio::try_join!(self.source.topology(Wanted::All), self.target.topology(Wanted::All))?;
+        let (source, target) = tokio::try_join!(
+            self.source.topology(TopicSelection::All),
+            self.target.topology(TopicSelection::All)
+        )?;
         let found = self.find(&source, &target).await?;
         if found != self.topics {
             // MirrorMaker 2 has created them one after the other.
-            let (syncs, checkpoints) = (Journal::default(), Journal::default());
+            let (syncs, checkpoints) = (ReadPositions::default(), ReadPositions::default());
             let status = ExternalStatus::default();
             (self.topics, self.syncs, self.checkpoints, self.status) = (found, syncs, checkpoints, status);
         }
@@ -194,14 +196,14 @@ impl External {
 
     async fn measure(&mut self, source: &Topology) -> Result<(), LinkError> {
         let meant = source.topics.iter().filter(|(name, _)| self.plan.topics.match_topic(name));
-        let places: Vec<Place> = meant
+        let places: Vec<TopicPartition> = meant
             .flat_map(|(name, topic)| {
                 let name: Arc<str> = name.as_str().into();
                 topic.partitions.keys().map(move |partition| (name.clone(), *partition))
             })
             .collect();
-        let starts = ends(&self.source, source, &places, At::Start).await?;
-        for (place, end) in ends(&self.source, source, &places, At::End).await? {
+        let starts = ends(&self.source, source, &places, OffsetSpec::Start).await?;
+        for (place, end) in ends(&self.source, source, &places, OffsetSpec::End).await? {
             let start = starts.get(&place).copied().unwrap_or(0);
             let known = self
                 .status
@@ -250,8 +252,8 @@ fn choose(
 /// MirrorMaker's alias of a cluster, according to the last heartbeat there.
 async fn alias(cluster: &Cluster, topology: &Topology) -> Result<Option<String>, LinkError> {
     let Some(leader) = topology.leader(HEARTBEATS, 0) else { return Ok(None) };
-    let place: Place = (HEARTBEATS.into(), 0);
-    let end = ends(cluster, topology, std::slice::from_ref(&place), At::End).await?;
+    let place: TopicPartition = (HEARTBEATS.into(), 0);
+    let end = ends(cluster, topology, std::slice::from_ref(&place), OffsetSpec::End).await?;
     let last = end.get(&place).map_or(0, |end| end - 1).max(0);
     let mut reader = Reader::new(cluster, leader, &place, last);
     let (header, bytes) = match reader.peek().await {
@@ -265,7 +267,7 @@ async fn alias(cluster: &Cluster, topology: &Topology) -> Result<Option<String>,
     Ok(keys.last().and_then(|key| alias_in_heartbeat(&key)))
 }
 
-impl Journal {
+impl ReadPositions {
     async fn read(
         &mut self,
         cluster: &Cluster,
@@ -275,9 +277,9 @@ impl Journal {
     ) -> Result<(), LinkError> {
         let Some(known) = topology.topics.get(topic) else { return Ok(()) };
         let name: Arc<str> = topic.into();
-        let places: Vec<Place> =
+        let places: Vec<TopicPartition> =
             known.partitions.keys().map(|partition| (name.clone(), *partition)).collect();
-        let starts = ends(cluster, topology, &places, At::Start).await?;
+        let starts = ends(cluster, topology, &places, OffsetSpec::Start).await?;
         for place in &places {
             let Some(leader) = topology.leader(topic, place.1) else { continue };
             let from = self.read.get(place).or(starts.get(place)).copied().unwrap_or(0);

@@ -7,9 +7,9 @@ mod compare;
 use super::connection::Connection;
 use super::dial;
 use super::error::LinkError;
-use super::topology::{self, Topology, Wanted};
+use super::topology::{self, TopicSelection, Topology};
 use crate::ClusterAccess;
-use compare::Compared;
+use compare::BrokerComparison;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -26,7 +26,7 @@ const ASK: Duration = Duration::from_secs(10);
 /// The traffic that a connection carries. Responses come in order, so a long fetch must not delay a short
 /// request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
+pub enum TrafficClass {
     /// Short requests and changes.
     Control,
     /// Metadata requests whose answer is compared with that of another broker.
@@ -43,7 +43,7 @@ pub enum Lane {
 
 /// What a coordinator coordinates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Coordinating {
+pub enum CoordinatorKind {
     /// A consumer group.
     Group,
     /// A transactional id.
@@ -53,24 +53,24 @@ pub enum Coordinating {
 /// A client of one cluster. Cheap to clone; clones share connections.
 #[derive(Clone)]
 pub struct Cluster {
-    shared: Arc<Shared>,
+    shared: Arc<ClusterInner>,
 }
 
-struct Shared {
+struct ClusterInner {
     access: ClusterAccess,
-    known: Mutex<Known>,
+    known: Mutex<ClusterState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ClusterState {
     addresses: BTreeMap<i32, String>,
-    connections: BTreeMap<(i32, Lane), Arc<Connection>>,
+    connections: BTreeMap<(i32, TrafficClass), Arc<Connection>>,
     /// The connection for requests that any broker can answer.
     entry: Option<Arc<Connection>>,
     /// How many addresses to pass over when `entry` is opened.
     turn: usize,
-    coordinators: BTreeMap<(Coordinating, String), i32>,
-    compared: Compared,
+    coordinators: BTreeMap<(CoordinatorKind, String), i32>,
+    compared: BrokerComparison,
 }
 
 impl Cluster {
@@ -82,7 +82,7 @@ impl Cluster {
         if access.bootstrap.is_empty() {
             return Err(LinkError::Configuration("a cluster needs a bootstrap address".into()));
         }
-        let shared = Shared { access, known: Mutex::default() };
+        let shared = ClusterInner { access, known: Mutex::default() };
         Ok(Cluster { shared: Arc::new(shared) })
     }
 
@@ -91,10 +91,10 @@ impl Cluster {
     ///
     /// # Errors
     /// A failed connection or request; [`LinkError::Outdated`] if only brokers answer that are cut off from the others.
-    pub async fn topology(&self, wanted: Wanted<'_>) -> Result<Topology, LinkError> {
+    pub async fn topology(&self, wanted: TopicSelection<'_>) -> Result<Topology, LinkError> {
         let topology = match wanted {
-            Wanted::All => self.newest().await?.1,
-            Wanted::Named(_) | Wanted::None => ask(&*self.any().await?, wanted, ASK).await?,
+            TopicSelection::All => self.newest().await?.1,
+            TopicSelection::Named(_) | TopicSelection::None => ask(&*self.any().await?, wanted, ASK).await?,
         };
         self.learn(&topology);
         Ok(topology)
@@ -104,7 +104,7 @@ impl Cluster {
     pub(crate) fn learn(&self, topology: &Topology) {
         let mut known = self.known();
         known.addresses = topology.brokers.iter().map(|(id, b)| (*id, b.address.clone())).collect();
-        let Known { addresses, connections, .. } = &mut *known;
+        let ClusterState { addresses, connections, .. } = &mut *known;
         connections.retain(|(id, _), c| addresses.get(id).is_some_and(|a| a == c.address()));
     }
 
@@ -126,13 +126,13 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::any`].
-    pub(crate) async fn greet(&self) -> Result<(Arc<Connection>, Topology), LinkError> {
+    pub(crate) async fn ping(&self) -> Result<(Arc<Connection>, Topology), LinkError> {
         let outdated = self.known().compared.outdated.clone();
         if let Some(outdated) = outdated {
             return Err(outdated);
         }
         let entry = self.entry().await?;
-        let topology = ask(&entry, Wanted::None, ASK).await?;
+        let topology = ask(&entry, TopicSelection::None, ASK).await?;
         Ok((entry, topology))
     }
 
@@ -176,23 +176,23 @@ impl Cluster {
     /// # Errors
     /// A failed connection or request; a broker that is not in the cluster.
     pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, LinkError> {
-        self.lane(id, Lane::Control).await
+        self.connection_for(id, TrafficClass::Control).await
     }
 
     /// A connection to one broker, for one kind of traffic.
     ///
     /// # Errors
     /// A failed connection or request; a broker that is not in the cluster.
-    pub async fn lane(&self, id: i32, lane: Lane) -> Result<Arc<Connection>, LinkError> {
+    pub async fn connection_for(&self, id: i32, class: TrafficClass) -> Result<Arc<Connection>, LinkError> {
         if !self.known().addresses.contains_key(&id) {
-            self.topology(Wanted::None).await?;
+            self.topology(TopicSelection::None).await?;
         }
-        self.reach(id, lane).await
+        self.reach(id, class).await
     }
 
     /// A connection for one kind of traffic to a broker whose address is known.
-    async fn reach(&self, id: i32, lane: Lane) -> Result<Arc<Connection>, LinkError> {
-        let open = self.known().connections.get(&(id, lane)).cloned();
+    async fn reach(&self, id: i32, class: TrafficClass) -> Result<Arc<Connection>, LinkError> {
+        let open = self.known().connections.get(&(id, class)).cloned();
         if let Some(connection) = open.filter(|c| !c.is_closed()) {
             return Ok(connection);
         }
@@ -200,7 +200,7 @@ impl Cluster {
         let address =
             address.ok_or_else(|| LinkError::closed(&format!("broker {id}"), "it is not in the cluster"))?;
         let connection = self.open(&address).await?;
-        self.known().connections.insert((id, lane), connection.clone());
+        self.known().connections.insert((id, class), connection.clone());
         Ok(connection)
     }
 
@@ -209,7 +209,7 @@ impl Cluster {
     /// # Errors
     /// The connection or the request fails.
     pub async fn controller(&self) -> Result<Arc<Connection>, LinkError> {
-        let topology = self.topology(Wanted::None).await?;
+        let topology = self.topology(TopicSelection::None).await?;
         match topology.controller {
             Some(id) => self.broker(id).await,
             None => self.any().await,
@@ -220,13 +220,13 @@ impl Cluster {
     ///
     /// # Errors
     /// A failed connection or request; transient while the cluster has not chosen the coordinator.
-    pub async fn coordinator(&self, kind: Coordinating, key: &str) -> Result<Arc<Connection>, LinkError> {
+    pub async fn coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<Connection>, LinkError> {
         let known = self.known().coordinators.get(&(kind, key.to_owned())).copied();
         let id = match known {
             Some(id) => id,
             None => self.find_coordinator(kind, key).await?,
         };
-        let connection = self.lane(id, Lane::Offsets).await;
+        let connection = self.connection_for(id, TrafficClass::Offsets).await;
         if connection.is_err() {
             self.forget_coordinator(kind, key);
         }
@@ -234,14 +234,14 @@ impl Cluster {
     }
 
     /// Makes the next call look for the coordinator again, after the last one refused or ended.
-    pub fn forget_coordinator(&self, kind: Coordinating, key: &str) {
+    pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
         self.known().coordinators.remove(&(kind, key.to_owned()));
     }
 
-    async fn find_coordinator(&self, kind: Coordinating, key: &str) -> Result<i32, LinkError> {
+    async fn find_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<i32, LinkError> {
         let (key_type, what) = match kind {
-            Coordinating::Group => (0, "group"),
-            Coordinating::Transaction => (1, "transactional id"),
+            CoordinatorKind::Group => (0, "group"),
+            CoordinatorKind::Transaction => (1, "transactional id"),
         };
         let request = FindCoordinatorRequest::default()
             .with_key(StrBytes::from_string(key.to_owned()))
@@ -261,12 +261,12 @@ impl Cluster {
         Ok(Arc::new(connection))
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, ClusterState> {
         self.shared.known.lock()
     }
 }
 
-impl Known {
+impl ClusterState {
     fn open_entry(&self) -> Option<Arc<Connection>> {
         self.entry.clone().filter(|entry| !entry.is_closed())
     }
@@ -274,7 +274,7 @@ impl Known {
 
 pub(super) async fn ask(
     connection: &Connection,
-    wanted: Wanted<'_>,
+    wanted: TopicSelection<'_>,
     within: Duration,
 ) -> Result<Topology, LinkError> {
     topology::read(connection.call(&topology::request(wanted), within).await?)

@@ -5,8 +5,8 @@
 //! passes, the connection ends: responses come in order, so every response behind the late one is late too.
 
 use super::error::LinkError;
-use super::guarded::Guarded;
-use super::login::{Login, Session};
+use super::guarded::BoundedBytes;
+use super::login::{Login, SessionGuard};
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
@@ -48,14 +48,18 @@ const VERSIONS_MAX: [(ApiKey, i16); 8] = [
 
 /// An open connection with the versions its broker supports.
 pub struct Connection {
-    wire: Wire,
+    wire: RawConnection,
     versions: BTreeMap<i16, (i16, i16)>,
     /// None where the listener requires no login.
     login: Option<Login>,
 }
 
 impl Connection {
-    pub(super) fn new(wire: Wire, versions: BTreeMap<i16, (i16, i16)>, login: Option<Login>) -> Connection {
+    pub(super) fn new(
+        wire: RawConnection,
+        versions: BTreeMap<i16, (i16, i16)>,
+        login: Option<Login>,
+    ) -> Connection {
         Connection { wire, versions, login }
     }
 
@@ -111,7 +115,7 @@ impl Connection {
     }
 
     /// Waits until the login is valid for another request.
-    async fn session(&self, within: Duration) -> Result<Option<Session<'_>>, LinkError> {
+    async fn session(&self, within: Duration) -> Result<Option<SessionGuard<'_>>, LinkError> {
         let Some(login) = &self.login else { return Ok(None) };
         match primacy_runtime::timeout(within, login.session(&self.wire, within)).await {
             Ok(session) => session.map(Some),
@@ -135,29 +139,29 @@ impl Connection {
 }
 
 /// A connection whose broker has not told its versions yet.
-pub(super) struct Wire {
+pub(super) struct RawConnection {
     address: String,
     client_id: StrBytes,
     correlation: AtomicI32,
-    outgoing: mpsc::Sender<Outgoing>,
+    outgoing: mpsc::Sender<QueuedRequest>,
     ending: Arc<Mutex<Option<LinkError>>>,
     task: Task<()>,
 }
 
-struct Outgoing {
+struct QueuedRequest {
     correlation: i32,
     segments: Vec<Bytes>,
     answer: oneshot::Sender<BytesMut>,
 }
 
-type Awaited = (i32, oneshot::Sender<BytesMut>);
+type PendingResponse = (i32, oneshot::Sender<BytesMut>);
 
-impl Wire {
-    pub(super) fn new(stream: Box<dyn Stream>, address: &str, client_id: &str) -> Wire {
+impl RawConnection {
+    pub(super) fn new(stream: Box<dyn Stream>, address: &str, client_id: &str) -> RawConnection {
         let (outgoing, queue) = mpsc::channel(QUEUED_MAX);
         let ending = Arc::new(Mutex::new(None));
         let task = primacy_runtime::spawn(serve(stream, queue, address.to_owned(), ending.clone()));
-        Wire {
+        RawConnection {
             address: address.to_owned(),
             client_id: StrBytes::from_string(client_id.to_owned()),
             correlation: AtomicI32::new(0),
@@ -224,7 +228,7 @@ impl Wire {
         segments.extend(body);
 
         let (answer, answered) = oneshot::channel();
-        let sending = self.outgoing.send(Outgoing { correlation, segments, answer });
+        let sending = self.outgoing.send(QueuedRequest { correlation, segments, answer });
         match primacy_runtime::timeout_at(deadline, sending).await {
             Ok(Ok(())) => Ok(answered),
             Ok(Err(_)) => Err(self.ended()),
@@ -265,7 +269,7 @@ fn decode<R: Request>(answer: Bytes, version: i16) -> Result<R::Response, String
         return Err(format!("an answer of {} bytes", answer.len()));
     }
     let flexible = <R::Response as HeaderVersion>::header_version(version) >= 1;
-    let mut answer = Guarded::new(answer, flexible);
+    let mut answer = BoundedBytes::new(answer, flexible);
     if flexible {
         // The correlation id is read already. Only the tagged fields of the header are left.
         let tags = answer.try_get_u8().map_err(|e| e.to_string())?;
@@ -279,7 +283,7 @@ fn decode<R: Request>(answer: Bytes, version: i16) -> Result<R::Response, String
 /// Carries requests and responses until one side ends the connection.
 async fn serve(
     stream: Box<dyn Stream>,
-    queue: mpsc::Receiver<Outgoing>,
+    queue: mpsc::Receiver<QueuedRequest>,
     address: String,
     ending: Arc<Mutex<Option<LinkError>>>,
 ) {
@@ -296,11 +300,11 @@ async fn serve(
 
 async fn write_requests(
     write: WriteHalf<Box<dyn Stream>>,
-    mut queue: mpsc::Receiver<Outgoing>,
-    awaited: mpsc::UnboundedSender<Awaited>,
+    mut queue: mpsc::Receiver<QueuedRequest>,
+    awaited: mpsc::UnboundedSender<PendingResponse>,
 ) -> String {
     let mut write = BufWriter::with_capacity(BUFFER_BYTES, write);
-    while let Some(Outgoing { correlation, segments, answer }) = queue.recv().await {
+    while let Some(QueuedRequest { correlation, segments, answer }) = queue.recv().await {
         if awaited.send((correlation, answer)).is_err() {
             break;
         }
@@ -320,7 +324,7 @@ async fn write_requests(
 
 async fn read_answers(
     read: ReadHalf<Box<dyn Stream>>,
-    mut answers: mpsc::UnboundedReceiver<Awaited>,
+    mut answers: mpsc::UnboundedReceiver<PendingResponse>,
     address: &str,
 ) -> LinkError {
     let mut read = BufReader::with_capacity(BUFFER_BYTES, read);
@@ -371,7 +375,7 @@ mod tests {
     /// The error of a request when the broker answers with these bytes and closes the connection.
     async fn answered_with(bytes: Vec<u8>) -> LinkError {
         let (near, mut far) = duplex(1 << 16);
-        let wire = Wire::new(Box::new(near), "broker:9092", "test");
+        let wire = RawConnection::new(Box::new(near), "broker:9092", "test");
         let answering = tokio::spawn(async move {
             let mut request = [0; 16];
             far.read_exact(&mut request).await.unwrap();
@@ -412,7 +416,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_late_answer_ends_the_connection() {
         let (near, _far) = duplex(1 << 16);
-        let wire = Wire::new(Box::new(near), "broker:9092", "test");
+        let wire = RawConnection::new(Box::new(near), "broker:9092", "test");
         let soon = Duration::from_millis(10);
         let answer = wire.call_version(&ApiVersionsRequest::default(), 2, soon).await;
         assert_eq!(answer.unwrap_err(), LinkError::Timeout("broker:9092".into()));

@@ -8,12 +8,12 @@
 
 mod baseline;
 
-pub(crate) use baseline::{Holding, Seen};
+pub(crate) use baseline::{ClusterSample, RequiredData};
 
 use super::cluster::{OPEN, ask};
-use super::{Connection, LinkError, Wanted, dial};
+use super::{Connection, LinkError, TopicSelection, dial};
 use crate::ClusterAccess;
-use crate::calls::{At, ends_at, metadata_end};
+use crate::calls::{OffsetSpec, ends_at, metadata_end};
 use baseline::Baseline;
 use parking_lot::Mutex;
 use primacy_core::view::Reset;
@@ -29,11 +29,11 @@ use std::time::Duration;
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
 
 /// A connection to a broker that was examined, and when the last answered request was sent.
-type Examined = Arc<tokio::sync::Mutex<Option<(Connection, Moment)>>>;
+type ExaminedConnection = Arc<tokio::sync::Mutex<Option<(Connection, Moment)>>>;
 
 /// What a node knows of the state of one cluster. Cheap to clone; clones share it.
 #[derive(Clone, Default)]
-pub struct Continuity(Arc<Mutex<Option<Active>>>);
+pub struct Continuity(Arc<Mutex<Option<ActiveClusterState>>>);
 
 /// What the committed state says of the active cluster.
 #[derive(Debug)]
@@ -48,24 +48,24 @@ pub struct ActiveCluster<'a> {
     pub file: PathBuf,
 }
 
-struct Active {
+struct ActiveClusterState {
     epoch: Epoch,
     baseline: Baseline,
-    brokers: BTreeMap<String, Examined>,
+    brokers: BTreeMap<String, ExaminedConnection>,
     reset_since: Option<WallTime>,
     file: PathBuf,
     /// What was last written to the file.
     saved: String,
 }
 
-impl Active {
+impl ActiveClusterState {
     /// The first line of the file is the epoch.
-    fn open(cluster: ActiveCluster<'_>) -> Active {
+    fn open(cluster: ActiveCluster<'_>) -> ActiveClusterState {
         let ActiveCluster { epoch, cluster_id, file, .. } = cluster;
         let mut baseline = Baseline::new(cluster_id, now());
         let saved = std::fs::read_to_string(&file).unwrap_or_default();
         baseline.recall(saved.strip_prefix(&format!("{epoch}\n")).unwrap_or_default());
-        Active { epoch, baseline, brokers: BTreeMap::new(), reset_since: None, file, saved }
+        ActiveClusterState { epoch, baseline, brokers: BTreeMap::new(), reset_since: None, file, saved }
     }
 }
 
@@ -76,7 +76,7 @@ impl Continuity {
         let mut known = self.0.lock();
         let reset_since = cluster.as_ref().and_then(|cluster| cluster.reset_since);
         if known.as_ref().map(|known| known.epoch) != cluster.as_ref().map(|cluster| cluster.epoch) {
-            *known = cluster.map(Active::open);
+            *known = cluster.map(ActiveClusterState::open);
         }
         // The metadata log of a restored cluster grows by itself, so a node that starts later might take the
         // cluster for intact.
@@ -95,13 +95,13 @@ impl Continuity {
         self.with(|baseline| baseline.see_id(cluster_id));
     }
 
-    pub(crate) fn see(&self, seen: &Seen<'_>) {
+    pub(crate) fn see(&self, seen: &ClusterSample<'_>) {
         self.with(|baseline| baseline.see(seen, now()));
     }
 
     /// Writes the file if it is outdated. Without a sync: the other nodes remember the same.
     pub(crate) async fn save(&self) {
-        let outdated = |active: &mut Active| {
+        let outdated = |active: &mut ActiveClusterState| {
             let text = format!("{}\n{}", active.epoch, active.baseline.text());
             let is_new = active.saved != text;
             active.saved.clone_from(&text);
@@ -120,7 +120,7 @@ impl Continuity {
     }
 
     /// Examines a broker now. Returns whether the cluster still has the required data.
-    pub(crate) async fn has(&self, broker: &Connection, holding: Holding) -> Result<bool, LinkError> {
+    pub(crate) async fn has(&self, broker: &Connection, holding: RequiredData) -> Result<bool, LinkError> {
         let is_current = self.examine(broker).await?;
         Ok(self.with(|baseline| is_current && baseline.has(holding)).unwrap_or(true))
     }
@@ -137,7 +137,7 @@ impl Continuity {
         if examined.as_ref().is_none_or(|(_, asked_at)| *asked_at <= wanted_at) {
             let (asked_at, former) = (now(), examined.take());
             let connection = match former {
-                Some((same, _)) if ask(&same, Wanted::None, CONTROLLER_WITHIN).await.is_ok() => same,
+                Some((same, _)) if ask(&same, TopicSelection::None, CONTROLLER_WITHIN).await.is_ok() => same,
                 Some(_) | None => {
                     let new = dial::open(address, &access.security, &access.client_id, OPEN).await?;
                     self.examine(&new).await?;
@@ -154,7 +154,8 @@ impl Continuity {
     async fn examine(&self, broker: &Connection) -> Result<bool, LinkError> {
         let asked_at = now();
         let knows_nothing = self.with(|baseline| baseline.is_empty()).unwrap_or(true);
-        let topology = ask(broker, if knows_nothing { Wanted::None } else { Wanted::All }, OPEN).await?;
+        let topology =
+            ask(broker, if knows_nothing { TopicSelection::None } else { TopicSelection::All }, OPEN).await?;
         self.see_id(&topology.cluster_id);
         if knows_nothing {
             return Ok(true);
@@ -163,9 +164,9 @@ impl Continuity {
         let mut places = topology.places(|_, _| true);
         // A bootstrap address may be no broker's own. Then the broker refuses what it does not lead.
         places.retain(|place| own.is_none_or(|(id, _)| topology.leader(&place.0, place.1) == Some(*id)));
-        let ends = ends_at(broker, &topology, places, At::End).await?.into_iter().collect();
+        let ends = ends_at(broker, &topology, places, OffsetSpec::End).await?.into_iter().collect();
         let Ok(metadata_end) = metadata_end(broker, CONTROLLER_WITHIN).await else { return Ok(false) };
-        self.see(&Seen { asked_at, topology: &topology, ends: &ends, metadata_end });
+        self.see(&ClusterSample { asked_at, topology: &topology, ends: &ends, metadata_end });
         Ok(true)
     }
 

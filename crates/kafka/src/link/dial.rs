@@ -1,6 +1,6 @@
 //! Opens a connection: TCP, TLS if it is configured, the broker's versions, the login.
 
-use super::connection::{Connection, Wire};
+use super::connection::{Connection, RawConnection};
 use super::error::LinkError;
 use super::login::Login;
 use crate::Security;
@@ -21,7 +21,7 @@ pub(super) async fn open(
 ) -> Result<Connection, LinkError> {
     let opening = async {
         let stream = open_stream(address, security, within).await?;
-        let wire = Wire::new(stream, address, client_id);
+        let wire = RawConnection::new(stream, address, client_id);
         let versions = negotiate(&wire, within).await?;
         let login = match &security.sasl {
             Some(sasl) => Some(Login::start(&wire, sasl, within).await?),
@@ -64,7 +64,7 @@ pub async fn secure(
 
 /// Asks which versions of each request the broker supports. All supported brokers understand version 2 of
 /// this question, and answer errors in the same format.
-async fn negotiate(wire: &Wire, within: Duration) -> Result<BTreeMap<i16, (i16, i16)>, LinkError> {
+async fn negotiate(wire: &RawConnection, within: Duration) -> Result<BTreeMap<i16, (i16, i16)>, LinkError> {
     let answer = wire.call_version(&ApiVersionsRequest::default(), 2, within).await?;
     LinkError::check(answer.error_code, format!("asking {} for its versions", wire.address()))?;
     Ok(answer.api_keys.into_iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect())

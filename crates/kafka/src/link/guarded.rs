@@ -9,7 +9,7 @@ use kafka_protocol::protocol::buf::ByteBuf;
 use std::ops::Range;
 
 /// The bytes of a message.
-pub struct Guarded {
+pub struct BoundedBytes {
     rest: Bytes,
     /// Whether lengths are varints, as in all newer versions. Otherwise they are 32-bit integers.
     flexible: bool,
@@ -17,10 +17,10 @@ pub struct Guarded {
     shift: u32,
 }
 
-impl Guarded {
+impl BoundedBytes {
     /// `flexible`: whether the lengths in `rest` are varints.
-    pub fn new(rest: Bytes, flexible: bool) -> Guarded {
-        Guarded { rest, flexible, varint: 0, shift: 0 }
+    pub fn new(rest: Bytes, flexible: bool) -> BoundedBytes {
+        BoundedBytes { rest, flexible, varint: 0, shift: 0 }
     }
 
     fn refuse(&self, requested: u64) -> TryGetError {
@@ -36,7 +36,7 @@ impl Guarded {
     }
 }
 
-impl Buf for Guarded {
+impl Buf for BoundedBytes {
     fn remaining(&self) -> usize {
         self.rest.remaining()
     }
@@ -74,7 +74,7 @@ impl Buf for Guarded {
     }
 }
 
-impl ByteBuf for Guarded {
+impl ByteBuf for BoundedBytes {
     fn peek_bytes(&mut self, range: Range<usize>) -> Bytes {
         self.rest.slice(range)
     }
@@ -96,8 +96,8 @@ mod tests {
         #[test]
         fn no_bytes_cause_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let bytes = Bytes::from(bytes);
-            let _ = MetadataResponse::decode(&mut Guarded::new(bytes.clone(), true), 12);
-            let _ = ApiVersionsResponse::decode(&mut Guarded::new(bytes, false), 2);
+            let _ = MetadataResponse::decode(&mut BoundedBytes::new(bytes.clone(), true), 12);
+            let _ = ApiVersionsResponse::decode(&mut BoundedBytes::new(bytes, false), 2);
         }
     }
 
@@ -105,11 +105,13 @@ mod tests {
     fn a_length_beyond_the_end_is_refused() {
         let bytes = [0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0];
         assert!(
-            MetadataResponse::decode(&mut Guarded::new(Bytes::copy_from_slice(&bytes), true), 12).is_err()
+            MetadataResponse::decode(&mut BoundedBytes::new(Bytes::copy_from_slice(&bytes), true), 12)
+                .is_err()
         );
         let bytes = [0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0];
         assert!(
-            ApiVersionsResponse::decode(&mut Guarded::new(Bytes::copy_from_slice(&bytes), false), 2).is_err()
+            ApiVersionsResponse::decode(&mut BoundedBytes::new(Bytes::copy_from_slice(&bytes), false), 2)
+                .is_err()
         );
     }
 
@@ -118,7 +120,7 @@ mod tests {
         let answer = MetadataResponse::default().with_throttle_time_ms(i32::MAX);
         let mut bytes = bytes::BytesMut::new();
         answer.encode(&mut bytes, 12).unwrap();
-        let read = MetadataResponse::decode(&mut Guarded::new(bytes.freeze(), true), 12).unwrap();
+        let read = MetadataResponse::decode(&mut BoundedBytes::new(bytes.freeze(), true), 12).unwrap();
         assert_eq!(read, answer);
     }
 }

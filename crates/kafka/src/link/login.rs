@@ -5,7 +5,7 @@
 //! until the connection has logged in again. Between the messages of a login a broker accepts no other
 //! request, so all others wait too.
 
-use super::connection::Wire;
+use super::connection::RawConnection;
 use super::error::LinkError;
 use super::scram::Scram;
 use crate::{Mechanism, Sasl};
@@ -31,17 +31,25 @@ pub(super) struct Login {
 }
 
 /// While it exists, the connection does not log in again.
-pub(super) type Session<'a> = RwLockReadGuard<'a, RenewAt>;
+pub(super) type SessionGuard<'a> = RwLockReadGuard<'a, RenewAt>;
 
 impl Login {
     /// Logs in for the first time.
-    pub(super) async fn start(wire: &Wire, sasl: &Sasl, within: Duration) -> Result<Login, LinkError> {
+    pub(super) async fn start(
+        wire: &RawConnection,
+        sasl: &Sasl,
+        within: Duration,
+    ) -> Result<Login, LinkError> {
         let renew_at = log_in(wire, sasl, within).await?;
         Ok(Login { sasl: sasl.clone(), renew_at: RwLock::new(renew_at) })
     }
 
     /// Logs in again if it is time. Hold the session until the request is sent.
-    pub(super) async fn session(&self, wire: &Wire, within: Duration) -> Result<Session<'_>, LinkError> {
+    pub(super) async fn session(
+        &self,
+        wire: &RawConnection,
+        within: Duration,
+    ) -> Result<SessionGuard<'_>, LinkError> {
         let is_due = |renew_at: RenewAt| renew_at.is_some_and(|at| at <= primacy_runtime::now());
         let session = self.renew_at.read().await;
         if !is_due(*session) {
@@ -57,7 +65,7 @@ impl Login {
     }
 }
 
-async fn log_in(wire: &Wire, sasl: &Sasl, within: Duration) -> Result<RenewAt, LinkError> {
+async fn log_in(wire: &RawConnection, sasl: &Sasl, within: Duration) -> Result<RenewAt, LinkError> {
     let refused = |reason: String| LinkError::Authentication { address: wire.address().to_owned(), reason };
     let begun = primacy_runtime::now();
     let mechanism = StrBytes::from_static_str(sasl.mechanism.name());
@@ -79,10 +87,10 @@ async fn log_in(wire: &Wire, sasl: &Sasl, within: Duration) -> Result<RenewAt, L
         Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
             let nonce = STANDARD_NO_PAD.encode(rand::random::<[u8; 24]>());
             let (scram, first) = Scram::start(sasl.mechanism, &sasl.username, &sasl.password, &nonce);
-            let challenge = words(&present(wire, first, within).await?).map_err(refused)?;
+            let challenge = auth_text(&present(wire, first, within).await?).map_err(refused)?;
             let (proof, expected) = scram.answer(&challenge).map_err(refused)?;
             let verdict = present(wire, proof, within).await?;
-            expected.verify(&words(&verdict).map_err(refused)?).map_err(refused)?;
+            expected.verify(&auth_text(&verdict).map_err(refused)?).map_err(refused)?;
             verdict
         }
     };
@@ -92,7 +100,7 @@ async fn log_in(wire: &Wire, sasl: &Sasl, within: Duration) -> Result<RenewAt, L
 
 /// Sends one message of the login and returns the broker's answer.
 async fn present(
-    wire: &Wire,
+    wire: &RawConnection,
     message: String,
     within: Duration,
 ) -> Result<SaslAuthenticateResponse, LinkError> {
@@ -105,6 +113,6 @@ async fn present(
     Ok(answer)
 }
 
-fn words(answer: &SaslAuthenticateResponse) -> Result<String, String> {
+fn auth_text(answer: &SaslAuthenticateResponse) -> Result<String, String> {
     String::from_utf8(answer.auth_bytes.to_vec()).map_err(|e| e.to_string())
 }

@@ -10,11 +10,11 @@ mod login;
 mod scram;
 mod topology;
 
-pub use cluster::{Cluster, Coordinating, Lane};
+pub use cluster::{Cluster, CoordinatorKind, TrafficClass};
 pub use connection::Connection;
 pub use continuity::{ActiveCluster, Continuity};
-pub(crate) use continuity::{Holding, Seen};
+pub(crate) use continuity::{ClusterSample, RequiredData};
 pub use dial::secure;
 pub use error::LinkError;
-pub use guarded::Guarded;
-pub use topology::{Broker, Partition, Topic, Topology, Wanted, authority};
+pub use guarded::BoundedBytes;
+pub use topology::{Broker, Partition, Topic, TopicSelection, Topology, authority};

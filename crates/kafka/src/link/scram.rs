@@ -22,7 +22,7 @@ pub(super) struct Scram {
 }
 
 /// The signature that the broker must send at the end.
-pub(super) struct Expected {
+pub(super) struct ServerSignature {
     signature: Vec<u8>,
 }
 
@@ -56,7 +56,7 @@ impl Scram {
     }
 
     /// Answers the broker's challenge. Returns the last message, and the signature to expect.
-    pub(super) fn answer(&self, challenge: &str) -> Result<(String, Expected), String> {
+    pub(super) fn answer(&self, challenge: &str) -> Result<(String, ServerSignature), String> {
         let nonce = attribute(challenge, "r")?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err("its nonce does not continue ours".into());
@@ -76,7 +76,7 @@ impl Scram {
         let signature = self.sign(stored_key.as_ref(), signed.as_bytes());
         let proof: Vec<u8> = client_key.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
         let server_key = self.sign(&salted, b"Server Key");
-        let expected = Expected { signature: self.sign(&server_key, signed.as_bytes()) };
+        let expected = ServerSignature { signature: self.sign(&server_key, signed.as_bytes()) };
         Ok((format!("{unproven},p={}", STANDARD.encode(proof)), expected))
     }
 
@@ -85,7 +85,7 @@ impl Scram {
     }
 }
 
-impl Expected {
+impl ServerSignature {
     /// Checks the broker's last message. Only a broker that knows the password can sign it.
     pub(super) fn verify(&self, message: &str) -> Result<(), String> {
         if let Ok(error) = attribute(message, "e") {

@@ -1,7 +1,7 @@
 //! The brokers, topics and partitions of a cluster, as plain values.
 
 use super::error::LinkError;
-use crate::calls::Place;
+use crate::calls::TopicPartition;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 /// Which topics to ask about.
 #[derive(Clone, Copy, Debug)]
-pub enum Wanted<'a> {
+pub enum TopicSelection<'a> {
     /// All topics that our user may see.
     All,
     /// These topics. The answer leaves out those that do not exist.
@@ -82,7 +82,7 @@ impl Topology {
     }
 
     /// The partitions of the topics that `wanted` selects.
-    pub(crate) fn places(&self, wanted: impl Fn(&str, &Topic) -> bool) -> Vec<Place> {
+    pub(crate) fn places(&self, wanted: impl Fn(&str, &Topic) -> bool) -> Vec<TopicPartition> {
         let topics = self.topics.iter().filter(|(name, topic)| wanted(name, topic));
         let of_topic = topics.flat_map(|(name, topic)| {
             let name: Arc<str> = name.as_str().into();
@@ -102,15 +102,15 @@ pub fn authority(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-pub(super) fn request(wanted: Wanted<'_>) -> MetadataRequest {
+pub(super) fn request(wanted: TopicSelection<'_>) -> MetadataRequest {
     let named = |name: &&str| {
         let name = TopicName(StrBytes::from_string((*name).to_owned()));
         MetadataRequestTopic::default().with_name(Some(name))
     };
     let topics = match wanted {
-        Wanted::All => None,
-        Wanted::Named(names) => Some(names.iter().map(named).collect()),
-        Wanted::None => Some(Vec::new()),
+        TopicSelection::All => None,
+        TopicSelection::Named(names) => Some(names.iter().map(named).collect()),
+        TopicSelection::None => Some(Vec::new()),
     };
     MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false)
 }

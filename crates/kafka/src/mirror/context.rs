@@ -3,14 +3,14 @@
 use super::fencing::producers::Producers;
 use super::fencing::writers::Writers;
 use super::metadata::deletions::DeletionState;
-use super::metadata::retention::{self, Repeats};
+use super::metadata::retention::{self, RenewalIntervals};
 use super::plan::own_name;
-use super::prepare::recent::Recent;
+use super::prepare::recent::PendingSkips;
 use super::progress::translation::Translation;
 use super::{MirrorPlan, MirrorStatus};
 use crate::batch::Producer;
-use crate::calls::{Place, init_producer, renew_producer};
-use crate::link::{Cluster, Holding, LinkError, Topology};
+use crate::calls::{TopicPartition, init_producer, renew_producer};
+use crate::link::{Cluster, LinkError, RequiredData, Topology};
 use crate::rate::RateLimit;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,17 +29,17 @@ pub(super) struct Context {
     /// The producers that records are written with.
     pub(super) producers: Producers,
     /// The partitions that begin at the present end of their source.
-    pub(super) recent: Recent,
+    pub(super) recent: PendingSkips,
     pub(super) status: watch::Sender<MirrorStatus>,
     /// Requests another survey of both clusters.
     pub(super) look: Notify,
     /// Requests the status at once.
     pub(super) publish: Notify,
     /// Where records are, in partitions with gaps.
-    pub(super) translations: Mutex<BTreeMap<Place, SharedTranslation>>,
+    pub(super) translations: Mutex<BTreeMap<TopicPartition, SharedTranslation>>,
     /// Makes the next survey compare the settings of topics too.
     pub(super) compare_settings: AtomicBool,
-    repeats: OnceCell<Repeats>,
+    renewal_intervals: OnceCell<RenewalIntervals>,
     pub(super) deletions: DeletionState,
     /// Locked while rights are copied.
     pub(super) copying_rights: tokio::sync::Mutex<()>,
@@ -52,14 +52,14 @@ pub(super) type SharedTranslation = Arc<Mutex<Translation>>;
 
 /// Both clusters at one moment.
 #[derive(Debug)]
-pub(super) struct Surveyed {
+pub(super) struct Survey {
     pub(super) source: Topology,
     /// Without leaders that may still accept records from an earlier owner.
     pub(super) target: Topology,
     /// The claim to write for which this survey is valid.
     pub(super) turn: Option<u64>,
     /// The partitions whose leader was left out.
-    pub(super) unproven: BTreeSet<Place>,
+    pub(super) unproven: BTreeSet<TopicPartition>,
 }
 
 impl Context {
@@ -77,13 +77,13 @@ impl Context {
             target,
             writers,
             producers: Producers::default(),
-            recent: Recent::default(),
+            recent: PendingSkips::default(),
             status,
             look: Notify::new(),
             publish: Notify::new(),
             translations: Mutex::default(),
             compare_settings: AtomicBool::new(false),
-            repeats: OnceCell::new(),
+            renewal_intervals: OnceCell::new(),
             deletions: DeletionState::default(),
             copying_rights: tokio::sync::Mutex::default(),
             refused_by_limit: Mutex::default(),
@@ -91,7 +91,7 @@ impl Context {
     }
 
     /// Where the records of a partition are, if they are not at their own offsets.
-    pub(super) fn translation(&self, place: &Place) -> Option<SharedTranslation> {
+    pub(super) fn translation(&self, place: &TopicPartition) -> Option<SharedTranslation> {
         self.translations.lock().get(place).cloned()
     }
 
@@ -118,8 +118,8 @@ impl Context {
     }
 
     /// How often to write again what the target would let expire.
-    pub(super) async fn repeats(&self) -> Result<Repeats, LinkError> {
-        self.repeats.get_or_try_init(|| retention::repeats(&self.target)).await.copied()
+    pub(super) async fn renewal_intervals(&self) -> Result<RenewalIntervals, LinkError> {
+        self.renewal_intervals.get_or_try_init(|| retention::renewal_intervals(&self.target)).await.copied()
     }
 
     /// The number of the current claim to write, if owners make claims.
@@ -135,7 +135,7 @@ impl Context {
 
     /// Whether the source still has the required data. Call it after finding that something is absent at the
     /// source, and before deleting that on the target.
-    pub(super) async fn source_has(&self, holding: Holding) -> Result<bool, LinkError> {
+    pub(super) async fn source_has(&self, holding: RequiredData) -> Result<bool, LinkError> {
         let Some(continuity) = &self.plan.source.continuity else { return Ok(true) };
         continuity.has(&*self.source.any().await?, holding).await
     }
@@ -145,27 +145,27 @@ impl Context {
     pub(super) async fn may_delete(&self) -> Result<(), LinkError> {
         let doubt =
             || LinkError::Reset("has lost data or has no controller, so nothing is deleted".to_owned());
-        self.source_has(Holding::Metadata).await?.then_some(()).ok_or_else(doubt)?;
+        self.source_has(RequiredData::Metadata).await?.then_some(()).ok_or_else(doubt)?;
         self.may_write()
     }
 
     /// Reports in the status why an operation failed, or removes that report after a success.
-    pub(super) fn tell(&self, doing: &str, error: Option<&LinkError>) {
-        self.tell_words(doing, error.map(|e| format!("{e}; {}", e.remedy())));
+    pub(super) fn report_error(&self, doing: &str, error: Option<&LinkError>) {
+        self.report_problem(doing, error.map(|e| format!("{e}; {}", e.remedy())));
     }
 
     /// Reports the problem of an operation in the status, or removes that report.
-    pub(super) fn tell_words(&self, doing: &str, told: Option<String>) {
+    pub(super) fn report_problem(&self, doing: &str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.problems, doing.to_owned(), told));
     }
 
     /// Reports what clients would find changed on the target, or removes that report.
-    pub(super) fn tell_difference(&self, subject: &'static str, told: Option<String>) {
+    pub(super) fn report_difference(&self, subject: &'static str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.differences, subject, told));
     }
 
     /// Reports what a switchover does not carry to the target, or removes that report.
-    pub(super) fn tell_note(&self, subject: &'static str, told: Option<String>) {
+    pub(super) fn report_note(&self, subject: &'static str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.notes, subject, told));
     }
 

@@ -3,7 +3,7 @@
 //! A record that was copied to a wrong offset cannot be moved, because a log only grows. So each decision
 //! here is to stop copying the topic, unless the facts prove that the copy is exact.
 
-use super::progress::saved::Kept;
+use super::progress::saved::SavedProgress;
 use super::progress::translation::Translation;
 use super::{Gaps, Remedy, Unaligned};
 use crate::batch::{BadBatch, Header};
@@ -15,7 +15,7 @@ pub(super) const GAP_MAX: i64 = 1_000_000_000;
 
 /// What both clusters hold of a partition before it is copied.
 #[derive(Clone, Debug)]
-pub(super) struct Facts {
+pub(super) struct PartitionFacts {
     pub(super) source_id: Uuid,
     pub(super) target_id: Uuid,
     pub(super) source_start: i64,
@@ -25,12 +25,12 @@ pub(super) struct Facts {
     pub(super) target_end: i64,
     /// The end of the target leader's log.
     pub(super) target_log_end: i64,
-    pub(super) kept: Option<Kept>,
+    pub(super) saved: Option<SavedProgress>,
 }
 
 /// How copying a partition starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Beginning {
+pub(super) enum StartDecision {
     /// The target's replicas do not agree yet on the end of its log.
     Wait,
     /// Compare both clusters from `from` to `to`, then copy from `to`.
@@ -38,7 +38,7 @@ pub(super) enum Beginning {
     /// Copy from this offset.
     Copy(i64),
     /// There were gaps: compare what the target holds beyond the saved progress, then continue to copy.
-    Rejoin(Rejoin),
+    Rejoin(RejoinRange),
     /// The target ends at `from` and the source begins at `to`: fill the offsets of records that the source
     /// has deleted.
     Fill { from: i64, to: i64 },
@@ -48,7 +48,7 @@ pub(super) enum Beginning {
 
 /// The offsets between which to compare both clusters when there were gaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Rejoin {
+pub(super) struct RejoinRange {
     pub(super) source: i64,
     pub(super) target: i64,
     /// Where the target ends.
@@ -58,22 +58,23 @@ pub(super) struct Rejoin {
 }
 
 /// Decides how copying a partition starts.
-pub(super) fn begin(partition: i32, facts: &Facts, gaps: Gaps) -> Beginning {
+pub(super) fn begin(partition: i32, facts: &PartitionFacts, gaps: Gaps) -> StartDecision {
     let end = facts.target_log_end;
     if facts.target_end != end {
-        return Beginning::Wait;
+        return StartDecision::Wait;
     }
-    let kept = facts.kept.as_ref().filter(|kept| kept.target_id == facts.target_id);
-    if kept.is_some_and(|kept| kept.source_id != facts.source_id) && end > 0 {
-        return Beginning::Refuse(recreated(partition));
+    let saved = facts.saved.as_ref().filter(|saved| saved.target_id == facts.target_id);
+    if saved.is_some_and(|saved| saved.source_id != facts.source_id) && end > 0 {
+        return StartDecision::Refuse(recreated(partition));
     }
-    if let Some((kept, moved)) = kept.and_then(|kept| Some((kept, kept.moved.as_ref()?))).filter(|_| end > 0)
+    if let Some((saved, moved)) =
+        saved.and_then(|saved| Some((saved, saved.moved.as_ref()?))).filter(|_| end > 0)
     {
         if matches!(gaps, Gaps::Refuse | Gaps::Fill) {
-            return Beginning::Refuse(without_gaps(partition, moved.translation.first_gap()));
+            return StartDecision::Refuse(without_gaps(partition, moved.translation.first_gap()));
         }
         if moved.reached > facts.source_end {
-            return Beginning::Refuse(Unaligned {
+            return StartDecision::Refuse(Unaligned {
                 partition: Some(partition),
                 offset: Some(facts.source_end),
                 reason: format!(
@@ -84,16 +85,16 @@ pub(super) fn begin(partition: i32, facts: &Facts, gaps: Gaps) -> Beginning {
             });
         }
         let mut translation = moved.translation.clone();
-        let reached = if kept.offset > end { translation.cut(end) } else { moved.reached };
-        return Beginning::Rejoin(Rejoin {
+        let reached = if saved.offset > end { translation.cut(end) } else { moved.reached };
+        return StartDecision::Rejoin(RejoinRange {
             source: reached.max(facts.source_start),
-            target: kept.offset.min(end).max(facts.target_start),
+            target: saved.offset.min(end).max(facts.target_start),
             to: end,
             translation: Some(translation),
         });
     }
     if end > facts.source_end {
-        return Beginning::Refuse(Unaligned {
+        return StartDecision::Refuse(Unaligned {
             partition: Some(partition),
             offset: Some(facts.source_end),
             reason: format!(
@@ -106,20 +107,20 @@ pub(super) fn begin(partition: i32, facts: &Facts, gaps: Gaps) -> Beginning {
     }
     // A partition that was verified once stays equal, as long as its last record does. The mirror copies
     // again what the target lost.
-    let verified = kept.map_or(0, |kept| kept.offset);
+    let verified = saved.map_or(0, |saved| saved.offset);
     let from = verified.max(facts.target_start).max(facts.source_start);
     if from < end {
         return match gaps {
             Gaps::Translate => {
-                Beginning::Rejoin(Rejoin { source: from, target: from, to: end, translation: None })
+                StartDecision::Rejoin(RejoinRange { source: from, target: from, to: end, translation: None })
             }
-            Gaps::Refuse | Gaps::Fill | Gaps::Hide => Beginning::Verify { from, to: end },
+            Gaps::Refuse | Gaps::Fill | Gaps::Hide => StartDecision::Verify { from, to: end },
         };
     }
     if facts.source_start > end {
-        Beginning::Fill { from: end, to: facts.source_start }
+        StartDecision::Fill { from: end, to: facts.source_start }
     } else {
-        Beginning::Copy(end)
+        StartDecision::Copy(end)
     }
 }
 
@@ -165,7 +166,7 @@ pub(super) fn another_producer_wrote(partition: i32, offset: i64, until: i64) ->
 
 /// What to do with a batch of the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Take {
+pub(super) enum BatchDecision {
     /// Skip it: it was copied before.
     Skip,
     /// Copy it: it follows the last copied batch.
@@ -195,21 +196,21 @@ pub(super) fn take(
     gaps: Gaps,
     aborted: bool,
     moved: bool,
-) -> Take {
+) -> BatchDecision {
     if batch.end() <= next {
-        return Take::Skip;
+        return BatchDecision::Skip;
     }
     let empty = batch.is_control() || aborted || batch.count == 0;
     let refuse = |reason: String, remedy: Remedy| {
-        Take::Refuse(Unaligned { partition: Some(partition), offset: Some(next), reason, remedy })
+        BatchDecision::Refuse(Unaligned { partition: Some(partition), offset: Some(next), reason, remedy })
     };
     let in_hand = next - batch.base_offset;
     let plain = batch.is_dense() && !empty && (gaps != Gaps::Refuse || !batch.is_transactional());
     if in_hand > 0 && plain && !moved {
-        return i32::try_from(in_hand).map_or(Take::Copy, Take::CopyRest);
+        return i32::try_from(in_hand).map_or(BatchDecision::Copy, BatchDecision::CopyRest);
     }
     if in_hand > 0 && !moved && gaps.fillers().is_some() {
-        return if empty { Take::FillInstead(batch.end() - next) } else { Take::Rebuild };
+        return if empty { BatchDecision::FillInstead(batch.end() - next) } else { BatchDecision::Rebuild };
     }
     if in_hand > 0 && !(moved && gaps == Gaps::Translate) {
         return refuse(
@@ -232,14 +233,14 @@ pub(super) fn take(
             "offsets without a record, as compaction leaves them, cannot be copied".into(),
             Remedy::AllowGaps,
         ),
-        Gaps::Translate if empty => Take::LeaveOut(batch.end()),
-        Gaps::Translate if missing > 0 => Take::LeaveOut(batch.base_offset),
-        Gaps::Translate if !batch.is_dense() => Take::Condense,
-        Gaps::Hide if missing > GAP_MAX => Take::Refuse(too_wide(partition, next, missing)),
-        Gaps::Fill | Gaps::Hide if missing > 0 => Take::FillBefore(missing),
-        Gaps::Fill | Gaps::Hide if empty => Take::FillInstead(count),
-        Gaps::Fill | Gaps::Hide if !batch.is_dense() => Take::Rebuild,
-        Gaps::Translate | Gaps::Refuse | Gaps::Fill | Gaps::Hide => Take::Copy,
+        Gaps::Translate if empty => BatchDecision::LeaveOut(batch.end()),
+        Gaps::Translate if missing > 0 => BatchDecision::LeaveOut(batch.base_offset),
+        Gaps::Translate if !batch.is_dense() => BatchDecision::Condense,
+        Gaps::Hide if missing > GAP_MAX => BatchDecision::Refuse(too_wide(partition, next, missing)),
+        Gaps::Fill | Gaps::Hide if missing > 0 => BatchDecision::FillBefore(missing),
+        Gaps::Fill | Gaps::Hide if empty => BatchDecision::FillInstead(count),
+        Gaps::Fill | Gaps::Hide if !batch.is_dense() => BatchDecision::Rebuild,
+        Gaps::Translate | Gaps::Refuse | Gaps::Fill | Gaps::Hide => BatchDecision::Copy,
     }
 }
 
@@ -270,7 +271,7 @@ pub(super) fn unreadable(partition: i32, offset: i64, bad: BadBatch) -> Unaligne
 
 /// What the answer to a batch means.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ack {
+pub(super) enum AckDecision {
     /// The target has the batch at its offset.
     Taken,
     /// Send the same batch again.
@@ -284,15 +285,21 @@ pub(super) enum Ack {
 }
 
 /// Judges the answer to a batch that belongs at the offset `expected`.
-pub(super) fn acknowledged(partition: i32, expected: i64, error: i16, base: i64, words: Option<&str>) -> Ack {
+pub(super) fn acknowledged(
+    partition: i32,
+    expected: i64,
+    error: i16,
+    base: i64,
+    words: Option<&str>,
+) -> AckDecision {
     let Some(error) = ResponseError::try_from_code(error) else {
         if base == expected {
-            return Ack::Taken;
+            return AckDecision::Taken;
         }
         if base > expected {
-            return Ack::Refuse(another_producer_wrote(partition, expected, base));
+            return AckDecision::Refuse(another_producer_wrote(partition, expected, base));
         }
-        return Ack::Refuse(Unaligned {
+        return AckDecision::Refuse(Unaligned {
             partition: Some(partition),
             offset: Some(base),
             reason: format!(
@@ -305,17 +312,17 @@ pub(super) fn acknowledged(partition: i32, expected: i64, error: i16, base: i64,
         ResponseError::OutOfOrderSequenceNumber
         | ResponseError::UnknownProducerId
         | ResponseError::DuplicateSequenceNumber
-        | ResponseError::InvalidProducerIdMapping => Ack::Resync,
-        ResponseError::InvalidProducerEpoch | ResponseError::ProducerFenced => Ack::Fenced,
-        error if error.is_retriable() && error != ResponseError::CorruptMessage => Ack::Again,
+        | ResponseError::InvalidProducerIdMapping => AckDecision::Resync,
+        ResponseError::InvalidProducerEpoch | ResponseError::ProducerFenced => AckDecision::Fenced,
+        error if error.is_retriable() && error != ResponseError::CorruptMessage => AckDecision::Again,
         // The operator can grant a right, free disk space or raise a limit while the mirror waits.
         ResponseError::TopicAuthorizationFailed
         | ResponseError::ClusterAuthorizationFailed
         | ResponseError::MessageTooLarge
-        | ResponseError::InvalidTimestamp => Ack::Again,
+        | ResponseError::InvalidTimestamp => AckDecision::Again,
         error => {
             let why = words.map_or_else(|| error.to_string(), |w| format!("{error}: {w}"));
-            Ack::Refuse(refused(partition, Some(expected), &why))
+            AckDecision::Refuse(refused(partition, Some(expected), &why))
         }
     }
 }
@@ -334,14 +341,14 @@ pub(super) fn refused(partition: i32, offset: Option<i64>, why: &str) -> Unalign
 #[allow(clippy::panic)]
 mod tests {
     use super::*;
-    use crate::mirror::progress::saved::Moved;
+    use crate::mirror::progress::saved::TranslatedProgress;
 
     const A: Uuid = Uuid::from_u128(1);
     const B: Uuid = Uuid::from_u128(2);
 
     /// The source holds 10 to 100, and the target 0 to `target_end`.
-    fn facts(target_end: i64, kept: Option<(Uuid, i64)>) -> Facts {
-        Facts {
+    fn facts(target_end: i64, saved: Option<(Uuid, i64)>) -> PartitionFacts {
+        PartitionFacts {
             source_id: A,
             target_id: B,
             source_start: 10,
@@ -349,7 +356,7 @@ mod tests {
             target_start: 0,
             target_end,
             target_log_end: target_end,
-            kept: kept.map(|(source_id, offset)| Kept {
+            saved: saved.map(|(source_id, offset)| SavedProgress {
                 source_id,
                 target_id: B,
                 offset,
@@ -359,39 +366,39 @@ mod tests {
         }
     }
 
-    fn begin(partition: i32, facts: &Facts) -> Beginning {
+    fn begin(partition: i32, facts: &PartitionFacts) -> StartDecision {
         super::begin(partition, facts, Gaps::Refuse)
     }
 
-    fn refused(beginning: Beginning) -> String {
+    fn refused(beginning: StartDecision) -> String {
         match beginning {
-            Beginning::Refuse(why) => why.to_string(),
+            StartDecision::Refuse(why) => why.to_string(),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn copying_starts_where_the_target_ends() {
-        assert_eq!(begin(0, &facts(0, None)), Beginning::Fill { from: 0, to: 10 });
-        assert_eq!(begin(0, &facts(5, Some((A, 5)))), Beginning::Fill { from: 5, to: 10 });
-        assert_eq!(begin(0, &facts(60, Some((A, 60)))), Beginning::Copy(60));
-        assert_eq!(begin(0, &facts(100, Some((A, 100)))), Beginning::Copy(100));
+        assert_eq!(begin(0, &facts(0, None)), StartDecision::Fill { from: 0, to: 10 });
+        assert_eq!(begin(0, &facts(5, Some((A, 5)))), StartDecision::Fill { from: 5, to: 10 });
+        assert_eq!(begin(0, &facts(60, Some((A, 60)))), StartDecision::Copy(60));
+        assert_eq!(begin(0, &facts(100, Some((A, 100)))), StartDecision::Copy(100));
     }
 
     #[test]
     fn records_beyond_the_saved_progress_are_compared() {
-        assert_eq!(begin(0, &facts(60, None)), Beginning::Verify { from: 10, to: 60 });
-        assert_eq!(begin(0, &facts(60, Some((A, 40)))), Beginning::Verify { from: 40, to: 60 });
+        assert_eq!(begin(0, &facts(60, None)), StartDecision::Verify { from: 10, to: 60 });
+        assert_eq!(begin(0, &facts(60, Some((A, 40)))), StartDecision::Verify { from: 40, to: 60 });
     }
 
     #[test]
     fn records_that_the_target_lost_are_copied_again() {
-        assert_eq!(begin(0, &facts(40, Some((A, 60)))), Beginning::Copy(40));
+        assert_eq!(begin(0, &facts(40, Some((A, 60)))), StartDecision::Copy(40));
     }
 
     #[test]
     fn copying_waits_until_the_replicas_of_the_target_agree() {
-        assert_eq!(begin(0, &Facts { target_log_end: 61, ..facts(60, None) }), Beginning::Wait);
+        assert_eq!(begin(0, &PartitionFacts { target_log_end: 61, ..facts(60, None) }), StartDecision::Wait);
     }
 
     #[test]
@@ -407,38 +414,52 @@ mod tests {
         );
         // The topic was deleted on the standby, as the remedy says. The saved progress belongs to the old
         // topic.
-        let kept =
-            Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 60, moved: None, first: 0 });
-        assert_eq!(begin(0, &Facts { kept, ..facts(0, None) }), Beginning::Fill { from: 0, to: 10 });
+        let saved = Some(SavedProgress {
+            source_id: Uuid::nil(),
+            target_id: Uuid::nil(),
+            offset: 60,
+            moved: None,
+            first: 0,
+        });
+        assert_eq!(
+            begin(0, &PartitionFacts { saved, ..facts(0, None) }),
+            StartDecision::Fill { from: 0, to: 10 }
+        );
     }
 
     #[test]
     fn saved_progress_survives_a_round_trip() {
-        let kept = Kept { source_id: A, target_id: B, offset: 7, moved: None, first: 0 };
-        assert_eq!(Kept::read(7, &kept.metadata()), Some(kept));
-        let kept = Kept { first: 5, ..behind_gaps(90, 60) };
-        assert_eq!(Kept::read(60, &kept.metadata()), Some(kept));
+        let saved = SavedProgress { source_id: A, target_id: B, offset: 7, moved: None, first: 0 };
+        assert_eq!(SavedProgress::read(7, &saved.metadata()), Some(saved));
+        let saved = SavedProgress { first: 5, ..behind_gaps(90, 60) };
+        assert_eq!(SavedProgress::read(60, &saved.metadata()), Some(saved));
         for other in ["", "aligned", "aligned x y", "translated x y 4 0:0:1", "somebody's metadata"] {
-            assert_eq!(Kept::read(7, other), None, "{other}");
+            assert_eq!(SavedProgress::read(7, other), None, "{other}");
         }
     }
 
     /// The source is copied up to `reached`, and the target ends at `offset`. Both are equal up to 50.
-    fn behind_gaps(reached: i64, offset: i64) -> Kept {
+    fn behind_gaps(reached: i64, offset: i64) -> SavedProgress {
         let mut translation = Translation::equal_up_to(50);
         translation.note(reached - (offset - 50), 50, offset - 50);
-        Kept { source_id: A, target_id: B, offset, moved: Some(Moved { reached, translation }), first: 0 }
+        SavedProgress {
+            source_id: A,
+            target_id: B,
+            offset,
+            moved: Some(TranslatedProgress { reached, translation }),
+            first: 0,
+        }
     }
 
     #[test]
     fn behind_gaps_copying_continues_from_the_saved_progress() {
         let of = |target_end, gaps| {
-            let facts = Facts { kept: Some(behind_gaps(90, 60)), ..facts(target_end, None) };
+            let facts = PartitionFacts { saved: Some(behind_gaps(90, 60)), ..facts(target_end, None) };
             super::begin(0, &facts, gaps)
         };
         for (end, source, target) in [(60, 90, 60), (70, 90, 60), (55, 85, 55)] {
             match of(end, Gaps::Translate) {
-                Beginning::Rejoin(rejoin) => {
+                StartDecision::Rejoin(rejoin) => {
                     assert_eq!((rejoin.source, rejoin.target, rejoin.to), (source, target, end));
                 }
                 other => panic!("{other:?}"),
@@ -450,14 +471,14 @@ mod tests {
     #[test]
     fn translate_leaves_out_offsets_without_records() {
         let take = |header: Header, aborted| take(0, 50, &header, Gaps::Translate, aborted, true);
-        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), false), Take::Copy);
-        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), true), Take::LeaveOut(60));
-        assert_eq!(take(batch(50, 0, 1, MARKER), false), Take::LeaveOut(51));
-        assert_eq!(take(batch(53, 9, 10, PLAIN), false), Take::LeaveOut(53));
-        assert_eq!(take(batch(50, 9, 7, PLAIN), false), Take::Condense);
-        assert_eq!(take(batch(50, 9, 0, PLAIN), false), Take::LeaveOut(60));
+        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), false), BatchDecision::Copy);
+        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), true), BatchDecision::LeaveOut(60));
+        assert_eq!(take(batch(50, 0, 1, MARKER), false), BatchDecision::LeaveOut(51));
+        assert_eq!(take(batch(53, 9, 10, PLAIN), false), BatchDecision::LeaveOut(53));
+        assert_eq!(take(batch(50, 9, 7, PLAIN), false), BatchDecision::Condense);
+        assert_eq!(take(batch(50, 9, 0, PLAIN), false), BatchDecision::LeaveOut(60));
         // When the target has lost its end, the batch at its new end is copied again.
-        assert_eq!(take(batch(45, 9, 10, PLAIN), false), Take::Copy);
+        assert_eq!(take(batch(45, 9, 10, PLAIN), false), BatchDecision::Copy);
     }
 
     fn batch(base_offset: i64, last_offset_delta: i32, count: i32, attributes: i16) -> Header {
@@ -479,9 +500,9 @@ mod tests {
     #[test]
     fn refuse_accepts_only_batches_without_gaps() {
         let take = |header: Header| take(0, 50, &header, Gaps::Refuse, false, false);
-        assert_eq!(take(batch(50, 9, 10, PLAIN)), Take::Copy);
-        assert_eq!(take(batch(40, 9, 10, PLAIN)), Take::Skip);
-        assert_eq!(take(batch(45, 9, 10, PLAIN)), Take::CopyRest(5));
+        assert_eq!(take(batch(50, 9, 10, PLAIN)), BatchDecision::Copy);
+        assert_eq!(take(batch(40, 9, 10, PLAIN)), BatchDecision::Skip);
+        assert_eq!(take(batch(45, 9, 10, PLAIN)), BatchDecision::CopyRest(5));
         for (header, reason) in [
             (batch(45, 9, 7, PLAIN), "ends inside the batch"),
             (batch(51, 9, 10, PLAIN), "compaction"),
@@ -490,7 +511,7 @@ mod tests {
             (batch(50, 0, 1, MARKER), "transactions"),
         ] {
             match take(header) {
-                Take::Refuse(why) => assert!(why.reason.contains(reason), "{why}"),
+                BatchDecision::Refuse(why) => assert!(why.reason.contains(reason), "{why}"),
                 other => panic!("{other:?}"),
             }
         }
@@ -499,21 +520,21 @@ mod tests {
     #[test]
     fn fill_replaces_missing_records_by_empty_ones() {
         let take = |header: Header, aborted| take(0, 50, &header, Gaps::Fill, aborted, false);
-        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), false), Take::Copy);
-        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), true), Take::FillInstead(10));
-        assert_eq!(take(batch(50, 0, 1, MARKER), false), Take::FillInstead(1));
-        assert_eq!(take(batch(53, 9, 10, PLAIN), false), Take::FillBefore(3));
-        assert_eq!(take(batch(50, 9, 7, PLAIN), false), Take::Rebuild);
-        assert_eq!(take(batch(50, 9, 0, PLAIN), false), Take::FillInstead(10));
+        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), false), BatchDecision::Copy);
+        assert_eq!(take(batch(50, 9, 10, TRANSACTIONAL), true), BatchDecision::FillInstead(10));
+        assert_eq!(take(batch(50, 0, 1, MARKER), false), BatchDecision::FillInstead(1));
+        assert_eq!(take(batch(53, 9, 10, PLAIN), false), BatchDecision::FillBefore(3));
+        assert_eq!(take(batch(50, 9, 7, PLAIN), false), BatchDecision::Rebuild);
+        assert_eq!(take(batch(50, 9, 0, PLAIN), false), BatchDecision::FillInstead(10));
     }
 
     #[test]
     fn an_acknowledgement_must_name_the_expected_offset() {
         let ack = |error, base| acknowledged(2, 500, error, base, None);
-        assert_eq!(ack(0, 500), Ack::Taken);
+        assert_eq!(ack(0, 500), AckDecision::Taken);
         for (base, words) in [(503, "wrote 3 records there"), (497, "lost acknowledged records")] {
             match ack(0, base) {
-                Ack::Refuse(why) => assert!(why.reason.contains(words), "{why}"),
+                AckDecision::Refuse(why) => assert!(why.reason.contains(words), "{why}"),
                 other => panic!("{other:?}"),
             }
         }
@@ -524,12 +545,15 @@ mod tests {
         let ack = |error| acknowledged(2, 500, error, -1, None);
         // Another leader, too few replicas, a full disk, a missing right, limits.
         for error in [6, 19, 56, 29, 10, 32] {
-            assert_eq!(ack(error), Ack::Again, "{error}");
+            assert_eq!(ack(error), AckDecision::Again, "{error}");
         }
-        assert_eq!([ack(45), ack(46), ack(59)], [Ack::Resync, Ack::Resync, Ack::Resync]);
-        assert_eq!([ack(47), ack(90)], [Ack::Fenced, Ack::Fenced]);
+        assert_eq!(
+            [ack(45), ack(46), ack(59)],
+            [AckDecision::Resync, AckDecision::Resync, AckDecision::Resync]
+        );
+        assert_eq!([ack(47), ack(90)], [AckDecision::Fenced, AckDecision::Fenced]);
         for error in [87, 2] {
-            assert!(matches!(ack(error), Ack::Refuse(_)), "{error}");
+            assert!(matches!(ack(error), AckDecision::Refuse(_)), "{error}");
         }
     }
 }

@@ -48,7 +48,7 @@ use crate::batch::Producer;
 use crate::calls::is_superseded;
 use crate::link::LinkError;
 use context::Context;
-use engine::{Ended, Engine, Ledger};
+use engine::{Engine, ExitReason, PeriodicTasks};
 use metadata::{deletions, offsets, retention, rights};
 use primacy_runtime::Task;
 use std::sync::Arc;
@@ -57,13 +57,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use transition::{divergence, drain};
 
 /// How long to pause when the mirror cannot start at the target.
-const REST: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// A running mirror. Dropping it stops it at once.
 pub struct Mirror {
     status: watch::Receiver<MirrorStatus>,
     stop: watch::Sender<bool>,
-    ask: mpsc::Sender<offsets::Ask>,
+    ask: mpsc::Sender<offsets::CopyReply>,
     /// None if the plan is unusable.
     context: Option<Arc<Context>>,
     _task: Option<Task<()>>,
@@ -77,7 +77,7 @@ impl Mirror {
         let (ask, asked) = mpsc::channel(4);
         let context = Context::new(plan, status.clone()).inspect_err(|e| {
             tracing::error!("the mirror cannot be started: {e}");
-            status.send_modify(|status| status.stopped = Some(words(e.clone())));
+            status.send_modify(|status| status.stopped = Some(with_remedy(e.clone())));
         });
         let context = context.ok();
         let task = context.clone().map(|context| primacy_runtime::spawn(run(context, stopped, asked)));
@@ -143,8 +143,8 @@ impl Mirror {
     }
 }
 
-async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Receiver<offsets::Ask>) {
-    let (found, surveyed) = watch::channel(None);
+async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Receiver<offsets::CopyReply>) {
+    let (found, survey) = watch::channel(None);
     let _offsets = primacy_runtime::spawn(offsets::run(context.clone(), asked));
     let _rights = primacy_runtime::spawn(rights::run(context.clone()));
     let _survey = primacy_runtime::spawn(survey::run(context.clone(), found));
@@ -155,21 +155,21 @@ async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Re
             _ = stopping.wait_for(|stop| *stop) => return,
             opened = open(&context) => opened,
         };
-        let Some((producer, ledger)) = opened else { return end(&context) };
+        let Some((producer, periodic)) = opened else { return end(&context) };
         // Deletions start only now: what only the target has must be exported first.
         let _deletions = primacy_runtime::spawn(deletions::run(context.clone()));
-        let mut engine = Engine::new(context.clone(), surveyed.clone(), producer, ledger);
+        let mut engine = Engine::new(context.clone(), survey.clone(), producer, periodic);
         let ended = tokio::select! {
             ended = engine.run(stop.clone()) => ended,
-            what = disturbed(&context) => {
+            what = acls_changed(&context) => {
                 let group = &context.plan.group;
                 tracing::warn!(group, "{what}: the mirror stops until brokers refuse all earlier owners");
                 continue;
             }
         };
         match ended {
-            Ended::Stopped => engine.close().await,
-            Ended::Fenced => end(&context),
+            ExitReason::Stopped => engine.close().await,
+            ExitReason::Fenced => end(&context),
         }
         return;
     }
@@ -185,47 +185,47 @@ fn end(context: &Context) {
 }
 
 /// Returns when another user of the mirror may write. Never returns if all owners write as the same user.
-async fn disturbed(context: &Context) -> String {
+async fn acls_changed(context: &Context) -> String {
     match &context.writers {
-        Some(writers) => writers.until_disturbed(context).await,
+        Some(writers) => writers.until_acls_change(context).await,
         None => std::future::pending().await,
     }
 }
 
 /// Gets a producer with a new epoch, and reads the saved progress. From here on no older owner can write to
 /// the same partitions. Returns nothing when a newer owner has started.
-async fn open(context: &Arc<Context>) -> Option<(Producer, Ledger)> {
+async fn open(context: &Arc<Context>) -> Option<(Producer, PeriodicTasks)> {
     let producer = loop {
         match begin(context).await {
             Ok(producer) => break producer,
             Err(e) if context.writers.is_some() && is_superseded(&e) => return None,
-            Err(e) => rest(context, words(e)).await,
+            Err(e) => pause_with_reason(context, with_remedy(e)).await,
         }
     };
     loop {
         match load_progress(context).await {
-            Ok(ledger) => {
+            Ok(periodic) => {
                 context.status.send_modify(|status| status.stopped = None);
-                return Some((producer, ledger));
+                return Some((producer, periodic));
             }
-            Err(why) => rest(context, why).await,
+            Err(why) => pause_with_reason(context, why).await,
         }
     }
 }
 
 /// Finds out how far both clusters are equal. After a change of the active cluster, it first exports what only the
 /// target has.
-async fn load_progress(context: &Context) -> Result<Ledger, String> {
-    let mut kept = progress::load(&context.plan.group, &context.target).await.map_err(words)?;
+async fn load_progress(context: &Context) -> Result<PeriodicTasks, String> {
+    let mut saved = progress::load(&context.plan.group, &context.target).await.map_err(with_remedy)?;
     if let Some(exports) = &context.plan.exports {
-        divergence::resolve(context, exports, &mut kept).await?;
+        divergence::resolve(context, exports, &mut saved).await?;
     }
-    Ledger::open(context, kept).await.map_err(words)
+    PeriodicTasks::open(context, saved).await.map_err(with_remedy)
 }
 
 /// An error with its remedy.
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
-fn words(error: LinkError) -> String {
+fn with_remedy(error: LinkError) -> String {
     format!("{error}; {}", error.remedy())
 }
 
@@ -236,7 +236,7 @@ async fn begin(context: &Context) -> Result<Producer, LinkError> {
     }
 }
 
-async fn rest(context: &Context, why: String) {
+async fn pause_with_reason(context: &Context, why: String) {
     context.status.send_modify(|status| status.stopped = Some(why));
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(RETRY_PAUSE).await;
 }

@@ -1,6 +1,6 @@
 //! The configuration of a mirror.
 
-use crate::batch::Fillers;
+use crate::batch::FillerKind;
 use crate::pattern::OWN_PREFIX;
 use crate::{ClusterAccess, Patterns, RateLimit};
 use std::fmt;
@@ -80,11 +80,11 @@ pub enum Gaps {
 
 impl Gaps {
     /// What fills the gaps, if they are filled.
-    pub(super) fn fillers(self) -> Option<Fillers> {
+    pub(super) fn fillers(self) -> Option<FillerKind> {
         match self {
             Gaps::Translate | Gaps::Refuse => None,
-            Gaps::Fill => Some(Fillers::Visible),
-            Gaps::Hide => Some(Fillers::Hidden),
+            Gaps::Fill => Some(FillerKind::Visible),
+            Gaps::Hide => Some(FillerKind::Hidden),
         }
     }
 }

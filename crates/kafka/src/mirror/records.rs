@@ -1,9 +1,9 @@
 //! Reads the records that consumers get of a partition, and saves them in a file.
 
-use super::words;
-use crate::batch::{self, Header, Placed};
-use crate::calls::{Place, ReadError, Reader};
-use crate::export::Writer;
+use super::with_remedy;
+use crate::batch::{self, Header, PositionedRecord};
+use crate::calls::{ReadError, Reader, TopicPartition};
+use crate::export::ExportWriter;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::io;
@@ -11,24 +11,24 @@ use std::path::Path;
 
 /// A committed record.
 pub(super) struct Record {
-    placed: Placed,
+    positioned: PositionedRecord,
     is_stamped_by_broker: bool,
 }
 
 impl Record {
     pub(super) fn offset(&self) -> i64 {
-        self.placed.offset
+        self.positioned.offset
     }
 
     /// Whether one may be the copy of the other, at any offset.
     pub(super) fn is_like(&self, other: &Record) -> bool {
         let has_own_time = self.is_stamped_by_broker || other.is_stamped_by_broker;
-        self.placed.body == other.placed.body
-            && (has_own_time || self.placed.timestamp == other.placed.timestamp)
+        self.positioned.body == other.positioned.body
+            && (has_own_time || self.positioned.timestamp == other.positioned.timestamp)
     }
 
     pub(super) fn is_visible_filler(&self) -> bool {
-        self.placed.is_visible_filler()
+        self.positioned.is_visible_filler()
     }
 }
 
@@ -43,16 +43,16 @@ pub(super) struct Records<'a> {
 }
 
 /// Why records were not saved.
-pub(super) enum NotSaved {
+pub(super) enum SaveError {
     /// They cannot be read now, for this reason.
     Read(String),
     /// They do not fit, or the file cannot be written.
     File(io::Error),
 }
 
-impl From<io::Error> for NotSaved {
+impl From<io::Error> for SaveError {
     fn from(error: io::Error) -> Self {
-        NotSaved::File(error)
+        SaveError::File(error)
     }
 }
 
@@ -67,9 +67,10 @@ impl<'a> Records<'a> {
         while self.rest.is_empty() && self.next < end {
             let Some((header, bytes)) = self.batch().await? else { break };
             let records =
-                batch::placed(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
+                batch::positioned(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
             let is_stamped_by_broker = header.is_stamped_by_broker();
-            self.rest.extend(records.into_iter().map(|placed| Record { placed, is_stamped_by_broker }));
+            self.rest
+                .extend(records.into_iter().map(|positioned| Record { positioned, is_stamped_by_broker }));
         }
         Ok(self.rest.pop_front_if(|record| record.offset() < end))
     }
@@ -78,17 +79,17 @@ impl<'a> Records<'a> {
     /// all files that belong together. They may take half of the free space, and `bytes_max` at most.
     pub(super) async fn save(
         mut self,
-        (dir, place): (&Path, &Place),
+        (dir, place): (&Path, &TopicPartition),
         end: i64,
         saved_bytes: &mut u64,
         bytes_max: u64,
-    ) -> Result<u64, NotSaved> {
-        let mut file = Writer::create(dir, place, self.next).await?;
+    ) -> Result<u64, SaveError> {
+        let mut file = ExportWriter::create(dir, place, self.next).await?;
         // The node needs the same disk for its log.
         let disk = rustix::fs::statvfs(dir).map_err(io::Error::from)?;
         let half = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(*saved_bytes) / 2;
         let mut records = 0;
-        while let Some((header, bytes)) = self.batch().await.map_err(|e| NotSaved::Read(unread(e)))? {
+        while let Some((header, bytes)) = self.batch().await.map_err(|e| SaveError::Read(unread(e)))? {
             records += u64::from(header.count.unsigned_abs());
             *saved_bytes += bytes.len() as u64;
             if *saved_bytes > half {
@@ -99,13 +100,13 @@ impl<'a> Records<'a> {
             }
             file.write(&header, &bytes).await?;
         }
-        self.check_end(place, end).map_err(NotSaved::Read)?;
+        self.check_end(place, end).map_err(SaveError::Read)?;
         file.finish().await?;
         Ok(records)
     }
 
     /// Readers get nothing behind an open transaction, and nothing that the followers lack.
-    pub(super) fn check_end(&self, (topic, partition): &Place, end: i64) -> Result<(), String> {
+    pub(super) fn check_end(&self, (topic, partition): &TopicPartition, end: i64) -> Result<(), String> {
         if self.next >= end {
             return Ok(());
         }
@@ -139,7 +140,7 @@ impl<'a> Records<'a> {
 /// Why a comparison cannot go on, with the remedy.
 pub(super) fn unread(error: ReadError) -> String {
     match error {
-        ReadError::Link(e) => words(e),
+        ReadError::Link(e) => with_remedy(e),
         ReadError::Bad(bad, offset) => {
             format!("both clusters are compared first, and one has {bad} at {offset}")
         }

@@ -1,10 +1,10 @@
 //! Surveys both clusters repeatedly: their topics, partitions and leaders.
 
-use super::context::{Context, Surveyed};
+use super::context::{Context, Survey};
 use super::fencing::writers::Prover;
 use super::metadata::deletions;
-use super::metadata::topics::Topics;
-use crate::link::{Cluster, LinkError, Topology, Wanted};
+use super::metadata::topics::TopicSync;
+use crate::link::{Cluster, LinkError, TopicSelection, Topology};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,8 +21,8 @@ const SEEING: &str = "seeing topics";
 const COMPARING: &str = "comparing the active cluster's brokers";
 
 /// Surveys until it is dropped.
-pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<Surveyed>>>) {
-    let mut topics = Topics::default();
+pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<Survey>>>) {
+    let mut topics = TopicSync::default();
     let mut prover = Prover::default();
     let mut known = BTreeSet::new();
     // Only a cluster that was a standby can have topics that wait for their deletion.
@@ -39,9 +39,9 @@ pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<S
             note(&mut status.target, &target);
         });
         if let (Ok(source), Ok(target)) = (source, target) {
-            let surveyed = Arc::new(prover.look(&context, source, target).await);
-            found.send_replace(Some(surveyed.clone()));
-            if topics.follow(&context, &surveyed).await {
+            let survey = Arc::new(prover.look(&context, source, target).await);
+            found.send_replace(Some(survey.clone()));
+            if topics.follow(&context, &survey).await {
                 continue;
             }
         }
@@ -54,7 +54,7 @@ pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<S
 }
 
 async fn look(cluster: &Cluster) -> Result<Topology, LinkError> {
-    let looked = cluster.topology(Wanted::All).await;
+    let looked = cluster.topology(TopicSelection::All).await;
     if looked.is_err() {
         // Another broker may answer.
         cluster.turn();
@@ -68,14 +68,14 @@ async fn look_again(context: &Context, known: &mut BTreeSet<String>) -> Result<T
     let mut topology = look(&context.source).await?;
     let missing: Vec<&str> = known.iter().map(String::as_str).filter(|name| !topology.has(name)).collect();
     if !missing.is_empty() {
-        topology.hidden = context.source.topology(Wanted::Named(&missing)).await?.hidden;
+        topology.hidden = context.source.topology(TopicSelection::Named(&missing)).await?.hidden;
     }
     let told = (!topology.hidden.is_empty()).then(|| {
         let names = topology.hidden.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         format!("the active cluster hides {names} from our user; give it Describe on them")
     });
-    context.tell_words(SEEING, told);
-    context.tell_words(COMPARING, missing_answer(&topology));
+    context.report_problem(SEEING, told);
+    context.report_problem(COMPARING, missing_answer(&topology));
     let there = topology.topics.keys().chain(&topology.hidden);
     *known = there.filter(|name| context.plan.topics.match_topic(name)).cloned().collect();
     Ok(topology)

@@ -4,7 +4,7 @@
 //! the probe sends a request that a broker must pass on to the controller.
 
 use crate::calls;
-use crate::link::{Cluster, Lane, Topology};
+use crate::link::{Cluster, Topology, TrafficClass};
 use futures::future::{FutureExt, select_ok};
 use std::time::Duration;
 
@@ -16,22 +16,24 @@ const BROKERS_ASKED: usize = 3;
 
 /// What the brokers say of the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Controller {
+pub(super) enum ControllerState {
     /// Brokers answer, and none of them reaches one.
     Missing,
     /// With the end of its log of metadata, if that is known.
     Present(Option<i64>),
 }
 
-pub(super) async fn find(cluster: &Cluster, topology: &Topology) -> Controller {
+pub(super) async fn find(cluster: &Cluster, topology: &Topology) -> ControllerState {
     let brokers = topology.brokers.keys().filter(|id| !topology.silent.contains_key(id)).take(BROKERS_ASKED);
     let ask = |id: i32| async move {
-        calls::metadata_end(&*cluster.lane(id, Lane::Controller).await?, WITHIN).await
+        calls::metadata_end(&*cluster.connection_for(id, TrafficClass::Controller).await?, WITHIN).await
     };
     let asked: Vec<_> = brokers.map(|id| ask(*id).boxed()).collect();
     match topology.controller {
-        None => Controller::Missing,
-        Some(_) if asked.is_empty() => Controller::Present(None),
-        Some(_) => select_ok(asked).await.map_or(Controller::Missing, |(end, _)| Controller::Present(end)),
+        None => ControllerState::Missing,
+        Some(_) if asked.is_empty() => ControllerState::Present(None),
+        Some(_) => {
+            select_ok(asked).await.map_or(ControllerState::Missing, |(end, _)| ControllerState::Present(end))
+        }
     }
 }

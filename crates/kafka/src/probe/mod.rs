@@ -11,10 +11,10 @@
 mod controller;
 mod rights;
 
-use crate::calls::{At, Place, ends};
-use crate::link::{Cluster, Continuity, Seen, Topology, Wanted};
+use crate::calls::{OffsetSpec, TopicPartition, ends};
+use crate::link::{Cluster, ClusterSample, Continuity, TopicSelection, Topology};
 use crate::{ClusterAccess, LinkError, Patterns};
-use controller::Controller;
+use controller::ControllerState;
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_core::view::ClusterStatus;
@@ -101,7 +101,7 @@ impl ClusterProbe {
             Some(cluster) => cluster.clone(),
             None => self.cluster.insert(Cluster::new(self.access.clone())?).clone(),
         };
-        let (connection, topology) = cluster.greet().await?;
+        let (connection, topology) = cluster.ping().await?;
         self.continuity.see_id(&topology.cluster_id);
         if std::mem::take(&mut self.is_interrupted) {
             self.partitions_at = None;
@@ -138,21 +138,27 @@ impl ClusterProbe {
         }
         let continuity = self.continuity.clone();
         Some(async move {
-            let topology = cluster.topology(Wanted::All).await.ok()?;
+            let topology = cluster.topology(TopicSelection::All).await.ok()?;
             let mut status = partitions(&topology);
             // Kafka's own topics too: a backup may lack only the offsets of groups.
             let mut places = topology.places(|_, _| true);
             let (ends, controller) = tokio::join!(
-                ends(&cluster, &topology, &places, At::End),
+                ends(&cluster, &topology, &places, OffsetSpec::End),
                 controller::find(&cluster, &topology)
             );
             let mut ends = ends.unwrap_or_default();
-            let lacks_controller = controller == Controller::Missing;
-            if let Controller::Present(metadata_end) = controller {
-                continuity.see(&Seen { asked_at: now, topology: &topology, ends: &ends, metadata_end });
+            let lacks_controller = controller == ControllerState::Missing;
+            if let ControllerState::Present(metadata_end) = controller {
+                continuity.see(&ClusterSample {
+                    asked_at: now,
+                    topology: &topology,
+                    ends: &ends,
+                    metadata_end,
+                });
                 continuity.save().await;
             }
-            let is_of_users = |(name, _): &Place| topology.topics.get(&**name).is_some_and(|t| !t.internal);
+            let is_of_users =
+                |(name, _): &TopicPartition| topology.topics.get(&**name).is_some_and(|t| !t.internal);
             places.retain(is_of_users);
             ends.retain(|place, _| is_of_users(place));
             let is_unavailable = lacks_controller || 2 * ends.len() < places.len();

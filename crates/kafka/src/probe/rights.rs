@@ -46,7 +46,7 @@ pub(super) async fn missing(
             None => problems.push((lacking, of.topic, 1)),
         }
     }
-    Ok(problems.into_iter().map(|(lacking, first, count)| words(&lacking, &first, count)).collect())
+    Ok(problems.into_iter().map(|(lacking, first, count)| problem_text(&lacking, &first, count)).collect())
 }
 
 fn lacking(permitted: i32, writes: bool) -> String {
@@ -55,7 +55,7 @@ fn lacking(permitted: i32, writes: bool) -> String {
     lacking.map(|(_, name)| *name).collect::<Vec<_>>().join(", ")
 }
 
-fn words(lacking: &str, first: &str, count: usize) -> String {
+fn problem_text(lacking: &str, first: &str, count: usize) -> String {
     let more = if count > 1 { format!(" and {} more topics", count - 1) } else { String::new() };
     format!("our user lacks {lacking} on topic {first}{more}; add ACLs that allow it")
 }
@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(lacking(0x0ff8, true), "");
         assert_eq!(lacking(0x0ff8 & !(1 << 4) & !(1 << 11), true), "Write, AlterConfigs");
         assert_eq!(lacking(0x0ff8 & !(1 << 4) & !(1 << 11), false), "AlterConfigs");
-        let told = words("Write", "orders", 3);
+        let told = problem_text("Write", "orders", 3);
         assert_eq!(told, "our user lacks Write on topic orders and 2 more topics; add ACLs that allow it");
     }
 }

@@ -1,6 +1,6 @@
 //! Fetch, version 11.
 
-use super::{Malformed, get_array, get_bytes, get_i16, get_i32, get_i64, get_string, put_string};
+use super::{MalformedResponse, get_array, get_bytes, get_i16, get_i32, get_i64, get_string, put_string};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -76,12 +76,12 @@ pub(crate) struct Response {
     pub(crate) throttle: Duration,
     pub(crate) error: i16,
     pub(crate) session_id: i32,
-    pub(crate) partitions: Vec<Fetched>,
+    pub(crate) partitions: Vec<FetchPartitionResponse>,
 }
 
 /// The response for one partition.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Fetched {
+pub(crate) struct FetchPartitionResponse {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) error: i16,
@@ -96,7 +96,7 @@ pub(crate) struct Fetched {
     pub(crate) records: BytesMut,
 }
 
-pub(crate) fn decode(mut bytes: BytesMut) -> Result<Response, Malformed> {
+pub(crate) fn decode(mut bytes: BytesMut) -> Result<Response, MalformedResponse> {
     let bytes = &mut bytes;
     let throttle = Duration::from_millis(u64::try_from(get_i32(bytes)?).unwrap_or(0));
     let error = get_i16(bytes)?;
@@ -108,7 +108,7 @@ pub(crate) fn decode(mut bytes: BytesMut) -> Result<Response, Malformed> {
     Ok(Response { throttle, error, session_id, partitions: topics.into_iter().flatten().collect() })
 }
 
-fn partition(bytes: &mut BytesMut, topic: &str) -> Result<Fetched, Malformed> {
+fn partition(bytes: &mut BytesMut, topic: &str) -> Result<FetchPartitionResponse, MalformedResponse> {
     let partition = get_i32(bytes)?;
     let error = get_i16(bytes)?;
     let end = get_i64(bytes)?;
@@ -118,7 +118,16 @@ fn partition(bytes: &mut BytesMut, topic: &str) -> Result<Fetched, Malformed> {
     let _preferred_replica = get_i32(bytes)?;
     let length = usize::try_from(get_i32(bytes)?).unwrap_or(0);
     let records = get_bytes(bytes, length)?;
-    Ok(Fetched { topic: topic.to_owned(), partition, error, end, stable_end, start, aborted, records })
+    Ok(FetchPartitionResponse {
+        topic: topic.to_owned(),
+        partition,
+        error,
+        end,
+        stable_end,
+        start,
+        aborted,
+        records,
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Produce, version 8.
 
-use super::{Malformed, get_array, get_i16, get_i32, get_i64, get_nullable_string, get_string, put_string};
+use super::{
+    MalformedResponse, get_array, get_i16, get_i32, get_i64, get_nullable_string, get_string, put_string,
+};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 
@@ -33,7 +35,7 @@ pub(crate) fn encode(batches: &BTreeMap<&str, Vec<(i32, Bytes)>>, timeout_ms: i3
 
 /// The response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Produced {
+pub(crate) struct ProducePartitionResponse {
     pub(crate) topic: String,
     pub(crate) partition: i32,
     pub(crate) error: i16,
@@ -43,7 +45,7 @@ pub(crate) struct Produced {
     pub(crate) message: Option<String>,
 }
 
-pub(crate) fn decode(mut bytes: BytesMut) -> Result<Vec<Produced>, Malformed> {
+pub(crate) fn decode(mut bytes: BytesMut) -> Result<Vec<ProducePartitionResponse>, MalformedResponse> {
     let topics = get_array(&mut bytes, |bytes| {
         let topic = get_string(bytes)?;
         get_array(bytes, |bytes| partition(bytes, &topic))
@@ -51,7 +53,7 @@ pub(crate) fn decode(mut bytes: BytesMut) -> Result<Vec<Produced>, Malformed> {
     Ok(topics.into_iter().flatten().collect())
 }
 
-fn partition(bytes: &mut BytesMut, topic: &str) -> Result<Produced, Malformed> {
+fn partition(bytes: &mut BytesMut, topic: &str) -> Result<ProducePartitionResponse, MalformedResponse> {
     let partition = get_i32(bytes)?;
     let error = get_i16(bytes)?;
     let base_offset = get_i64(bytes)?;
@@ -62,7 +64,7 @@ fn partition(bytes: &mut BytesMut, topic: &str) -> Result<Produced, Malformed> {
         get_nullable_string(bytes)
     })?;
     let message = get_nullable_string(bytes)?.or_else(|| records.into_iter().flatten().next());
-    Ok(Produced { topic: topic.to_owned(), partition, error, base_offset, message })
+    Ok(ProducePartitionResponse { topic: topic.to_owned(), partition, error, base_offset, message })
 }
 
 #[cfg(test)]
@@ -106,7 +108,7 @@ mod tests {
             .with_partition_responses(vec![one]);
         let mut bytes = BytesMut::new();
         ProduceResponse::default().with_responses(vec![topic]).encode(&mut bytes, VERSION).unwrap();
-        let expected = Produced {
+        let expected = ProducePartitionResponse {
             topic: "orders".into(),
             partition: 3,
             error: 87,

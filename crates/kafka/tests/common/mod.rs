@@ -204,7 +204,7 @@ fn value(index: usize, size: usize) -> Vec<u8> {
 
 /// A record as consumers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct ConsumedRecord {
     pub offset: i64,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
@@ -224,17 +224,21 @@ pub async fn partitions(cluster: &KafkaCluster, topic: &str) -> i32 {
 }
 
 /// All records of a partition up to its current end.
-pub async fn read(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<Seen> {
+pub async fn read(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<ConsumedRecord> {
     read_all(cluster, topic, vec![partition]).await.remove(&partition).unwrap()
 }
 
 /// The committed records of a partition.
-pub async fn read_committed(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<Seen> {
+pub async fn read_committed(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<ConsumedRecord> {
     read_all_as(cluster, topic, vec![partition], "read_committed").await.remove(&partition).unwrap()
 }
 
 /// All records of several partitions.
-async fn read_all(cluster: &KafkaCluster, topic: &str, partitions: Vec<i32>) -> BTreeMap<i32, Vec<Seen>> {
+async fn read_all(
+    cluster: &KafkaCluster,
+    topic: &str,
+    partitions: Vec<i32>,
+) -> BTreeMap<i32, Vec<ConsumedRecord>> {
     read_all_as(cluster, topic, partitions, "read_uncommitted").await
 }
 
@@ -243,7 +247,7 @@ async fn read_all_as(
     topic: &str,
     partitions: Vec<i32>,
     isolation: &'static str,
-) -> BTreeMap<i32, Vec<Seen>> {
+) -> BTreeMap<i32, Vec<ConsumedRecord>> {
     let mut config = client(cluster);
     config
         .set("group.id", "test-reader")
@@ -278,11 +282,11 @@ async fn read_all_as(
     tokio::task::spawn_blocking(read).await.unwrap()
 }
 
-fn as_seen(message: &impl Message) -> Seen {
+fn as_seen(message: &impl Message) -> ConsumedRecord {
     let headers = message.headers().map(|h| {
         (0..h.count()).map(|i| h.get(i)).map(|h| (h.key.to_owned(), h.value.map(<[u8]>::to_vec))).collect()
     });
-    Seen {
+    ConsumedRecord {
         offset: message.offset(),
         key: message.key().map(<[u8]>::to_vec),
         value: message.payload().map(<[u8]>::to_vec),

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use primacy_kafka::link::Wanted;
+use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_testbed::KafkaCluster;
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ impl Watched {
     async fn ask(&mut self) -> Result<u64> {
         let cluster = self.cluster.as_ref().ok().context("no cluster")?;
         if self.request.is_none() {
-            let topology = cluster.topology(Wanted::Named(&[&self.topic])).await?;
+            let topology = cluster.topology(TopicSelection::Named(&[&self.topic])).await?;
             let topic = topology.topics.get(&self.topic).context("no topic")?;
             let partition = |index: &i32| {
                 ListOffsetsPartition::default()

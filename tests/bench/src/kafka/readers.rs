@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
-use primacy_kafka::link::Coordinating;
+use primacy_kafka::link::CoordinatorKind;
 use primacy_testbed::{KafkaCluster, wait_for};
 use std::time::{Duration, Instant};
 
@@ -143,7 +143,7 @@ pub(super) async fn commit(
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
     let link = link(cluster)?;
-    let answer = link.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = link.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
     let failed = answer.topics.iter().flat_map(|t| &t.partitions).find(|p| p.error_code != 0);
     ensure!(failed.is_none(), "{group} cannot commit: {failed:?}");
     Ok(())
@@ -156,7 +156,7 @@ async fn committed(cluster: &KafkaCluster, group: &str, topic: &str) -> Result<O
         .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
         .with_topics(Some(vec![topic]));
     let link = link(cluster)?;
-    let answer = link.coordinator(Coordinating::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = link.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
     ensure!(answer.error_code == 0, "{group} cannot be read: error {}", answer.error_code);
     let partitions = answer.topics.iter().flat_map(|t| &t.partitions);
     Ok(partitions.map(|p| p.committed_offset).find_map(|offset| u64::try_from(offset).ok()))

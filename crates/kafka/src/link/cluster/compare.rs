@@ -6,7 +6,7 @@
 //! brokers learn of changes in the same order. So the answer with a higher epoch is newer as a whole. An
 //! answer that is older than an earlier one is refused.
 
-use super::{ASK, Cluster, Connection, Known, Lane, LinkError, Topology, Wanted, ask};
+use super::{ASK, Cluster, ClusterState, Connection, LinkError, TopicSelection, Topology, TrafficClass, ask};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ type Epochs = BTreeMap<(Uuid, i32), i32>;
 
 /// What earlier comparisons have shown.
 #[derive(Default)]
-pub(super) struct Compared {
+pub(super) struct BrokerComparison {
     /// The leader epochs in the newest answer.
     epochs: Arc<Epochs>,
     /// The broker that was asked second.
@@ -32,7 +32,7 @@ pub(super) struct Compared {
     pub(super) outdated: Option<LinkError>,
 }
 
-impl Compared {
+impl BrokerComparison {
     pub(super) fn has_answers(&self) -> bool {
         !self.epochs.is_empty()
     }
@@ -57,9 +57,10 @@ impl Cluster {
         };
         if is_first {
             // The second broker is chosen among those that the first one names.
-            self.learn(&ask(&entry, Wanted::None, ASK).await?);
+            self.learn(&ask(&entry, TopicSelection::None, ASK).await?);
         }
-        let (first, second) = tokio::join!(ask(&entry, Wanted::All, ASK), self.ask_another(entry.address()));
+        let (first, second) =
+            tokio::join!(ask(&entry, TopicSelection::All, ASK), self.ask_another(entry.address()));
         let (believed, mut newest) = match (first, second) {
             (Ok(first), Some((other, second))) if is_newer(&second, &first, entry.address()) => {
                 (other, second)
@@ -76,7 +77,7 @@ impl Cluster {
             return Err(outdated);
         }
         let mut known = self.known();
-        known.believe(&believed, epochs);
+        known.prefer(&believed, epochs);
         let address = |id: &i32| newest.brokers.get(id).map(|broker| broker.address.as_str());
         known.compared.silent.retain(|id, _| address(id).is_some_and(|at| at != believed.address()));
         newest.silent.clone_from(&known.compared.silent);
@@ -87,9 +88,9 @@ impl Cluster {
     async fn ask_another(&self, asked: &str) -> Option<(Arc<Connection>, Topology)> {
         let id = self.known().another(asked)?;
         let asking = async {
-            let reached = primacy_runtime::timeout(PATIENCE, self.reach(id, Lane::Compare)).await;
+            let reached = primacy_runtime::timeout(PATIENCE, self.reach(id, TrafficClass::Compare)).await;
             let connection = reached.unwrap_or_else(|_| Err(LinkError::Timeout(format!("broker {id}"))))?;
-            let topology = ask(&connection, Wanted::All, PATIENCE).await?;
+            let topology = ask(&connection, TopicSelection::All, PATIENCE).await?;
             Ok((connection, topology))
         };
         let answer = asking.await;
@@ -107,9 +108,9 @@ impl Cluster {
     }
 }
 
-impl Known {
+impl ClusterState {
     /// Sends requests to this broker from now on, unless another request has had a newer answer meanwhile.
-    fn believe(&mut self, broker: &Arc<Connection>, epochs: Epochs) {
+    fn prefer(&mut self, broker: &Arc<Connection>, epochs: Epochs) {
         if is_older(&epochs, &self.compared.epochs) {
             return;
         }
@@ -124,7 +125,7 @@ impl Known {
 
     /// The broker to ask beside the one at this address.
     fn another(&mut self, asked: &str) -> Option<i32> {
-        let Known { addresses, compared, .. } = self;
+        let ClusterState { addresses, compared, .. } = self;
         let others = || addresses.iter().filter(|(_, address)| *address != asked).map(|(id, _)| *id);
         let wanted = compared.next.take().filter(|next| others().any(|id| id == *next));
         let next = wanted.or_else(|| others().find(|id| *id > compared.last)).or_else(|| others().next())?;
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn the_second_broker_is_another_one_each_time() {
-        let mut known = Known::default();
+        let mut known = ClusterState::default();
         assert_eq!(known.another("broker-1"), None);
         known.addresses = (1..=3).map(|id| (id, format!("broker-{id}"))).collect();
         assert_eq!([(); 3].map(|()| known.another("broker-1")), [Some(2), Some(3), Some(2)]);

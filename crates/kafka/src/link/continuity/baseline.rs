@@ -6,7 +6,7 @@
 //! most of the partitions that were written last are shorter. One partition that loses its end, as in an
 //! unclean election, is left to the mirror.
 
-use crate::calls::Place;
+use crate::calls::TopicPartition;
 use crate::link::Topology;
 use primacy_core::Moment;
 use primacy_core::view::Reset;
@@ -25,19 +25,19 @@ const EXAMINED_EVERY: Duration = Duration::from_secs(2);
 const METADATA_STEP: i64 = 32;
 
 /// The topics and end offsets of a cluster at one moment.
-pub(crate) struct Seen<'a> {
+pub(crate) struct ClusterSample<'a> {
     /// When the request was sent. What the node learnt after this moment may be newer than this sample.
     pub(crate) asked_at: Moment,
     /// With all topics.
     pub(crate) topology: &'a Topology,
     /// The ends of some partitions.
-    pub(crate) ends: &'a BTreeMap<Place, i64>,
+    pub(crate) ends: &'a BTreeMap<TopicPartition, i64>,
     pub(crate) metadata_end: Option<i64>,
 }
 
 /// What a cluster must still have before a missing topic, group or ACL counts as deleted rather than lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Holding {
+pub(crate) enum RequiredData {
     /// Its metadata log, and enough partitions that it does not count as set back.
     Metadata,
     /// The metadata log and every partition.
@@ -52,23 +52,23 @@ pub(super) struct Baseline {
     /// The highest end of the metadata, and when it was seen.
     metadata: Option<(i64, Moment)>,
     is_metadata_shorter: bool,
-    partitions: BTreeMap<(Uuid, i32), Partition>,
+    partitions: BTreeMap<(Uuid, i32), PartitionBaseline>,
     /// It stays set until every partition is back, because the metadata grows by itself.
     is_set_back: bool,
     /// When the cluster was last seen with all that it had.
     whole_at: Moment,
 }
 
-struct Partition {
+struct PartitionBaseline {
     end: i64,
     leader_epoch: i32,
     seen_at: Moment,
     grew_at: Option<Moment>,
-    state: State,
+    state: PartitionIntegrity,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum PartitionIntegrity {
     Whole,
     Shorter,
     /// Its topic is not listed, and the metadata does not show that it was deleted. Also the state of each
@@ -94,7 +94,7 @@ impl Baseline {
         self.other_id = is_other.then(|| cluster_id.to_owned());
     }
 
-    pub(super) fn see(&mut self, seen: &Seen<'_>, now: Moment) {
+    pub(super) fn see(&mut self, seen: &ClusterSample<'_>, now: Moment) {
         self.see_id(&seen.topology.cluster_id);
         if self.other_id.is_some() {
             return;
@@ -104,7 +104,8 @@ impl Baseline {
         }
         self.compare_topics(seen);
         self.compare_ends(seen);
-        let lacks_any = self.partitions.values().any(|partition| partition.state != State::Whole);
+        let lacks_any =
+            self.partitions.values().any(|partition| partition.state != PartitionIntegrity::Whole);
         self.is_set_back =
             lacks_any && (self.is_set_back || self.is_metadata_shorter || self.lacks_last_writes());
         // A restored backup may have topics that the original disks lack.
@@ -118,7 +119,7 @@ impl Baseline {
     /// counts it as intact.
     pub(super) fn doubt(&mut self, doubts: bool) {
         if self.is_set_back != doubts {
-            let state = if doubts { State::Missing } else { State::Whole };
+            let state = if doubts { PartitionIntegrity::Missing } else { PartitionIntegrity::Whole };
             self.partitions.values_mut().for_each(|partition| partition.state = state);
             self.is_set_back = doubts && !self.partitions.is_empty();
         }
@@ -143,12 +144,12 @@ impl Baseline {
             let [id, number, end, leader_epoch, is_recent] = line.split(' ').collect::<Vec<_>>()[..] else {
                 return None;
             };
-            let known = Partition {
+            let known = PartitionBaseline {
                 end: end.parse().ok()?,
                 leader_epoch: leader_epoch.parse().ok()?,
                 seen_at: Moment(0),
                 grew_at: is_recent.parse::<bool>().ok()?.then_some(Moment(0)),
-                state: State::Whole,
+                state: PartitionIntegrity::Whole,
             };
             Some(((id.parse().ok()?, number.parse().ok()?), known))
         };
@@ -161,8 +162,11 @@ impl Baseline {
         let reason = if let Some(other) = &self.other_id {
             format!("answers as cluster {other}, and cluster {} was made active", self.cluster_id)
         } else if self.is_set_back {
-            let lacking =
-                self.partitions.values().filter(|partition| partition.state != State::Whole).count();
+            let lacking = self
+                .partitions
+                .values()
+                .filter(|partition| partition.state != PartitionIntegrity::Whole)
+                .count();
             format!("was set back to an earlier state: {lacking} of its partitions are shorter or missing")
         } else {
             return None;
@@ -171,10 +175,10 @@ impl Baseline {
         Some(Reset { is_other_cluster: self.other_id.is_some(), reason, age_ms })
     }
 
-    pub(super) fn has(&self, holding: Holding) -> bool {
-        let is_whole = |partition: &Partition| partition.state == State::Whole;
+    pub(super) fn has(&self, holding: RequiredData) -> bool {
+        let is_whole = |partition: &PartitionBaseline| partition.state == PartitionIntegrity::Whole;
         let has_metadata = self.other_id.is_none() && !self.is_metadata_shorter && !self.is_set_back;
-        has_metadata && (holding == Holding::Metadata || self.partitions.values().all(is_whole))
+        has_metadata && (holding == RequiredData::Metadata || self.partitions.values().all(is_whole))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -182,7 +186,7 @@ impl Baseline {
     }
 
     /// Forgets the topics that were deleted.
-    fn compare_topics(&mut self, seen: &Seen<'_>) {
+    fn compare_topics(&mut self, seen: &ClusterSample<'_>) {
         let listed: BTreeSet<Uuid> = seen.topology.topics.values().map(|topic| topic.id).collect();
         let is_current = !self.is_set_back
             && !self.is_metadata_shorter
@@ -190,30 +194,36 @@ impl Baseline {
         self.partitions.retain(|(id, _), known| {
             let is_missing = !listed.contains(id) && known.seen_at <= seen.asked_at;
             if is_missing {
-                known.state = State::Missing;
+                known.state = PartitionIntegrity::Missing;
             }
             !(is_missing && is_current)
         });
     }
 
-    fn compare_ends(&mut self, seen: &Seen<'_>) {
+    fn compare_ends(&mut self, seen: &ClusterSample<'_>) {
         for (place, end, leader_epoch) in seen.partitions() {
             let Some(known) = self.partitions.get_mut(&place) else { continue };
             if end >= known.end {
-                known.state = State::Whole;
+                known.state = PartitionIntegrity::Whole;
             } else if known.seen_at <= seen.asked_at
                 // A former leader that does not know of its successor yet has an earlier end too.
                 && (leader_epoch >= known.leader_epoch || self.is_metadata_shorter)
             {
-                known.state = State::Shorter;
+                known.state = PartitionIntegrity::Shorter;
             }
         }
     }
 
-    fn learn(&mut self, seen: &Seen<'_>, now: Moment) {
+    fn learn(&mut self, seen: &ClusterSample<'_>, now: Moment) {
         self.metadata = self.metadata.max(seen.metadata_end.map(|end| (end, now)));
         for (place, end, leader_epoch) in seen.partitions() {
-            let new = |grew_at| Partition { end, leader_epoch, seen_at: now, grew_at, state: State::Whole };
+            let new = |grew_at| PartitionBaseline {
+                end,
+                leader_epoch,
+                seen_at: now,
+                grew_at,
+                state: PartitionIntegrity::Whole,
+            };
             let known = self.partitions.entry(place).or_insert_with(|| new(None));
             if end >= known.end {
                 *known = new(if end > known.end { Some(now) } else { known.grew_at });
@@ -221,8 +231,8 @@ impl Baseline {
         }
     }
 
-    fn written(&self) -> impl Iterator<Item = &Partition> + Clone {
-        self.partitions.values().filter(|known| known.end > 0 && known.state != State::Missing)
+    fn written(&self) -> impl Iterator<Item = &PartitionBaseline> + Clone {
+        self.partitions.values().filter(|known| known.end > 0 && known.state != PartitionIntegrity::Missing)
     }
 
     fn last_growth(&self) -> Option<Moment> {
@@ -232,18 +242,18 @@ impl Baseline {
     fn lacks_last_writes(&self) -> bool {
         let last = self.last_growth();
         let recent = self.written().filter(|known| known.is_recent(last));
-        2 * recent.clone().filter(|known| known.state == State::Shorter).count() > recent.count()
+        2 * recent.clone().filter(|known| known.state == PartitionIntegrity::Shorter).count() > recent.count()
     }
 }
 
-impl Partition {
+impl PartitionBaseline {
     /// Whether it is among those that were written last. If none was seen to grow, all are.
     fn is_recent(&self, last_growth: Option<Moment>) -> bool {
         self.grew_at.map(|at| at.after(RECENT)) >= last_growth
     }
 }
 
-impl Seen<'_> {
+impl ClusterSample<'_> {
     /// The topic id and the number of each partition, its end, and the epoch of its leader. Without an id, a topic
     /// that was created again would look like one that lost its records.
     fn partitions(&self) -> impl Iterator<Item = ((Uuid, i32), i64, i32)> {
@@ -261,11 +271,11 @@ mod tests {
     use crate::link::{self, Topic};
 
     /// A cluster whose topics have one partition each. Samples are 10 s apart.
-    struct Looks(Baseline, Moment);
+    struct SampledCluster(Baseline, Moment);
 
-    impl Looks {
-        fn new() -> Looks {
-            Looks(Baseline::new("a", Moment(0)), Moment(0))
+    impl SampledCluster {
+        fn new() -> SampledCluster {
+            SampledCluster(Baseline::new("a", Moment(0)), Moment(0))
         }
 
         /// Topics come as id, end and leader epoch. Returns whether the cluster counts as reset.
@@ -280,17 +290,20 @@ mod tests {
             let topics = topics.iter().map(topic).collect();
             let topology = Topology { cluster_id: "a".to_owned(), topics, ..Topology::default() };
             self.1 = self.1.after(Duration::from_secs(10));
-            self.0.see(&Seen { asked_at: self.1, topology: &topology, ends: &ends, metadata_end }, self.1);
+            self.0.see(
+                &ClusterSample { asked_at: self.1, topology: &topology, ends: &ends, metadata_end },
+                self.1,
+            );
             self.0.reset(self.1).is_some()
         }
     }
 
     #[test]
     fn deleted_topics_are_no_reset_and_a_formatted_cluster_is_one_for_good() {
-        let mut looks = Looks::new();
+        let mut looks = SampledCluster::new();
         assert!(!looks.see(Some(100), &[(1, 50, 0), (2, 50, 0)]));
-        assert!(!looks.see(Some(120), &[(3, 0, 0)]) && looks.0.has(Holding::Everything));
-        assert!(!looks.see(None, &[]) && !looks.0.has(Holding::Everything));
+        assert!(!looks.see(Some(120), &[(3, 0, 0)]) && looks.0.has(RequiredData::Everything));
+        assert!(!looks.see(None, &[]) && !looks.0.has(RequiredData::Everything));
         assert!(looks.see(Some(10), &[]));
         assert!(looks.see(Some(500), &[]));
         assert!(!looks.see(Some(600), &[(3, 0, 1)]), "it has its disks back");
@@ -298,7 +311,7 @@ mod tests {
 
     #[test]
     fn a_backup_lacks_the_last_writes_whatever_its_metadata_says() {
-        let mut looks = Looks::new();
+        let mut looks = SampledCluster::new();
         looks.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
         looks.see(Some(110), &[(1, 60, 0), (2, 50, 0), (3, 50, 0)]);
         assert!(!looks.see(Some(120), &[(1, 55, -1), (2, 50, 0), (3, 50, 0)]), "a former leader answers");
@@ -307,15 +320,17 @@ mod tests {
 
     #[test]
     fn one_partition_of_several_that_loses_its_end_is_no_reset_and_stops_deletions() {
-        let mut looks = Looks::new();
+        let mut looks = SampledCluster::new();
         looks.see(None, &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
-        assert!(!looks.see(None, &[(1, 40, 1), (2, 50, 0), (3, 50, 0)]) && !looks.0.has(Holding::Everything));
-        assert!(looks.0.has(Holding::Metadata));
+        assert!(
+            !looks.see(None, &[(1, 40, 1), (2, 50, 0), (3, 50, 0)]) && !looks.0.has(RequiredData::Everything)
+        );
+        assert!(looks.0.has(RequiredData::Metadata));
     }
 
     #[test]
     fn a_node_that_has_restarted_knows_what_was_written_last() {
-        let (mut before, mut after) = (Looks::new(), Looks::new());
+        let (mut before, mut after) = (SampledCluster::new(), SampledCluster::new());
         before.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
         before.see(Some(110), &[(1, 60, 0), (2, 50, 0), (3, 50, 0)]);
         after.0.recall(&before.0.text());
@@ -325,13 +340,13 @@ mod tests {
 
     #[test]
     fn a_cluster_that_was_found_set_back_must_show_every_partition_again() {
-        let mut looks = Looks::new();
+        let mut looks = SampledCluster::new();
         looks.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
         looks.0.doubt(true);
         assert!(looks.0.reset(looks.1).is_some());
         assert!(looks.see(Some(500), &[(1, 50, 1), (2, 50, 1), (4, 50, 1)]));
         assert!(!looks.see(Some(120), &[(1, 50, 1), (2, 50, 1), (3, 50, 1)]), "only the backup had topic 4");
-        assert!(looks.0.has(Holding::Everything));
+        assert!(looks.0.has(RequiredData::Everything));
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Sends batches to the target's brokers, and judges their answers.
 
-use super::partition::Part;
-use super::push::{IN_FLIGHT_MAX, Job, Push, Pushed, Sent, TIMEOUT_MS};
-use super::{Ended, Engine, READING, REST, WRITING};
-use crate::mirror::decisions::{self, Ack};
+use super::partition::PartitionState;
+use super::push::{IN_FLIGHT_MAX, InFlightBatch, ProduceJob, ProduceQueue, ProduceResult, TIMEOUT_MS};
+use super::{Engine, ExitReason, READING, RETRY_PAUSE, WRITING};
+use crate::mirror::decisions::{self, AckDecision};
 use crate::wire::produce;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -38,7 +38,7 @@ impl Engine {
             let push = self
                 .pushes
                 .entry(broker)
-                .or_insert_with(|| Push::start(broker, context.writer(), results.clone()));
+                .or_insert_with(|| ProduceQueue::start(broker, context.writer(), results.clone()));
             while push.in_flight < IN_FLIGHT_MAX {
                 let Some(job) = gather(&mut self.parts, &parts, now) else { break };
                 push.send(job);
@@ -58,8 +58,8 @@ impl Engine {
         holds
     }
 
-    pub(super) fn on_pushed(&mut self, pushed: Pushed) -> Option<Ended> {
-        let Pushed { broker, batches, answer } = pushed;
+    pub(super) fn on_pushed(&mut self, pushed: ProduceResult) -> Option<ExitReason> {
+        let ProduceResult { broker, batches, answer } = pushed;
         if let Some(push) = self.pushes.get_mut(&broker) {
             push.in_flight = push.in_flight.saturating_sub(1);
         }
@@ -107,29 +107,29 @@ impl Engine {
             }
             let words = answer.message.as_deref();
             match decisions::acknowledged(place.1, sent.base, answer.error, answer.base_offset, words) {
-                Ack::Taken => {
+                AckDecision::Taken => {
                     self.parts[sent.part].taken(sent.base);
-                    self.troubles.remove(&(WRITING, sent.part));
+                    self.partition_problems.remove(&(WRITING, sent.part));
                 }
-                Ack::Again => {
+                AckDecision::Again => {
                     if let Some(error) = ResponseError::try_from_code(answer.error) {
-                        self.suffer(WRITING, sent.part, error);
+                        self.record_problem(WRITING, sent.part, error);
                     }
                     self.again(sent, now);
                     self.context.look.notify_one();
                 }
                 // The batch follows one that failed, and is sent again with it.
-                Ack::Resync if self.parts[sent.part].is_failed() => self.again(sent, now),
-                Ack::Resync => self.parts[sent.part].restart(now + REST),
-                Ack::Fenced => return Some(Ended::Fenced),
-                Ack::Refuse(why) => self.refuse_part(sent.part, why),
+                AckDecision::Resync if self.parts[sent.part].is_failed() => self.again(sent, now),
+                AckDecision::Resync => self.parts[sent.part].restart(now + RETRY_PAUSE),
+                AckDecision::Fenced => return Some(ExitReason::Fenced),
+                AckDecision::Refuse(why) => self.refuse_part(sent.part, why),
             }
         }
         None
     }
 
     /// Records a problem of a partition, unless only its leader has moved.
-    pub(super) fn suffer(&mut self, doing: &'static str, part: usize, error: ResponseError) {
+    pub(super) fn record_problem(&mut self, doing: &'static str, part: usize, error: ResponseError) {
         let topic = &self.parts[part].place.0;
         let remedy = match error {
             ResponseError::NotLeaderOrFollower
@@ -159,19 +159,19 @@ impl Engine {
             }
             _ => "look into the broker's log".into(),
         };
-        self.troubles.insert((doing, part), format!("{error}; {remedy}"));
+        self.partition_problems.insert((doing, part), format!("{error}; {remedy}"));
     }
 
-    fn again(&mut self, sent: Sent, now: Instant) {
+    fn again(&mut self, sent: InFlightBatch, now: Instant) {
         let part = &mut self.parts[sent.part];
         if part.generation == sent.generation {
-            part.again(now + REST);
+            part.again(now + RETRY_PAUSE);
         }
     }
 }
 
 /// Builds one request with one batch of each partition that has one.
-fn gather(parts: &mut [Part], ready: &[usize], now: Instant) -> Option<Job> {
+fn gather(parts: &mut [PartitionState], ready: &[usize], now: Instant) -> Option<ProduceJob> {
     let mut batches: BTreeMap<Arc<str>, Vec<(i32, Bytes)>> = BTreeMap::new();
     let mut sent = Vec::new();
     let mut size = 0;
@@ -183,12 +183,12 @@ fn gather(parts: &mut [Part], ready: &[usize], now: Instant) -> Option<Job> {
         if let Some((base, bytes)) = part.send(now) {
             size += bytes.len();
             batches.entry(part.place.0.clone()).or_default().push((part.place.1, bytes));
-            sent.push(Sent { part: *index, generation: part.generation, base });
+            sent.push(InFlightBatch { part: *index, generation: part.generation, base });
         }
     }
     if sent.is_empty() {
         return None;
     }
     let batches = batches.iter().map(|(topic, batches)| (&**topic, batches.clone())).collect();
-    Some(Job { segments: produce::encode(&batches, TIMEOUT_MS), batches: sent })
+    Some(ProduceJob { segments: produce::encode(&batches, TIMEOUT_MS), batches: sent })
 }

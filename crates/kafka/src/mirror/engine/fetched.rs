@@ -1,27 +1,33 @@
 //! Judges the answer of the source for one partition, and queues its batches.
 
-use super::partition::{Origin, Part};
-use super::{Engine, READING, REST};
+use super::partition::{PartitionState, SourceRange};
+use super::{Engine, READING, RETRY_PAUSE};
 use crate::batch::{self, BadBatch, Header};
-use crate::mirror::decisions::{self, GAP_MAX, Take};
+use crate::mirror::decisions::{self, BatchDecision, GAP_MAX};
 use crate::mirror::{Gaps, Unaligned};
-use crate::wire::fetch::Fetched;
+use crate::wire::fetch::FetchPartitionResponse;
 use bytes::BytesMut;
 use kafka_protocol::error::ResponseError;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::OwnedSemaphorePermit;
 
-type Share = Arc<OwnedSemaphorePermit>;
+type BufferShare = Arc<OwnedSemaphorePermit>;
 
 impl Engine {
-    pub(super) fn on_fetched(&mut self, index: usize, fetched: Fetched, share: &Share, now: Instant) {
+    pub(super) fn on_fetched(
+        &mut self,
+        index: usize,
+        fetched: FetchPartitionResponse,
+        share: &BufferShare,
+        now: Instant,
+    ) {
         let part = &mut self.parts[index];
         match ResponseError::try_from_code(fetched.error) {
             None => {
-                part.heard(fetched.end, now);
+                part.note_source_end(fetched.end, now);
                 part.open_from = Some(fetched.stable_end).filter(|stable| (0..fetched.end).contains(stable));
-                self.troubles.remove(&(READING, index));
+                self.partition_problems.remove(&(READING, index));
                 if let Err(why) = self.take_batches(index, fetched, share, now) {
                     self.refuse_part(index, why);
                 }
@@ -36,8 +42,8 @@ impl Engine {
                 if let (ResponseError::FencedLeaderEpoch, Some(leader)) = (error, part.source_leader) {
                     self.context.source.compare_with(leader);
                 }
-                part.restart(now + REST);
-                self.suffer(READING, index, error);
+                part.restart(now + RETRY_PAUSE);
+                self.record_problem(READING, index, error);
                 self.context.look.notify_one();
             }
         }
@@ -47,11 +53,11 @@ impl Engine {
     fn take_batches(
         &mut self,
         index: usize,
-        fetched: Fetched,
-        share: &Share,
+        fetched: FetchPartitionResponse,
+        share: &BufferShare,
         now: Instant,
     ) -> Result<(), Unaligned> {
-        let Fetched { start, aborted, mut records, .. } = fetched;
+        let FetchPartitionResponse { start, aborted, mut records, .. } = fetched;
         let (gaps, part) = (self.context.plan.gaps, &mut self.parts[index]);
         let partition = part.place.1;
         let deleted = part.source_start - part.next;
@@ -62,7 +68,7 @@ impl Engine {
             }
             part.fill(deleted, 0, share);
         }
-        let mut transactions = batch::Aborted::new(aborted);
+        let mut transactions = batch::AbortedTransactions::new(aborted);
         loop {
             let part = &mut self.parts[index];
             let next = part.next;
@@ -80,8 +86,8 @@ impl Engine {
             let was_moved = part.translation.is_some();
             let Some(take) = decide(part, &header, gaps, is_aborted, share) else { return Ok(()) };
             match take {
-                Take::Refuse(why) => return Err(why),
-                Take::Copy => self.meter.copied(header.count, header.size),
+                BatchDecision::Refuse(why) => return Err(why),
+                BatchDecision::Copy => self.meter.copied(header.count, header.size),
                 _ => {}
             }
             let has_room = queue(part, &take, &header, bytes, share).map_err(unreadable)?;
@@ -96,7 +102,7 @@ impl Engine {
 }
 
 /// A batch with only those records that are copied as records.
-fn visible(part: &Part, header: Header, bytes: BytesMut) -> Result<(Header, BytesMut), BadBatch> {
+fn visible(part: &PartitionState, header: Header, bytes: BytesMut) -> Result<(Header, BytesMut), BadBatch> {
     batch::verify(&bytes)?;
     let (header, bytes) = batch::drop_fillers(header, bytes)?;
     if header.base_offset < part.keyless_before {
@@ -107,16 +113,22 @@ fn visible(part: &Part, header: Header, bytes: BytesMut) -> Result<(Header, Byte
 }
 
 /// Deals with the gap before a batch, and decides what to do with the batch itself. None if there is no room.
-fn decide(part: &mut Part, header: &Header, gaps: Gaps, is_aborted: bool, share: &Share) -> Option<Take> {
-    let take = |part: &Part| {
+fn decide(
+    part: &mut PartitionState,
+    header: &Header,
+    gaps: Gaps,
+    is_aborted: bool,
+    share: &BufferShare,
+) -> Option<BatchDecision> {
+    let take = |part: &PartitionState| {
         let is_moved = part.translation.is_some();
         let gaps = if is_moved { Gaps::Translate } else { gaps };
         decisions::take(part.place.1, part.next, header, gaps, is_aborted, is_moved)
     };
     match take(part) {
-        Take::FillBefore(count) => part.fill(count, header.max_timestamp, share).then(|| take(part)),
-        Take::Rebuild if !part.has_room() => None,
-        Take::LeaveOut(end) if end < header.end() => {
+        BatchDecision::FillBefore(count) => part.fill(count, header.max_timestamp, share).then(|| take(part)),
+        BatchDecision::Rebuild if !part.has_room() => None,
+        BatchDecision::LeaveOut(end) if end < header.end() => {
             part.leave_out(end);
             Some(take(part))
         }
@@ -126,32 +138,33 @@ fn decide(part: &mut Part, header: &Header, gaps: Gaps, is_aborted: bool, share:
 
 /// Returns false if there was no room for all of the batch.
 fn queue(
-    part: &mut Part,
-    take: &Take,
+    part: &mut PartitionState,
+    take: &BatchDecision,
     header: &Header,
     bytes: BytesMut,
-    share: &Share,
+    share: &BufferShare,
 ) -> Result<bool, BadBatch> {
-    let mut origin = Origin { from: header.base_offset.max(part.next), end: header.end(), thinned: false };
+    let mut origin =
+        SourceRange { from: header.base_offset.max(part.next), end: header.end(), thinned: false };
     let (plain, count) = match *take {
-        Take::Skip | Take::FillBefore(_) | Take::Refuse(_) => return Ok(true),
-        Take::FillInstead(count) => return Ok(part.fill(count, header.max_timestamp, share)),
-        Take::LeaveOut(end) => {
+        BatchDecision::Skip | BatchDecision::FillBefore(_) | BatchDecision::Refuse(_) => return Ok(true),
+        BatchDecision::FillInstead(count) => return Ok(part.fill(count, header.max_timestamp, share)),
+        BatchDecision::LeaveOut(end) => {
             part.leave_out(end);
             return Ok(true);
         }
-        Take::Copy => {
-            part.enqueue(bytes, header.count, Origin { from: header.base_offset, ..origin }, share);
+        BatchDecision::Copy => {
+            part.enqueue(bytes, header.count, SourceRange { from: header.base_offset, ..origin }, share);
             return Ok(true);
         }
-        Take::CopyRest(there) => (batch::cut(header, &bytes.freeze(), there)?, header.count - there),
-        Take::Rebuild => {
+        BatchDecision::CopyRest(there) => (batch::cut(header, &bytes.freeze(), there)?, header.count - there),
+        BatchDecision::Rebuild => {
             let dense = batch::rebuild(header, &bytes.freeze(), part.fillers)?;
             let whole = batch::first(&dense)?.ok_or(BadBatch::Malformed)?;
             let there = i32::try_from(origin.from - header.base_offset).map_err(|_| BadBatch::Malformed)?;
             (if there > 0 { batch::cut(&whole, &dense.freeze(), there)? } else { dense }, whole.count - there)
         }
-        Take::Condense => {
+        BatchDecision::Condense => {
             let dense = batch::condense(header, &bytes.freeze())?;
             // From its first gap on, offsets differ.
             part.leave_out(header.base_offset);
@@ -160,7 +173,7 @@ fn queue(
         }
     };
     let packed = batch::pack(header, plain)?;
-    if *take == Take::Rebuild {
+    if *take == BatchDecision::Rebuild {
         part.mark();
     }
     part.enqueue(packed, count, origin, share);

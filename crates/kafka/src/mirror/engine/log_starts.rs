@@ -9,10 +9,10 @@
 //! with the same leader.
 
 use super::Engine;
-use super::periodic::Aside;
-use crate::calls::{At, Place, delete_records, ends};
+use super::periodic::TaskResult;
+use crate::calls::{OffsetSpec, TopicPartition, delete_records, ends};
 use crate::link::LinkError;
-use crate::mirror::context::{Context, Surveyed};
+use crate::mirror::context::{Context, Survey};
 use futures::FutureExt;
 use kafka_protocol::error::ResponseError;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ const EVERY: Duration = Duration::from_secs(5);
 const DELETING: &str = "deleting what the source has deleted";
 
 /// Where a log begins on both clusters.
-struct Start {
+struct LogStart {
     part: usize,
     /// The part's generation at the time of the request.
     generation: u64,
@@ -38,9 +38,9 @@ struct Start {
 /// The starts of logs, and when to ask for them again.
 pub(super) struct LogStarts {
     due: Option<Instant>,
-    answers: (mpsc::UnboundedSender<Vec<Start>>, mpsc::UnboundedReceiver<Vec<Start>>),
+    answers: (mpsc::UnboundedSender<Vec<LogStart>>, mpsc::UnboundedReceiver<Vec<LogStart>>),
     /// The last answer, with the survey that was the latest when it arrived.
-    unconfirmed: Option<(Arc<Surveyed>, Vec<Start>)>,
+    unconfirmed: Option<(Arc<Survey>, Vec<LogStart>)>,
 }
 
 impl Default for LogStarts {
@@ -67,13 +67,13 @@ impl Engine {
             let parts = self.parts.iter().enumerate();
             let parts = parts.map(|(index, part)| (index, part.generation, part.place.clone())).collect();
             let answers = self.log_starts.answers.0.clone();
-            self.asides.push(ask(self.context.clone(), latest, parts, answers).boxed());
+            self.tasks.push(ask(self.context.clone(), latest, parts, answers).boxed());
         }
     }
 
     /// Deletes what the target has before the source's first record.
-    fn delete(&mut self, starts: &[Start]) {
-        let mut before: BTreeMap<i32, Vec<(Place, i64)>> = BTreeMap::new();
+    fn delete(&mut self, starts: &[LogStart]) {
+        let mut before: BTreeMap<i32, Vec<(TopicPartition, i64)>> = BTreeMap::new();
         for start in starts {
             let part = &self.parts[start.part];
             let offset = part.deleted_before(start.source).filter(|_| part.generation == start.generation);
@@ -86,32 +86,32 @@ impl Engine {
             }
         }
         let context = self.context.clone();
-        self.asides.push(delete(context, before).map(|()| Aside::Done).boxed());
+        self.tasks.push(delete(context, before).map(|()| TaskResult::Done).boxed());
     }
 }
 
 async fn ask(
     context: Arc<Context>,
-    surveyed: Arc<Surveyed>,
-    parts: Vec<(usize, u64, Place)>,
-    answers: mpsc::UnboundedSender<Vec<Start>>,
-) -> Aside {
-    let places: Vec<Place> = parts.iter().map(|(.., place)| place.clone()).collect();
+    survey: Arc<Survey>,
+    parts: Vec<(usize, u64, TopicPartition)>,
+    answers: mpsc::UnboundedSender<Vec<LogStart>>,
+) -> TaskResult {
+    let places: Vec<TopicPartition> = parts.iter().map(|(.., place)| place.clone()).collect();
     let (source, target) = tokio::join!(
-        ends(&context.source, &surveyed.source, &places, At::Start),
-        ends(&context.target, &surveyed.target, &places, At::Start)
+        ends(&context.source, &survey.source, &places, OffsetSpec::Start),
+        ends(&context.target, &survey.target, &places, OffsetSpec::Start)
     );
     let (source, target) = (source.unwrap_or_default(), target.unwrap_or_default());
     let starts = parts.into_iter().filter_map(|(part, generation, place)| {
         let target = target.get(&place).copied();
-        Some(Start { part, generation, source: *source.get(&place)?, target })
+        Some(LogStart { part, generation, source: *source.get(&place)?, target })
     });
     // The mirror may have ended.
     let _ = answers.send(starts.collect());
-    Aside::Done
+    TaskResult::Done
 }
 
-async fn delete(context: Arc<Context>, before: BTreeMap<i32, Vec<(Place, i64)>>) {
+async fn delete(context: Arc<Context>, before: BTreeMap<i32, Vec<(TopicPartition, i64)>>) {
     let mut failure = None;
     for (leader, before) in before {
         if !context.plan.authority.holds() {
@@ -122,5 +122,5 @@ async fn delete(context: Arc<Context>, before: BTreeMap<i32, Vec<(Place, i64)>>)
         let lasts = |e: &LinkError| !e.is_transient() && e.api() != Some(ResponseError::PolicyViolation);
         failure = deleted.err().filter(lasts).or(failure);
     }
-    context.tell(DELETING, failure.as_ref());
+    context.report_error(DELETING, failure.as_ref());
 }

@@ -16,22 +16,22 @@ mod push;
 mod recognise;
 mod report;
 
-pub(super) use periodic::Ledger;
+pub(super) use periodic::PeriodicTasks;
 
-use super::context::{Context, Surveyed};
+use super::context::{Context, Survey};
 use super::decisions;
-use super::prepare::{self, Asked, Outcome, Prepared};
-use super::progress::saved::Kept;
+use super::prepare::{self, PrepareOutcome, PrepareRequest, PrepareResult};
+use super::progress::saved::SavedProgress;
 use super::{Gaps, Unaligned};
 use crate::batch::Producer;
-use crate::calls::Place;
+use crate::calls::TopicPartition;
 use crate::link::LinkError;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
-use partition::{Part, Phase};
-use pull::{Pull, PullKey, Pulled};
-use push::{Push, Pushed};
+use partition::{PartitionState, Phase};
+use pull::{FetchResult, FetchSession, FetchSessionKey};
+use push::{ProduceQueue, ProduceResult};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use uuid::Uuid;
 
 /// Fetch connections to each source broker: while one response arrives, the next request is on its way.
-const LANES: u8 = 2;
+const FETCH_CONNECTIONS: u8 = 2;
 
 /// The smallest number of bytes that a fetch asks for.
 const FETCH_BYTES_MIN: usize = 256 << 10;
@@ -55,14 +55,14 @@ pub const COPYING: [&str; 3] = [READING, WRITING, PREPARING];
 const TICK: Duration = Duration::from_millis(200);
 
 /// How long a partition pauses after a failure.
-const REST: Duration = Duration::from_millis(300);
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// How long to wait for a missing broker before the mirror examines a partition again.
-const PUT_OFF_FOR: Duration = Duration::from_secs(3);
+const POSTPONE_FOR: Duration = Duration::from_secs(3);
 
 /// Why the loop ended.
 #[derive(Debug)]
-pub(super) enum Ended {
+pub(super) enum ExitReason {
     /// The mirror was stopped.
     Stopped,
     /// A newer owner writes.
@@ -70,7 +70,7 @@ pub(super) enum Ended {
 }
 
 /// A topic that is copied.
-struct Copied {
+struct MirroredTopic {
     source_id: Uuid,
     target_id: Uuid,
     /// The source's topic whose records the target holds, once that is known.
@@ -81,29 +81,29 @@ struct Copied {
 
 pub(super) struct Engine {
     context: Arc<Context>,
-    parts: Vec<Part>,
-    topics: BTreeMap<Arc<str>, Copied>,
-    pulls: BTreeMap<PullKey, Pull>,
+    parts: Vec<PartitionState>,
+    topics: BTreeMap<Arc<str>, MirroredTopic>,
+    pulls: BTreeMap<FetchSessionKey, FetchSession>,
     meter: report::Meter,
-    ledger: Ledger,
+    periodic: PeriodicTasks,
     /// The current problems of partitions, by operation.
-    troubles: BTreeMap<(&'static str, usize), String>,
+    partition_problems: BTreeMap<(&'static str, usize), String>,
     /// When the source last answered a request for the ends of its logs.
     looked: Option<Instant>,
-    pushes: BTreeMap<i32, Push>,
-    pulled: FuturesUnordered<BoxFuture<'static, Pulled>>,
-    results: (mpsc::UnboundedSender<Pushed>, mpsc::UnboundedReceiver<Pushed>),
-    prepared: (mpsc::UnboundedSender<Prepared>, mpsc::UnboundedReceiver<Prepared>),
+    pushes: BTreeMap<i32, ProduceQueue>,
+    pulled: FuturesUnordered<BoxFuture<'static, FetchResult>>,
+    results: (mpsc::UnboundedSender<ProduceResult>, mpsc::UnboundedReceiver<ProduceResult>),
+    prepared: (mpsc::UnboundedSender<PrepareResult>, mpsc::UnboundedReceiver<PrepareResult>),
     /// The background tasks that are running, each with its result.
-    asides: FuturesUnordered<BoxFuture<'static, periodic::Aside>>,
+    tasks: FuturesUnordered<BoxFuture<'static, periodic::TaskResult>>,
     budget: Arc<Semaphore>,
-    surveyed: watch::Receiver<Option<Arc<Surveyed>>>,
-    latest: Option<Arc<Surveyed>>,
+    survey: watch::Receiver<Option<Arc<Survey>>>,
+    latest: Option<Arc<Survey>>,
     producer: Producer,
     log_starts: log_starts::LogStarts,
     turn: usize,
     /// The fetch session that last got a share of the buffer.
-    served: PullKey,
+    served: FetchSessionKey,
     /// Whether a fetch session got no share since the last tick.
     is_short: bool,
 }
@@ -111,9 +111,9 @@ pub(super) struct Engine {
 impl Engine {
     pub(super) fn new(
         context: Arc<Context>,
-        surveyed: watch::Receiver<Option<Arc<Surveyed>>>,
+        survey: watch::Receiver<Option<Arc<Survey>>>,
         producer: Producer,
-        ledger: Ledger,
+        periodic: PeriodicTasks,
     ) -> Engine {
         let budget = Arc::new(Semaphore::new(context.plan.buffer_bytes_max.max(FETCH_BYTES_MIN) >> 10));
         Engine {
@@ -122,27 +122,27 @@ impl Engine {
             topics: BTreeMap::new(),
             pulls: BTreeMap::new(),
             meter: report::Meter::default(),
-            ledger,
-            troubles: BTreeMap::new(),
+            periodic,
+            partition_problems: BTreeMap::new(),
             looked: None,
             pushes: BTreeMap::new(),
             pulled: FuturesUnordered::new(),
             results: mpsc::unbounded_channel(),
             prepared: mpsc::unbounded_channel(),
-            asides: FuturesUnordered::new(),
+            tasks: FuturesUnordered::new(),
             budget,
-            surveyed,
+            survey,
             latest: None,
             producer,
             log_starts: log_starts::LogStarts::default(),
             turn: 0,
-            served: PullKey::default(),
+            served: FetchSessionKey::default(),
             is_short: false,
         }
     }
 
     /// Copies until the mirror is stopped or a newer owner writes.
-    pub(super) async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Ended {
+    pub(super) async fn run(&mut self, mut stop: watch::Receiver<bool>) -> ExitReason {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let context = self.context.clone();
@@ -152,7 +152,7 @@ impl Engine {
             self.pull(now);
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
+                _ = stop.wait_for(|stop| *stop) => return ExitReason::Stopped,
                 Some(pushed) = self.results.1.recv() => {
                     if let Some(ended) = self.on_pushed(pushed) {
                         return ended;
@@ -160,8 +160,8 @@ impl Engine {
                 }
                 Some(pulled) = self.pulled.next(), if !self.pulled.is_empty() => self.on_pulled(pulled),
                 Some(prepared) = self.prepared.1.recv() => self.on_prepared(prepared),
-                Some(aside) = self.asides.next(), if !self.asides.is_empty() => self.on_aside(aside),
-                Ok(()) = self.surveyed.changed() => self.on_survey(),
+                Some(task_result) = self.tasks.next(), if !self.tasks.is_empty() => self.on_task_result(task_result),
+                Ok(()) = self.survey.changed() => self.on_survey(),
                 _ = tick.tick() => self.on_tick(),
                 () = context.publish.notified() => report::publish(self, Instant::now()),
             }
@@ -170,7 +170,7 @@ impl Engine {
 
     /// Saves the progress at the end.
     pub(super) async fn close(&mut self) {
-        let due = self.ledger.due(&self.parts, true);
+        let due = self.periodic.due(&self.parts, true);
         // If this fails, the next owner only compares more records.
         let _ = periodic::write(&self.context, due).await;
     }
@@ -180,7 +180,7 @@ impl Engine {
     }
 
     /// Whether both clusters have a partition, with or without a leader.
-    fn is_on_both_sides(&self, (topic, partition): &Place) -> bool {
+    fn is_on_both_sides(&self, (topic, partition): &TopicPartition) -> bool {
         let has = |topology: &crate::link::Topology| {
             topology.topics.get(&**topic).is_some_and(|t| t.partitions.contains_key(partition))
         };
@@ -193,7 +193,7 @@ impl Engine {
     }
 
     /// Whether the partition's leader has not confirmed yet that it refuses earlier owners.
-    fn is_unproven(&self, place: &Place) -> bool {
+    fn is_unproven(&self, place: &TopicPartition) -> bool {
         self.latest.as_ref().is_some_and(|latest| latest.unproven.contains(place))
     }
 
@@ -207,7 +207,7 @@ impl Engine {
         }
         for part in copied.parts.values() {
             self.parts[*part].stop();
-            self.troubles.retain(|(_, of), _| of != part);
+            self.partition_problems.retain(|(_, of), _| of != part);
         }
     }
 
@@ -219,7 +219,7 @@ impl Engine {
     // --- where copying begins ---
 
     fn prepare(&mut self, now: Instant) {
-        let Some(surveyed) = self.latest.clone() else { return };
+        let Some(survey) = self.latest.clone() else { return };
         let mut asked = Vec::new();
         let mut wrote = false;
         for (index, part) in self.parts.iter_mut().enumerate() {
@@ -227,14 +227,14 @@ impl Engine {
             if due && part.source_leader.is_some() && part.target_leader.is_some() {
                 part.phase = Phase::Preparing;
                 wrote |= part.has_written_as(self.producer);
-                let (generation, kept) = (part.generation, part.kept.clone());
+                let (generation, saved) = (part.generation, part.saved.clone());
                 let (leader_epoch, refusals) = (part.source_epoch, part.refusals);
                 let place = part.place.clone();
-                asked.push(Asked {
+                asked.push(PrepareRequest {
                     part: index,
                     generation,
                     place,
-                    kept,
+                    saved,
                     leader_epoch,
                     refusals,
                     has_met_cleaned: part.has_met_cleaned,
@@ -251,18 +251,18 @@ impl Engine {
             let renewed = if wrote { context.new_epoch().await } else { Ok(producer) };
             match renewed {
                 Ok(producer) => {
-                    prepare::run(context, surveyed, asked, producer, answers).await;
-                    periodic::Aside::Done
+                    prepare::run(context, survey, asked, producer, answers).await;
+                    periodic::TaskResult::Done
                 }
-                Err(e) => periodic::Aside::Unprepared(asked, e),
+                Err(e) => periodic::TaskResult::Unprepared(asked, e),
             }
         };
-        self.asides.push(preparing.boxed());
+        self.tasks.push(preparing.boxed());
     }
 
-    fn on_prepared(&mut self, prepared: Prepared) {
-        let Prepared { asked, outcome, producer } = prepared;
-        let Asked { part: index, generation, place, leader_epoch, .. } = asked;
+    fn on_prepared(&mut self, prepared: PrepareResult) {
+        let PrepareResult { asked, outcome, producer } = prepared;
+        let PrepareRequest { part: index, generation, place, leader_epoch, .. } = asked;
         if producer.id != self.producer.id || producer.epoch > self.producer.epoch {
             self.producer = producer;
         }
@@ -276,15 +276,15 @@ impl Engine {
             return;
         }
         match outcome {
-            Outcome::Ready {
+            PrepareOutcome::Ready {
                 source_start,
                 source_end,
                 first_copy,
                 drops_keyless,
                 cleaned_is_safe_for,
-                kept,
+                saved,
             } => {
-                self.troubles.remove(&(PREPARING, index));
+                self.partition_problems.remove(&(PREPARING, index));
                 part.catches_up_to = source_end;
                 part.first_copy = first_copy;
                 part.has_met_cleaned = false;
@@ -292,34 +292,34 @@ impl Engine {
                 if drops_keyless {
                     part.keyless_before = source_end;
                 }
-                part.kept = Some(Kept { moved: None, ..kept.clone() });
+                part.saved = Some(SavedProgress { moved: None, ..saved.clone() });
                 part.begins_at(source_start);
-                let next = kept.moved.as_ref().map_or(kept.offset, |moved| moved.reached);
-                let translation = kept.moved.clone().map(|moved| Arc::new(Mutex::new(moved.translation)));
-                part.run(next, kept.offset, translation, producer);
-                part.heard(source_end, Instant::now());
+                let next = saved.moved.as_ref().map_or(saved.offset, |moved| moved.reached);
+                let translation = saved.moved.clone().map(|moved| Arc::new(Mutex::new(moved.translation)));
+                part.run(next, saved.offset, translation, producer);
+                part.note_source_end(source_end, Instant::now());
                 if let Some(topic) = self.topics.get_mut(&place.0) {
-                    topic.copy_of = Some(kept.source_id);
+                    topic.copy_of = Some(saved.source_id);
                 }
-                self.context.deletions.note_copy(&place.0, kept.source_id, kept.target_id);
-                self.ledger.note(&place, kept);
+                self.context.deletions.note_copy(&place.0, saved.source_id, saved.target_id);
+                self.periodic.note(&place, saved);
                 self.publish_translation(index);
             }
-            Outcome::Refused(why) => match self.silent_replica(&place) {
-                Some(broker) => self.put_off(index, &why, broker),
+            PrepareOutcome::Refused(why) => match self.silent_replica(&place) {
+                Some(broker) => self.postpone(index, &why, broker),
                 None => self.refuse_part(index, why),
             },
-            Outcome::Later(why) => {
+            PrepareOutcome::Later(why) => {
                 tracing::debug!(topic = %place.0, partition = place.1, why, "not ready to be copied");
-                self.troubles.insert((PREPARING, index), why);
-                part.phase = Phase::Waiting(Instant::now() + REST);
+                self.partition_problems.insert((PREPARING, index), why);
+                part.phase = Phase::Waiting(Instant::now() + RETRY_PAUSE);
                 self.context.look.notify_one();
             }
         }
     }
 
     /// A source broker that holds the partition and does not answer. It may have newer records than the others.
-    fn silent_replica(&self, (topic, partition): &Place) -> Option<i32> {
+    fn silent_replica(&self, (topic, partition): &TopicPartition) -> Option<i32> {
         let source = &self.latest.as_ref()?.source;
         let replicas = &source.topics.get(&**topic)?.partitions.get(partition)?.replicas;
         replicas.iter().copied().find(|broker| source.silent.contains_key(broker))
@@ -332,13 +332,13 @@ impl Engine {
     }
 
     /// Examines a partition again later, because a broker that may have newer records did not answer.
-    fn put_off(&mut self, index: usize, why: &Unaligned, broker: i32) {
+    fn postpone(&mut self, index: usize, why: &Unaligned, broker: i32) {
         let told = format!(
             "{}; bring back broker {broker} of the active cluster, which may have newer records",
             why.reason
         );
-        self.troubles.insert((PREPARING, index), told);
-        self.parts[index].phase = Phase::Waiting(Instant::now() + PUT_OFF_FOR);
+        self.partition_problems.insert((PREPARING, index), told);
+        self.parts[index].phase = Phase::Waiting(Instant::now() + POSTPONE_FOR);
     }
 
     /// Tells the task that copies group offsets where records are.
@@ -354,27 +354,27 @@ impl Engine {
     // --- from the source ---
 
     fn pull(&mut self, now: Instant) {
-        let mut wanted: BTreeMap<PullKey, Vec<usize>> = BTreeMap::new();
+        let mut wanted: BTreeMap<FetchSessionKey, Vec<usize>> = BTreeMap::new();
         for (index, part) in self.parts.iter().enumerate() {
             // Records that the target does not accept now would only fill the buffer.
             let taken =
                 part.is_running() && part.has_room() && part.target_leader.is_some() && !part.is_failed();
             if let Some(leader) = part.source_leader.filter(|_| taken) {
-                wanted.entry((leader, index as u8 % LANES)).or_default().push(index);
+                wanted.entry((leader, index as u8 % FETCH_CONNECTIONS)).or_default().push(index);
             }
         }
-        let lanes = wanted.len().max(1);
+        let sessions = wanted.len().max(1);
         // Starts after the fetch session that was served last. Otherwise the last sessions would get only
         // what the first ones leave.
-        let (broker, lane) = self.served;
-        let behind = wanted.split_off(&(broker, lane.saturating_add(1)));
+        let (broker, number) = self.served;
+        let behind = wanted.split_off(&(broker, number.saturating_add(1)));
         for (key, parts) in behind.into_iter().chain(wanted) {
-            let pull = self.pulls.entry(key).or_insert_with(|| Pull::new(now));
+            let pull = self.pulls.entry(key).or_insert_with(|| FetchSession::new(now));
             if pull.busy || pull.not_before > now {
                 continue;
             }
             let plan = &self.context.plan;
-            let mut bytes = (plan.buffer_bytes_max / 2 / lanes).max(FETCH_BYTES_MIN);
+            let mut bytes = (plan.buffer_bytes_max / 2 / sessions).max(FETCH_BYTES_MIN);
             if let Some(rate) = &plan.rate {
                 bytes = bytes.min(usize::try_from(rate.portion_bytes()).unwrap_or(bytes)).max(1 << 10);
             }
@@ -394,8 +394,8 @@ impl Engine {
         }
     }
 
-    fn on_pulled(&mut self, pulled: Pulled) {
-        let Pulled { key, asked, mut share, answer } = pulled;
+    fn on_pulled(&mut self, pulled: FetchResult) {
+        let FetchResult { key, asked, mut share, answer } = pulled;
         let now = Instant::now();
         let Some(pull) = self.pulls.get_mut(&key) else { return };
         pull.busy = false;
@@ -404,7 +404,7 @@ impl Engine {
             refused => {
                 pull.reset();
                 pull.failures += 1;
-                pull.not_before = now + (REST * pull.failures).min(Duration::from_secs(3));
+                pull.not_before = now + (RETRY_PAUSE * pull.failures).min(Duration::from_secs(3));
                 if let Err(e) = refused {
                     self.context.look.notify_one();
                     tracing::debug!(broker = key.0, "fetching: {e}");
@@ -434,7 +434,7 @@ impl Engine {
     fn make_room(&mut self, now: Instant) {
         let others_wait = self.parts.iter().any(|part| part.is_running() && !part.is_stuck());
         if std::mem::take(&mut self.is_short) && others_wait {
-            self.parts.iter_mut().filter(|part| part.is_stuck()).for_each(|part| part.give_back(now));
+            self.parts.iter_mut().filter(|part| part.is_stuck()).for_each(|part| part.release_buffer(now));
         }
     }
 
@@ -444,23 +444,23 @@ impl Engine {
         let now = Instant::now();
         self.make_room(now);
         self.prepare(now);
-        self.asides.extend(self.ledger.tick(&self.context, &self.parts, self.latest.as_ref()));
+        self.tasks.extend(self.periodic.tick(&self.context, &self.parts, self.latest.as_ref()));
         self.follow_log_starts(now);
         report::publish(self, now);
     }
 
-    fn on_aside(&mut self, aside: periodic::Aside) {
+    fn on_task_result(&mut self, task_result: periodic::TaskResult) {
         let now = Instant::now();
-        match aside {
-            periodic::Aside::Unprepared(asked, e) => self.unprepared(asked, &e, now),
-            periodic::Aside::Done => {}
-            periodic::Aside::NotWritten => self.ledger.forget_written(),
-            periodic::Aside::Watched(watched) => self.on_watched(watched, now),
+        match task_result {
+            periodic::TaskResult::Unprepared(asked, e) => self.unprepared(asked, &e, now),
+            periodic::TaskResult::Done => {}
+            periodic::TaskResult::NotWritten => self.periodic.forget_written(),
+            periodic::TaskResult::LogEnds(log_ends) => self.on_log_ends(log_ends, now),
         }
     }
 
-    fn on_watched(&mut self, watched: periodic::Watched, now: Instant) {
-        for (part, generation, acked, end) in watched.target {
+    fn on_log_ends(&mut self, log_ends: periodic::LogEnds, now: Instant) {
+        for (part, generation, acked, end) in log_ends.target {
             let known = &self.parts[part];
             let same = known.generation == generation && known.acked == acked && known.is_idle();
             if same && end > acked {
@@ -469,23 +469,23 @@ impl Engine {
                 self.parts[part].restart(now);
             }
         }
-        if watched.is_heard {
+        if log_ends.is_heard {
             self.looked = Some(now);
         }
-        for (part, end) in watched.source {
+        for (part, end) in log_ends.source {
             let part = &mut self.parts[part];
             if part.source_end.is_none_or(|known| end > known) {
-                part.heard(end, now);
+                part.note_source_end(end, now);
             }
         }
     }
 
-    fn unprepared(&mut self, asked: Vec<Asked>, error: &LinkError, now: Instant) {
+    fn unprepared(&mut self, asked: Vec<PrepareRequest>, error: &LinkError, now: Instant) {
         tracing::debug!("no producer id: {error}");
         for asked in asked {
             let part = &mut self.parts[asked.part];
             if part.generation == asked.generation {
-                part.phase = Phase::Waiting(now + REST);
+                part.phase = Phase::Waiting(now + RETRY_PAUSE);
             }
         }
     }

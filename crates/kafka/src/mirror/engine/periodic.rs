@@ -2,13 +2,13 @@
 //! there, and read the ends of logs. They also ask for a producer epoch from time to time: otherwise the
 //! target would forget the mirror's transactional id, and with it the order of its owners.
 
-use super::partition::Part;
-use crate::calls::{At, Committed, Place, commit, ends};
-use crate::link::{LinkError, Wanted};
-use crate::mirror::context::{Context, Surveyed};
-use crate::mirror::metadata::retention::Repeats;
-use crate::mirror::prepare::Asked;
-use crate::mirror::progress::saved::Kept;
+use super::partition::PartitionState;
+use crate::calls::{CommittedOffset, OffsetSpec, TopicPartition, commit, ends};
+use crate::link::{LinkError, TopicSelection};
+use crate::mirror::context::{Context, Survey};
+use crate::mirror::metadata::retention::RenewalIntervals;
+use crate::mirror::prepare::PrepareRequest;
+use crate::mirror::progress::saved::SavedProgress;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use std::collections::BTreeMap;
@@ -22,22 +22,22 @@ const WRITE_EVERY: Duration = Duration::from_secs(5);
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// The name of the operation in the status.
-const NOTING: &str = "saving how far both clusters are equal";
+const SAVING: &str = "saving how far both clusters are equal";
 
 /// The result of a background task of the engine.
-pub(super) enum Aside {
+pub(super) enum TaskResult {
     /// Nothing to act on.
     Done,
     /// There was no producer id, so these partitions could not be prepared.
-    Unprepared(Vec<Asked>, LinkError),
+    Unprepared(Vec<PrepareRequest>, LinkError),
     /// The progress could not be saved.
     NotWritten,
     /// The ends of logs.
-    Watched(Watched),
+    LogEnds(LogEnds),
 }
 
 /// The ends of logs, read by ListOffsets rather than learnt from fetches and acknowledgements.
-pub(super) struct Watched {
+pub(super) struct LogEnds {
     /// At the target: the partition's index, its generation, what was acknowledged at the time of the
     /// request, and the end.
     pub(super) target: Vec<(usize, u64, i64, i64)>,
@@ -48,48 +48,53 @@ pub(super) struct Watched {
 }
 
 /// The saved progress, and when each periodic task is due.
-pub(in crate::mirror) struct Ledger {
-    kept: BTreeMap<Place, Kept>,
+pub(in crate::mirror) struct PeriodicTasks {
+    saved: BTreeMap<TopicPartition, SavedProgress>,
     /// Where the target ended, and how far the source was copied, when this was last saved.
-    written: BTreeMap<Place, (i64, i64)>,
+    written: BTreeMap<TopicPartition, (i64, i64)>,
     write: Instant,
     write_all: Instant,
     watch: Instant,
     renew: Instant,
-    repeats: Repeats,
+    renewal_intervals: RenewalIntervals,
 }
 
-impl Ledger {
+impl PeriodicTasks {
     /// Begins with the progress of earlier mirrors.
     pub(in crate::mirror) async fn open(
         context: &Context,
-        kept: BTreeMap<Place, Kept>,
-    ) -> Result<Ledger, LinkError> {
-        let (repeats, ()) = tokio::try_join!(context.repeats(), context.producers.load(context))?;
+        saved: BTreeMap<TopicPartition, SavedProgress>,
+    ) -> Result<PeriodicTasks, LinkError> {
+        let (renewal_intervals, ()) =
+            tokio::try_join!(context.renewal_intervals(), context.producers.load(context))?;
         let now = Instant::now();
-        Ok(Ledger {
-            kept,
+        Ok(PeriodicTasks {
+            saved,
             written: BTreeMap::new(),
             write: now,
             write_all: now,
             watch: now,
-            renew: now + repeats.producer,
-            repeats,
+            renew: now + renewal_intervals.producer,
+            renewal_intervals,
         })
     }
 
-    pub(super) fn kept(&self, place: &Place) -> Option<Kept> {
-        self.kept.get(place).cloned()
+    pub(super) fn saved(&self, place: &TopicPartition) -> Option<SavedProgress> {
+        self.saved.get(place).cloned()
     }
 
     /// Notes up to where a partition is known to be equal on both clusters.
-    pub(super) fn note(&mut self, place: &Place, kept: Kept) {
-        self.kept.insert(place.clone(), kept);
+    pub(super) fn note(&mut self, place: &TopicPartition, saved: SavedProgress) {
+        self.saved.insert(place.clone(), saved);
         self.write = Instant::now();
     }
 
     /// The progress to save: what changed, or all of it.
-    pub(super) fn due(&mut self, parts: &[Part], all: bool) -> BTreeMap<Place, Committed> {
+    pub(super) fn due(
+        &mut self,
+        parts: &[PartitionState],
+        all: bool,
+    ) -> BTreeMap<TopicPartition, CommittedOffset> {
         let running = parts.iter().filter(|part| part.is_running());
         let due = running.filter_map(|part| {
             let now = (part.acked, part.reached);
@@ -97,8 +102,8 @@ impl Ledger {
             if !changed && !all {
                 return None;
             }
-            let kept = part.kept_now()?;
-            let committed = Committed { offset: part.acked, metadata: kept.metadata() };
+            let saved = part.current_progress()?;
+            let committed = CommittedOffset { offset: part.acked, metadata: saved.metadata() };
             Some((part.place.clone(), committed))
         });
         due.collect()
@@ -113,35 +118,35 @@ impl Ledger {
     pub(super) fn tick(
         &mut self,
         context: &Arc<Context>,
-        parts: &[Part],
-        surveyed: Option<&Arc<Surveyed>>,
-    ) -> Vec<BoxFuture<'static, Aside>> {
+        parts: &[PartitionState],
+        survey: Option<&Arc<Survey>>,
+    ) -> Vec<BoxFuture<'static, TaskResult>> {
         let now = Instant::now();
         let mut started = Vec::new();
         if self.write <= now && context.plan.authority.holds() {
             let all = self.write_all <= now;
             if all {
-                self.write_all = now + self.repeats.offsets;
+                self.write_all = now + self.renewal_intervals.offsets;
             }
             self.write = now + WRITE_EVERY;
             let due = self.due(parts, all);
             if !due.is_empty() {
                 let context = context.clone();
-                let aside = |written| if written { Aside::Done } else { Aside::NotWritten };
-                started.push(async move { write(&context, due).map(aside).await }.boxed());
+                let task_result = |written| if written { TaskResult::Done } else { TaskResult::NotWritten };
+                started.push(async move { write(&context, due).map(task_result).await }.boxed());
             }
         }
         if self.renew <= now {
-            self.renew = now + self.repeats.producer;
+            self.renew = now + self.renewal_intervals.producer;
             started.push(renew(context.clone()).boxed());
         }
-        if let Some(surveyed) = surveyed.filter(|_| self.watch <= now) {
+        if let Some(survey) = survey.filter(|_| self.watch <= now) {
             self.watch = now + WATCH_EVERY;
             let all = (0..).zip(parts);
             let idle = all.clone().filter(|(_, part)| part.is_idle());
             let idle = idle.map(|(i, part)| (i, part.generation, part.acked, part.place.clone())).collect();
             let all = all.map(|(i, part)| (i, part.place.clone())).collect();
-            started.push(look(context.clone(), surveyed.clone(), idle, all).boxed());
+            started.push(read_log_ends(context.clone(), survey.clone(), idle, all).boxed());
         }
         started
     }
@@ -149,17 +154,17 @@ impl Ledger {
 
 /// Asks for a new epoch of the mirror's producer. The mirror writes with the epoch that it has, until
 /// partitions start anew.
-async fn renew(context: Arc<Context>) -> Aside {
+async fn renew(context: Arc<Context>) -> TaskResult {
     if let Some(last) = context.producers.last()
         && let Err(e) = context.new_epoch_after(last).await
     {
         tracing::debug!(group = context.plan.group, "asking for a producer again: {e}");
     }
-    Aside::Done
+    TaskResult::Done
 }
 
 /// Saves progress. Returns whether that succeeded.
-pub(super) async fn write(context: &Context, due: BTreeMap<Place, Committed>) -> bool {
+pub(super) async fn write(context: &Context, due: BTreeMap<TopicPartition, CommittedOffset>) -> bool {
     let name = context.own_name();
     let ids =
         OptionFuture::from(due.keys().next().map(|place| context.producers.save(context, place.clone())));
@@ -167,24 +172,24 @@ pub(super) async fn write(context: &Context, due: BTreeMap<Place, Committed>) ->
     if let Err(e) = &written {
         tracing::debug!(group = context.plan.group, "saving the progress: {e}");
     }
-    context.tell(NOTING, written.as_ref().err());
+    context.report_error(SAVING, written.as_ref().err());
     written.is_ok()
 }
 
 /// Asks for the ends of logs. At the target it asks only for idle partitions: an end beyond what they
 /// acknowledged shows that another producer writes. At the source it asks for all, because partitions that
 /// are not fetched have a lag too.
-async fn look(
+async fn read_log_ends(
     context: Arc<Context>,
-    surveyed: Arc<Surveyed>,
-    idle: Vec<(usize, u64, i64, Place)>,
-    all: Vec<(usize, Place)>,
-) -> Aside {
-    let at_target: Vec<Place> = idle.iter().map(|(.., place)| place.clone()).collect();
-    let at_source: Vec<Place> = all.iter().map(|(_, place)| place.clone()).collect();
+    survey: Arc<Survey>,
+    idle: Vec<(usize, u64, i64, TopicPartition)>,
+    all: Vec<(usize, TopicPartition)>,
+) -> TaskResult {
+    let at_target: Vec<TopicPartition> = idle.iter().map(|(.., place)| place.clone()).collect();
+    let at_source: Vec<TopicPartition> = all.iter().map(|(_, place)| place.clone()).collect();
     let (target, source) = tokio::join!(
-        ends(&context.target, &surveyed.target, &at_target, At::LogEnd),
-        ends(&context.source, &surveyed.source, &at_source, At::End)
+        ends(&context.target, &survey.target, &at_target, OffsetSpec::LogEnd),
+        ends(&context.source, &survey.source, &at_source, OffsetSpec::End)
     );
     let (target, source) = (target.unwrap_or_default(), source.unwrap_or_default());
     // A source without a mirrored topic has no end to tell.
@@ -193,11 +198,11 @@ async fn look(
         .into_iter()
         .filter_map(|(i, generation, acked, place)| Some((i, generation, acked, *target.get(&place)?)));
     let source = all.into_iter().filter_map(|(i, place)| Some((i, *source.get(&place)?)));
-    Aside::Watched(Watched { target: target.collect(), source: source.collect(), is_heard })
+    TaskResult::LogEnds(LogEnds { target: target.collect(), source: source.collect(), is_heard })
 }
 
 async fn has_no_topic(context: &Context) -> bool {
-    context.source.topology(Wanted::All).await.is_ok_and(|source| {
+    context.source.topology(TopicSelection::All).await.is_ok_and(|source| {
         source.silent.is_empty() && source.places(|name, _| context.plan.topics.match_topic(name)).is_empty()
     })
 }

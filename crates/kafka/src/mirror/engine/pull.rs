@@ -1,9 +1,9 @@
 //! Fetches records. Each connection to a source broker has one request in flight at a time. It uses a fetch
 //! session, so that a request names only the partitions that changed.
 
-use super::partition::Part;
-use crate::calls::Place;
-use crate::link::{Cluster, Lane, LinkError};
+use super::partition::PartitionState;
+use crate::calls::TopicPartition;
+use crate::link::{Cluster, LinkError, TrafficClass};
 use crate::rate::RateLimit;
 use crate::wire::fetch::{self, Position, Request, Response};
 use kafka_protocol::messages::ApiKey;
@@ -18,11 +18,11 @@ const MAX_WAIT_MS: i32 = 500;
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Identifies a fetch session: the id of the source broker, and the number of the connection to it.
-pub(super) type PullKey = (i32, u8);
+pub(super) type FetchSessionKey = (i32, u8);
 
 /// The fetch session of one connection.
 #[derive(Debug)]
-pub(super) struct Pull {
+pub(super) struct FetchSession {
     session_id: i32,
     session_epoch: i32,
     /// The position of each partition that the broker knows in the session.
@@ -35,8 +35,8 @@ pub(super) struct Pull {
 }
 
 /// A request that is ready to be sent.
-pub(super) struct Pulling {
-    pub(super) key: PullKey,
+pub(super) struct PendingFetch {
+    pub(super) key: FetchSessionKey,
     body: bytes::Bytes,
     /// The requested positions. A response for another position is stale.
     pub(super) asked: BTreeMap<usize, Position>,
@@ -45,16 +45,16 @@ pub(super) struct Pulling {
 }
 
 /// The result of a request.
-pub(super) struct Pulled {
-    pub(super) key: PullKey,
+pub(super) struct FetchResult {
+    pub(super) key: FetchSessionKey,
     pub(super) asked: BTreeMap<usize, Position>,
     pub(super) share: OwnedSemaphorePermit,
     pub(super) answer: Result<Response, LinkError>,
 }
 
-impl Pull {
-    pub(super) fn new(now: Instant) -> Pull {
-        Pull {
+impl FetchSession {
+    pub(super) fn new(now: Instant) -> FetchSession {
+        FetchSession {
             session_id: 0,
             session_epoch: 0,
             told: BTreeMap::new(),
@@ -87,14 +87,14 @@ impl Pull {
     /// Builds the next request for the partitions `wanted`, each from its next offset.
     pub(super) fn request(
         &mut self,
-        key: PullKey,
-        parts: &[Part],
+        key: FetchSessionKey,
+        parts: &[PartitionState],
         wanted: &[usize],
         committed: bool,
         bytes_max: usize,
         share: OwnedSemaphorePermit,
-    ) -> Pulling {
-        let place = |part: usize| -> Option<&Place> { parts.get(part).map(|p| &p.place) };
+    ) -> PendingFetch {
+        let place = |part: usize| -> Option<&TopicPartition> { parts.get(part).map(|p| &p.place) };
         let asked: BTreeMap<usize, Position> =
             wanted.iter().filter_map(|part| Some((*part, parts.get(*part)?.wanted()))).collect();
         let mut changed: BTreeMap<&str, Vec<(i32, Position)>> = BTreeMap::new();
@@ -123,19 +123,19 @@ impl Pull {
         let body = request.encode();
         self.told.clone_from(&asked);
         self.busy = true;
-        Pulling { key, body, asked, share }
+        PendingFetch { key, body, asked, share }
     }
 }
 
 /// Sends a request and waits for its response.
-pub(super) async fn pull(source: Cluster, rate: Option<RateLimit>, pulling: Pulling) -> Pulled {
-    let Pulling { key, body, asked, share } = pulling;
+pub(super) async fn pull(source: Cluster, rate: Option<RateLimit>, pulling: PendingFetch) -> FetchResult {
+    let PendingFetch { key, body, asked, share } = pulling;
     if let Some(rate) = &rate {
         rate.admit().await;
     }
     let mut bytes = 0;
     let answer = async {
-        let connection = source.lane(key.0, Lane::Fetch(key.1)).await?;
+        let connection = source.connection_for(key.0, TrafficClass::Fetch(key.1)).await?;
         let answer = connection.begin(ApiKey::Fetch, fetch::VERSION, vec![body], WITHIN).await?.await?;
         bytes = answer.len();
         fetch::decode(answer).map_err(|_| LinkError::Protocol {
@@ -147,5 +147,5 @@ pub(super) async fn pull(source: Cluster, rate: Option<RateLimit>, pulling: Pull
     if let Some(rate) = &rate {
         rate.charge(bytes as u64);
     }
-    Pulled { key, asked, share, answer }
+    FetchResult { key, asked, share, answer }
 }

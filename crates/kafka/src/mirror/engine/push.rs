@@ -1,7 +1,7 @@
 //! Produces records. Each target broker has one connection, on which requests keep their order.
 
-use crate::link::{Cluster, Lane, LinkError};
-use crate::wire::produce::{self, Produced};
+use crate::link::{Cluster, LinkError, TrafficClass};
+use crate::wire::produce::{self, ProducePartitionResponse};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
@@ -20,41 +20,45 @@ const WITHIN: Duration = Duration::from_secs(20);
 pub(super) const IN_FLIGHT_MAX: usize = 8;
 
 /// A request, and the batches in it.
-pub(super) struct Job {
+pub(super) struct ProduceJob {
     pub(super) segments: Vec<Bytes>,
-    pub(super) batches: Vec<Sent>,
+    pub(super) batches: Vec<InFlightBatch>,
 }
 
 /// A batch in flight.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sent {
+pub(super) struct InFlightBatch {
     pub(super) part: usize,
     pub(super) generation: u64,
     pub(super) base: i64,
 }
 
 /// The result of a request.
-pub(super) struct Pushed {
+pub(super) struct ProduceResult {
     pub(super) broker: i32,
-    pub(super) batches: Vec<Sent>,
-    pub(super) answer: Result<Vec<Produced>, LinkError>,
+    pub(super) batches: Vec<InFlightBatch>,
+    pub(super) answer: Result<Vec<ProducePartitionResponse>, LinkError>,
 }
 
 /// The requests to one target broker.
-pub(super) struct Push {
-    jobs: mpsc::UnboundedSender<Job>,
+pub(super) struct ProduceQueue {
+    jobs: mpsc::UnboundedSender<ProduceJob>,
     pub(super) in_flight: usize,
     _task: Task<()>,
 }
 
-impl Push {
-    pub(super) fn start(broker: i32, target: Cluster, results: mpsc::UnboundedSender<Pushed>) -> Push {
+impl ProduceQueue {
+    pub(super) fn start(
+        broker: i32,
+        target: Cluster,
+        results: mpsc::UnboundedSender<ProduceResult>,
+    ) -> ProduceQueue {
         let (jobs, queue) = mpsc::unbounded_channel();
         let task = primacy_runtime::spawn(serve(broker, target, queue, results));
-        Push { jobs, in_flight: 0, _task: task }
+        ProduceQueue { jobs, in_flight: 0, _task: task }
     }
 
-    pub(super) fn send(&mut self, job: Job) {
+    pub(super) fn send(&mut self, job: ProduceJob) {
         self.in_flight += 1;
         // The task ends only with the mirror.
         let _ = self.jobs.send(job);
@@ -64,8 +68,8 @@ impl Push {
 async fn serve(
     broker: i32,
     target: Cluster,
-    mut queue: mpsc::UnboundedReceiver<Job>,
-    results: mpsc::UnboundedSender<Pushed>,
+    mut queue: mpsc::UnboundedReceiver<ProduceJob>,
+    results: mpsc::UnboundedSender<ProduceResult>,
 ) {
     let mut answers = FuturesOrdered::new();
     loop {
@@ -73,13 +77,13 @@ async fn serve(
             biased;
             Some(pushed) = answers.next(), if !answers.is_empty() => pushed,
             job = queue.recv() => {
-                let Some(Job { segments, batches }) = job else { return };
+                let Some(ProduceJob { segments, batches }) = job else { return };
                 match begin(&target, broker, segments).await {
                     Ok(answer) => {
-                        answers.push_back(async move { Pushed { broker, batches, answer: answer.await } });
+                        answers.push_back(async move { ProduceResult { broker, batches, answer: answer.await } });
                         continue;
                     }
-                    Err(e) => Pushed { broker, batches, answer: Err(e) },
+                    Err(e) => ProduceResult { broker, batches, answer: Err(e) },
                 }
             }
         };
@@ -93,8 +97,9 @@ async fn begin(
     target: &Cluster,
     broker: i32,
     segments: Vec<Bytes>,
-) -> Result<impl Future<Output = Result<Vec<Produced>, LinkError>> + Send + use<>, LinkError> {
-    let connection = target.lane(broker, Lane::Produce).await?;
+) -> Result<impl Future<Output = Result<Vec<ProducePartitionResponse>, LinkError>> + Send + use<>, LinkError>
+{
+    let connection = target.connection_for(broker, TrafficClass::Produce).await?;
     let address = connection.address().to_owned();
     let answer = connection.begin(ApiKey::Produce, produce::VERSION, segments, WITHIN).await?;
     Ok(async move {

@@ -3,11 +3,11 @@
 //! An unaligned topic is examined again when it is created again or has a new leader on one of the clusters,
 //! because the verdict was about the former log.
 
-use super::partition::Part;
-use super::{Copied, Engine};
+use super::partition::PartitionState;
+use super::{Engine, MirroredTopic};
 use crate::link::Topology;
 use crate::mirror::Gaps;
-use crate::mirror::context::Surveyed;
+use crate::mirror::context::Survey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,17 +15,17 @@ use uuid::Uuid;
 
 impl Engine {
     pub(super) fn on_survey(&mut self) {
-        let Some(surveyed) = self.surveyed.borrow_and_update().clone() else { return };
+        let Some(survey) = self.survey.borrow_and_update().clone() else { return };
         // The survey was made before the current claim to write.
-        if surveyed.turn != self.context.turn() {
+        if survey.turn != self.context.turn() {
             return;
         }
         let now = Instant::now();
         let context = self.context.clone();
-        let meant = surveyed.source.topics.iter().filter(|(name, _)| context.plan.topics.match_topic(name));
+        let meant = survey.source.topics.iter().filter(|(name, _)| context.plan.topics.match_topic(name));
         let mut seen = BTreeSet::new();
         for (name, source) in meant {
-            let target = surveyed.target.topics.get(name);
+            let target = survey.target.topics.get(name);
             let name: Arc<str> = name.as_str().into();
             if target.is_some() {
                 seen.insert(name.clone());
@@ -38,9 +38,9 @@ impl Engine {
                 };
                 let part = &mut self.parts[part];
                 part.is_missing = target.is_none_or(|target| !target.partitions.contains_key(partition));
-                part.source_leader = surveyed.source.leader(&name, *partition);
-                part.led(source.partitions.get(partition).map(|p| p.leader_epoch), now);
-                part.target_leader = surveyed.target.leader(&name, *partition);
+                part.source_leader = survey.source.leader(&name, *partition);
+                part.note_leader_epoch(source.partitions.get(partition).map(|p| p.leader_epoch), now);
+                part.target_leader = survey.target.leader(&name, *partition);
             }
         }
         // A topic that is gone on either cluster is no longer copied. The target keeps its records meanwhile.
@@ -48,7 +48,7 @@ impl Engine {
             if seen.contains(name) {
                 continue;
             }
-            let deleted = !surveyed.source.has(name);
+            let deleted = !survey.source.has(name);
             for part in topic.parts.values() {
                 let part = &mut self.parts[*part];
                 part.source_leader = None;
@@ -58,13 +58,13 @@ impl Engine {
                 if deleted {
                     part.source_is_gone();
                 }
-                if !surveyed.target.has(name) {
+                if !survey.target.has(name) {
                     part.target_is_empty(now);
                 }
             }
         }
-        if let Some(before) = self.latest.replace(surveyed.clone()) {
-            self.reconsider(&before, &surveyed, now);
+        if let Some(before) = self.latest.replace(survey.clone()) {
+            self.reconsider(&before, &survey, now);
         }
         self.prepare(now);
     }
@@ -72,7 +72,7 @@ impl Engine {
     /// Detects a topic that was deleted and created again. Without a `target_id` the target has no such topic
     /// yet. Its records count as missing.
     fn recognise(&mut self, name: &Arc<str>, source_id: Uuid, target_id: Option<Uuid>, now: Instant) {
-        let topic = self.topics.entry(name.clone()).or_insert_with(|| Copied {
+        let topic = self.topics.entry(name.clone()).or_insert_with(|| MirroredTopic {
             source_id,
             target_id: target_id.unwrap_or_default(),
             copy_of: None,
@@ -91,7 +91,7 @@ impl Engine {
                     part.source_is_new();
                 }
                 if is_emptied {
-                    part.kept = None;
+                    part.saved = None;
                     part.target_is_empty(now);
                 }
             }
@@ -99,7 +99,7 @@ impl Engine {
     }
 
     /// Examines again the unaligned topics whose leaders have changed since the last survey.
-    fn reconsider(&mut self, before: &Surveyed, latest: &Surveyed, now: Instant) {
+    fn reconsider(&mut self, before: &Survey, latest: &Survey, now: Instant) {
         let is_led_anew = |name: &str| {
             leader_epochs(&before.source, name) != leader_epochs(&latest.source, name)
                 || leader_epochs(&before.target, name) != leader_epochs(&latest.target, name)
@@ -115,8 +115,8 @@ impl Engine {
     fn add_part(&mut self, name: &Arc<str>, partition: i32, now: Instant) -> usize {
         let part = self.parts.len();
         let place = (name.clone(), partition);
-        let mut new = Part::new(place.clone(), now);
-        new.kept = self.ledger.kept(&place);
+        let mut new = PartitionState::new(place.clone(), now);
+        new.saved = self.periodic.saved(&place);
         // An owner of version 0.3.0 tells such fillers from records by their batches.
         new.joins = self.context.plan.gaps != Gaps::Fill;
         new.fillers = self.context.plan.gaps.fillers().unwrap_or(new.fillers);

@@ -1,7 +1,7 @@
 //! Builds the status of a mirror from the state of its loop.
 
-use super::partition::{Part, Phase};
-use super::{COPYING, Copied, Engine, READING, WRITING};
+use super::partition::{PartitionState, Phase};
+use super::{COPYING, Engine, MirroredTopic, READING, WRITING};
 use crate::mirror::{Lag, Mode, PartitionStatus, Progress, TopicState, TopicStatus};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -72,7 +72,7 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     let sampled = heard.chain(engine.looked).min();
     // The brokers that answer may be cut off, so the lag is as old as the last answer of all.
     let sampled = sampled.filter(|_| !engine.is_source_in_doubt());
-    let troubles = troubles(engine);
+    let partition_problems = partition_problems(engine);
     engine.context.status.send_modify(|status| {
         status.topics = topics;
         status.lag = lag;
@@ -86,15 +86,15 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
         status.sampled = sampled.or(status.sampled);
         status.lag_since_sample = now.saturating_duration_since(status.sampled.unwrap_or(now));
         status.problems.retain(|doing, _| !COPYING.iter().any(|ours| doing.starts_with(ours)));
-        status.problems.extend(troubles);
+        status.problems.extend(partition_problems);
     });
 }
 
 /// The problems by operation and topic, each with the partitions that it concerns.
-fn troubles(engine: &Engine) -> BTreeMap<String, String> {
+fn partition_problems(engine: &Engine) -> BTreeMap<String, String> {
     const LEADERLESS: &str =
         "it has no leader; bring back the brokers that hold it, or their disks: one may be full";
-    let known = engine.troubles.iter().map(|((doing, part), why)| (*doing, *part, why.as_str()));
+    let known = engine.partition_problems.iter().map(|((doing, part), why)| (*doing, *part, why.as_str()));
     let parts = engine.parts.iter().enumerate().filter(|(_, part)| part.phase != Phase::Stopped);
     let leaderless = parts.flat_map(|(index, part)| {
         let there = engine.is_on_both_sides(&part.place);
@@ -119,7 +119,7 @@ fn troubles(engine: &Engine) -> BTreeMap<String, String> {
     told
 }
 
-fn describe(topic: &Copied, parts: &[Part], record_bytes: f64, now: Instant) -> TopicStatus {
+fn describe(topic: &MirroredTopic, parts: &[PartitionState], record_bytes: f64, now: Instant) -> TopicStatus {
     let partitions = topic.parts.iter().filter_map(|(number, part)| {
         let part = parts.get(*part)?;
         let target_end = (part.generation > 0 || part.is_running()).then_some(part.acked);
@@ -128,7 +128,7 @@ fn describe(topic: &Copied, parts: &[Part], record_bytes: f64, now: Instant) -> 
         Some((*number, PartitionStatus { source_end: part.source_end, target_end, copied_to, lag }))
     });
     let mut there = topic.parts.values().filter_map(|part| parts.get(*part)).filter(|part| !part.is_missing);
-    let running = there.clone().next().is_some() && there.all(Part::is_running);
+    let running = there.clone().next().is_some() && there.all(PartitionState::is_running);
     let state = match &topic.unaligned {
         Some(why) => TopicState::Unaligned(why.clone()),
         None if running => moved(topic, parts).unwrap_or(TopicState::Aligned),
@@ -143,7 +143,7 @@ fn describe(topic: &Copied, parts: &[Part], record_bytes: f64, now: Instant) -> 
 }
 
 /// The first offset that differs on the target, if one does.
-fn moved(topic: &Copied, parts: &[Part]) -> Option<TopicState> {
+fn moved(topic: &MirroredTopic, parts: &[PartitionState]) -> Option<TopicState> {
     topic.parts.iter().find_map(|(partition, part)| {
         let translation = parts.get(*part)?.translation.as_ref()?;
         let offset = translation.lock().first_gap();
@@ -151,7 +151,7 @@ fn moved(topic: &Copied, parts: &[Part]) -> Option<TopicState> {
     })
 }
 
-fn progress(parts: &[Part], meter: &Meter) -> Progress {
+fn progress(parts: &[PartitionState], meter: &Meter) -> Progress {
     let running = parts.iter().filter(|part| part.is_running());
     let (done, total) = running.fold((0, 0), |(done, total), part| {
         let end = part.source_end.unwrap_or(part.reached).max(part.reached);
@@ -174,10 +174,12 @@ fn progress(parts: &[Part], meter: &Meter) -> Progress {
 }
 
 /// Partitions that are not copied do not count, however far the source is ahead.
-fn mode(parts: &[Part], now: Instant) -> Mode {
+fn mode(parts: &[PartitionState], now: Instant) -> Mode {
     let settling = parts.iter().any(|part| matches!(part.phase, Phase::Preparing));
-    let behind = |part: &&Part| part.is_running() && part.source_end.is_some_and(|end| end > part.reached);
-    let late = |part: &Part| part.phase != Phase::Stopped && part.lag(0.0, now).seconds >= LIVE_SECONDS;
+    let behind =
+        |part: &&PartitionState| part.is_running() && part.source_end.is_some_and(|end| end > part.reached);
+    let late =
+        |part: &PartitionState| part.phase != Phase::Stopped && part.lag(0.0, now).seconds >= LIVE_SECONDS;
     if parts.is_empty() || (!settling && !parts.iter().any(late)) {
         return Mode::Live;
     }
@@ -193,15 +195,16 @@ mod tests {
     fn a_topic_that_is_left_alone_does_not_count_as_progress() {
         let now = Instant::now();
         let running = |end| {
-            let mut part = Part::new(("orders".into(), 0), now);
+            let mut part = PartitionState::new(("orders".into(), 0), now);
             part.run(0, 0, None, Producer { id: 1, epoch: 0 });
             part.first_copy = true;
-            part.heard(end, now);
+            part.note_source_end(end, now);
             part
         };
         let later = now + Duration::from_mins(1);
         let mut parts = [running(0), running(500)];
-        let told = |parts: &[Part]| (mode(parts, later), progress(parts, &Meter::default()).total_records);
+        let told =
+            |parts: &[PartitionState]| (mode(parts, later), progress(parts, &Meter::default()).total_records);
         assert_eq!(told(&parts), (Mode::Full, 500));
         parts[1].stop();
         assert_eq!(told(&parts), (Mode::Live, 0));

@@ -7,7 +7,7 @@
 //! two programs.
 
 use crate::batch::{Header, Producer, coordinator_id};
-use crate::calls::{Committed, Place, commit, committed};
+use crate::calls::{CommittedOffset, TopicPartition, commit, committed};
 use crate::link::LinkError;
 use crate::mirror::context::Context;
 use kafka_protocol::error::ResponseError;
@@ -19,10 +19,10 @@ const IDS_MAX: usize = 16;
 
 /// The producers of all owners of this mirror.
 #[derive(Debug, Default)]
-pub(in crate::mirror) struct Producers(Mutex<Known>);
+pub(in crate::mirror) struct Producers(Mutex<ProducerIds>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct ProducerIds {
     /// The latest one that the coordinator gave this owner.
     last: Option<Producer>,
     ids: BTreeSet<i64>,
@@ -55,8 +55,8 @@ impl Producers {
 
     /// Saves the ids on the target, as the metadata of an offset of this partition. If the user may not, the next
     /// owner learns them from the batches.
-    pub(in crate::mirror) async fn save(&self, context: &Context, place: Place) {
-        let saved = BTreeMap::from([(place, Committed { offset: 0, metadata: self.text() })]);
+    pub(in crate::mirror) async fn save(&self, context: &Context, place: TopicPartition) {
+        let saved = BTreeMap::from([(place, CommittedOffset { offset: 0, metadata: self.text() })]);
         if let Err(e) = commit(&context.target, &group(context), &saved).await {
             tracing::debug!(group = context.plan.group, "saving the producer ids: {e}");
         }

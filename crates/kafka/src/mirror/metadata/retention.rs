@@ -7,7 +7,7 @@
 
 use super::deletions::pairings_group;
 use crate::calls::{WITHIN, commit, committed, text};
-use crate::link::{Cluster, LinkError, Wanted};
+use crate::link::{Cluster, LinkError, TopicSelection};
 use crate::mirror::context::Context;
 use futures::future::OptionFuture;
 use kafka_protocol::messages::DescribeConfigsRequest;
@@ -34,7 +34,7 @@ const RENEW_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// How often to renew what expires on the standby. Each interval is a small part of the time to expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::mirror) struct Repeats {
+pub(in crate::mirror) struct RenewalIntervals {
     /// How often to write offsets that did not change.
     pub(in crate::mirror) offsets: Duration,
     /// How often to ask for a producer.
@@ -58,9 +58,10 @@ async fn renew_group(context: &Context, cluster: &Cluster, group: &str) {
     loop {
         tokio::time::sleep(pause).await;
         let renewing = async {
-            let (repeats, offsets) = tokio::try_join!(repeats(cluster), committed(cluster, group))?;
+            let (renewal_intervals, offsets) =
+                tokio::try_join!(renewal_intervals(cluster), committed(cluster, group))?;
             context.may_write()?;
-            commit(cluster, group, &offsets).await.map(|()| repeats.offsets)
+            commit(cluster, group, &offsets).await.map(|()| renewal_intervals.offsets)
         };
         let renewed = renewing.await.inspect_err(|e| tracing::debug!(group, "renewing its offsets: {e}"));
         pause = renewed.unwrap_or(RENEW_AGAIN_AFTER);
@@ -72,8 +73,8 @@ async fn renew_group(context: &Context, cluster: &Cluster, group: &str) {
 ///
 /// # Errors
 /// The connection or the request fails.
-pub(in crate::mirror) async fn repeats(cluster: &Cluster) -> Result<Repeats, LinkError> {
-    let brokers = cluster.topology(Wanted::None).await?.brokers;
+pub(in crate::mirror) async fn renewal_intervals(cluster: &Cluster) -> Result<RenewalIntervals, LinkError> {
+    let brokers = cluster.topology(TopicSelection::None).await?.brokers;
     let broker = brokers.into_keys().next().unwrap_or(0);
     let keys = [OFFSETS_MINUTES, IDS_MS].map(text).to_vec();
     let resource = DescribeConfigsResource::default()
@@ -87,11 +88,14 @@ pub(in crate::mirror) async fn repeats(cluster: &Cluster) -> Result<Repeats, Lin
     Ok(of(&settings.filter_map(|c| Some((c.name.to_string(), c.value?.parse().ok()?))).collect()))
 }
 
-fn of(settings: &BTreeMap<String, u64>) -> Repeats {
-    let kept = |key: &str, unit_ms: u64| {
+fn of(settings: &BTreeMap<String, u64>) -> RenewalIntervals {
+    let retention = |key: &str, unit_ms: u64| {
         settings.get(key).map_or(DEFAULT, |value| Duration::from_millis(value.saturating_mul(unit_ms)))
     };
-    Repeats { offsets: kept(OFFSETS_MINUTES, 60_000) / TIMES, producer: kept(IDS_MS, 1) / TIMES }
+    RenewalIntervals {
+        offsets: retention(OFFSETS_MINUTES, 60_000) / TIMES,
+        producer: retention(IDS_MS, 1) / TIMES,
+    }
 }
 
 #[cfg(test)]
@@ -101,8 +105,8 @@ mod tests {
     #[test]
     fn a_standby_that_forgets_sooner_is_written_to_more_often() {
         let hours = |hours: f64| Duration::from_secs_f64(hours * 3_600.0);
-        assert_eq!(of(&BTreeMap::new()), Repeats { offsets: hours(16.8), producer: hours(16.8) });
+        assert_eq!(of(&BTreeMap::new()), RenewalIntervals { offsets: hours(16.8), producer: hours(16.8) });
         let set = BTreeMap::from([(OFFSETS_MINUTES.to_owned(), 600), (IDS_MS.to_owned(), 36_000_000)]);
-        assert_eq!(of(&set), Repeats { offsets: hours(1.0), producer: hours(1.0) });
+        assert_eq!(of(&set), RenewalIntervals { offsets: hours(1.0), producer: hours(1.0) });
     }
 }

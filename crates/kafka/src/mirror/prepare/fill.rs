@@ -1,10 +1,10 @@
 //! Fills the offsets of records that the source has deleted with empty records, and deletes those at once. So
 //! the records that still exist get their own offsets.
 
-use crate::batch::{self, Fillers, Producer};
-use crate::calls::{self, Place, ReadError, Reader, delete_records};
+use crate::batch::{self, FillerKind, Producer};
+use crate::calls::{self, ReadError, Reader, TopicPartition, delete_records};
 use crate::link::LinkError;
-use crate::mirror::context::{Context, Surveyed};
+use crate::mirror::context::{Context, Survey};
 use crate::mirror::{Remedy, Unaligned, decisions};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
@@ -14,7 +14,7 @@ use kafka_protocol::error::ResponseError;
 const DELETED_EVERY: i64 = 2_000_000;
 
 /// Why a partition could not be filled.
-pub(super) enum Failure {
+pub(super) enum FillError {
     /// It can never be copied.
     Refused(Unaligned),
     /// Kafka refuses to delete the topic's fillers before the source's first batch, which is at this offset.
@@ -23,9 +23,9 @@ pub(super) enum Failure {
     Later(String),
 }
 
-impl From<LinkError> for Failure {
+impl From<LinkError> for FillError {
     fn from(error: LinkError) -> Self {
-        Failure::Later(error.to_string())
+        FillError::Later(error.to_string())
     }
 }
 
@@ -33,15 +33,15 @@ impl From<LinkError> for Failure {
 /// the fillers. Returns the offset where copying starts.
 pub(super) async fn fill(
     context: &Context,
-    surveyed: &Surveyed,
-    place: &Place,
+    survey: &Survey,
+    place: &TopicPartition,
     from: i64,
     to: i64,
-) -> Result<i64, Failure> {
+) -> Result<i64, FillError> {
     let (topic, partition) = place;
     let unknown = || LinkError::Api { code: 5, doing: format!("filling {topic}-{partition}") };
-    let source = surveyed.source.leader(topic, *partition).ok_or_else(unknown)?;
-    let target = surveyed.target.leader(topic, *partition).ok_or_else(unknown)?;
+    let source = survey.source.leader(topic, *partition).ok_or_else(unknown)?;
+    let target = survey.target.leader(topic, *partition).ok_or_else(unknown)?;
     let mut reader = Reader::new(&context.source, source, place, to);
     let to = match reader.peek().await {
         // A log may begin inside a batch, which can be copied only as a whole.
@@ -49,7 +49,7 @@ pub(super) async fn fill(
         Ok(None) => to,
         Err(ReadError::Link(e)) => return Err(e.into()),
         Err(ReadError::Bad(bad, at)) => {
-            return Err(Failure::Refused(decisions::unreadable(*partition, at, bad)));
+            return Err(FillError::Refused(decisions::unreadable(*partition, at, bad)));
         }
     };
     tracing::info!(
@@ -70,10 +70,10 @@ pub(super) async fn fill(
     let (producer, mut sequence) = (Producer { id: rand::random(), epoch: 0 }.of_mirror().marked(), 0);
     while next < to {
         if !context.plan.authority.holds() {
-            return Err(Failure::Later("this mirror may not write now".into()));
+            return Err(FillError::Later("this mirror may not write now".into()));
         }
-        let count = i32::try_from((to - next).min(Fillers::BATCH_MAX.into())).unwrap_or(1);
-        let mut fillers = Fillers::Hidden.batch(count, 0);
+        let count = i32::try_from((to - next).min(FillerKind::BATCH_MAX.into())).unwrap_or(1);
+        let mut fillers = FillerKind::Hidden.batch(count, 0);
         batch::stamp(&mut fillers, producer, sequence);
         append(context, target, place, next, fillers.freeze()).await?;
         (next, sequence) = (next + i64::from(count), batch::next_sequence(sequence, count));
@@ -86,9 +86,9 @@ pub(super) async fn fill(
     Ok(next)
 }
 
-fn refusal(error: &LinkError, partition: i32, to: i64) -> Failure {
+fn refusal(error: &LinkError, partition: i32, to: i64) -> FillError {
     match error.api() {
-        Some(ResponseError::PolicyViolation) => Failure::NoFillers(
+        Some(ResponseError::PolicyViolation) => FillError::NoFillers(
             to,
             Unaligned {
                 partition: Some(partition),
@@ -99,22 +99,22 @@ fn refusal(error: &LinkError, partition: i32, to: i64) -> Failure {
                 remedy: Remedy::AllowDeletion,
             },
         ),
-        _ => Failure::Later(error.to_string()),
+        _ => FillError::Later(error.to_string()),
     }
 }
 
 async fn append(
     context: &Context,
     leader: i32,
-    place: &Place,
+    place: &TopicPartition,
     expected: i64,
     batch: Bytes,
-) -> Result<(), Failure> {
+) -> Result<(), FillError> {
     let (topic, partition) = place;
     let produced = calls::append(&context.writer(), leader, place, batch).await?;
     LinkError::check(produced.error, format!("filling {topic}-{partition}"))?;
     if produced.base_offset == expected {
         return Ok(());
     }
-    Err(Failure::Refused(decisions::another_producer_wrote(*partition, expected, produced.base_offset)))
+    Err(FillError::Refused(decisions::another_producer_wrote(*partition, expected, produced.base_offset)))
 }

@@ -7,24 +7,24 @@ mod recheck;
 mod tombstones;
 mod verify;
 
-use super::context::{Context, Surveyed};
-use super::decisions::{self, Beginning, Facts, Rejoin};
+use super::context::{Context, Survey};
+use super::decisions::{self, PartitionFacts, RejoinRange, StartDecision};
 use super::metadata::topics::{is_compacted_at_source, is_compacted_on_standby, settle};
-use super::progress::saved::{Kept, Moved};
-use super::progress::translation::{Both, Translation};
+use super::progress::saved::{SavedProgress, TranslatedProgress};
+use super::progress::translation::{OffsetPair, Translation};
 use super::records::Records;
 use super::{Gaps, TopicState, Unaligned};
 use crate::batch::Producer;
-use crate::calls::{At, Place, ReadError, Reader, ends};
+use crate::calls::{OffsetSpec, ReadError, Reader, TopicPartition, ends};
 use crate::link::LinkError;
 use futures::StreamExt;
-use recent::Leap;
+use recent::SkipMethod;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
-use verify::{Difference, Rejoined};
+use verify::{CompareError, ResumePoint};
 
 /// How many partitions to prepare at once. Most need one round trip.
 const AT_ONCE: usize = 64;
@@ -34,11 +34,11 @@ const READ_AT_ONCE: usize = 4;
 
 /// A partition to prepare.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct PrepareRequest {
     pub(super) part: usize,
     pub(super) generation: u64,
-    pub(super) place: Place,
-    pub(super) kept: Option<Kept>,
+    pub(super) place: TopicPartition,
+    pub(super) saved: Option<SavedProgress>,
     /// The source's leader epoch at the time of the request.
     pub(super) leader_epoch: Option<i32>,
     /// How often the target refused a record, as a compacted topic refuses those without a key.
@@ -49,15 +49,15 @@ pub(super) struct Asked {
 
 /// The result for one partition.
 #[derive(Debug)]
-pub(super) struct Prepared {
-    pub(super) asked: Asked,
-    pub(super) outcome: Outcome,
+pub(super) struct PrepareResult {
+    pub(super) asked: PrepareRequest,
+    pub(super) outcome: PrepareOutcome,
     /// The producer to write it with.
     pub(super) producer: Producer,
 }
 
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum PrepareOutcome {
     /// Copy from the end of `saved`. Up to there it is known how both clusters correspond.
     Ready {
         source_start: i64,
@@ -68,7 +68,7 @@ pub(super) enum Outcome {
         /// For how long the log cleaner cannot have removed a tombstone that the target needs, if that was
         /// checked.
         cleaned_is_safe_for: Option<Duration>,
-        kept: Kept,
+        saved: SavedProgress,
     },
     /// Do not copy the topic.
     Refused(Unaligned),
@@ -79,93 +79,97 @@ pub(super) enum Outcome {
 /// Prepares the partitions, and sends each result as soon as it is known.
 pub(super) async fn run(
     context: Arc<Context>,
-    surveyed: Arc<Surveyed>,
-    asked: Vec<Asked>,
+    survey: Arc<Survey>,
+    asked: Vec<PrepareRequest>,
     producer: Producer,
-    answers: mpsc::UnboundedSender<Prepared>,
+    answers: mpsc::UnboundedSender<PrepareResult>,
 ) {
-    let places: Vec<Place> = asked.iter().map(|a| a.place.clone()).collect();
-    let known = match Ends::ask(&context, &surveyed, &places).await {
+    let places: Vec<TopicPartition> = asked.iter().map(|a| a.place.clone()).collect();
+    let known = match LogBounds::ask(&context, &survey, &places).await {
         Ok(known) => known,
         Err(e) => {
             for asked in asked {
-                let outcome = Outcome::Later(e.to_string());
-                let _ = answers.send(Prepared { asked, outcome, producer });
+                let outcome = PrepareOutcome::Later(e.to_string());
+                let _ = answers.send(PrepareResult { asked, outcome, producer });
             }
             return;
         }
     };
     let empty = places.iter().filter(|place| known.target_log_end.get(*place) == Some(&0));
-    let unsettled = &settle(&context, &surveyed, empty.map(|(topic, _)| &**topic).collect()).await;
-    let (known, context, surveyed, answers) = (&known, &context, &surveyed, &answers);
+    let unsettled = &settle(&context, &survey, empty.map(|(topic, _)| &**topic).collect()).await;
+    let (known, context, survey, answers) = (&known, &context, &survey, &answers);
     let reading = &Semaphore::new(READ_AT_ONCE);
     let each = futures::stream::iter(asked).for_each_concurrent(AT_ONCE, |asked| async move {
         let outcome = if unsettled.contains(&*asked.place.0) {
-            Outcome::Later("the settings of the topic are not copied yet".into())
+            PrepareOutcome::Later("the settings of the topic are not copied yet".into())
         } else {
-            prepare(context, surveyed, known, &asked, reading).await
+            prepare(context, survey, known, &asked, reading).await
         };
         // The mirror may have ended.
-        let _ = answers.send(Prepared { asked, outcome, producer });
+        let _ = answers.send(PrepareResult { asked, outcome, producer });
     });
     each.await;
 }
 
 /// The starts and ends of many partitions, read at once.
-struct Ends {
-    source_start: BTreeMap<Place, i64>,
-    source_end: BTreeMap<Place, i64>,
-    target_start: BTreeMap<Place, i64>,
-    target_end: BTreeMap<Place, i64>,
-    target_log_end: BTreeMap<Place, i64>,
+struct LogBounds {
+    source_start: BTreeMap<TopicPartition, i64>,
+    source_end: BTreeMap<TopicPartition, i64>,
+    target_start: BTreeMap<TopicPartition, i64>,
+    target_end: BTreeMap<TopicPartition, i64>,
+    target_log_end: BTreeMap<TopicPartition, i64>,
 }
 
-impl Ends {
-    async fn ask(context: &Context, surveyed: &Surveyed, places: &[Place]) -> Result<Ends, LinkError> {
-        let Surveyed { source, target, .. } = surveyed;
+impl LogBounds {
+    async fn ask(
+        context: &Context,
+        survey: &Survey,
+        places: &[TopicPartition],
+    ) -> Result<LogBounds, LinkError> {
+        let Survey { source, target, .. } = survey;
         // The target's ends are read before the source's. Otherwise the target could seem to end beyond the
         // source.
         let (target_start, target_end, target_log_end) = tokio::try_join!(
-            ends(&context.target, target, places, At::Start),
-            ends(&context.target, target, places, At::End),
-            ends(&context.target, target, places, At::LogEnd),
+            ends(&context.target, target, places, OffsetSpec::Start),
+            ends(&context.target, target, places, OffsetSpec::End),
+            ends(&context.target, target, places, OffsetSpec::LogEnd),
         )?;
         let (source_start, source_end) = tokio::try_join!(
-            ends(&context.source, source, places, At::Start),
-            ends(&context.source, source, places, At::End),
+            ends(&context.source, source, places, OffsetSpec::Start),
+            ends(&context.source, source, places, OffsetSpec::End),
         )?;
-        Ok(Ends { source_start, source_end, target_start, target_end, target_log_end })
+        Ok(LogBounds { source_start, source_end, target_start, target_end, target_log_end })
     }
 
-    fn facts(&self, surveyed: &Surveyed, asked: &Asked) -> Option<Facts> {
+    fn facts(&self, survey: &Survey, asked: &PrepareRequest) -> Option<PartitionFacts> {
         let topic = &*asked.place.0;
-        Some(Facts {
-            source_id: surveyed.source.topics.get(topic)?.id,
-            target_id: surveyed.target.topics.get(topic)?.id,
+        Some(PartitionFacts {
+            source_id: survey.source.topics.get(topic)?.id,
+            target_id: survey.target.topics.get(topic)?.id,
             source_start: *self.source_start.get(&asked.place)?,
             source_end: *self.source_end.get(&asked.place)?,
             target_start: *self.target_start.get(&asked.place)?,
             target_end: *self.target_end.get(&asked.place)?,
             target_log_end: *self.target_log_end.get(&asked.place)?,
-            kept: asked.kept.clone(),
+            saved: asked.saved.clone(),
         })
     }
 }
 
 async fn prepare(
     context: &Context,
-    surveyed: &Surveyed,
-    ends: &Ends,
-    asked: &Asked,
+    survey: &Survey,
+    ends: &LogBounds,
+    asked: &PrepareRequest,
     reading: &Semaphore,
-) -> Outcome {
-    let Some(facts) = ends.facts(surveyed, asked) else {
-        return Outcome::Later("a leader does not say where its log ends".into());
+) -> PrepareOutcome {
+    let Some(facts) = ends.facts(survey, asked) else {
+        return PrepareOutcome::Later("a leader does not say where its log ends".into());
     };
     let (topic, partition) = &asked.place;
     let gaps = context.plan.gaps;
-    if let Some(both) = recheck::witness(&facts)
-        && let Err(difference) = look_again(context, surveyed, asked, both).await
+    if let Some(both) = recheck::common_record(&facts)
+        && let Err(difference) = recheck_record(context, survey, asked, both).await
     {
         return differing(*partition, difference);
     }
@@ -173,80 +177,83 @@ async fn prepare(
         Ok(drops_keyless) => drops_keyless,
         Err(outcome) => return outcome,
     };
-    let cleaned_is_safe_for = match tombstones::safe_for(context, surveyed, asked, &facts).await {
+    let cleaned_is_safe_for = match tombstones::safe_for(context, survey, asked, &facts).await {
         Ok(time) => time,
         Err(outcome) => return outcome,
     };
     let (mut moved, mut first) = (None, recent::first(context, &facts));
-    let leap = context.recent.take(&asked.place, &facts);
-    let beginning = match leap {
+    let method = context.recent.take(&asked.place, &facts);
+    let beginning = match method {
         None => decisions::begin(*partition, &facts, gaps),
-        Some(Leap::Fill) => Beginning::Fill { from: 0, to: facts.source_end },
-        Some(Leap::Translate) => {
+        Some(SkipMethod::Fill) => StartDecision::Fill { from: 0, to: facts.source_end },
+        Some(SkipMethod::Translate) => {
             let translation = Translation::from_here(facts.source_end, 0);
-            moved = Some(Moved { reached: facts.source_end, translation });
-            Beginning::Copy(0)
+            moved = Some(TranslatedProgress { reached: facts.source_end, translation });
+            StartDecision::Copy(0)
         }
     };
     // The semaphore is never closed.
     let _turn = match beginning {
-        Beginning::Wait | Beginning::Refuse(_) | Beginning::Copy(_) => None,
-        Beginning::Verify { .. } | Beginning::Rejoin(_) | Beginning::Fill { .. } => {
+        StartDecision::Wait | StartDecision::Refuse(_) | StartDecision::Copy(_) => None,
+        StartDecision::Verify { .. } | StartDecision::Rejoin(_) | StartDecision::Fill { .. } => {
             reading.acquire().await.ok()
         }
     };
     let next = match beginning {
-        Beginning::Wait => return Outcome::Later("the standby's replicas do not agree yet".into()),
-        Beginning::Refuse(why) => return Outcome::Refused(why),
-        Beginning::Copy(next) => next,
-        Beginning::Verify { from, to } => {
+        StartDecision::Wait => {
+            return PrepareOutcome::Later("the standby's replicas do not agree yet".into());
+        }
+        StartDecision::Refuse(why) => return PrepareOutcome::Refused(why),
+        StartDecision::Copy(next) => next,
+        StartDecision::Verify { from, to } => {
             show_verifying(context, topic);
-            match compare(context, surveyed, asked, (from, to)).await {
+            match compare(context, survey, asked, (from, to)).await {
                 Ok(()) => to,
                 Err(difference) => return differing(*partition, difference),
             }
         }
-        Beginning::Rejoin(rejoin) => {
+        StartDecision::Rejoin(rejoin) => {
             show_verifying(context, topic);
             let to = rejoin.to;
-            match bring_together(context, surveyed, asked, rejoin).await {
-                Ok(Rejoined { next, translation }) => {
-                    moved = translation.map(|translation| Moved { reached: next, translation });
+            match find_resume_point(context, survey, asked, rejoin).await {
+                Ok(ResumePoint { next, translation }) => {
+                    moved = translation.map(|translation| TranslatedProgress { reached: next, translation });
                     to
                 }
                 Err(difference) => return differing(*partition, difference),
             }
         }
-        Beginning::Fill { from, to } => match fill::fill(context, surveyed, &asked.place, from, to).await {
+        StartDecision::Fill { from, to } => match fill::fill(context, survey, &asked.place, from, to).await {
             Ok(next) => next,
-            Err(fill::Failure::NoFillers(start, _)) if gaps == Gaps::Translate => {
+            Err(fill::FillError::NoFillers(start, _)) if gaps == Gaps::Translate => {
                 let translation = match from {
                     0 => Translation::from_here(start, 0),
                     from => Translation::equal_up_to(from),
                 };
-                moved = Some(Moved { reached: start, translation });
+                moved = Some(TranslatedProgress { reached: start, translation });
                 from
             }
             // These offsets are filled like any other gap, and the fillers stay.
-            Err(fill::Failure::NoFillers(..)) if gaps == Gaps::Hide => from,
-            Err(fill::Failure::Refused(why) | fill::Failure::NoFillers(_, why)) => {
-                return Outcome::Refused(why);
+            Err(fill::FillError::NoFillers(..)) if gaps == Gaps::Hide => from,
+            Err(fill::FillError::Refused(why) | fill::FillError::NoFillers(_, why)) => {
+                return PrepareOutcome::Refused(why);
             }
-            Err(fill::Failure::Later(why)) => return Outcome::Later(why),
+            Err(fill::FillError::Later(why)) => return PrepareOutcome::Later(why),
         },
     };
-    if leap.is_some() {
+    if method.is_some() {
         first = moved.as_ref().map_or(next, |moved| moved.reached);
     }
-    let kept = Kept { source_id: facts.source_id, target_id: facts.target_id, offset: next, moved, first };
+    let saved =
+        SavedProgress { source_id: facts.source_id, target_id: facts.target_id, offset: next, moved, first };
     let first_copy = facts.target_log_end == 0;
     let (source_start, source_end) = (facts.source_start, facts.source_end);
-    Outcome::Ready { source_start, source_end, first_copy, drops_keyless, cleaned_is_safe_for, kept }
+    PrepareOutcome::Ready { source_start, source_end, first_copy, drops_keyless, cleaned_is_safe_for, saved }
 }
 
 /// Why the target refused a record. True if both clusters compact the topic: then the record has no key, and is
 /// older than the compaction at the source.
-async fn explain_refusal(context: &Context, asked: &Asked) -> Result<bool, Outcome> {
+async fn explain_refusal(context: &Context, asked: &PrepareRequest) -> Result<bool, PrepareOutcome> {
     let (topic, partition) = &asked.place;
     if asked.refusals == 0 {
         return Ok(false);
@@ -257,34 +264,34 @@ async fn explain_refusal(context: &Context, asked: &Asked) -> Result<bool, Outco
         Ok((true, true)) => Ok(true),
         Ok((false, true)) => {
             context.compare_settings.store(true, Ordering::Relaxed);
-            Err(Outcome::Later(
+            Err(PrepareOutcome::Later(
                 "the standby still compacts the topic, and the source does not any more".into(),
             ))
         }
         // The standby may have compacted it until just now.
         Ok((_, false)) if asked.refusals == 1 => Ok(false),
-        Ok((_, false)) => Err(Outcome::Refused(decisions::refused(*partition, None, "InvalidRecord"))),
-        Err(e) => Err(Outcome::Later(e.to_string())),
+        Ok((_, false)) => Err(PrepareOutcome::Refused(decisions::refused(*partition, None, "InvalidRecord"))),
+        Err(e) => Err(PrepareOutcome::Later(e.to_string())),
     }
 }
 
-fn differing(partition: i32, difference: Difference) -> Outcome {
+fn differing(partition: i32, difference: CompareError) -> PrepareOutcome {
     match difference {
-        Difference::Found(why) => Outcome::Refused(why),
-        Difference::Failed(ReadError::Link(e)) => Outcome::Later(e.to_string()),
-        Difference::Failed(ReadError::Bad(bad, at)) => {
-            Outcome::Refused(decisions::unreadable(partition, at, bad))
+        CompareError::Found(why) => PrepareOutcome::Refused(why),
+        CompareError::Failed(ReadError::Link(e)) => PrepareOutcome::Later(e.to_string()),
+        CompareError::Failed(ReadError::Bad(bad, at)) => {
+            PrepareOutcome::Refused(decisions::unreadable(partition, at, bad))
         }
     }
 }
 
-async fn bring_together(
+async fn find_resume_point(
     context: &Context,
-    surveyed: &Surveyed,
-    asked: &Asked,
-    rejoin: Rejoin,
-) -> Result<Rejoined, Difference> {
-    let (at_source, at_target) = leaders(surveyed, &asked.place)?;
+    survey: &Survey,
+    asked: &PrepareRequest,
+    rejoin: RejoinRange,
+) -> Result<ResumePoint, CompareError> {
+    let (at_source, at_target) = leaders(survey, &asked.place)?;
     let source = Reader::new(&context.source, at_source, &asked.place, rejoin.source).committed();
     let target = Reader::new(&context.target, at_target, &asked.place, rejoin.target);
     let (mut source, mut target) = as_compacted(context, asked, source, target).await?;
@@ -292,20 +299,20 @@ async fn bring_together(
 }
 
 /// The brokers that lead a partition at the source and at the target.
-fn leaders(surveyed: &Surveyed, (topic, partition): &Place) -> Result<(i32, i32), ReadError> {
+fn leaders(survey: &Survey, (topic, partition): &TopicPartition) -> Result<(i32, i32), ReadError> {
     let unknown = || LinkError::Api { code: 5, doing: format!("comparing {topic}-{partition}") };
-    let source = surveyed.source.leader(topic, *partition);
-    let leaders = source.zip(surveyed.target.leader(topic, *partition));
+    let source = survey.source.leader(topic, *partition);
+    let leaders = source.zip(survey.target.leader(topic, *partition));
     leaders.ok_or_else(|| ReadError::Link(unknown()))
 }
 
-async fn look_again(
+async fn recheck_record(
     context: &Context,
-    surveyed: &Surveyed,
-    asked: &Asked,
-    both: Both,
-) -> Result<(), Difference> {
-    let (at_source, at_target) = leaders(surveyed, &asked.place)?;
+    survey: &Survey,
+    asked: &PrepareRequest,
+    both: OffsetPair,
+) -> Result<(), CompareError> {
+    let (at_source, at_target) = leaders(survey, &asked.place)?;
     let mut source =
         Reader::new(&context.source, at_source, &asked.place, both.source).committed().batchwise();
     let mut target = Reader::new(&context.target, at_target, &asked.place, both.target).batchwise();
@@ -314,11 +321,11 @@ async fn look_again(
 
 async fn compare(
     context: &Context,
-    surveyed: &Surveyed,
-    asked: &Asked,
+    survey: &Survey,
+    asked: &PrepareRequest,
     range: (i64, i64),
-) -> Result<(), Difference> {
-    let (at_source, at_target) = leaders(surveyed, &asked.place)?;
+) -> Result<(), CompareError> {
+    let (at_source, at_target) = leaders(survey, &asked.place)?;
     let mut source = Reader::new(&context.source, at_source, &asked.place, range.0);
     let mut target = Reader::new(&context.target, at_target, &asked.place, range.0);
     if context.plan.gaps == Gaps::Refuse {
@@ -333,7 +340,7 @@ async fn compare(
 /// the source still has from before.
 async fn as_compacted<'a>(
     context: &Context,
-    asked: &Asked,
+    asked: &PrepareRequest,
     source: Reader<'a>,
     target: Reader<'a>,
 ) -> Result<(Reader<'a>, Reader<'a>), ReadError> {

@@ -5,10 +5,10 @@
 //!
 //! The choice is kept in memory. A mirror that restarts before it has begun a partition copies that one whole.
 
-use crate::calls::Place;
+use crate::calls::TopicPartition;
 use crate::mirror::Gaps;
 use crate::mirror::context::Context;
-use crate::mirror::decisions::Facts;
+use crate::mirror::decisions::PartitionFacts;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -17,35 +17,40 @@ const FILLERS_MAX: i64 = 7_000_000;
 
 /// How a copy skips to the present end of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::mirror) enum Leap {
+pub(in crate::mirror) enum SkipMethod {
     Fill,
     Translate,
 }
 
 /// The partitions that have yet to begin at the present end.
 #[derive(Default)]
-pub(in crate::mirror) struct Recent(Mutex<BTreeMap<Place, Leap>>);
+pub(in crate::mirror) struct PendingSkips(Mutex<BTreeMap<TopicPartition, SkipMethod>>);
 
-impl Recent {
+impl PendingSkips {
     /// Notes partitions with the ends of their sources.
-    pub(in crate::mirror) fn note(&self, ends: &BTreeMap<Place, i64>, gaps: Gaps) {
+    pub(in crate::mirror) fn note(&self, ends: &BTreeMap<TopicPartition, i64>, gaps: Gaps) {
         let is_slow = ends.values().sum::<i64>() > FILLERS_MAX;
-        let leap = if is_slow && gaps == Gaps::Translate { Leap::Translate } else { Leap::Fill };
-        self.0.lock().extend(ends.keys().map(|place| (place.clone(), leap)));
+        let method =
+            if is_slow && gaps == Gaps::Translate { SkipMethod::Translate } else { SkipMethod::Fill };
+        self.0.lock().extend(ends.keys().map(|place| (place.clone(), method)));
     }
 
     /// How this partition begins, once its deletion shows on the standby. A later deletion gives a whole copy.
-    pub(in crate::mirror) fn take(&self, place: &Place, facts: &Facts) -> Option<Leap> {
+    pub(in crate::mirror) fn take(
+        &self,
+        place: &TopicPartition,
+        facts: &PartitionFacts,
+    ) -> Option<SkipMethod> {
         (facts.target_log_end == 0).then(|| self.0.lock().remove(place))?.filter(|_| facts.source_end > 0)
     }
 }
 
 /// The source's offset before which an earlier start has left records out.
-pub(in crate::mirror) fn first(context: &Context, facts: &Facts) -> i64 {
+pub(in crate::mirror) fn first(context: &Context, facts: &PartitionFacts) -> i64 {
     let is_recent = context.plan.exports.as_ref().is_some_and(|exports| exports.is_recent);
-    match facts.kept.as_ref().filter(|kept| kept.target_id == facts.target_id) {
+    match facts.saved.as_ref().filter(|saved| saved.target_id == facts.target_id) {
         _ if facts.target_log_end == 0 => 0,
-        Some(kept) => kept.first,
+        Some(saved) => saved.first,
         // The mirror has ended between the fillers and the saving of its progress.
         None if is_recent => facts.target_start,
         None => 0,
@@ -58,13 +63,13 @@ mod tests {
 
     #[test]
     fn offsets_are_translated_only_where_fillers_are_slow_and_gaps_are_allowed() {
-        let leap = |end, gaps| {
-            let (recent, place) = (Recent::default(), ("orders".into(), 0));
+        let method = |end, gaps| {
+            let (recent, place) = (PendingSkips::default(), ("orders".into(), 0));
             recent.note(&[(place, end), (("orders".into(), 1), end)].into(), gaps);
             recent.0.into_inner().into_values().next()
         };
-        assert_eq!(leap(FILLERS_MAX / 2, Gaps::Translate), Some(Leap::Fill));
-        assert_eq!(leap(FILLERS_MAX, Gaps::Translate), Some(Leap::Translate));
-        assert_eq!(leap(FILLERS_MAX, Gaps::Fill), Some(Leap::Fill));
+        assert_eq!(method(FILLERS_MAX / 2, Gaps::Translate), Some(SkipMethod::Fill));
+        assert_eq!(method(FILLERS_MAX, Gaps::Translate), Some(SkipMethod::Translate));
+        assert_eq!(method(FILLERS_MAX, Gaps::Fill), Some(SkipMethod::Fill));
     }
 }

@@ -5,35 +5,36 @@
 //! would leave both clusters different for good. The idea: whenever copying starts, and when the source has a
 //! new leader, the mirror reads the last common record again.
 
-use super::verify::Difference;
+use super::verify::CompareError;
 use crate::batch;
 use crate::calls::{ReadError, Reader};
-use crate::mirror::decisions::Facts;
-use crate::mirror::progress::saved::Kept;
-use crate::mirror::progress::translation::Both;
+use crate::mirror::decisions::PartitionFacts;
+use crate::mirror::progress::saved::SavedProgress;
+use crate::mirror::progress::translation::OffsetPair;
 use crate::mirror::{Remedy, Unaligned};
 
-impl Kept {
+impl SavedProgress {
     /// The offsets of the last record that is known to be on both clusters.
-    pub(super) fn last_record(&self) -> Option<Both> {
+    pub(super) fn last_record(&self) -> Option<OffsetPair> {
         match &self.moved {
             Some(moved) => moved.translation.last_record(),
-            None => Some(Both { source: self.offset - 1, target: self.offset - 1 }),
+            None => Some(OffsetPair { source: self.offset - 1, target: self.offset - 1 }),
         }
     }
 }
 
 /// A record that both clusters should still hold, if there is one.
-pub(super) fn witness(facts: &Facts) -> Option<Both> {
-    let kept = facts.kept.as_ref();
-    let kept = kept.filter(|kept| (kept.source_id, kept.target_id) == (facts.source_id, facts.target_id))?;
-    let last = kept.last_record()?;
+pub(super) fn common_record(facts: &PartitionFacts) -> Option<OffsetPair> {
+    let saved = facts.saved.as_ref();
+    let saved =
+        saved.filter(|saved| (saved.source_id, saved.target_id) == (facts.source_id, facts.target_id))?;
+    let last = saved.last_record()?;
     // The standby may have lost its end, which is then copied again. Before the first gap, any common offset
     // will do.
-    let last = match &kept.moved {
+    let last = match &saved.moved {
         None => {
             let at = last.target.min(facts.target_log_end - 1);
-            Both { source: at, target: at }
+            OffsetPair { source: at, target: at }
         }
         Some(_) => last,
     };
@@ -47,12 +48,12 @@ pub(super) async fn still_same(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
     partition: i32,
-    at: Both,
-) -> Result<(), Difference> {
+    at: OffsetPair,
+) -> Result<(), CompareError> {
     let theirs = record_at(source, at.source).await?;
     let ours = record_at(target, at.target).await?;
     match theirs.zip(ours) {
-        Some((theirs, ours)) if theirs != ours => Err(Difference::Found(replaced(partition, at))),
+        Some((theirs, ours)) if theirs != ours => Err(CompareError::Found(replaced(partition, at))),
         _ => Ok(()),
     }
 }
@@ -64,13 +65,13 @@ async fn record_at(reader: &mut Reader<'_>, offset: i64) -> Result<Option<(usize
     if header.is_control() || reader.is_hidden() || header.base_offset > offset {
         return Ok(None);
     }
-    let records = batch::placed(&header, &bytes).unwrap_or_default();
+    let records = batch::positioned(&header, &bytes).unwrap_or_default();
     let record = records.iter().find(|record| record.offset == offset);
     Ok(record.map(|record| (record.body.len(), crc32c::crc32c(&record.body))))
 }
 
 /// One of the logs lost its end, and has other records there now.
-pub(super) fn replaced(partition: i32, at: Both) -> Unaligned {
+pub(super) fn replaced(partition: i32, at: OffsetPair) -> Unaligned {
     Unaligned {
         partition: Some(partition),
         offset: Some(at.source),
@@ -82,14 +83,14 @@ pub(super) fn replaced(partition: i32, at: Both) -> Unaligned {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::progress::saved::Moved;
+    use crate::mirror::progress::saved::TranslatedProgress;
     use crate::mirror::progress::translation::Translation;
     use uuid::Uuid;
 
-    /// The source holds 10 to 100, and the standby 0 to `end`. Both were equal up to `kept` once.
-    fn facts(end: i64, kept: Option<i64>) -> Facts {
+    /// The source holds 10 to 100, and the standby 0 to `end`. Both were equal up to `saved` once.
+    fn facts(end: i64, saved: Option<i64>) -> PartitionFacts {
         let id = Uuid::nil();
-        Facts {
+        PartitionFacts {
             source_id: id,
             target_id: id,
             source_start: 10,
@@ -97,18 +98,24 @@ mod tests {
             target_start: 0,
             target_end: end,
             target_log_end: end,
-            kept: kept.map(|offset| Kept { source_id: id, target_id: id, offset, moved: None, first: 0 }),
+            saved: saved.map(|offset| SavedProgress {
+                source_id: id,
+                target_id: id,
+                offset,
+                moved: None,
+                first: 0,
+            }),
         }
     }
 
     #[test]
     fn the_last_common_record_is_checked_again() {
-        let both = |source, target| Some(Both { source, target });
-        assert_eq!(witness(&facts(60, None)), None);
-        assert_eq!(witness(&facts(60, Some(60))), both(59, 59));
+        let both = |source, target| Some(OffsetPair { source, target });
+        assert_eq!(common_record(&facts(60, None)), None);
+        assert_eq!(common_record(&facts(60, Some(60))), both(59, 59));
         // The standby lost its end, or the source's retention deleted the common records.
-        assert_eq!(witness(&facts(40, Some(60))), both(39, 39));
-        assert_eq!(witness(&facts(5, Some(5))), None);
+        assert_eq!(common_record(&facts(40, Some(60))), both(39, 39));
+        assert_eq!(common_record(&facts(5, Some(5))), None);
     }
 
     #[test]
@@ -117,11 +124,13 @@ mod tests {
             let mut translation = Translation::equal_up_to(50);
             translation.note(80, 50, 10);
             let mut facts = facts(end, Some(60));
-            facts.kept =
-                facts.kept.map(|kept| Kept { moved: Some(Moved { reached: 90, translation }), ..kept });
+            facts.saved = facts.saved.map(|saved| SavedProgress {
+                moved: Some(TranslatedProgress { reached: 90, translation }),
+                ..saved
+            });
             facts
         };
-        assert_eq!(witness(&moved(60)), Some(Both { source: 89, target: 59 }));
-        assert_eq!(witness(&moved(55)), None);
+        assert_eq!(common_record(&moved(60)), Some(OffsetPair { source: 89, target: 59 }));
+        assert_eq!(common_record(&moved(55)), None);
     }
 }

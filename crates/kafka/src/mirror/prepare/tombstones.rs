@@ -4,11 +4,11 @@
 //! the deleted key for ever. The idea: when copying meets offsets that the cleaner has emptied, look how far behind
 //! the target is. If a tombstone can be missing, the topic is copied anew.
 
-use super::{Asked, Outcome};
-use crate::calls::{At, ends};
+use super::{PrepareOutcome, PrepareRequest};
+use crate::calls::{OffsetSpec, ends};
 use crate::link::LinkError;
-use crate::mirror::context::{Context, Surveyed};
-use crate::mirror::decisions::Facts;
+use crate::mirror::context::{Context, Survey};
+use crate::mirror::decisions::PartitionFacts;
 use crate::mirror::metadata::deletions::copy_began_ms;
 use crate::mirror::metadata::topics::tombstone_life;
 use crate::mirror::{Remedy, Unaligned};
@@ -21,16 +21,16 @@ const NOT_COMPACTED_FOR: Duration = Duration::from_hours(1);
 /// offset.
 pub(super) async fn safe_for(
     context: &Context,
-    surveyed: &Surveyed,
-    asked: &Asked,
-    facts: &Facts,
-) -> Result<Option<Duration>, Outcome> {
+    survey: &Survey,
+    asked: &PrepareRequest,
+    facts: &PartitionFacts,
+) -> Result<Option<Duration>, PrepareOutcome> {
     if !asked.has_met_cleaned || facts.target_log_end == 0 {
         return Ok(None);
     }
-    match look(context, surveyed, asked).await {
+    match time_left(context, survey, asked).await {
         Ok(Some(time)) => Ok(Some(time)),
-        Ok(None) => Err(Outcome::Refused(Unaligned {
+        Ok(None) => Err(PrepareOutcome::Refused(Unaligned {
             partition: Some(asked.place.1),
             offset: None,
             reason:
@@ -38,12 +38,16 @@ pub(super) async fn safe_for(
                     .into(),
             remedy: Remedy::Wait,
         })),
-        Err(e) => Err(Outcome::Later(e.to_string())),
+        Err(e) => Err(PrepareOutcome::Later(e.to_string())),
     }
 }
 
 /// For how long no tombstone can be missing. None if one can be missing already.
-async fn look(context: &Context, surveyed: &Surveyed, asked: &Asked) -> Result<Option<Duration>, LinkError> {
+async fn time_left(
+    context: &Context,
+    survey: &Survey,
+    asked: &PrepareRequest,
+) -> Result<Option<Duration>, LinkError> {
     let life = match tombstone_life(context, &asked.place.0).await {
         Ok(Some(life)) => life,
         // The status names the missing right.
@@ -55,10 +59,11 @@ async fn look(context: &Context, surveyed: &Surveyed, asked: &Asked) -> Result<O
     let since_ms =
         (primacy_runtime::wall().0 / 1_000).saturating_sub(life.saturating_sub(margin).as_millis() as u64);
     let place = std::slice::from_ref(&asked.place);
-    let younger = ends(&context.target, &surveyed.target, place, At::Time(since_ms.cast_signed())).await?;
+    let younger =
+        ends(&context.target, &survey.target, place, OffsetSpec::Time(since_ms.cast_signed())).await?;
     let unknown = || LinkError::Api { code: 5, doing: format!("searching {} by time", asked.place.0) };
     let is_recent = *younger.get(&asked.place).ok_or_else(unknown)? >= 0
-        || copy_began_ms(context, &surveyed.target, &asked.place.0)
+        || copy_began_ms(context, &survey.target, &asked.place.0)
             .await?
             .is_some_and(|began| began >= since_ms);
     Ok(is_recent.then_some(margin))

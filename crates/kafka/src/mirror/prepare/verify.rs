@@ -1,8 +1,8 @@
 //! Compares the records that both clusters hold of a partition, batch by batch.
 
-use crate::batch::{self, Header, Placed};
+use crate::batch::{self, Header, PositionedRecord};
 use crate::calls::{ReadError, Reader};
-use crate::mirror::decisions::{self, Rejoin, Take};
+use crate::mirror::decisions::{self, BatchDecision, RejoinRange};
 use crate::mirror::fencing::producers::Producers;
 use crate::mirror::progress::translation::Translation;
 use crate::mirror::records::Records;
@@ -12,16 +12,16 @@ use std::collections::VecDeque;
 
 /// Why a comparison did not succeed.
 #[derive(Debug)]
-pub(super) enum Difference {
+pub(super) enum CompareError {
     /// The clusters differ.
     Found(Unaligned),
     /// The comparison could not be carried out.
     Failed(ReadError),
 }
 
-impl From<ReadError> for Difference {
+impl From<ReadError> for CompareError {
     fn from(error: ReadError) -> Self {
-        Difference::Failed(error)
+        CompareError::Failed(error)
     }
 }
 
@@ -31,8 +31,8 @@ pub(super) async fn compare(
     target: &mut Reader<'_>,
     partition: i32,
     (from, to): (i64, i64),
-) -> Result<(), Difference> {
-    let differs = |offset, what: &str| Difference::Found(decisions::differs(partition, offset, what));
+) -> Result<(), CompareError> {
+    let differs = |offset, what: &str| CompareError::Found(decisions::differs(partition, offset, what));
     let mut next = from;
     while next < to {
         let Some((original, bytes)) = source.peek().await?.cloned() else {
@@ -46,7 +46,7 @@ pub(super) async fn compare(
             false,
             false,
         ) {
-            Take::Copy | Take::CopyRest(_) | Take::Skip => {
+            BatchDecision::Copy | BatchDecision::CopyRest(_) | BatchDecision::Skip => {
                 let copy =
                     target.peek().await?.ok_or_else(|| differs(next, "the standby holds nothing there"))?;
                 if !same(&original, &bytes, copy) {
@@ -55,7 +55,9 @@ pub(super) async fn compare(
                 }
                 target.advance();
             }
-            Take::Refuse(why) if original.base_offset >= next => return Err(Difference::Found(why)),
+            BatchDecision::Refuse(why) if original.base_offset >= next => {
+                return Err(CompareError::Found(why));
+            }
             _ => {}
         }
         next = original.end();
@@ -72,8 +74,8 @@ pub(super) async fn compare_filled(
     partition: i32,
     to: i64,
     is_compacted: bool,
-) -> Result<(), Difference> {
-    let differs = |offset, what: &str| Err(Difference::Found(decisions::differs(partition, offset, what)));
+) -> Result<(), CompareError> {
+    let differs = |offset, what: &str| Err(CompareError::Found(decisions::differs(partition, offset, what)));
     let (mut original, mut copy) = (source.next_before(to).await?, target.next_before(to).await?);
     loop {
         match (&original, &copy) {
@@ -99,7 +101,7 @@ pub(super) async fn compare_filled(
 }
 
 /// The result of [`rejoin`].
-pub(super) struct Rejoined {
+pub(super) struct ResumePoint {
     /// The source offset from which copying continues.
     pub(super) next: i64,
     pub(super) translation: Option<Translation>,
@@ -113,15 +115,15 @@ pub(super) async fn rejoin(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
     partition: i32,
-    rejoin: Rejoin,
+    rejoin: RejoinRange,
     producers: &Producers,
-) -> Result<Rejoined, Difference> {
-    let Rejoin { source: mut next, target: mut at, to, mut translation } = rejoin;
+) -> Result<ResumePoint, CompareError> {
+    let RejoinRange { source: mut next, target: mut at, to, mut translation } = rejoin;
     while at < to {
         let Some((copy, copied)) = target.peek().await?.cloned() else { break };
         let is_foreign = !producers.wrote(&copy);
         let other_producer =
-            || Difference::Found(decisions::another_producer_wrote(partition, copy.base_offset, to));
+            || CompareError::Found(decisions::another_producer_wrote(partition, copy.base_offset, to));
         let Some((original, bytes)) = follow(source, partition, &mut next, &mut translation, at).await?
         else {
             if translation.is_some() {
@@ -131,17 +133,17 @@ pub(super) async fn rejoin(
                 break;
             }
             let what = "the source holds nothing there";
-            return Err(Difference::Found(decisions::differs(partition, next, what)));
+            return Err(CompareError::Found(decisions::differs(partition, next, what)));
         };
         let Some(known) = &mut translation else {
             if original.base_offset > at {
                 match behind_gap(target, (&original, &bytes), &(copy, copied), producers).await? {
-                    Behind::Moved => translation = Some(Translation::equal_up_to(at)),
-                    Behind::Equal => {
+                    GapContent::Moved => translation = Some(Translation::equal_up_to(at)),
+                    GapContent::Equal => {
                         at = original.base_offset.min(to);
                         next = at;
                     }
-                    Behind::OldCopy => {
+                    GapContent::OldCopy => {
                         tracing::info!(
                             partition,
                             at,
@@ -151,9 +153,9 @@ pub(super) async fn rejoin(
                         translation = Some(Translation::equal_up_to(at));
                         break;
                     }
-                    Behind::Foreign => {
+                    GapContent::Foreign => {
                         let what = "the source has no records there, and another producer wrote these";
-                        return Err(Difference::Found(decisions::differs(partition, at, what)));
+                        return Err(CompareError::Found(decisions::differs(partition, at, what)));
                     }
                 }
                 continue;
@@ -204,7 +206,7 @@ pub(super) async fn rejoin(
         source.advance();
         target.advance();
     }
-    Ok(Rejoined { next, translation })
+    Ok(ResumePoint { next, translation })
 }
 
 /// The source's next batch with committed records. If a gap comes before it, the translation starts at `at`.
@@ -214,23 +216,27 @@ async fn follow(
     next: &mut i64,
     translation: &mut Option<Translation>,
     at: i64,
-) -> Result<Option<(Header, Bytes)>, Difference> {
+) -> Result<Option<(Header, Bytes)>, CompareError> {
     while let Some((original, bytes)) = source.peek().await?.cloned() {
         let moved = translation.is_some();
         let from = if moved { *next } else { original.base_offset.max(*next) };
         match decisions::take(partition, from, &original, Gaps::Translate, source.is_hidden(), moved) {
-            Take::LeaveOut(end) if end == original.end() => {
+            BatchDecision::LeaveOut(end) if end == original.end() => {
                 translation.get_or_insert_with(|| Translation::equal_up_to(at));
                 *next = end;
                 source.advance();
             }
-            Take::Refuse(why) => return Err(Difference::Found(why)),
-            Take::Skip => source.advance(),
-            Take::LeaveOut(_) | Take::Condense => {
+            BatchDecision::Refuse(why) => return Err(CompareError::Found(why)),
+            BatchDecision::Skip => source.advance(),
+            BatchDecision::LeaveOut(_) | BatchDecision::Condense => {
                 translation.get_or_insert_with(|| Translation::equal_up_to(at));
                 return Ok(Some((original, bytes)));
             }
-            Take::Copy | Take::CopyRest(_) | Take::FillBefore(_) | Take::FillInstead(_) | Take::Rebuild => {
+            BatchDecision::Copy
+            | BatchDecision::CopyRest(_)
+            | BatchDecision::FillBefore(_)
+            | BatchDecision::FillInstead(_)
+            | BatchDecision::Rebuild => {
                 return Ok(Some((original, bytes)));
             }
         }
@@ -239,7 +245,7 @@ async fn follow(
 }
 
 /// What the standby has where the source has a gap.
-enum Behind {
+enum GapContent {
     /// The source's next batch, in place of the gap.
     Moved,
     /// Records that compaction has removed at the source since, and then the source's next batch at its
@@ -256,18 +262,18 @@ async fn behind_gap(
     (original, bytes): (&Header, &Bytes),
     (copy, copied): &(Header, Bytes),
     producers: &Producers,
-) -> Result<Behind, ReadError> {
+) -> Result<GapContent, ReadError> {
     if alike(original, bytes, copy, copied) {
-        return Ok(Behind::Moved);
+        return Ok(GapContent::Moved);
     }
     let mut by_mirror = true;
     skip_before(target, original.base_offset, |passed| by_mirror &= producers.wrote(passed)).await?;
     Ok(match target.peek().await? {
-        Some(next) if same(original, bytes, next) => Behind::Equal,
-        Some((next, _)) if by_mirror && producers.wrote(next) => Behind::OldCopy,
+        Some(next) if same(original, bytes, next) => GapContent::Equal,
+        Some((next, _)) if by_mirror && producers.wrote(next) => GapContent::OldCopy,
         // Compaction has removed all of it.
-        None if by_mirror => Behind::Equal,
-        _ => Behind::Foreign,
+        None if by_mirror => GapContent::Equal,
+        _ => GapContent::Foreign,
     })
 }
 
@@ -298,17 +304,18 @@ fn alike(original: &Header, bytes: &[u8], copy: &Header, copied: &[u8]) -> bool 
 
 /// Records of one cluster that the other one's reader has not reached yet.
 #[derive(Default)]
-struct Ahead {
-    records: VecDeque<Placed>,
+struct UnmatchedRecords {
+    records: VecDeque<PositionedRecord>,
     stamped: bool,
 }
 
-impl Ahead {
+impl UnmatchedRecords {
     /// Takes the records of the next batch from `next` on. Returns false at the end of the log.
     async fn refill(&mut self, reader: &mut Reader<'_>, next: i64) -> Result<bool, ReadError> {
         let Some((header, bytes)) = reader.peek().await?.cloned() else { return Ok(false) };
-        let placed = batch::placed(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
-        let visible = placed.into_iter().filter(|record| record.offset >= next && !header.is_control());
+        let positioned =
+            batch::positioned(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
+        let visible = positioned.into_iter().filter(|record| record.offset >= next && !header.is_control());
         self.records.extend(visible);
         self.stamped = header.is_stamped_by_broker();
         reader.advance();
@@ -325,9 +332,9 @@ async fn by_record(
     partition: i32,
     mut next: i64,
     to: i64,
-) -> Result<i64, Difference> {
-    let differs = |offset, what: &str| Difference::Found(decisions::differs(partition, offset, what));
-    let (mut original, mut copy) = (Ahead::default(), Ahead::default());
+) -> Result<i64, CompareError> {
+    let differs = |offset, what: &str| CompareError::Found(decisions::differs(partition, offset, what));
+    let (mut original, mut copy) = (UnmatchedRecords::default(), UnmatchedRecords::default());
     loop {
         if copy.records.is_empty() && next < to && !copy.refill(target, next).await? {
             return Err(differs(next, "the standby holds nothing there"));

@@ -5,25 +5,25 @@ use uuid::Uuid;
 
 /// What the mirror saved about a partition: the topics with these two ids are equal up to `offset`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::mirror) struct Kept {
+pub(in crate::mirror) struct SavedProgress {
     pub(in crate::mirror) source_id: Uuid,
     pub(in crate::mirror) target_id: Uuid,
     pub(in crate::mirror) offset: i64,
     /// How offsets correspond, if gaps make them differ.
-    pub(in crate::mirror) moved: Option<Moved>,
+    pub(in crate::mirror) moved: Option<TranslatedProgress>,
     /// The copy has left out the records before this offset of the source. 0 for a whole copy.
     pub(in crate::mirror) first: i64,
 }
 
 /// How a partition corresponds to its copy without gaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::mirror) struct Moved {
+pub(in crate::mirror) struct TranslatedProgress {
     /// How far the source was copied.
     pub(in crate::mirror) reached: i64,
     pub(in crate::mirror) translation: Translation,
 }
 
-impl Kept {
+impl SavedProgress {
     /// Encodes it as the metadata of a committed offset.
     pub(in crate::mirror) fn metadata(&self) -> String {
         let ids = format!("{} {}", self.source_id, self.target_id);
@@ -35,7 +35,7 @@ impl Kept {
     }
 
     /// Decodes a committed offset with its metadata. None if the mirror did not write it.
-    pub(in crate::mirror) fn read(offset: i64, metadata: &str) -> Option<Kept> {
+    pub(in crate::mirror) fn read(offset: i64, metadata: &str) -> Option<SavedProgress> {
         let mut words = metadata.split(' ');
         let moves = match words.next()? {
             "aligned" => false,
@@ -46,11 +46,11 @@ impl Kept {
         let target_id = Uuid::parse_str(words.next()?).ok()?;
         let moved = if moves {
             let reached = words.next()?.parse().ok()?;
-            Some(Moved { reached, translation: Translation::read(words.next()?)? })
+            Some(TranslatedProgress { reached, translation: Translation::read(words.next()?)? })
         } else {
             None
         };
         let first = words.next().map_or(Ok(0), str::parse).ok()?;
-        words.next().is_none().then_some(Kept { source_id, target_id, offset, moved, first })
+        words.next().is_none().then_some(SavedProgress { source_id, target_id, offset, moved, first })
     }
 }

@@ -38,7 +38,7 @@ impl Run {
 
 /// The offsets of a record on both clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::mirror) struct Both {
+pub(in crate::mirror) struct OffsetPair {
     pub(in crate::mirror) source: i64,
     pub(in crate::mirror) target: i64,
 }
@@ -97,7 +97,7 @@ impl Translation {
 
     /// The translation from the copy to the topic, when the copy ends at `end.target` and the topic was copied up
     /// to `end.source`.
-    pub(in crate::mirror) fn reversed(&self, end: Both) -> Translation {
+    pub(in crate::mirror) fn reversed(&self, end: OffsetPair) -> Translation {
         let swap = |run: &Run| Run { source: run.target, target: run.source, count: run.count };
         let mut reversed =
             Translation { first: swap(&self.first), runs: self.runs.iter().map(swap).collect() };
@@ -116,10 +116,10 @@ impl Translation {
     }
 
     /// The offsets of the last record that is known to be on both clusters.
-    pub(in crate::mirror) fn last_record(&self) -> Option<Both> {
+    pub(in crate::mirror) fn last_record(&self) -> Option<OffsetPair> {
         let runs = self.runs.iter().rev().chain([&self.first]);
         let run = runs.into_iter().find(|run| run.count > 0)?;
-        Some(Both { source: run.source_end() - 1, target: run.target_end() - 1 })
+        Some(OffsetPair { source: run.source_end() - 1, target: run.target_end() - 1 })
     }
 
     /// Forgets what lies beyond the standby's end `target`. Returns the source offset from which to copy
@@ -193,7 +193,7 @@ mod tests {
         known.note(16, 15, 4);
         assert_eq!([0, 9, 14, 15, 16, 18, 20, 99].map(|o| known.floor(o)), [0, 9, 14, 15, 15, 17, 19, 19]);
         assert_eq!(known.first_gap(), 15);
-        assert_eq!(known.last_record(), Some(Both { source: 19, target: 18 }));
+        assert_eq!(known.last_record(), Some(OffsetPair { source: 19, target: 18 }));
     }
 
     #[test]
@@ -275,7 +275,7 @@ mod tests {
                 prop_assert!(known.write().len() < 1_200);
             }
             prop_assert!(known.runs.len() <= RUNS_MAX);
-            let reversed = known.reversed(Both { source, target });
+            let reversed = known.reversed(OffsetPair { source, target });
             prop_assert_eq!(reversed.floor(target), source);
             prop_assert_eq!(Translation::read(&reversed.write()).map(|read| read.floor(target)), Some(source));
             for (at_source, at_target) in records.iter().step_by(7) {

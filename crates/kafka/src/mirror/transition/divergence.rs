@@ -8,15 +8,17 @@
 //! are synced and read back, their records are counted in the history, and it has not grown since.
 
 use crate::batch;
-use crate::calls::{At, Place, Reader, delete_topics, end_transactions, ends, groups, remove_members};
-use crate::link::{LinkError, Topology, Wanted};
+use crate::calls::{
+    OffsetSpec, Reader, TopicPartition, delete_topics, end_transactions, ends, groups, remove_members,
+};
+use crate::link::{LinkError, TopicSelection, Topology};
 use crate::mirror::context::Context;
 use crate::mirror::metadata::deletions::deleted_at_source;
 use crate::mirror::metadata::topics::is_compacted_at_source;
-use crate::mirror::progress::inherit::{Inherited, inherit};
-use crate::mirror::progress::saved::Kept;
-use crate::mirror::records::{NotSaved, Records, unread};
-use crate::mirror::{Exports, progress, words};
+use crate::mirror::progress::inherit::{InheritedProgress, inherit};
+use crate::mirror::progress::saved::SavedProgress;
+use crate::mirror::records::{Records, SaveError, unread};
+use crate::mirror::{Exports, progress, with_remedy};
 use futures::StreamExt;
 use primacy_core::OrphanedPartition;
 use primacy_core::view::Exported;
@@ -34,8 +36,8 @@ const FAILED_FOR: Duration = Duration::from_secs(10);
 const GROUPS_AT_ONCE: usize = 16;
 
 /// A partition of the target that may have records of its own.
-struct Suspect {
-    place: Place,
+struct SuspectPartition {
+    place: TopicPartition,
     /// The source has all that the target has before this offset.
     equal_to: i64,
     /// Where the source has the following records, if it has any.
@@ -61,25 +63,28 @@ struct Comparison<'a> {
 pub(in crate::mirror) async fn resolve(
     context: &Context,
     exports: &Exports,
-    kept: &mut BTreeMap<Place, Kept>,
+    saved: &mut BTreeMap<TopicPartition, SavedProgress>,
 ) -> Result<(), String> {
     let (source, target, at_source) = tokio::try_join!(
-        context.source.topology(Wanted::All),
-        context.target.topology(Wanted::All),
+        context.source.topology(TopicSelection::All),
+        context.target.topology(TopicSelection::All),
         progress::load(&context.plan.group, &context.source),
     )
-    .map_err(words)?;
+    .map_err(with_remedy)?;
     let mut comparison = Comparison { context, exports, source, target, exported: Exported::default() };
     if !exports.is_counted.holds() {
-        comparison.release_clients().await.map_err(words)?;
+        comparison.release_clients().await.map_err(with_remedy)?;
     }
     comparison.exported.is_incomplete = comparison.lacks_a_topic(&at_source);
-    let deleted = deleted_at_source(context, &comparison.source, &comparison.target).await.map_err(words)?;
-    let mut suspects = comparison.suspects(&at_source, kept);
+    let deleted =
+        deleted_at_source(context, &comparison.source, &comparison.target).await.map_err(with_remedy)?;
+    let mut suspects = comparison.suspects(&at_source, saved);
     suspects.retain(|suspect| !deleted.contains(&*suspect.place.0));
-    let places: Vec<Place> = suspects.iter().map(|suspect| suspect.place.clone()).collect();
-    let (starts, log_ends) =
-        tokio::try_join!(comparison.ends(&places, At::Start), comparison.ends(&places, At::LogEnd))?;
+    let places: Vec<TopicPartition> = suspects.iter().map(|suspect| suspect.place.clone()).collect();
+    let (starts, log_ends) = tokio::try_join!(
+        comparison.ends(&places, OffsetSpec::Start),
+        comparison.ends(&places, OffsetSpec::LogEnd)
+    )?;
     let mut diverged = BTreeSet::new();
     for (suspect, range) in suspects.iter().zip(starts.into_iter().zip(log_ends.iter().copied())) {
         let has_diverged = comparison.examine(suspect, range).await?;
@@ -87,7 +92,7 @@ pub(in crate::mirror) async fn resolve(
             diverged.insert(&*suspect.place.0);
         }
     }
-    let recent = comparison.count_cost(&diverged).await.map_err(words)?;
+    let recent = comparison.count_cost(&diverged).await.map_err(with_remedy)?;
     comparison.exported.partitions.sort_by_key(|partition| Reverse(partition.records));
     comparison.exported.partitions.truncate(OrphanedPartition::KEPT_MAX);
     context.status.send_modify(|status| status.exported = Some(comparison.exported.clone()));
@@ -128,18 +133,22 @@ impl<'c> Comparison<'c> {
     }
 
     /// The partitions with an inherited progress. While the loss is not counted, all others too.
-    fn suspects(&self, at_source: &BTreeMap<Place, Kept>, kept: &mut BTreeMap<Place, Kept>) -> Vec<Suspect> {
+    fn suspects(
+        &self,
+        at_source: &BTreeMap<TopicPartition, SavedProgress>,
+        saved: &mut BTreeMap<TopicPartition, SavedProgress>,
+    ) -> Vec<SuspectPartition> {
         let is_counted = self.exports.is_counted.holds();
         let places = self.target.places(|name, _| self.context.plan.topics.match_topic(name));
         let suspects = places.into_iter().filter_map(|place| {
             let target_id = self.target.topics.get(&*place.0)?.id;
             let source = self.source.topics.get(&*place.0).filter(|t| t.partitions.contains_key(&place.1));
             let ids = source.map(|source| (source.id, target_id));
-            let inherited = ids.and_then(|ids| inherit(ids, at_source.get(&place), kept.get(&place)));
+            let inherited = ids.and_then(|ids| inherit(ids, at_source.get(&place), saved.get(&place)));
             let is_inherited = inherited.is_some();
             match inherited {
-                Some(Inherited::Unlike(equal_to)) => {
-                    return Some(Suspect {
+                Some(InheritedProgress::Unlike(equal_to)) => {
+                    return Some(SuspectPartition {
                         place,
                         equal_to,
                         source_from: None,
@@ -148,15 +157,15 @@ impl<'c> Comparison<'c> {
                         is_translated: true,
                     });
                 }
-                Some(Inherited::Equal(inherited)) => drop(kept.insert(place.clone(), inherited)),
+                Some(InheritedProgress::Equal(inherited)) => drop(saved.insert(place.clone(), inherited)),
                 None if is_counted => return None,
                 None => {}
             }
-            let known = kept.get(&place).filter(|kept| Some((kept.source_id, kept.target_id)) == ids);
-            let equal_to = known.map_or(0, |kept| kept.offset);
-            let moved = known.and_then(|kept| kept.moved.as_ref());
+            let known = saved.get(&place).filter(|saved| Some((saved.source_id, saved.target_id)) == ids);
+            let equal_to = known.map_or(0, |saved| saved.offset);
+            let moved = known.and_then(|saved| saved.moved.as_ref());
             let source_from = ids.map(|_| moved.map_or(equal_to, |moved| moved.reached));
-            Some(Suspect {
+            Some(SuspectPartition {
                 place,
                 equal_to,
                 source_from,
@@ -169,7 +178,10 @@ impl<'c> Comparison<'c> {
     }
 
     /// Counts what is copied anew of these topics. Returns the partitions that get only new records, with their ends.
-    async fn count_cost(&mut self, diverged: &BTreeSet<&str>) -> Result<BTreeMap<Place, i64>, LinkError> {
+    async fn count_cost(
+        &mut self,
+        diverged: &BTreeSet<&str>,
+    ) -> Result<BTreeMap<TopicPartition, i64>, LinkError> {
         let (context, source) = (self.context, &self.source);
         let mut whole = BTreeSet::new();
         for topic in diverged {
@@ -180,7 +192,7 @@ impl<'c> Comparison<'c> {
         }
         let places = source.places(|name, _| diverged.contains(name));
         let ask = |at| ends(&context.source, source, &places, at);
-        let (starts, log_ends) = tokio::try_join!(ask(At::Start), ask(At::End))?;
+        let (starts, log_ends) = tokio::try_join!(ask(OffsetSpec::Start), ask(OffsetSpec::End))?;
         let (anew, recent): (BTreeMap<_, _>, _) =
             log_ends.into_iter().partition(|(place, _)| whole.contains(&*place.0));
         let records = anew.iter().map(|(place, end)| end - starts.get(place).unwrap_or(&0));
@@ -190,13 +202,17 @@ impl<'c> Comparison<'c> {
     }
 
     /// One offset for each of these partitions of the target.
-    async fn ends(&self, places: &[Place], at: At) -> Result<Vec<i64>, String> {
-        let found = ends(&self.context.target, &self.target, places, at).await.map_err(words)?;
+    async fn ends(&self, places: &[TopicPartition], at: OffsetSpec) -> Result<Vec<i64>, String> {
+        let found = ends(&self.context.target, &self.target, places, at).await.map_err(with_remedy)?;
         places.iter().map(|place| found.get(place).copied().ok_or_else(|| no_leader(place))).collect()
     }
 
     /// Exports the records from the first one on that the source lacks. Returns whether the partition has diverged.
-    async fn examine(&mut self, suspect: &Suspect, (start, end): (i64, i64)) -> Result<bool, String> {
+    async fn examine(
+        &mut self,
+        suspect: &SuspectPartition,
+        (start, end): (i64, i64),
+    ) -> Result<bool, String> {
         let (place, from) = (&suspect.place, suspect.equal_to.max(start));
         // Retention has deleted records that may never have been copied. The source has others at their offsets.
         let has_expired =
@@ -239,7 +255,7 @@ impl<'c> Comparison<'c> {
     }
 
     /// Whether a mirror wrote the source's record before this offset of the target.
-    async fn was_copied(&self, suspect: &Suspect, offset: i64) -> Result<bool, String> {
+    async fn was_copied(&self, suspect: &SuspectPartition, offset: i64) -> Result<bool, String> {
         let read = self.read_source(suspect, offset - 1).await?.filter(|_| !suspect.is_translated);
         let Some((mut reader, ..)) = read else { return Ok(false) };
         Ok(reader
@@ -253,7 +269,7 @@ impl<'c> Comparison<'c> {
     /// source has nothing there.
     async fn read_source<'a>(
         &self,
-        suspect: &'a Suspect,
+        suspect: &'a SuspectPartition,
         from: i64,
     ) -> Result<Option<(Reader<'a>, i64, i64)>, String>
     where
@@ -264,19 +280,26 @@ impl<'c> Comparison<'c> {
             return Ok(None);
         };
         let ask = |at| ends(&context.source, &self.source, std::slice::from_ref(place), at);
-        let (starts, log_ends) = tokio::try_join!(ask(At::Start), ask(At::End)).map_err(words)?;
+        let (starts, log_ends) =
+            tokio::try_join!(ask(OffsetSpec::Start), ask(OffsetSpec::End)).map_err(with_remedy)?;
         let known = self.source.leader(&place.0, place.1).zip(starts.get(place).zip(log_ends.get(place)));
         let (leader, (start, end)) = known.ok_or_else(|| no_leader(place))?;
         let reader = Reader::new(&context.source, leader, place, source_from).committed();
         Ok((*start..*end).contains(&source_from).then_some((reader, source_from, *end)))
     }
 
-    async fn export(&mut self, place: &Place, tail: Records<'_>, from: i64, end: i64) -> Result<(), String> {
+    async fn export(
+        &mut self,
+        place: &TopicPartition,
+        tail: Records<'_>,
+        from: i64,
+        end: i64,
+    ) -> Result<(), String> {
         let dir = &self.exports.dir;
         let records = match tail.save((dir, place), end, &mut self.exported.bytes, u64::MAX).await {
             Ok(records) => records,
-            Err(NotSaved::Read(why)) => return Err(why),
-            Err(NotSaved::File(why)) => {
+            Err(SaveError::Read(why)) => return Err(why),
+            Err(SaveError::File(why)) => {
                 let why = format!(
                     "the records that only the standby has of {} cannot be saved in {} of the mirror's node: {why}; \
                      free space there, or save them yourself and delete the topic on the standby",
@@ -295,21 +318,21 @@ impl<'c> Comparison<'c> {
     }
 
     /// Whether the target has lost a topic that the source copied from it, and with it what was not copied.
-    fn lacks_a_topic(&self, at_source: &BTreeMap<Place, Kept>) -> bool {
+    fn lacks_a_topic(&self, at_source: &BTreeMap<TopicPartition, SavedProgress>) -> bool {
         let id_in = |topology: &Topology, topic: &str| topology.topics.get(topic).map(|topic| topic.id);
-        at_source.iter().any(|((topic, _), kept)| {
-            id_in(&self.source, topic) == Some(kept.target_id)
-                && id_in(&self.target, topic) != Some(kept.source_id)
+        at_source.iter().any(|((topic, _), saved)| {
+            id_in(&self.source, topic) == Some(saved.target_id)
+                && id_in(&self.target, topic) != Some(saved.source_id)
         })
     }
 
     async fn delete(
         &self,
         topics: &BTreeSet<&str>,
-        places: &[Place],
+        places: &[TopicPartition],
         log_ends: &[i64],
     ) -> Result<(), String> {
-        let latest = self.ends(places, At::LogEnd).await?;
+        let latest = self.ends(places, OffsetSpec::LogEnd).await?;
         if let Some(((topic, _), _)) =
             places.iter().zip(latest.iter().zip(log_ends)).find(|(_, (a, b))| a != b)
         {
@@ -317,7 +340,7 @@ impl<'c> Comparison<'c> {
                 "a client writes to {topic} on the standby; connect it to a gate, not to the brokers"
             ));
         }
-        let is_examined = |place: &Place| places.contains(place);
+        let is_examined = |place: &TopicPartition| places.contains(place);
         let is_whole = |name: &&str| self.target.places(|topic, _| topic == *name).iter().all(is_examined);
         let topics: Vec<&str> = topics.iter().copied().filter(is_whole).collect();
         if topics.is_empty() {
@@ -333,14 +356,14 @@ impl<'c> Comparison<'c> {
             dir = %self.exports.dir.display(),
             "the standby had records that the active cluster lacks; they are exported, and these topics are copied anew"
         );
-        self.context.may_write().map_err(words)?;
-        delete_topics(&self.context.target, &topics).await.map_err(words)?;
+        self.context.may_write().map_err(with_remedy)?;
+        delete_topics(&self.context.target, &topics).await.map_err(with_remedy)?;
         self.context.look.notify_one();
         Ok(())
     }
 }
 
-fn no_leader((topic, partition): &Place) -> String {
+fn no_leader((topic, partition): &TopicPartition) -> String {
     format!(
         "both clusters are compared first, and {topic}-{partition} has no leader that answers; bring it back"
     )

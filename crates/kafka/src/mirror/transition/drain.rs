@@ -2,15 +2,15 @@
 //!
 //! The order matters. The end of a transaction adds a marker to the log, so transactions end first. Then the
 //! leaders say where their logs end, and the mirror copies up to there. Offsets of groups come last, because they
-//! must not lie beyond the target's end. If a log has grown meanwhile, a client bypasses the gates. A planned switch
+//! must not lie beyond the target's end. If a log has grown meanwhile, a client bypasses the gates. A switchover
 //! also brings every deletion and every right to the target.
 
-use crate::calls::{At, Place, delete_records, end_transactions, ends};
-use crate::link::{LinkError, Topology, Wanted};
-use crate::mirror::context::{Context, Surveyed};
-use crate::mirror::metadata::topics::Topics;
+use crate::calls::{OffsetSpec, TopicPartition, delete_records, end_transactions, ends};
+use crate::link::{LinkError, TopicSelection, Topology};
+use crate::mirror::context::{Context, Survey};
+use crate::mirror::metadata::topics::TopicSync;
 use crate::mirror::metadata::{deletions, rights};
-use crate::mirror::{CLIENT_RIGHTS, Mirror, MirrorStatus, TopicState, words};
+use crate::mirror::{CLIENT_RIGHTS, Mirror, MirrorStatus, TopicState, with_remedy};
 use kafka_protocol::error::ResponseError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,12 +40,15 @@ async fn drain(
     is_planned: bool,
     awaited: &mut String,
 ) -> Result<(), String> {
-    let both = tokio::try_join!(context.source.topology(Wanted::All), context.target.topology(Wanted::All));
-    let (source, target) = both.map_err(words)?;
-    let surveyed = Surveyed { source, target, turn: None, unproven: BTreeSet::new() };
+    let both = tokio::try_join!(
+        context.source.topology(TopicSelection::All),
+        context.target.topology(TopicSelection::All)
+    );
+    let (source, target) = both.map_err(with_remedy)?;
+    let survey = Survey { source, target, turn: None, unproven: BTreeSet::new() };
     // Topics and settings may have changed since the last survey.
     let settings = async {
-        if Topics::default().follow(context, &surveyed).await {
+        if TopicSync::default().follow(context, &survey).await {
             context.look.notify_one();
         }
     };
@@ -53,18 +56,18 @@ async fn drain(
     let rest = async {
         if is_planned {
             let topics = async { tolerate_refusal(deletions::follow(context, true).await) };
-            let starts = async { tolerate_refusal(delete_old_records(context, &surveyed).await) };
-            tokio::try_join!(topics, starts, rights::follow(context, true)).map_err(words)?;
+            let starts = async { tolerate_refusal(delete_old_records(context, &survey).await) };
+            tokio::try_join!(topics, starts, rights::follow(context, true)).map_err(with_remedy)?;
         }
         Ok::<_, String>(())
     };
     let copying =
-        async { tokio::try_join!(records_and_offsets(mirror, context, &surveyed.source, awaited), rest) };
+        async { tokio::try_join!(records_and_offsets(mirror, context, &survey.source, awaited), rest) };
     tokio::join!(settings, copying).1?;
     if !is_planned {
         return Ok(());
     }
-    tolerate_refusal(deletions::follow_groups(context).await).map_err(words)?;
+    tolerate_refusal(deletions::follow_groups(context).await).map_err(with_remedy)?;
     // The checks of the switchover have not seen these.
     changes(context).into_iter().find(|change| !before.contains(change)).map_or(Ok(()), Err)
 }
@@ -83,14 +86,14 @@ fn tolerate_refusal(outcome: Result<(), LinkError>) -> Result<(), LinkError> {
 /// Deletes the records that the source has deleted since the mirror last looked, as far as the target has them.
 async fn delete_old_records(
     context: &Context,
-    Surveyed { source, target, .. }: &Surveyed,
+    Survey { source, target, .. }: &Survey,
 ) -> Result<(), LinkError> {
     let places = source.places(|name, _| context.plan.topics.match_topic(name));
     let (at_source, at_target) = tokio::try_join!(
-        ends(&context.source, source, &places, At::Start),
-        ends(&context.target, target, &places, At::Start)
+        ends(&context.source, source, &places, OffsetSpec::Start),
+        ends(&context.target, target, &places, OffsetSpec::Start)
     )?;
-    let mut before: BTreeMap<i32, Vec<(Place, i64)>> = BTreeMap::new();
+    let mut before: BTreeMap<i32, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     for (place, start) in at_source {
         let target_end =
             context.status.borrow().topics.get(&*place.0).and_then(|topic| {
@@ -121,7 +124,9 @@ async fn records_and_offsets(
     awaited: &mut String,
 ) -> Result<(), String> {
     let topics = &context.plan.topics;
-    while let Some(open) = end_transactions(&context.source, source, topics).await.map_err(words)?.first() {
+    while let Some(open) =
+        end_transactions(&context.source, source, topics).await.map_err(with_remedy)?.first()
+    {
         *awaited = format!("transaction {open} has not ended");
         sleep(LOOK_EVERY).await;
     }
@@ -134,7 +139,7 @@ async fn records_and_offsets(
             *awaited = lacking;
         }
         "the offsets of the groups are not copied".clone_into(awaited);
-        mirror.copy_offsets().await.map_err(words)?;
+        mirror.copy_offsets().await.map_err(with_remedy)?;
         let latest = log_ends(context, source).await?;
         let Some(((topic, partition), _)) = latest.iter().find(|(place, end)| known.get(*place) != Some(end))
         else {
@@ -150,9 +155,9 @@ async fn records_and_offsets(
 }
 
 /// Where the leader of each mirrored partition says that its log ends, including what its followers lack.
-async fn log_ends(context: &Context, source: &Topology) -> Result<BTreeMap<Place, i64>, String> {
+async fn log_ends(context: &Context, source: &Topology) -> Result<BTreeMap<TopicPartition, i64>, String> {
     let places = source.places(|name, _| context.plan.topics.match_topic(name));
-    let found = ends(&context.source, source, &places, At::LogEnd).await.map_err(words)?;
+    let found = ends(&context.source, source, &places, OffsetSpec::LogEnd).await.map_err(with_remedy)?;
     match places.iter().find(|place| !found.contains_key(*place)) {
         Some((topic, partition)) => {
             Err(format!("the leader of {topic}-{partition} does not say where it ends"))
@@ -162,7 +167,7 @@ async fn log_ends(context: &Context, source: &Topology) -> Result<BTreeMap<Place
 }
 
 /// The first partition that is not copied up to its end. An error if it never will be.
-fn lacking(status: &MirrorStatus, ends: &BTreeMap<Place, i64>) -> Result<Option<String>, String> {
+fn lacking(status: &MirrorStatus, ends: &BTreeMap<TopicPartition, i64>) -> Result<Option<String>, String> {
     for ((name, partition), end) in ends {
         let topic = status.topics.get(&**name);
         if let Some(TopicState::Unaligned(why)) = topic.map(|topic| &topic.state) {

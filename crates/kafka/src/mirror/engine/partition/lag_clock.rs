@@ -13,7 +13,7 @@ pub(super) struct LagClock {
 impl LagClock {
     const MARKS_MAX: usize = 64;
 
-    pub(super) fn heard(&mut self, end: i64, reached: i64, now: Instant) {
+    pub(super) fn note_source_end(&mut self, end: i64, reached: i64, now: Instant) {
         if end <= reached || self.marks.back().is_some_and(|(_, last)| *last >= end) {
             return;
         }

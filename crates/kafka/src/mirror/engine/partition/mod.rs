@@ -3,17 +3,17 @@
 mod lag_clock;
 mod queue;
 
-use crate::batch::{Fillers, Producer};
-use crate::calls::Place;
+use crate::batch::{FillerKind, Producer};
+use crate::calls::TopicPartition;
 use crate::mirror::Lag;
 use crate::mirror::context::SharedTranslation;
-use crate::mirror::progress::saved::{Kept, Moved};
+use crate::mirror::progress::saved::{SavedProgress, TranslatedProgress};
 use crate::mirror::progress::translation::Translation;
 use crate::wire::fetch::Position;
 use bytes::Bytes;
 use lag_clock::LagClock;
 use parking_lot::Mutex;
-use queue::Queued;
+use queue::QueuedBatch;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ const QUEUED_BYTES_MAX: usize = 4 << 20;
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// How long a partition first pauses after it released its share of the buffer.
-const GIVEN_BACK_FOR: Duration = Duration::from_secs(3);
+const RELEASE_PAUSE: Duration = Duration::from_secs(3);
 
 /// What happens with a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub(super) enum Phase {
 
 /// The source offsets that a batch covers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Origin {
+pub(super) struct SourceRange {
     pub(super) from: i64,
     pub(super) end: i64,
     /// Whether compaction removed some of its records.
@@ -56,8 +56,8 @@ pub(super) struct Origin {
 
 /// A partition.
 #[derive(Debug)]
-pub(super) struct Part {
-    pub(super) place: Place,
+pub(super) struct PartitionState {
+    pub(super) place: TopicPartition,
     pub(super) source_leader: Option<i32>,
     /// The source's leader epoch, according to the last survey.
     pub(super) source_epoch: Option<i32>,
@@ -79,7 +79,7 @@ pub(super) struct Part {
     /// Whether small batches are joined.
     pub(super) joins: bool,
     /// What fills its gaps, if they are filled.
-    pub(super) fillers: Fillers,
+    pub(super) fillers: FillerKind,
     /// Whether copying stopped at offsets that the source's log cleaner has emptied. They may have held a
     /// tombstone.
     pub(super) has_met_cleaned: bool,
@@ -106,13 +106,13 @@ pub(super) struct Part {
     pub(super) source_end: Option<i64>,
     /// Where an open transaction of the source begins. No later record can be copied yet.
     pub(super) open_from: Option<i64>,
-    pub(super) kept: Option<Kept>,
+    pub(super) saved: Option<SavedProgress>,
     /// The producer that the coordinator gave.
     claimed: Producer,
     /// The producer that it is written with, and the sequence number of the next batch.
     producer: Producer,
     sequence: i32,
-    queue: VecDeque<Queued>,
+    queue: VecDeque<QueuedBatch>,
     queued_bytes: usize,
     /// How many batches at the head of the queue are sent, and how many of these have no answer yet.
     sent: usize,
@@ -127,13 +127,13 @@ pub(super) struct Part {
     /// Set when a sent batch failed. Once all are answered, they are sent again, but not before this time.
     failed: Option<Instant>,
     /// How often it released its share of the buffer since the target last accepted a batch.
-    given_back: u32,
+    buffer_releases: u32,
     clock: LagClock,
 }
 
-impl Part {
-    pub(super) fn new(place: Place, now: Instant) -> Part {
-        Part {
+impl PartitionState {
+    pub(super) fn new(place: TopicPartition, now: Instant) -> PartitionState {
+        PartitionState {
             place,
             source_leader: None,
             source_epoch: None,
@@ -146,7 +146,7 @@ impl Part {
             translation: None,
             is_missing: false,
             joins: true,
-            fillers: Fillers::Visible,
+            fillers: FillerKind::Visible,
             has_met_cleaned: false,
             cleaned_is_safe_until: None,
             keyless_before: 0,
@@ -159,7 +159,7 @@ impl Part {
             first_copy: false,
             source_end: None,
             open_from: None,
-            kept: None,
+            saved: None,
             claimed: Producer { id: -1, epoch: -1 },
             producer: Producer { id: -1, epoch: -1 },
             sequence: 0,
@@ -171,7 +171,7 @@ impl Part {
             sent_at: now,
             unanswered: 0,
             failed: None,
-            given_back: 0,
+            buffer_releases: 0,
             clock: LagClock::default(),
         }
     }
@@ -194,7 +194,7 @@ impl Part {
 
     fn leave(&mut self, phase: Phase) {
         if self.is_running() {
-            self.kept = self.kept_now();
+            self.saved = self.current_progress();
         }
         self.phase = phase;
         self.generation += 1;
@@ -207,7 +207,7 @@ impl Part {
 
     /// Notes the leader epoch of the source. A new leader may lack records of the former one, so the mirror
     /// finds out again where copying continues.
-    pub(super) fn led(&mut self, epoch: Option<i32>, now: Instant) {
+    pub(super) fn note_leader_epoch(&mut self, epoch: Option<i32>, now: Instant) {
         let before = std::mem::replace(&mut self.source_epoch, epoch);
         if before.is_some() && before != epoch && self.is_running() {
             self.restart(now);
@@ -215,14 +215,14 @@ impl Part {
     }
 
     /// The progress to save now.
-    pub(super) fn kept_now(&self) -> Option<Kept> {
+    pub(super) fn current_progress(&self) -> Option<SavedProgress> {
         let moved = self.translation.as_ref().and_then(|translation| {
             let known = translation.lock();
             // Before the first gap both clusters are equal, and are compared as such.
             let passed = self.acked != self.reached || !known.is_equal_up_to(self.reached);
-            passed.then(|| Moved { reached: self.reached, translation: known.clone() })
+            passed.then(|| TranslatedProgress { reached: self.reached, translation: known.clone() })
         });
-        Some(Kept { offset: self.acked, moved, ..self.kept.clone()? })
+        Some(SavedProgress { offset: self.acked, moved, ..self.saved.clone()? })
     }
 
     /// Starts copying at `next`, which becomes `target_next` on the target.
@@ -242,8 +242,8 @@ impl Part {
         self.translation = translation;
         self.claimed = producer;
         self.producer = match self.fillers {
-            Fillers::Visible => producer,
-            Fillers::Hidden => producer.of_mirror(),
+            FillerKind::Visible => producer,
+            FillerKind::Hidden => producer.of_mirror(),
         };
         self.sequence = 0;
         self.known = false;
@@ -295,9 +295,9 @@ impl Part {
     }
 
     /// Releases its share of the buffer, and pauses. The pause grows while the target still accepts nothing.
-    pub(super) fn give_back(&mut self, now: Instant) {
-        self.restart(now + GIVEN_BACK_FOR * (1 << self.given_back.min(3)));
-        self.given_back += 1;
+    pub(super) fn release_buffer(&mut self, now: Instant) {
+        self.restart(now + RELEASE_PAUSE * (1 << self.buffer_releases.min(3)));
+        self.buffer_releases += 1;
     }
 
     /// Skips offsets without a record. From here on, the target has other offsets.
@@ -363,7 +363,7 @@ impl Part {
         }
         if let Some(first) = self.queue.pop_front() {
             self.known = true;
-            self.given_back = 0;
+            self.buffer_releases = 0;
             self.refusals = 0;
             self.queued_bytes -= first.bytes.len();
             self.sent = self.sent.saturating_sub(1);
@@ -371,7 +371,7 @@ impl Part {
             self.reached = first.end;
             if let Some(translation) = &self.translation {
                 let mut translation = translation.lock();
-                let Origin { from, end, thinned } = first.origin;
+                let SourceRange { from, end, thinned } = first.origin;
                 if thinned {
                     translation.note_thinned(from, end, first.base, i64::from(first.count));
                 } else {
@@ -395,7 +395,7 @@ impl Part {
 
     /// The source reported where its log begins. Records before that are not missing.
     pub(super) fn begins_at(&mut self, start: i64) {
-        self.left_out = self.kept.as_ref().map_or(0, |kept| (kept.first - start).max(0).unsigned_abs());
+        self.left_out = self.saved.as_ref().map_or(0, |saved| (saved.first - start).max(0).unsigned_abs());
         if !self.is_running() {
             self.source_start = start;
             self.clock.reached(start);
@@ -417,9 +417,9 @@ impl Part {
     }
 
     /// The source reported the end of its log.
-    pub(super) fn heard(&mut self, end: i64, now: Instant) {
+    pub(super) fn note_source_end(&mut self, end: i64, now: Instant) {
         self.source_end = Some(end);
-        self.clock.heard(end, self.copied(), now);
+        self.clock.note_source_end(end, self.copied(), now);
     }
 
     /// The source does not have the partition any more, so nothing is missing.
@@ -434,7 +434,7 @@ impl Part {
         (self.acked, self.reached) = (0, 0);
         (self.keyless_before, self.refusals) = (0, 0);
         if let Some(end) = self.source_end {
-            self.heard(end, now);
+            self.note_source_end(end, now);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The batches of a partition that wait for the target, and how they are joined.
 
-use super::{Origin, Part};
-use crate::batch::{self, Fillers, Producer};
+use super::{PartitionState, SourceRange};
+use crate::batch::{self, FillerKind, Producer};
 use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -11,10 +11,10 @@ const JOINED_BYTES_MAX: usize = 256 << 10;
 
 /// A batch for the offset `base` of the target.
 #[derive(Debug)]
-pub(super) struct Queued {
+pub(super) struct QueuedBatch {
     pub(super) base: i64,
     pub(super) count: i32,
-    pub(super) origin: Origin,
+    pub(super) origin: SourceRange,
     /// The source offset up to which no records follow this batch.
     pub(super) end: i64,
     pub(super) bytes: Bytes,
@@ -30,20 +30,20 @@ pub(super) struct Queued {
     joined_shares: Vec<Arc<OwnedSemaphorePermit>>,
 }
 
-impl Part {
+impl PartitionState {
     /// Queues the next batch.
     pub(in crate::mirror::engine) fn enqueue(
         &mut self,
         mut bytes: BytesMut,
         count: i32,
-        origin: Origin,
+        origin: SourceRange,
         share: &Arc<OwnedSemaphorePermit>,
     ) {
         let is_plain = batch::is_plain(&bytes);
         batch::stamp(&mut bytes, self.producer, self.sequence);
         self.sequence = batch::next_sequence(self.sequence, count);
         self.queued_bytes += bytes.len();
-        self.queue.push_back(Queued {
+        self.queue.push_back(QueuedBatch {
             base: self.target_next,
             count,
             origin,
@@ -70,8 +70,8 @@ impl Part {
         let mut left = count;
         while left > 0 && self.has_room() {
             self.mark();
-            let some = i32::try_from(left.min(Fillers::BATCH_MAX.into())).unwrap_or(1);
-            let origin = Origin { from: self.next, end: self.next + i64::from(some), thinned: false };
+            let some = i32::try_from(left.min(FillerKind::BATCH_MAX.into())).unwrap_or(1);
+            let origin = SourceRange { from: self.next, end: self.next + i64::from(some), thinned: false };
             self.enqueue(self.fillers.batch(some, timestamp_ms), some, origin, share);
             if let Some(queued) = self.queue.back_mut() {
                 queued.has_only_fillers = true;
@@ -83,7 +83,7 @@ impl Part {
 
     /// Tells gates that the following batches may have fillers. Call it right before such a batch is queued.
     pub(in crate::mirror::engine) fn mark(&mut self) {
-        if self.fillers == Fillers::Hidden && !self.producer.is_marked() {
+        if self.fillers == FillerKind::Hidden && !self.producer.is_marked() {
             (self.producer, self.sequence) = (self.producer.marked(), 0);
         }
     }
@@ -91,7 +91,8 @@ impl Part {
     /// Whether a batch waits, and may be in flight beside those that are.
     pub(super) fn may_send_next(&self) -> bool {
         // A broker accepts the first batch of an epoch even if it has refused the batch before.
-        let follows = |next: &Queued| self.queue.front().is_some_and(|first| first.producer == next.producer);
+        let follows =
+            |next: &QueuedBatch| self.queue.front().is_some_and(|first| first.producer == next.producer);
         self.outstanding < self.sent_max() && self.queue.get(self.sent).is_some_and(follows)
     }
 
@@ -107,7 +108,7 @@ impl Part {
         let (before, count) =
             together.fold((0, 0), |(bytes, count), q| (bytes + q.bytes.len(), count + q.count));
         self.queued_bytes = self.queued_bytes - before + joined.len();
-        let others: Vec<Queued> = self.queue.drain(self.sent + 1..=last).collect();
+        let others: Vec<QueuedBatch> = self.queue.drain(self.sent + 1..=last).collect();
         if let Some((first, last)) = self.queue.get_mut(self.sent).zip(others.last()) {
             first.count = count;
             first.origin.end = last.origin.end;
@@ -124,7 +125,7 @@ impl Part {
         let may_join = self.joins && self.translation.is_none() && waiting.len() > 1;
         let Some(first) = self.queue.get(self.sent).filter(|_| may_join) else { return 0 };
         // A marker follows each small transaction, so there even compressed batches must share requests.
-        let is_cheap = |queued: &Queued| queued.is_plain || queued.producer.is_marked();
+        let is_cheap = |queued: &QueuedBatch| queued.is_plain || queued.producer.is_marked();
         let candidates =
             waiting.take_while(|next| !next.was_sent && next.producer == first.producer && is_cheap(next));
         let fitting = candidates.scan(JOINED_BYTES_MAX, |left, next| {

@@ -5,15 +5,15 @@ use uuid::Uuid;
 
 const OURS: Producer = Producer { id: 1, epoch: 0 };
 
-fn running(next: i64, batches: &[i32]) -> (Part, Instant) {
+fn running(next: i64, batches: &[i32]) -> (PartitionState, Instant) {
     let now = Instant::now();
-    let mut part = Part::new(("orders".into(), 0), now);
+    let mut part = PartitionState::new(("orders".into(), 0), now);
     part.run(next, next, None, OURS);
     (part.joins, part.known) = (false, true);
     let share = Arc::new(Arc::new(Semaphore::new(10)).try_acquire_many_owned(1).unwrap());
     for count in batches {
         let end = part.next + i64::from(*count);
-        let origin = Origin { from: part.next, end, thinned: false };
+        let origin = SourceRange { from: part.next, end, thinned: false };
         part.enqueue(filler(0, *count, None, 0), *count, origin, &share);
     }
     (part, now)
@@ -37,12 +37,12 @@ fn a_gap_of_any_length_is_filled_as_far_as_there_is_room() {
 #[test]
 fn fillers_join_the_records_behind_them_once_the_unmarked_batches_are_acknowledged() {
     let (other, now) = running(0, &[1]);
-    let (share, mut part) = (other.queue[0].share.clone(), Part::new(other.place, now));
-    part.fillers = Fillers::Hidden;
+    let (share, mut part) = (other.queue[0].share.clone(), PartitionState::new(other.place, now));
+    part.fillers = FillerKind::Hidden;
     part.run(0, 0, None, OURS);
     part.known = true;
     for _ in 0..3 {
-        let origin = Origin { from: part.next, end: part.next + 1, thinned: false };
+        let origin = SourceRange { from: part.next, end: part.next + 1, thinned: false };
         part.enqueue(filler(0, 1, None, 0), 1, origin, &share);
         part.fill(1, 0, &share);
     }
@@ -53,7 +53,7 @@ fn fillers_join_the_records_behind_them_once_the_unmarked_batches_are_acknowledg
     assert_eq!(sent.collect::<Vec<_>>(), [(1, true), (5, true)]);
 }
 
-fn sent(part: &mut Part, now: Instant) -> Vec<i64> {
+fn sent(part: &mut PartitionState, now: Instant) -> Vec<i64> {
     std::iter::from_fn(|| part.send(now).map(|(base, _)| base)).collect()
 }
 
@@ -88,13 +88,13 @@ fn after_a_long_pause_the_first_batch_is_sent_alone_again() {
 #[test]
 fn a_new_leader_of_the_source_restarts_the_partition() {
     let (mut part, now) = running(100, &[10]);
-    part.led(Some(3), now);
-    part.led(Some(3), now);
+    part.note_leader_epoch(Some(3), now);
+    part.note_leader_epoch(Some(3), now);
     assert_eq!(
         (part.phase, part.wanted()),
         (Phase::Running, Position { offset: 110, leader_epoch: Some(3) })
     );
-    part.led(Some(4), now);
+    part.note_leader_epoch(Some(4), now);
     assert_eq!(part.phase, Phase::Waiting(now));
 }
 
@@ -131,7 +131,7 @@ fn batches_of_several_fetches_are_joined_and_keep_their_shares_until_they_are_ac
     part.joins = true;
     for from in 100..107 {
         let share = Arc::new(buffer.clone().try_acquire_owned().unwrap());
-        part.enqueue(filler(0, 1, None, 0), 1, Origin { from, end: from + 1, thinned: false }, &share);
+        part.enqueue(filler(0, 1, None, 0), 1, SourceRange { from, end: from + 1, thinned: false }, &share);
     }
     assert_eq!((sent(&mut part, now), buffer.available_permits()), (vec![100], 3));
     part.taken(100);
@@ -141,15 +141,20 @@ fn batches_of_several_fetches_are_joined_and_keep_their_shares_until_they_are_ac
 #[test]
 fn progress_before_the_first_gap_is_saved_as_equal() {
     let (mut part, now) = running(100, &[10, 10]);
-    part.kept =
-        Some(Kept { source_id: Uuid::nil(), target_id: Uuid::nil(), offset: 100, moved: None, first: 0 });
+    part.saved = Some(SavedProgress {
+        source_id: Uuid::nil(),
+        target_id: Uuid::nil(),
+        offset: 100,
+        moved: None,
+        first: 0,
+    });
     part.leave_out(121);
     sent(&mut part, now);
     part.taken(100);
-    assert_eq!(part.kept_now().map(|kept| (kept.offset, kept.moved)), Some((110, None)));
+    assert_eq!(part.current_progress().map(|saved| (saved.offset, saved.moved)), Some((110, None)));
     part.taken(110);
-    let kept = part.kept_now().unwrap();
-    assert_eq!((kept.offset, kept.moved.map(|moved| moved.reached)), (120, Some(121)));
+    let saved = part.current_progress().unwrap();
+    assert_eq!((saved.offset, saved.moved.map(|moved| moved.reached)), (120, Some(121)));
 }
 
 #[test]
@@ -186,9 +191,9 @@ fn behind_a_gap_the_lag_counts_offsets_of_the_source() {
     let (mut part, now) = running(100, &[10]);
     part.leave_out(111);
     let share = Arc::new(Arc::new(Semaphore::new(10)).try_acquire_many_owned(1).unwrap());
-    let origin = Origin { from: 111, end: 116, thinned: false };
+    let origin = SourceRange { from: 111, end: 116, thinned: false };
     part.enqueue(filler(0, 5, None, 0), 5, origin, &share);
-    part.heard(120, now);
+    part.note_source_end(120, now);
     assert_eq!(sent(&mut part, now), [100, 110]);
     part.taken(100);
     assert_eq!((part.acked, part.reached, part.lag(1.0, now).records), (110, 111, 9));
@@ -204,16 +209,16 @@ fn behind_a_gap_the_lag_counts_offsets_of_the_source() {
 fn the_lag_is_as_old_as_the_oldest_missing_record() {
     let (mut part, now) = running(0, &[10, 10]);
     let later = |seconds| now + Duration::from_secs(seconds);
-    part.heard(10, now);
-    part.heard(20, later(1));
-    part.heard(20, later(2));
+    part.note_source_end(10, now);
+    part.note_source_end(20, later(1));
+    part.note_source_end(20, later(2));
     assert_eq!(part.lag(2.0, later(3)), Lag { records: 20, bytes: 40, seconds: 3.0 });
     sent(&mut part, now);
     part.taken(0);
     assert_eq!(part.lag(2.0, later(3)), Lag { records: 10, bytes: 20, seconds: 2.0 });
     part.taken(10);
     assert_eq!(part.lag(2.0, later(4)), Lag::default());
-    part.heard(30, later(4));
+    part.note_source_end(30, later(4));
     part.source_is_gone();
     assert_eq!(part.lag(2.0, later(9)), Lag::default());
 }
@@ -223,7 +228,7 @@ fn records_that_the_source_deleted_before_they_were_copied_are_not_missing() {
     let (mut part, now) = running(0, &[]);
     part.restart(now);
     part.begins_at(990);
-    part.heard(1010, now);
+    part.note_source_end(1010, now);
     assert_eq!(part.lag(1.0, now).records, 20);
     part.begins_at(1010);
     assert_eq!(part.lag(1.0, now + Duration::from_secs(9)), Lag::default());
@@ -233,17 +238,17 @@ fn records_that_the_source_deleted_before_they_were_copied_are_not_missing() {
 fn the_target_deletes_only_what_the_source_has_deleted_for_certain() {
     let (mut part, now) = running(100, &[10]);
     assert_eq!(part.deleted_before(60), None, "the source has not told its end");
-    part.heard(110, now);
+    part.note_source_end(110, now);
     assert_eq!([60, 100, 101].map(|start| part.deleted_before(start)), [Some(60), Some(100), None]);
     // Behind a gap, the same record has another offset.
     part.leave_out(115);
     sent(&mut part, now);
     part.taken(100);
-    part.heard(115, now);
+    part.note_source_end(115, now);
     assert_eq!([109, 112, 115].map(|start| part.deleted_before(start)), [Some(109), Some(110), Some(110)]);
-    part.heard(40, now);
+    part.note_source_end(40, now);
     assert_eq!(part.deleted_before(20), None, "the source lost its end");
-    part.heard(115, now);
+    part.note_source_end(115, now);
     part.catches_up_to = 116;
     assert_eq!(part.deleted_before(20), None, "the target lacks newer records");
     part.catches_up_to = 0;

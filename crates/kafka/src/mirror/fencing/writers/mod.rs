@@ -13,9 +13,9 @@
 mod proof;
 
 use crate::batch::Producer;
-use crate::calls::{Pattern, WriteAcls, allow_write, deny_write};
+use crate::calls::{AclPattern, WriteAcls, allow_write, deny_write};
 use crate::link::{Cluster, LinkError, Topology};
-use crate::mirror::context::{Context, Surveyed};
+use crate::mirror::context::{Context, Survey};
 use crate::{ClusterAccess, Sasl};
 use parking_lot::{Mutex, MutexGuard};
 use proof::Proofs;
@@ -38,11 +38,11 @@ const LOOKING: &str = "looking at the rights of the mirror's users";
 pub(in crate::mirror) struct Writers {
     access: ClusterAccess,
     users: Vec<Sasl>,
-    state: Mutex<State>,
+    state: Mutex<ClaimState>,
 }
 
 #[derive(Default)]
-struct State {
+struct ClaimState {
     /// The chosen user, until it is claimed.
     chosen: Option<usize>,
     /// How many claims this owner has completed.
@@ -83,7 +83,7 @@ impl Writers {
         };
         let acls = WriteAcls::read(target).await?;
         let chosen = *self.state().chosen.get_or_insert_with(|| self.choose(&acls, begun.epoch));
-        let denials: Vec<(String, Pattern)> = self
+        let denials: Vec<(String, AclPattern)> = self
             .others(chosen)
             .map(principal)
             .flat_map(|who| acls.open_to(&who).cloned().map(|p| (who.clone(), p)).collect::<Vec<_>>())
@@ -147,29 +147,29 @@ impl Writers {
             return proofs.hide(&context.plan.topics, target);
         };
         claimed.writer.learn(target);
-        let asking = proof::Asking {
+        let asking = proof::ProofRequest {
             turn,
             patterns: &context.plan.topics,
             others: self.others(claimed.user).map(|sasl| (principal(sasl), self.access_as(sasl))).collect(),
         };
         let missing = proofs.ask(asking, target).await;
-        context.tell_words(proof::SHUTTING_OUT, missing);
+        context.report_problem(proof::SHUTTING_OUT, missing);
         proofs.hide(&context.plan.topics, target);
     }
 
     /// Returns when the ACLs are not as claimed: another user may write, or the user of this owner may not.
-    pub(in crate::mirror) async fn until_disturbed(&self, context: &Context) -> String {
+    pub(in crate::mirror) async fn until_acls_change(&self, context: &Context) -> String {
         let (mut seen, mut quiet) = (0, 0);
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             let acls = WriteAcls::read(&context.target).await;
-            context.tell(LOOKING, acls.as_ref().err());
+            context.report_error(LOOKING, acls.as_ref().err());
             let Ok(acls) = acls else { continue };
-            match self.disturbance(&acls) {
+            match self.acl_change(&acls) {
                 None => {
                     (seen, quiet) = (0, quiet + 1);
                     if quiet == TOLD_FOR {
-                        context.tell_words(CHANGED, None);
+                        context.report_problem(CHANGED, None);
                     }
                 }
                 Some(what) => {
@@ -178,7 +178,7 @@ impl Writers {
                         let told = format!(
                             "{what}: the ACLs are set again; let only the mirror deny Write to its users"
                         );
-                        context.tell_words(CHANGED, Some(told));
+                        context.report_problem(CHANGED, Some(told));
                         return what;
                     }
                 }
@@ -186,7 +186,7 @@ impl Writers {
         }
     }
 
-    fn disturbance(&self, acls: &WriteAcls) -> Option<String> {
+    fn acl_change(&self, acls: &WriteAcls) -> Option<String> {
         let own = self.state().claimed.as_ref().map(|claimed| claimed.user)?;
         if acls.denies(&principal(&self.users[own])) {
             return Some(format!("{} was denied to write", principal(&self.users[own])));
@@ -201,7 +201,7 @@ impl Writers {
         access
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ClaimState> {
         self.state.lock()
     }
 }
@@ -217,12 +217,12 @@ impl Prover {
         context: &Context,
         source: Topology,
         mut target: Topology,
-    ) -> Surveyed {
+    ) -> Survey {
         let turn = context.turn();
         if let Some(writers) = &context.writers {
             writers.prove(context, &mut target, &mut self.0).await;
         }
-        Surveyed { source, target, turn, unproven: self.0.take_hidden() }
+        Survey { source, target, turn, unproven: self.0.take_hidden() }
     }
 }
 

@@ -4,7 +4,7 @@
 //! that far. So the mirror asks each broker, logged in as each denied user, what this user may do on the
 //! topics that the broker leads.
 
-use crate::calls::{Place, permitted};
+use crate::calls::{TopicPartition, permitted};
 use crate::link::{Cluster, LinkError, Topology};
 use crate::{ClusterAccess, Patterns};
 use futures::future::join_all;
@@ -27,7 +27,7 @@ const WRITE: i32 = 1 << 4;
 pub(super) const SHUTTING_OUT: &str = "fencing earlier owners";
 
 /// The users to ask as, and the claim to confirm.
-pub(super) struct Asking<'a> {
+pub(super) struct ProofRequest<'a> {
     pub(super) turn: u64,
     pub(super) patterns: &'a Patterns,
     pub(super) others: Vec<(String, ClusterAccess)>,
@@ -38,7 +38,7 @@ pub(super) struct Asking<'a> {
 pub(super) struct Proofs {
     turn: u64,
     shut: BTreeSet<(i32, Arc<str>)>,
-    hidden: BTreeSet<Place>,
+    hidden: BTreeSet<TopicPartition>,
 }
 
 impl Proofs {
@@ -47,7 +47,7 @@ impl Proofs {
     }
 
     /// Asks for the missing confirmations. Returns why one is still missing.
-    pub(super) async fn ask(&mut self, asking: Asking<'_>, target: &Topology) -> Option<String> {
+    pub(super) async fn ask(&mut self, asking: ProofRequest<'_>, target: &Topology) -> Option<String> {
         if self.turn != asking.turn {
             self.turn = asking.turn;
             self.forget();
@@ -109,7 +109,7 @@ impl Proofs {
         }
     }
 
-    pub(super) fn take_hidden(&mut self) -> BTreeSet<Place> {
+    pub(super) fn take_hidden(&mut self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut self.hidden)
     }
 }
@@ -124,12 +124,12 @@ fn open(others: &[(String, ClusterAccess)], target: &Topology) -> Result<Vec<(St
 }
 
 /// What one broker confirmed.
-struct Answer {
+struct BrokerProof {
     shut: Vec<(i32, Arc<str>)>,
     why: Option<String>,
 }
 
-async fn ask_broker(clusters: &[(String, Cluster)], broker: i32, topics: BTreeSet<Arc<str>>) -> Answer {
+async fn ask_broker(clusters: &[(String, Cluster)], broker: i32, topics: BTreeSet<Arc<str>>) -> BrokerProof {
     let each = clusters.iter().map(|(who, cluster)| ask_as(who, cluster, broker, &topics));
     let mut shut = topics.clone();
     let mut why = None;
@@ -137,7 +137,7 @@ async fn ask_broker(clusters: &[(String, Cluster)], broker: i32, topics: BTreeSe
         shut.retain(|topic| !open.contains(topic));
         why = why.or(reason);
     }
-    Answer { shut: shut.into_iter().map(|topic| (broker, topic)).collect(), why }
+    BrokerProof { shut: shut.into_iter().map(|topic| (broker, topic)).collect(), why }
 }
 
 /// The topics that this user may still write to, as far as is known, and why.

@@ -5,7 +5,7 @@
 //! group on both clusters. So it does not touch the groups that only ever read on the target.
 
 use super::pairing::Pairings;
-use crate::calls::{GroupKind, Place, committed, delete_group, delete_offsets};
+use crate::calls::{GroupKind, TopicPartition, committed, delete_group, delete_offsets};
 use crate::link::LinkError;
 use crate::mirror::context::Context;
 use crate::mirror::metadata::offsets::list;
@@ -23,7 +23,11 @@ pub(in crate::mirror) struct Readers(BTreeMap<Arc<str>, BTreeSet<u64>>);
 
 impl Readers {
     /// Adds a group with offsets of these partitions, in their order.
-    pub(in crate::mirror) fn add<'a>(&mut self, group: &str, places: impl Iterator<Item = &'a Place>) {
+    pub(in crate::mirror) fn add<'a>(
+        &mut self,
+        group: &str,
+        places: impl Iterator<Item = &'a TopicPartition>,
+    ) {
         let mut sums: BTreeMap<&Arc<str>, u32> = BTreeMap::new();
         for (topic, partition) in places {
             let sum = sums.entry(topic).or_default();
@@ -98,7 +102,7 @@ pub(super) async fn follow(context: &Context, pairings: &mut Pairings) -> Result
     let told = |e: &LinkError| {
         format!("a group has offsets that the active cluster has deleted: {e}; {}", e.remedy())
     };
-    context.tell_difference(SUBJECT, lasting.first().map(told));
+    context.report_difference(SUBJECT, lasting.first().map(told));
     passing.into_iter().next().map_or(Ok(()), Err)
 }
 
@@ -112,13 +116,14 @@ async fn delete(
 ) -> Result<(), LinkError> {
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
     let (source, at_source, at_target) = tokio::try_join!(
-        context.source.topology(crate::link::Wanted::Named(&names)),
+        context.source.topology(crate::link::TopicSelection::Named(&names)),
         committed(&context.source, group),
         committed(&context.target, group)
     )?;
     // Brokers leave out the offsets of a topic that they hide, and a deleted topic may still be restored.
-    let is_gone = |place: &&Place| source.topics.contains_key(&*place.0) && !at_source.contains_key(*place);
-    let gone: Vec<Place> = at_target.keys().filter(is_gone).cloned().collect();
+    let is_gone =
+        |place: &&TopicPartition| source.topics.contains_key(&*place.0) && !at_source.contains_key(*place);
+    let gone: Vec<TopicPartition> = at_target.keys().filter(is_gone).cloned().collect();
     let is_all = !is_listed && at_source.is_empty() && gone.len() == at_target.len();
     if !is_all && gone.is_empty() {
         return Ok(());

@@ -17,10 +17,10 @@ pub use recopy::recopy;
 pub(in crate::mirror) use topics::delete_saved;
 
 use crate::calls::is_denied;
-use crate::link::{LinkError, Topology, Wanted};
+use crate::link::{LinkError, TopicSelection, Topology};
 use crate::mirror::context::{Context, list};
 use crate::pattern::is_internal;
-use pairing::{Pairing, Pairings, Stored, cluster_key};
+use pairing::{Pairing, Pairings, StoredPairings, cluster_key};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,7 +95,7 @@ pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> 
     let outcome = pass(context, is_switching).await;
     let refusal = outcome.as_ref().err().filter(|e| e.is_refused_right());
     if outcome.is_ok() || refusal.is_some() {
-        context.tell_note(DELETIONS, refusal.map(|e| format!("deletions are not copied: {e}")));
+        context.report_note(DELETIONS, refusal.map(|e| format!("deletions are not copied: {e}")));
     }
     outcome
 }
@@ -114,7 +114,7 @@ pub(in crate::mirror) async fn copy_began_ms(
     target: &Topology,
     name: &str,
 ) -> Result<Option<u64>, LinkError> {
-    match Stored::read(&context.target, &context.plan.group).await {
+    match StoredPairings::read(&context.target, &context.plan.group).await {
         Ok(stored) => Ok(stored.pairings(target).get(name).map(|pairing| pairing.began_ms)),
         Err(e) if e.is_refused_right() => Ok(None),
         Err(e) => Err(e),
@@ -127,7 +127,7 @@ pub(in crate::mirror) async fn deleted_at_source(
     source: &Topology,
     target: &Topology,
 ) -> Result<BTreeSet<String>, LinkError> {
-    let stored = match Stored::read(&context.target, &context.plan.group).await {
+    let stored = match StoredPairings::read(&context.target, &context.plan.group).await {
         Err(e) if e.is_refused_right() => return Ok(BTreeSet::new()),
         stored => stored?,
     };
@@ -147,20 +147,26 @@ async fn pass(context: &Context, is_switching: bool) -> Result<(), LinkError> {
     let (group, copies) = (&context.plan.group, context.deletions.copies.lock().clone());
     let (topologies, stored) = tokio::join!(
         async {
-            tokio::try_join!(context.source.topology(Wanted::All), context.target.topology(Wanted::All))
+            tokio::try_join!(
+                context.source.topology(TopicSelection::All),
+                context.target.topology(TopicSelection::All)
+            )
         },
         async {
-            tokio::try_join!(Stored::read(&context.source, group), Stored::read(&context.target, group))
+            tokio::try_join!(
+                StoredPairings::read(&context.source, group),
+                StoredPairings::read(&context.target, group)
+            )
         },
     );
     let (source, target) = topologies?;
-    name_topics_outside(context, &source);
+    report_unmirrored_topics(context, &source);
     let (at_source, at_target) = stored?;
     let (mut of_source, mut pairings) = (at_source.pairings(&source), at_target.pairings(&target));
     context.deletions.copies.lock().retain(|name, ids| target.has(name) || copies.get(name) != Some(ids));
     pairings.retain(|name, _| context.plan.topics.match_topic(name));
     pair(&mut pairings, (&source, &of_source), &target, &copies);
-    name_strangers(context, &source, &target, &pairings);
+    report_unknown_topics(context, &source, &target, &pairings);
     let pairings = known.insert(pairings);
     // A failure in one kind of deletion does not delay the other kind.
     let topics = topics::follow(context, (&source, &target), pairings, &at_target, is_switching).await;
@@ -216,7 +222,7 @@ fn share(pairings: &mut Pairings, (source, of_source): (&Topology, &mut Pairings
 
 /// Reports the source's topics that are not mirrored, and so are missing after a switchover. An application
 /// whose group moves must not lose its internal topics.
-fn name_topics_outside(context: &Context, source: &Topology) {
+fn report_unmirrored_topics(context: &Context, source: &Topology) {
     let outside =
         source.topics.keys().filter(|name| !is_internal(name) && !context.plan.topics.match_topic(name));
     let groups: Vec<String> =
@@ -226,15 +232,15 @@ fn name_topics_outside(context: &Context, source: &Topology) {
     });
     let told =
         |names| format!("a Kafka Streams application would lose its state; add these to `topics`: {names}");
-    context.tell_difference(OUTSIDE, list(of_streams).map(told));
-    context.tell_note(
+    context.report_difference(OUTSIDE, list(of_streams).map(told));
+    context.report_note(
         OUTSIDE,
         list(others).map(|names| format!("these topics are outside `topics`, and stay behind: {names}")),
     );
 }
 
 /// Reports the topics of the target that no mirror knows as copies, and that the source lacks.
-fn name_strangers(context: &Context, source: &Topology, target: &Topology, pairings: &Pairings) {
+fn report_unknown_topics(context: &Context, source: &Topology, target: &Topology, pairings: &Pairings) {
     let is_copy = |name: &str| {
         pairings.get(name).is_some_and(|pairing| pairing.copies.contains_key(&cluster_key(source)))
     };
@@ -245,5 +251,5 @@ fn name_strangers(context: &Context, source: &Topology, target: &Topology, pairi
             "only the standby has these topics; delete them there unless clients shall find them: {names}"
         )
     };
-    context.tell_note(STRANGERS, strangers.map(told));
+    context.report_note(STRANGERS, strangers.map(told));
 }

@@ -3,7 +3,7 @@
 //! It is stored as the metadata of an offset of the topic's first partition. So it goes away with the topic, and
 //! survives the mirror's node.
 
-use crate::calls::{Committed, Place, commit, committed};
+use crate::calls::{CommittedOffset, TopicPartition, commit, committed};
 use crate::link::{Cluster, LinkError, Topology};
 use crate::mirror::plan::own_name;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,12 +28,12 @@ pub(super) struct Pairing {
     pub(super) copies: BTreeMap<u32, Uuid>,
     /// The groups that had offsets of it at the source: see `groups`.
     pub(super) readers: BTreeSet<u64>,
-    pub(super) deleted: Option<Deleted>,
+    pub(super) deleted: Option<TopicDeletion>,
 }
 
 /// The source has deleted the topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Deleted {
+pub(super) struct TopicDeletion {
     /// When the mirror found that, in milliseconds since 1970.
     pub(super) at_ms: u64,
     /// The sum of the ends of its partitions, if its records are saved in files.
@@ -93,7 +93,7 @@ impl Pairing {
             Some((u32::from_str_radix(cluster, 16).ok()?, id.parse().ok()?))
         };
         let deleted = deleted.split_once('=').and_then(|(at_ms, saved_ends)| {
-            Some(Deleted { at_ms: at_ms.parse().ok()?, saved_ends: saved_ends.parse().ok() })
+            Some(TopicDeletion { at_ms: at_ms.parse().ok()?, saved_ends: saved_ends.parse().ok() })
         });
         Some(Pairing {
             id: id.parse().ok()?,
@@ -106,15 +106,15 @@ impl Pairing {
 }
 
 /// What one cluster stores.
-pub(super) struct Stored {
+pub(super) struct StoredPairings {
     group: String,
-    offsets: BTreeMap<Place, Committed>,
+    offsets: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
-impl Stored {
-    pub(super) async fn read(cluster: &Cluster, group: &str) -> Result<Stored, LinkError> {
+impl StoredPairings {
+    pub(super) async fn read(cluster: &Cluster, group: &str) -> Result<StoredPairings, LinkError> {
         let group = pairings_group(group);
-        Ok(Stored { offsets: committed(cluster, &group).await?, group })
+        Ok(StoredPairings { offsets: committed(cluster, &group).await?, group })
     }
 
     /// The pairings of the topics that this cluster has now.
@@ -131,8 +131,8 @@ impl Stored {
             self.pairing(name).is_some_and(|stored| stored.text() == pairing.text())
         };
         let changed = pairings.iter().filter(|(name, pairing)| !is_stored(name, pairing));
-        let offsets =
-            changed.map(|(name, pairing)| (place(name), Committed { offset: 0, metadata: pairing.text() }));
+        let offsets = changed
+            .map(|(name, pairing)| (place(name), CommittedOffset { offset: 0, metadata: pairing.text() }));
         commit(cluster, &self.group, &offsets.collect()).await
     }
 
@@ -151,7 +151,7 @@ impl Stored {
         let request = |name: &&String| {
             let metadata =
                 self.offsets.get(&place(name)).map(|stored| stored.metadata.clone()).unwrap_or_default();
-            (place(name), Committed { offset: if wants { RECOPY } else { 0 }, metadata })
+            (place(name), CommittedOffset { offset: if wants { RECOPY } else { 0 }, metadata })
         };
         commit(cluster, &self.group, &names.iter().map(request).collect()).await
     }
@@ -161,7 +161,7 @@ impl Stored {
     }
 }
 
-fn place(name: &str) -> Place {
+fn place(name: &str) -> TopicPartition {
     (name.into(), 0)
 }
 
@@ -176,7 +176,7 @@ mod tests {
         pairing.copies = (0..8).map(|cluster| (u32::MAX - cluster, Uuid::max())).collect();
         pairing.readers = (0..READERS_MAX as u64).map(|reader| (1 << 48) - 1 - reader).collect();
         for saved_ends in [None, Some(i64::MAX)] {
-            pairing.deleted = Some(Deleted { at_ms: u64::MAX, saved_ends });
+            pairing.deleted = Some(TopicDeletion { at_ms: u64::MAX, saved_ends });
             assert_eq!(Pairing::parse(&format!("{};later", pairing.text())).as_ref(), Some(&pairing));
             assert!(pairing.text().len() <= 4_096, "{}", pairing.text().len());
         }

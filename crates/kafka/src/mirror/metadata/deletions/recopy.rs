@@ -3,11 +3,11 @@
 //! The request is stored on the standby, and the mirror deletes the topics. Only the mirror has the lease
 //! that proves that this cluster is still a standby.
 
-use super::pairing::Stored;
+use super::pairing::StoredPairings;
 use crate::ClusterAccess;
-use crate::link::{Cluster, LinkError, Wanted};
+use crate::link::{Cluster, LinkError, TopicSelection};
 use crate::mirror::context::list;
-use crate::mirror::{translated_topics, words};
+use crate::mirror::{translated_topics, with_remedy};
 use std::time::{Duration, Instant};
 
 /// How long the mirror may take to see the request.
@@ -21,21 +21,23 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// # Errors
 /// Why not, with the remedy. The request is then taken back.
 pub async fn recopy(standby: ClusterAccess, group: &str, topics: &[String]) -> Result<Vec<String>, String> {
-    let standby = Cluster::new(standby).map_err(words)?;
-    let before = standby.topology(Wanted::All).await.map_err(words)?;
+    let standby = Cluster::new(standby).map_err(with_remedy)?;
+    let before = standby.topology(TopicSelection::All).await.map_err(with_remedy)?;
     if let Some(unknown) = list(topics.iter().filter(|name| !before.has(name))) {
         return Err(format!("it has no topic {unknown}; `primacy status {group}` lists the topics"));
     }
     let names = match topics {
-        [] => translated_topics(group, &standby).await.map_err(words)?.into_iter().collect(),
+        [] => translated_topics(group, &standby).await.map_err(with_remedy)?.into_iter().collect(),
         named => named.to_vec(),
     };
     let started = Instant::now();
     loop {
         let is_late = started.elapsed() >= WITHIN;
         let asking = async {
-            let (stored, latest) =
-                tokio::try_join!(Stored::read(&standby, group), standby.topology(Wanted::All))?;
+            let (stored, latest) = tokio::try_join!(
+                StoredPairings::read(&standby, group),
+                standby.topology(TopicSelection::All)
+            )?;
             let is_old = |name: &&String| {
                 latest
                     .topics
@@ -50,7 +52,7 @@ pub async fn recopy(standby: ClusterAccess, group: &str, topics: &[String]) -> R
             stored.want_recopy(&standby, &due, !is_late).await?;
             Ok::<_, LinkError>(list(left))
         };
-        match asking.await.map_err(words)? {
+        match asking.await.map_err(with_remedy)? {
             None => return Ok(names),
             Some(left) if is_late => {
                 return Err(format!("no mirror copies {left} there; `primacy status {group}` says why"));

@@ -4,12 +4,12 @@
 //! the topic earlier only when the source has a new topic of that name, or when the target becomes active.
 //! Then an operator can still undo a mistake with the files.
 
-use super::pairing::{Deleted, Pairings, Stored};
-use crate::calls::{At, Place, Reader, delete_topics, ends, is_denied};
+use super::pairing::{Pairings, StoredPairings, TopicDeletion};
+use crate::calls::{OffsetSpec, Reader, TopicPartition, delete_topics, ends, is_denied};
 use crate::export::deleted_dir;
-use crate::link::{Cluster, Holding, LinkError, Topology, Wanted};
+use crate::link::{Cluster, LinkError, RequiredData, TopicSelection, Topology};
 use crate::mirror::context::{Context, list};
-use crate::mirror::records::{NotSaved, Records};
+use crate::mirror::records::{Records, SaveError};
 use crate::mirror::{Deletions, Remedy, TopicState};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,14 +26,14 @@ pub(super) async fn follow(
     context: &Context,
     (source, target): (&Topology, &Topology),
     pairings: &mut Pairings,
-    stored: &Stored,
+    stored: &StoredPairings,
     is_switching: bool,
 ) -> Result<(), LinkError> {
     let mut due = to_copy_anew(context, source, target, stored);
     if let Some(plan) = &context.plan.deletions {
         note_deleted(context, plan, (source, target), pairings).await?;
         let now_ms = primacy_runtime::wall().0 / 1_000;
-        let is_due = |name: &str, deleted: Deleted| {
+        let is_due = |name: &str, deleted: TopicDeletion| {
             let is_late = now_ms.saturating_sub(deleted.at_ms) >= plan.after.as_millis() as u64;
             // The operator has accepted the loss of an unsaved topic only if the checks could name it.
             let may_go = deleted.saved_ends.is_some()
@@ -52,18 +52,21 @@ pub(super) async fn follow(
     due.dedup();
     delete(context, &context.target, &due).await?;
     pairings.retain(|name, _| !due.contains(name));
-    name_waiting(context, source, pairings);
+    report_waiting(context, source, pairings);
     Ok(())
 }
 
 /// Deletes the topics of a cluster that wait for their deletion, are saved, and were not written since.
 pub(in crate::mirror) async fn delete_saved(context: &Context, cluster: &Cluster) -> Result<(), LinkError> {
-    let (topology, stored) =
-        tokio::try_join!(cluster.topology(Wanted::All), Stored::read(cluster, &context.plan.group))?;
+    let (topology, stored) = tokio::try_join!(
+        cluster.topology(TopicSelection::All),
+        StoredPairings::read(cluster, &context.plan.group)
+    )?;
     let mut due = Vec::new();
     for (name, pairing) in stored.pairings(&topology) {
         if let Some(saved_ends) = pairing.deleted.and_then(|deleted| deleted.saved_ends)
-            && ends_of(cluster, &topology, &name, At::LogEnd).await?.values().sum::<i64>() == saved_ends
+            && ends_of(cluster, &topology, &name, OffsetSpec::LogEnd).await?.values().sum::<i64>()
+                == saved_ends
         {
             due.push(name);
         }
@@ -72,7 +75,12 @@ pub(in crate::mirror) async fn delete_saved(context: &Context, cluster: &Cluster
 }
 
 /// The topics that an operator or the mirror itself wants copied anew. The source must have them.
-fn to_copy_anew(context: &Context, source: &Topology, target: &Topology, stored: &Stored) -> Vec<String> {
+fn to_copy_anew(
+    context: &Context,
+    source: &Topology,
+    target: &Topology,
+    stored: &StoredPairings,
+) -> Vec<String> {
     let status = context.status.borrow();
     let topics = status.topics.iter().filter(|(name, topic)| {
         let is_given_up = matches!(&topic.state, TopicState::Unaligned(why) if why.remedy == Remedy::Wait);
@@ -100,7 +108,7 @@ async fn note_deleted(
             continue;
         }
         if is_whole.is_none() {
-            is_whole = Some(context.source_has(Holding::Everything).await?);
+            is_whole = Some(context.source_has(RequiredData::Everything).await?);
         }
         if is_whole == Some(false) {
             doubted.push(name.clone());
@@ -114,7 +122,7 @@ async fn note_deleted(
             saved = saved_ends.is_some(),
             "deleted on the active cluster"
         );
-        pairing.deleted = Some(Deleted { at_ms, saved_ends });
+        pairing.deleted = Some(TopicDeletion { at_ms, saved_ends });
     }
     let told = |names| {
         format!(
@@ -122,7 +130,7 @@ async fn note_deleted(
              keeps them; delete them there if they are to go: {names}"
         )
     };
-    context.tell_difference(DOUBTED, list(doubted).map(told));
+    context.report_difference(DOUBTED, list(doubted).map(told));
     Ok(())
 }
 
@@ -134,7 +142,7 @@ async fn save(
     dir: &Path,
 ) -> Result<Option<i64>, LinkError> {
     let ask = |at| ends_of(&context.target, target, name, at);
-    let (starts, log_ends) = tokio::try_join!(ask(At::Start), ask(At::LogEnd))?;
+    let (starts, log_ends) = tokio::try_join!(ask(OffsetSpec::Start), ask(OffsetSpec::LogEnd))?;
     let mut saved_bytes = 0;
     for ((place, start), end) in starts.iter().zip(log_ends.values()).filter(|((_, start), end)| start < end)
     {
@@ -146,8 +154,8 @@ async fn save(
         // A part of a topic must not be restored as the whole.
         let _ = tokio::fs::remove_dir_all(dir).await;
         return match why {
-            NotSaved::Read(why) => Err(LinkError::Closed { address: "the standby".to_owned(), reason: why }),
-            NotSaved::File(why) => {
+            SaveError::Read(why) => Err(LinkError::Closed { address: "the standby".to_owned(), reason: why }),
+            SaveError::File(why) => {
                 tracing::warn!(group = context.plan.group, topic = name, "its records are not saved: {why}");
                 Ok(None)
             }
@@ -161,8 +169,8 @@ async fn ends_of(
     cluster: &Cluster,
     topology: &Topology,
     name: &str,
-    at: At,
-) -> Result<BTreeMap<Place, i64>, LinkError> {
+    at: OffsetSpec,
+) -> Result<BTreeMap<TopicPartition, i64>, LinkError> {
     let places = topology.places(|topic, _| topic == name);
     let found = ends(cluster, topology, &places, at).await?;
     if found.len() == places.len() { Ok(found) } else { Err(no_leader(name)) }
@@ -187,7 +195,7 @@ async fn delete(context: &Context, cluster: &Cluster, names: &[String]) -> Resul
     Ok(())
 }
 
-fn name_waiting(context: &Context, source: &Topology, pairings: &Pairings) {
+fn report_waiting(context: &Context, source: &Topology, pairings: &Pairings) {
     let waiting = |is_saved: bool| {
         let deleted =
             pairings.iter().filter(|(name, pairing)| pairing.living_original(source, name).is_none());
@@ -204,12 +212,12 @@ fn name_waiting(context: &Context, source: &Topology, pairings: &Pairings) {
         )
     });
     context.deletions.has_saved.store(saved.is_some(), Ordering::Relaxed);
-    context.tell_note(WAITING, saved);
+    context.report_note(WAITING, saved);
     let unsaved = waiting(false).map(|names| {
         format!(
             "these topics were deleted and are too large to be saved, so a switchover deletes their last copy, and a \
              failover shows them again; read what you need, and delete them on the standby: {names}"
         )
     });
-    context.tell_difference(WAITING, unsaved);
+    context.report_difference(WAITING, unsaved);
 }

@@ -9,13 +9,13 @@
 mod protocols;
 
 use super::deletions::Readers;
-use crate::calls::{Committed, GroupKind, Place, commit, committed};
+use crate::calls::{CommittedOffset, GroupKind, TopicPartition, commit, committed};
 use crate::link::LinkError;
 use crate::mirror::context::Context;
 use crate::mirror::{GroupStatus, MirrorStatus};
 use futures::StreamExt;
 pub(in crate::mirror) use protocols::list;
-use protocols::{describe, is_at_work, read, uncopied, write};
+use protocols::{describe, has_active_members, read, uncopied, write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,14 +35,14 @@ const RENEWING: &str = "renewing the offsets of groups";
 const AT_ONCE: usize = 16;
 
 /// Answers a caller that waits until all offsets are copied.
-pub(in crate::mirror) type Ask = oneshot::Sender<Result<(), LinkError>>;
+pub(in crate::mirror) type CopyReply = oneshot::Sender<Result<(), LinkError>>;
 
 /// The offsets that are known to be on the target, so that only changes are written.
 #[derive(Default)]
-struct Copied {
+struct CopiedOffsets {
     /// Whether the groups could be listed last time. Later failures are reported for each group.
     listed: bool,
-    offsets: BTreeMap<String, BTreeMap<Place, Both>>,
+    offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
     made: BTreeSet<String>,
     /// When the offsets of a group were first written, or last renewed. Those of share groups do not expire.
     renewed: BTreeMap<String, Instant>,
@@ -50,10 +50,10 @@ struct Copied {
     read_back: Option<Instant>,
 }
 
-impl Copied {
+impl CopiedOffsets {
     /// Notes which offsets of a group the target has. They are deleted with their topic, and consumers there
     /// move them.
-    fn found(&mut self, group: &str, there: &BTreeMap<Place, Committed>) {
+    fn found(&mut self, group: &str, there: &BTreeMap<TopicPartition, CommittedOffset>) {
         let Some(known) = self.offsets.get_mut(group) else { return };
         known.retain(|place, both| {
             let found = there.get(place);
@@ -68,15 +68,19 @@ impl Copied {
 
     /// What to write of a group: the offsets that changed. An offset that consumers on the target have moved
     /// stays as it is.
-    fn due(&self, group: &str, mut wanted: BTreeMap<Place, Both>) -> BTreeMap<Place, Both> {
+    fn due(
+        &self,
+        group: &str,
+        mut wanted: BTreeMap<TopicPartition, GroupOffset>,
+    ) -> BTreeMap<TopicPartition, GroupOffset> {
         if let Some(known) = self.offsets.get(group) {
-            wanted.retain(|place, both| known.get(place).is_none_or(|known| both.is_news_after(known)));
+            wanted.retain(|place, both| known.get(place).is_none_or(|known| both.is_due_after(known)));
         }
         wanted
     }
 
     /// Forgets the offsets that a group has lost at the source, so that the target forgets them in time too.
-    fn keep(&mut self, group: &str, at_source: &BTreeMap<Place, Committed>) {
+    fn keep(&mut self, group: &str, at_source: &BTreeMap<TopicPartition, CommittedOffset>) {
         if let Some(known) = self.offsets.get_mut(group) {
             known.retain(|place, _| at_source.contains_key(place));
         }
@@ -85,17 +89,17 @@ impl Copied {
 
 /// An offset at the source, and the matching offset on the target.
 #[derive(Clone, Debug)]
-struct Both {
+struct GroupOffset {
     source: i64,
-    target: Committed,
+    target: CommittedOffset,
     /// The id of the topic on the target.
     target_id: Uuid,
 }
 
-impl Both {
+impl GroupOffset {
     /// Whether this offset must be written when the target has `known`. A translation may have forgotten runs
     /// since. So while the source's offset stays the same, the target's offset only moves forward.
-    fn is_news_after(&self, known: &Both) -> bool {
+    fn is_due_after(&self, known: &GroupOffset) -> bool {
         let same_topic = self.target_id == known.target_id;
         let same_record = self.source == known.source && self.target.metadata == known.target.metadata;
         !(same_topic && same_record) || self.target.offset > known.target.offset
@@ -103,8 +107,8 @@ impl Both {
 }
 
 /// Copies until it is dropped.
-pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<Ask>) {
-    let mut copied = Copied::default();
+pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<CopyReply>) {
+    let mut copied = CopiedOffsets::default();
     loop {
         let ask = tokio::select! {
             biased;
@@ -119,7 +123,7 @@ pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Recei
             tracing::debug!(group = context.plan.group, "copying group offsets: {e}");
         }
         if context.plan.authority.holds() {
-            context.tell(LISTING, outcome.as_ref().err().filter(|_| !copied.listed));
+            context.report_error(LISTING, outcome.as_ref().err().filter(|_| !copied.listed));
         }
         if let Some(ask) = ask {
             // The caller may have stopped waiting.
@@ -131,9 +135,9 @@ pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Recei
 
 /// Commits the copied offsets again as the target has them, long before they would expire. This needs no
 /// answer of the source: when the source is lost, these offsets are all that is left.
-async fn renew(context: &Context, copied: &mut Copied) {
-    let Ok(repeats) = context.repeats().await else { return };
-    let old = copied.renewed.iter().filter(|(_, at)| at.elapsed() >= repeats.offsets);
+async fn renew(context: &Context, copied: &mut CopiedOffsets) {
+    let Ok(renewal_intervals) = context.renewal_intervals().await else { return };
+    let old = copied.renewed.iter().filter(|(_, at)| at.elapsed() >= renewal_intervals.offsets);
     let old: Vec<String> = old.map(|(name, _)| name.clone()).collect();
     let known = &copied.offsets;
     let renewing = futures::stream::iter(old).map(|name| async move {
@@ -150,17 +154,17 @@ async fn renew(context: &Context, copied: &mut Copied) {
     let mut failure = None;
     for (name, outcome) in renewed {
         // A group with active members keeps its offsets.
-        match outcome.err().filter(|e| !is_at_work(e)) {
+        match outcome.err().filter(|e| !has_active_members(e)) {
             None => drop(copied.renewed.insert(name, Instant::now())),
             Some(e) => failure = Some(e),
         }
     }
-    context.tell(RENEWING, failure.as_ref().filter(|_| context.plan.authority.holds()));
+    context.report_error(RENEWING, failure.as_ref().filter(|_| context.plan.authority.holds()));
 }
 
 /// Writes the offsets that changed. It also writes offsets again that the target has lost, which it checks if
 /// `thoroughly` is set, and every few seconds.
-async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Result<(), LinkError> {
+async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -> Result<(), LinkError> {
     let plan = &context.plan;
     context.may_write()?;
     copied.listed = false;
@@ -199,7 +203,7 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
                 }
                 copied.keep(&name, &offsets);
                 readers.add(&name, offsets.keys());
-                let translate = |place: &Place, offset| {
+                let translate = |place: &TopicPartition, offset| {
                     let translation = context.translation(place)?;
                     Some(translation.lock().floor(offset))
                 };
@@ -227,20 +231,20 @@ async fn copy(context: &Context, copied: &mut Copied, thoroughly: bool) -> Resul
 }
 
 /// The offsets of a group that its target should have.
-type Wanted = (String, GroupKind, BTreeMap<Place, Both>);
+type TargetOffsets = (String, GroupKind, BTreeMap<TopicPartition, GroupOffset>);
 
 /// Writes what is due of these groups, and reports which failed. Returns the last error.
 async fn write_due(
     context: &Context,
-    copied: &mut Copied,
-    wanted: Vec<Wanted>,
+    copied: &mut CopiedOffsets,
+    wanted: Vec<TargetOffsets>,
     statuses: &mut BTreeMap<String, GroupStatus>,
 ) -> Option<LinkError> {
     let due = wanted.into_iter().map(|(name, kind, wanted)| {
         let due = copied.due(&name, wanted);
         (name, kind, due)
     });
-    let writes: Vec<Wanted> = due.filter(|(.., due)| !due.is_empty()).collect();
+    let writes: Vec<TargetOffsets> = due.filter(|(.., due)| !due.is_empty()).collect();
     let made = &copied.made;
     let writing = futures::stream::iter(writes).map(|(name, kind, due)| async move {
         let offsets = due.iter().map(|(place, both)| (place.clone(), both.target.clone())).collect();
@@ -250,7 +254,7 @@ async fn write_due(
     let written: Vec<_> = writing.buffer_unordered(AT_ONCE).collect().await;
     let mut failure = None;
     for (name, kind, due, written) in written {
-        if kind == GroupKind::Consumer && written.as_ref().err().is_none_or(is_at_work) {
+        if kind == GroupKind::Consumer && written.as_ref().err().is_none_or(has_active_members) {
             copied.made.insert(name.clone());
         }
         match written {
@@ -274,10 +278,10 @@ async fn write_due(
 /// The offsets that may be committed on the target now, and the status of the group. `translate` converts
 /// offsets that differ there.
 fn clamp(
-    offsets: BTreeMap<Place, Committed>,
+    offsets: BTreeMap<TopicPartition, CommittedOffset>,
     held: &MirrorStatus,
-    translate: impl Fn(&Place, i64) -> Option<i64>,
-) -> (BTreeMap<Place, Both>, GroupStatus) {
+    translate: impl Fn(&TopicPartition, i64) -> Option<i64>,
+) -> (BTreeMap<TopicPartition, GroupOffset>, GroupStatus) {
     let mut status = GroupStatus { partitions: 0, behind_records: 0, problem: None };
     let mut clamped = BTreeMap::new();
     for (place, committed) in offsets {
@@ -289,8 +293,8 @@ fn clamp(
         status.behind_records += (committed.offset - copied_to).max(0).unsigned_abs();
         // The translation may be newer than the status. It never leads beyond the target's end.
         let offset = translate(&place, committed.offset).unwrap_or_else(|| committed.offset.min(target_end));
-        let target = Committed { offset, metadata: committed.metadata };
-        clamped.insert(place, Both { source: committed.offset, target, target_id: topic.target_id });
+        let target = CommittedOffset { offset, metadata: committed.metadata };
+        clamped.insert(place, GroupOffset { source: committed.offset, target, target_id: topic.target_id });
     }
     (clamped, status)
 }
@@ -302,9 +306,9 @@ mod tests {
 
     /// The offsets to commit on the target when nothing is translated.
     fn clamp(
-        offsets: BTreeMap<Place, Committed>,
+        offsets: BTreeMap<TopicPartition, CommittedOffset>,
         held: &MirrorStatus,
-    ) -> (BTreeMap<Place, Committed>, GroupStatus) {
+    ) -> (BTreeMap<TopicPartition, CommittedOffset>, GroupStatus) {
         let (clamped, status) = super::clamp(offsets, held, |_, _| None);
         (clamped.into_iter().map(|(place, both)| (place, both.target)).collect(), status)
     }
@@ -322,8 +326,8 @@ mod tests {
         status
     }
 
-    fn at(offset: i64) -> BTreeMap<Place, Committed> {
-        BTreeMap::from([(("orders".into(), 0), Committed { offset, metadata: "m".into() })])
+    fn at(offset: i64) -> BTreeMap<TopicPartition, CommittedOffset> {
+        BTreeMap::from([(("orders".into(), 0), CommittedOffset { offset, metadata: "m".into() })])
     }
 
     #[test]
@@ -340,28 +344,28 @@ mod tests {
         let both = both[&("orders".into(), 0)].clone();
         assert_eq!((both.source, both.target.offset), (12, 7));
         let of = |source, offset| {
-            let target = Committed { offset, ..both.target.clone() };
-            Both { source, target, ..both.clone() }
+            let target = CommittedOffset { offset, ..both.target.clone() };
+            GroupOffset { source, target, ..both.clone() }
         };
-        assert!(of(12, 8).is_news_after(&both) && of(11, 6).is_news_after(&both));
-        assert!(!of(12, 7).is_news_after(&both) && !of(12, 5).is_news_after(&both));
+        assert!(of(12, 8).is_due_after(&both) && of(11, 6).is_due_after(&both));
+        assert!(!of(12, 7).is_due_after(&both) && !of(12, 5).is_due_after(&both));
         // Nothing is known yet of a topic that was created again.
-        let anew = Both { target_id: Uuid::from_u128(1), ..of(12, 0) };
-        assert!(anew.is_news_after(&both));
+        let anew = GroupOffset { target_id: Uuid::from_u128(1), ..of(12, 0) };
+        assert!(anew.is_due_after(&both));
     }
 
     #[test]
     fn lost_offsets_are_written_again_and_those_moved_by_consumers_are_kept() {
         let clamped = |offset| super::clamp(at(offset), &held(TopicState::Aligned, Some(8)), |_, _| None).0;
         let wanted = clamped(5);
-        let mut copied = Copied::default();
+        let mut copied = CopiedOffsets::default();
         copied.made.insert("readers".into());
         for (there, written_again) in [(at(5), false), (at(7), false), (at(3), true), (BTreeMap::new(), true)]
         {
             copied.offsets.insert("readers".into(), wanted.clone());
             copied.found("readers", &there);
             let known = &copied.offsets["readers"];
-            let news = wanted.iter().any(|(p, both)| known.get(p).is_none_or(|k| both.is_news_after(k)));
+            let news = wanted.iter().any(|(p, both)| known.get(p).is_none_or(|k| both.is_due_after(k)));
             assert_eq!(news, written_again, "{there:?}");
             assert_eq!(copied.made.contains("readers"), !there.is_empty());
         }

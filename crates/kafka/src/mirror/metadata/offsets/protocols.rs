@@ -7,10 +7,10 @@
 //! offsets to Kafka 4.2 or later, and to a streams group that its application has created. Name the others.
 
 use crate::calls::{
-    Committed, GroupKind, Place, commit, committed, create_consumer_group, groups, set_start_offsets,
-    start_offsets,
+    CommittedOffset, GroupKind, TopicPartition, commit, committed, create_consumer_group, groups,
+    set_start_offsets, start_offsets,
 };
-use crate::link::{Cluster, Coordinating, LinkError, Wanted};
+use crate::link::{Cluster, CoordinatorKind, LinkError, TopicSelection};
 use crate::mirror::context::Context;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
@@ -28,7 +28,7 @@ const OTHER_PROTOCOL: &str =
 
 /// All groups of a cluster that have offsets.
 pub(in crate::mirror) async fn list(cluster: &Cluster) -> Result<BTreeMap<String, GroupKind>, LinkError> {
-    let brokers = cluster.topology(Wanted::None).await?.brokers;
+    let brokers = cluster.topology(TopicSelection::None).await?.brokers;
     groups(cluster, brokers.into_keys()).await
 }
 
@@ -70,7 +70,7 @@ async fn streams_obstacle(
 
 /// Whether the coordinator of a group runs Kafka 4.2 or later. Brokers tell only the versions of requests.
 async fn is_4_2(cluster: &Cluster, group: &str) -> Result<bool, LinkError> {
-    let coordinator = cluster.coordinator(Coordinating::Group, group).await?;
+    let coordinator = cluster.coordinator(CoordinatorKind::Group, group).await?;
     Ok(coordinator.versions_of(ApiKey::DescribeShareGroupOffsets).is_some_and(|(_, highest)| highest >= 1))
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn read(
     cluster: &Cluster,
     name: &str,
     kind: GroupKind,
-) -> Result<BTreeMap<Place, Committed>, LinkError> {
+) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
     match kind {
         GroupKind::Classic | GroupKind::Consumer | GroupKind::Streams => committed(cluster, name).await,
         GroupKind::Share => start_offsets(cluster, name).await,
@@ -91,7 +91,7 @@ pub(super) async fn write(
     context: &Context,
     name: &str,
     kind: GroupKind,
-    offsets: &BTreeMap<Place, Committed>,
+    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     made: bool,
 ) -> Result<(), LinkError> {
     // Reading the source may have taken longer than the lease lasts.
@@ -109,7 +109,7 @@ pub(super) async fn write(
 
 /// Why the offsets of a group are not copied, and what to do.
 pub(super) fn describe(error: &LinkError) -> String {
-    if is_at_work(error) {
+    if has_active_members(error) {
         return "consumers of this group are active on the standby, so its offsets there are kept".into();
     }
     if error.api() == Some(ResponseError::GroupIdNotFound) {
@@ -126,7 +126,7 @@ pub(super) fn describe(error: &LinkError) -> String {
 }
 
 /// Whether a group has active members on the target.
-pub(super) fn is_at_work(error: &LinkError) -> bool {
+pub(super) fn has_active_members(error: &LinkError) -> bool {
     matches!(
         error.api(),
         Some(ResponseError::UnknownMemberId | ResponseError::StaleMemberEpoch | ResponseError::NonEmptyGroup)

@@ -14,7 +14,7 @@ const PRINCIPAL: &str = "User:primacy-copied-";
 /// The most fingerprints in one of the 16 lists. A list is a name, which has at most 32,767 characters.
 const FINGERPRINTS_MAX: usize = 1_900;
 
-pub(super) struct Memory<'a> {
+pub(super) struct AclHistory<'a> {
     group: String,
     /// The fingerprints on both clusters.
     known: BTreeSet<&'a str>,
@@ -22,15 +22,19 @@ pub(super) struct Memory<'a> {
     stored: Vec<&'a Acl>,
 }
 
-impl<'a> Memory<'a> {
-    pub(super) fn of(context: &Context, source: &'a BTreeSet<Acl>, target: &'a BTreeSet<Acl>) -> Memory<'a> {
+impl<'a> AclHistory<'a> {
+    pub(super) fn of(
+        context: &Context,
+        source: &'a BTreeSet<Acl>,
+        target: &'a BTreeSet<Acl>,
+    ) -> AclHistory<'a> {
         let group = format!("{}:acls", context.own_name());
         let is_memory =
             |acl: &&Acl| acl.pattern.literal() == Some(&group) && acl.principal.starts_with(PRINCIPAL);
         let lists =
             source.iter().chain(target).filter(is_memory).map(|acl| &acl.principal[PRINCIPAL.len()..]);
         let known = lists.flat_map(|list| list.split('-')).collect();
-        Memory { known, stored: target.iter().filter(is_memory).collect(), group }
+        AclHistory { known, stored: target.iter().filter(is_memory).collect(), group }
     }
 
     /// Whether both clusters had this ACL.

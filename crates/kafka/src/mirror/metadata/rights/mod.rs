@@ -12,10 +12,10 @@ mod quotas;
 use super::topics::{SOURCE, STANDBY};
 use crate::Security;
 use crate::calls::{Acl, Resource, acls, create_acls, delete_acls, scram_users};
-use crate::link::{LinkError, Topology, Wanted};
+use crate::link::{LinkError, TopicSelection, Topology};
 use crate::mirror::context::{Context, list};
 use crate::pattern::OWN_PREFIX;
-use memory::Memory;
+use memory::AclHistory;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +51,8 @@ pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> 
     let (lacking, quotas, users) =
         tokio::join!(copy(context), quotas::follow(context, is_switching), compare_users(context));
     // The status already says which cluster does not answer.
-    context.tell(COPYING, lacking.as_ref().err().filter(|e| !e.is_transient()));
-    let acls = lacking.map(|lacking| context.tell_words(CLIENT_RIGHTS, lacking));
+    context.report_error(COPYING, lacking.as_ref().err().filter(|e| !e.is_transient()));
+    let acls = lacking.map(|lacking| context.report_problem(CLIENT_RIGHTS, lacking));
     [acls, quotas, users]
         .into_iter()
         .find(|outcome| outcome.as_ref().is_err_and(LinkError::is_transient))
@@ -63,16 +63,16 @@ pub(in crate::mirror) async fn follow(context: &Context, is_switching: bool) -> 
 async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
     let both = tokio::try_join!(acls(&context.source, SOURCE), acls(&context.target, STANDBY))?;
     let (source, Some(target)) = both else { return Ok(None) };
-    let scope = Scope { context, at_source: context.source.topology(Wanted::All).await? };
+    let scope = Scope { context, at_source: context.source.topology(TopicSelection::All).await? };
     let Some(source) = source else { return Ok(closed_topics(&scope, &target)) };
-    let memory = Memory::of(context, &source, &target);
+    let memory = AclHistory::of(context, &source, &target);
     let gone = target.difference(&source).filter(|acl| memory.has(acl) && scope.has_held(acl));
     let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.partition(|acl| scope.is_safe(acl));
     let staying: Vec<&Acl> = target.iter().filter(|acl| !revoked.contains(acl)).collect();
     let missing = source.iter().filter(|acl| scope.holds(acl) && !staying.iter().any(|t| t.includes(acl)));
     // Some clusters let all users in where no ACL is found. There the first ACL would shut out all others.
     let is_first = |acl: &Acl| !target.iter().any(|known| known.covers(acl));
-    let Sorted { denials, rights, left } =
+    let AclPlan { denials, rights, left } =
         sort(missing.collect(), |acl| scope.is_safe(acl) && !is_first(acl));
     let common = target.intersection(&source).filter(|acl| scope.has_held(acl));
     let common: Vec<&Acl> = common.chain([&denials, &rights, &gone].into_iter().flatten().copied()).collect();
@@ -102,7 +102,7 @@ async fn compare_users(context: &Context) -> Result<(), LinkError> {
     let both = tokio::try_join!(scram_users(&context.source, SOURCE), scram_users(&context.target, STANDBY));
     let (source, target) = both.inspect_err(|e| {
         if e.is_refused_right() {
-            context.tell_note(USERS, Some(format!("SCRAM users are not compared: {e}")));
+            context.report_note(USERS, Some(format!("SCRAM users are not compared: {e}")));
         }
     })?;
     let only = |one: &BTreeSet<String>, other| {
@@ -113,10 +113,10 @@ async fn compare_users(context: &Context) -> Result<(), LinkError> {
             "these SCRAM users cannot log in, and their secrets cannot be copied; create them there: {users}"
         )
     });
-    context.tell_difference(USERS, missing);
+    context.report_difference(USERS, missing);
     let surplus =
         only(&target, &source).map(|users| format!("only the standby has these SCRAM users: {users}"));
-    context.tell_note(USERS, surplus);
+    context.report_note(USERS, surplus);
     Ok(())
 }
 
@@ -138,7 +138,7 @@ fn closed_topics(scope: &Scope<'_>, target: &BTreeSet<Acl>) -> Option<String> {
 
 /// What to do with ACLs that the standby lacks.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Sorted<'a> {
+struct AclPlan<'a> {
     /// The deny ACLs, which are copied first.
     denials: Vec<&'a Acl>,
     /// The allow ACLs, which are copied second.
@@ -147,8 +147,8 @@ struct Sorted<'a> {
     left: Vec<&'a Acl>,
 }
 
-fn sort(missing: Vec<&Acl>, is_safe: impl Fn(&Acl) -> bool) -> Sorted<'_> {
-    let mut sorted = Sorted::default();
+fn sort(missing: Vec<&Acl>, is_safe: impl Fn(&Acl) -> bool) -> AclPlan<'_> {
+    let mut sorted = AclPlan::default();
     let (denials, rights): (Vec<&Acl>, Vec<&Acl>) = missing.into_iter().partition(|acl| acl.denies());
     // A denial for all users would shut out the mirror too.
     (sorted.left, sorted.denials) = denials

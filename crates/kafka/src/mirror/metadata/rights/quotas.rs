@@ -22,11 +22,11 @@ type Quotas = BTreeMap<Quota, f64>;
 pub(super) async fn follow(context: &Context, is_switching: bool) -> Result<(), LinkError> {
     let both = tokio::try_join!(quotas(&context.source, SOURCE), quotas(&context.target, STANDBY));
     let refusal = both.as_ref().err().filter(|e| e.is_refused_right());
-    context.tell_note(QUOTAS, refusal.map(|e| format!("quotas are not copied: {e}")));
+    context.report_note(QUOTAS, refusal.map(|e| format!("quotas are not copied: {e}")));
     let (source, target) = both?;
     let altered = make_equal(context, &source, &target, is_switching).await;
     let lasting = altered.as_ref().err().filter(|e| !e.is_transient());
-    context.tell_difference(QUOTAS, lasting.map(|e| format!("quotas differ: {e}; {}", e.remedy())));
+    context.report_difference(QUOTAS, lasting.map(|e| format!("quotas differ: {e}; {}", e.remedy())));
     altered
 }
 

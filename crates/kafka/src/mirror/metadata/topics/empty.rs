@@ -5,8 +5,8 @@
 //! empty topic waits for the comparison. No setting can harm such a topic, whichever topic it was a copy of.
 
 use super::copy_settings;
-use crate::calls::{At, Place, ends};
-use crate::mirror::context::{Context, Surveyed};
+use crate::calls::{OffsetSpec, TopicPartition, ends};
+use crate::mirror::context::{Context, Survey};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -19,18 +19,18 @@ const ROUNDS_MAX: usize = 4;
 /// Copies the settings of those topics that have no records on the standby. Returns the topics that must wait.
 pub(in crate::mirror) async fn settle<'a>(
     context: &Context,
-    surveyed: &Surveyed,
+    survey: &Survey,
     names: BTreeSet<&'a str>,
 ) -> BTreeSet<&'a str> {
-    let target = &surveyed.target;
+    let target = &survey.target;
     let places = |name: &'a str| {
         let partitions = target.topics.get(name).into_iter().flat_map(|topic| topic.partitions.keys());
-        partitions.map(move |partition| -> Place { (name.into(), *partition) })
+        partitions.map(move |partition| -> TopicPartition { (name.into(), *partition) })
     };
-    let all: Vec<Place> = names.iter().copied().flat_map(places).collect();
-    let ends = ends(&context.target, target, &all, At::LogEnd).await.unwrap_or_default();
+    let all: Vec<TopicPartition> = names.iter().copied().flat_map(places).collect();
+    let ends = ends(&context.target, target, &all, OffsetSpec::LogEnd).await.unwrap_or_default();
     // A partition without a leader may hold records, and the others must not wait for it.
-    let may_be_empty = |place: Place| {
+    let may_be_empty = |place: TopicPartition| {
         target.leader(&place.0, place.1).is_some() && ends.get(&place).is_none_or(|end| *end == 0)
     };
     let (empty, mut waiting): (BTreeSet<&str>, BTreeSet<&str>) = names
@@ -39,7 +39,7 @@ pub(in crate::mirror) async fn settle<'a>(
         .partition(|name| places(name).all(|place| ends.contains_key(&place)));
     let empty: Vec<&str> = empty.into_iter().collect();
     for _ in 0..ROUNDS_MAX {
-        match copy_settings(context, surveyed, &empty).await {
+        match copy_settings(context, survey, &empty).await {
             Ok(compared) if compared.is_settled => break,
             Ok(_) => tokio::time::sleep(APPLIED_AFTER).await,
             Err(e) => {

@@ -10,7 +10,7 @@ pub(in crate::mirror) use empty::settle;
 use crate::calls::{WITHIN, text, topic_name};
 use crate::link::{Cluster, LinkError, Topic};
 use crate::mirror::Remedy;
-use crate::mirror::context::{Context, Surveyed};
+use crate::mirror::context::{Context, Survey};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -46,17 +46,17 @@ const NOTHING: &str = "no topic that our user may see at the source matches `top
 
 /// When settings were last compared, and the current problems.
 #[derive(Default)]
-pub(in crate::mirror) struct Topics {
+pub(in crate::mirror) struct TopicSync {
     compared: Option<Instant>,
     problems: BTreeMap<String, String>,
 }
 
-impl Topics {
+impl TopicSync {
     /// Makes the target's topics like the source's. Returns whether it created anything, so that another
     /// survey is worthwhile.
-    pub(in crate::mirror) async fn follow(&mut self, context: &Context, surveyed: &Surveyed) -> bool {
+    pub(in crate::mirror) async fn follow(&mut self, context: &Context, survey: &Survey) -> bool {
         let meant: Vec<&String> =
-            surveyed.source.topics.keys().filter(|name| context.plan.topics.match_topic(name)).collect();
+            survey.source.topics.keys().filter(|name| context.plan.topics.match_topic(name)).collect();
         if !context.plan.authority.holds() {
             return false;
         }
@@ -70,10 +70,10 @@ impl Topics {
             let same: Vec<&str> = meant
                 .iter()
                 .map(|name| name.as_str())
-                .filter(|name| is_same(context, surveyed, name))
+                .filter(|name| is_same(context, survey, name))
                 .collect();
-            let copied = copy_settings(context, surveyed, &same).await;
-            if let Ok(Compared { differing, .. }) = &copied {
+            let copied = copy_settings(context, survey, &same).await;
+            if let Ok(SettingsComparison { differing, .. }) = &copied {
                 self.problems.remove(DIFFERING);
                 self.problems.extend(named(differing).map(|told| (DIFFERING.to_owned(), told)));
             }
@@ -82,17 +82,17 @@ impl Topics {
         let missing: Vec<&str> = meant
             .iter()
             .map(|name| name.as_str())
-            .filter(|name| !surveyed.target.topics.contains_key(*name))
+            .filter(|name| !survey.target.topics.contains_key(*name))
             .collect();
         let mut changed = false;
         // An operation that has nothing left to do has no problem any more.
         self.problems.remove(CREATING);
         self.problems.remove(GROWING);
         if !missing.is_empty() {
-            let created = create(context, surveyed, &missing).await;
+            let created = create(context, survey, &missing).await;
             changed |= self.note(created, CREATING);
         }
-        let grown = grown(surveyed, &meant);
+        let grown = grown(survey, &meant);
         if !grown.is_empty() {
             let added = add_partitions(&context.target, &grown).await;
             changed |= self.note(added, GROWING);
@@ -121,31 +121,31 @@ impl Topics {
 
 /// Whether the mirror copies the topic. A topic that was lost and created anew at the source must not pass its
 /// settings to the copy, which may be the only one left: a shorter retention would delete it.
-fn is_same(context: &Context, surveyed: &Surveyed, name: &str) -> bool {
+fn is_same(context: &Context, survey: &Survey, name: &str) -> bool {
     let status = context.status.borrow();
-    let ids = surveyed.source.topics.get(name).zip(surveyed.target.topics.get(name));
+    let ids = survey.source.topics.get(name).zip(survey.target.topics.get(name));
     status.topics.get(name).zip(ids).is_some_and(|(known, (source, target))| {
         (known.copy_of, known.target_id) == (Some(source.id), target.id)
     })
 }
 
 /// Topics that have more partitions at the source, with their number there.
-fn grown(surveyed: &Surveyed, meant: &[&String]) -> BTreeMap<String, i32> {
+fn grown(survey: &Survey, meant: &[&String]) -> BTreeMap<String, i32> {
     let count = |topic: &Topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let grown = meant.iter().filter_map(|name| {
-        let source = count(surveyed.source.topics.get(*name)?);
-        let target = count(surveyed.target.topics.get(*name)?);
+        let source = count(survey.source.topics.get(*name)?);
+        let target = count(survey.target.topics.get(*name)?);
         (target < source).then(|| ((*name).clone(), source))
     });
     grown.collect()
 }
 
 /// Creates topics with the settings that they have at the source. Returns the names of those that exist now.
-async fn create(context: &Context, surveyed: &Surveyed, names: &[&str]) -> Result<Vec<String>, LinkError> {
+async fn create(context: &Context, survey: &Survey, names: &[&str]) -> Result<Vec<String>, LinkError> {
     let settings = configs::describe(&context.source, SOURCE, names).await?;
-    let brokers = surveyed.target.brokers.len();
+    let brokers = survey.target.brokers.len();
     let creatable = |name: &&str| {
-        let topic = surveyed.source.topics.get(*name)?;
+        let topic = survey.source.topics.get(*name)?;
         let replicas =
             topic.partitions.values().map(|p| p.replicas.len()).max().unwrap_or(1).clamp(1, brokers.max(1));
         let own = settings.get(*name).map(settings::own).unwrap_or_default();
@@ -177,7 +177,7 @@ async fn create(context: &Context, surveyed: &Surveyed, names: &[&str]) -> Resul
         let (name, id) = (answer.name.to_string(), answer.topic_id);
         match check_created(answer) {
             Ok(()) => {
-                if let Some(source) = surveyed.source.topics.get(&name) {
+                if let Some(source) = survey.source.topics.get(&name) {
                     context.deletions.note_copy(&name, source.id, id);
                 }
                 tracing::info!(group = context.plan.group, topic = name, "created on the standby");
@@ -233,7 +233,7 @@ async fn add_partitions(target: &Cluster, grown: &BTreeMap<String, i32>) -> Resu
 }
 
 /// The result of a comparison of settings.
-struct Compared {
+struct SettingsComparison {
     /// Topics, and how each of them still differs.
     differing: Vec<(String, String)>,
     /// Whether the standby knew every topic, and had nothing to change that it accepts.
@@ -243,11 +243,11 @@ struct Compared {
 /// Copies the settings of topics.
 async fn copy_settings(
     context: &Context,
-    surveyed: &Surveyed,
+    survey: &Survey,
     names: &[&str],
-) -> Result<Compared, LinkError> {
+) -> Result<SettingsComparison, LinkError> {
     if names.is_empty() {
-        return Ok(Compared { differing: Vec::new(), is_settled: true });
+        return Ok(SettingsComparison { differing: Vec::new(), is_settled: true });
     }
     let (source, standby) = tokio::try_join!(
         configs::describe(&context.source, SOURCE, names),
@@ -256,10 +256,10 @@ async fn copy_settings(
     let lifted = lifted(context);
     let (mut differing, mut changes) = (Vec::new(), BTreeMap::new());
     for (name, theirs) in source {
-        let Some((ours, topic)) = standby.get(&name).zip(surveyed.target.topics.get(&name)) else { continue };
+        let Some((ours, topic)) = standby.get(&name).zip(survey.target.topics.get(&name)) else { continue };
         let replicas = topic.partitions.values().map(|p| p.replicas.len()).min().unwrap_or(1).max(1);
         let (wanted, mut differences) = settings::adapt(&theirs, ours, replicas, lifted.contains(&*name));
-        differences.extend(surveyed.source.topics.get(&name).and_then(|source| surplus(source, topic)));
+        differences.extend(survey.source.topics.get(&name).and_then(|source| surplus(source, topic)));
         differing.extend(differences.into_iter().map(|difference| (name.clone(), difference)));
         changes.insert(name, settings::changes(&wanted, &settings::own(ours)));
     }
@@ -267,7 +267,7 @@ async fn copy_settings(
     let refused = configs::alter(context, changes).await?;
     let is_settled = are_known && refused.len() == count;
     differing.extend(refused);
-    Ok(Compared { differing, is_settled })
+    Ok(SettingsComparison { differing, is_settled })
 }
 
 /// Names the partitions that only the standby has. Kafka cannot remove them.

@@ -56,13 +56,13 @@ pub(super) struct Setting {
 pub(super) type Settings = BTreeMap<String, Setting>;
 
 /// Settings that are set on a topic itself.
-pub(super) type Own = BTreeMap<String, String>;
+pub(super) type TopicOverrides = BTreeMap<String, String>;
 
 /// Settings to set on a topic, and to remove from it.
 pub(super) type Changes = BTreeMap<String, Option<String>>;
 
 /// What is set on a topic itself, without the settings that belong to its cluster.
-pub(super) fn own(settings: &Settings) -> Own {
+pub(super) fn own(settings: &Settings) -> TopicOverrides {
     let own = settings.iter().filter(|(name, setting)| setting.is_own && !OF_CLUSTER.contains(&&***name));
     own.map(|(name, setting)| (name.clone(), setting.value.clone())).collect()
 }
@@ -74,7 +74,7 @@ pub(super) fn adapt(
     standby: &Settings,
     replicas: usize,
     is_lifted: bool,
-) -> (Own, Vec<String>) {
+) -> (TopicOverrides, Vec<String>) {
     let mut wanted = own(source);
     let mut differences = Vec::new();
     if standby.contains_key(TIMESTAMP_BEFORE) {
@@ -148,7 +148,7 @@ fn in_force<'a>(source: &'a Settings, name: &str) -> Option<&'a Setting> {
 }
 
 /// The settings to set or to remove, so that `actual` becomes `wanted`.
-pub(super) fn changes(wanted: &Own, actual: &Own) -> Changes {
+pub(super) fn changes(wanted: &TopicOverrides, actual: &TopicOverrides) -> Changes {
     let set = wanted.iter().filter(|(name, value)| actual.get(*name) != Some(*value));
     let set = set.map(|(name, value)| (name.clone(), Some(value.clone())));
     let unset = actual.keys().filter(|name| !wanted.contains_key(*name)).map(|name| (name.clone(), None));
