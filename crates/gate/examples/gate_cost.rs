@@ -12,8 +12,8 @@
 mod common;
 
 use anyhow::{Context, Result, bail};
-use common::tracker::Asking;
-use common::{Stand, held_upstream_to, upstream_to};
+use common::tracker::RedisTracker;
+use common::{TestGate, held_upstream_to, upstream_to};
 use primacy_gate::Upstream;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use rustix::pipe::{PipeFlags, SpliceFlags, pipe_with, splice};
@@ -34,7 +34,7 @@ const BULK_LIMIT: Duration = Duration::from_mins(1);
 type Figures = BTreeMap<(usize, &'static str), Vec<f64>>;
 
 /// One way to the server.
-struct Way {
+struct Route {
     name: &'static str,
     redis: SocketAddr,
     sink: SocketAddr,
@@ -54,19 +54,19 @@ async fn compare(rounds: usize) -> Result<()> {
     let sink = sink().await;
     let mut stands = Vec::new();
     let mut gate = async |upstream| {
-        let stand = Stand::new(Some(upstream)).await;
-        let address = stand.address;
-        stands.push(stand);
+        let fixture = TestGate::new(Some(upstream)).await;
+        let address = fixture.address;
+        stands.push(fixture);
         address
     };
     let ways = [
-        Way { name: "direct", redis, sink },
-        Way { name: "gate", redis: gate(upstream_to(redis)).await, sink: gate(upstream_to(sink)).await },
-        Way { name: "splice", redis: spliced(redis).await?, sink: spliced(sink).await? },
-        Way {
+        Route { name: "direct", redis, sink },
+        Route { name: "gate", redis: gate(upstream_to(redis)).await, sink: gate(upstream_to(sink)).await },
+        Route { name: "splice", redis: spliced(redis).await?, sink: spliced(sink).await? },
+        Route {
             name: "held",
-            redis: gate(held_upstream_to(redis, Asking::new(redis, true).await)).await,
-            sink: gate(held_upstream_to(sink, Asking::new(redis, true).await)).await,
+            redis: gate(held_upstream_to(redis, RedisTracker::new(redis, true).await)).await,
+            sink: gate(held_upstream_to(sink, RedisTracker::new(redis, true).await)).await,
         },
     ];
     let mut figures = Figures::new();
@@ -90,18 +90,18 @@ async fn closing(connections: usize) -> Result<()> {
     let connections = connections.min((permitted - 500) / 4);
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let target = listener.local_addr()?;
-    let stand = Stand::new(Some(upstream_to(target))).await;
+    let fixture = TestGate::new(Some(upstream_to(target))).await;
     let mut ends = Vec::new();
     for _ in 0..connections {
-        ends.push((std::net::TcpStream::connect(stand.address)?, listener.accept().await?.0.into_std()?));
+        ends.push((std::net::TcpStream::connect(fixture.address)?, listener.accept().await?.0.into_std()?));
     }
     let until = common::in_time(Duration::from_millis(300));
-    stand.upstream.send(Some(Upstream { until: Some(until), ..upstream_to(target) }));
+    fixture.upstream.send(Some(Upstream { until: Some(until), ..upstream_to(target) }));
     let closed = tokio::task::spawn_blocking(move || {
         let ms = || primacy_runtime::now().since(until).as_secs_f64() * 1_000.0;
         let mut first = None;
         loop {
-            let open = stand.gate.connections();
+            let open = fixture.gate.connections();
             if open < connections && first.is_none() {
                 first = Some(ms());
             }
@@ -118,7 +118,7 @@ async fn closing(connections: usize) -> Result<()> {
     Ok(())
 }
 
-async fn measure(at: usize, way: &Way, figures: &mut Figures) -> Result<()> {
+async fn measure(at: usize, way: &Route, figures: &mut Figures) -> Result<()> {
     let mut note = |what, value| figures.entry((at, what)).or_default().push(value);
     let began = cpu_ns();
     let (set, _) = benchmark(way.redis, "set", 50, 16, PIPELINED).await?;
@@ -231,7 +231,7 @@ async fn splice_all(from: &TcpStream, to: &TcpStream) -> io::Result<()> {
     }
 }
 
-fn print(ways: &[Way], figures: &Figures) {
+fn print(ways: &[Route], figures: &Figures) {
     let median = |at, what| {
         let mut values: Vec<f64> = figures.get(&(at, what)).cloned().unwrap_or_default();
         values.sort_by(f64::total_cmp);

@@ -27,13 +27,13 @@ pub async fn accept(listener: TcpListener, gate: &str, admit: impl Fn(TcpStream)
     }
 }
 
-pub(crate) struct Entrance {
+pub(crate) struct Acceptor {
     options: Arc<GateOptions>,
     controller: Arc<UpstreamController>,
     counters: Arc<Counters>,
 }
 
-impl Entrance {
+impl Acceptor {
     pub(crate) fn new(
         options: GateOptions,
         controller: Arc<UpstreamController>,

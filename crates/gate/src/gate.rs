@@ -1,6 +1,6 @@
 //! One gate: its tasks, and how they end.
 
-use crate::accept::Entrance;
+use crate::accept::Acceptor;
 use crate::stats::{Counters, GateStats};
 use crate::upstream::{Upstream, UpstreamController};
 use primacy_runtime::{Task, spawn, watch};
@@ -44,7 +44,7 @@ impl Gate {
         let controller = Arc::new(UpstreamController::new(options.name.clone(), counters.clone()));
         // Before the first accept, so that clients already in the listener's queue are not refused.
         controller.follow(&mut upstream);
-        let entrance = Entrance::new(options, controller.clone(), counters.clone());
+        let entrance = Acceptor::new(options, controller.clone(), counters.clone());
         let keeping = spawn(controller.clone().keep(upstream));
         let accepting = spawn(entrance.accept(listener));
         Gate { controller, counters, tasks: [keeping, accepting] }

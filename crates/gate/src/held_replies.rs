@@ -74,7 +74,7 @@ struct Generation {
 }
 
 /// A generation whose barrier has been answered with this offset.
-struct Answered {
+struct AnsweredBarrier {
     generation: Generation,
     offset: u64,
 }
@@ -183,10 +183,10 @@ impl HeldReplies {
     ) -> io::Result<()> {
         let mut tracker = covers.borrow_and_update().clone();
         let mut covered = tracker.covered();
-        let mut asked: Option<Asked> = None;
-        let mut answered: VecDeque<Answered> = VecDeque::new();
-        let mut busy = Busy::default();
-        let mut echo = Echo::default();
+        let mut asked: Option<PendingBarrier> = None;
+        let mut answered: VecDeque<AnsweredBarrier> = VecDeque::new();
+        let mut busy = BusyPeriod::default();
+        let mut echo = EchoDetector::default();
         // The generation whose barrier failed while the target was being replaced.
         let mut unanswered: Option<Generation> = None;
         let mut is_fenced = false;
@@ -227,14 +227,14 @@ impl HeldReplies {
                         return Err(io::Error::other("the primary's stream went back"));
                     }
                     Ok(StreamEnd::At(offset)) => {
-                        busy = Busy::default();
+                        busy = BusyPeriod::default();
                         echo.note(&self.counters, offset);
                         tracker.want(offset);
                         if answered.is_empty() {
                             moved = now();
                         }
                         self.awaited_before.store(generation.number + 1, Ordering::SeqCst);
-                        answered.push_back(Answered { generation, offset });
+                        answered.push_back(AnsweredBarrier { generation, offset });
                     }
                     Ok(StreamEnd::Busy) => {
                         if busy.for_long(now()) && answered.is_empty() {
@@ -289,7 +289,7 @@ impl HeldReplies {
                 queue.release(generation.number, self, session);
             }
             if queues.len() == RELEASES_AT_ONCE {
-                give_way().await;
+                yield_to_others().await;
             }
         }
     }
@@ -300,10 +300,10 @@ impl HeldReplies {
 }
 
 /// A generation that has ended, and the pending barrier for it.
-type Asked = (Generation, BoxFuture<'static, io::Result<StreamEnd>>);
+type PendingBarrier = (Generation, BoxFuture<'static, io::Result<StreamEnd>>);
 
 /// Waits for the pending barrier. Never returns while there is none.
-async fn answer(asked: &mut Option<Asked>) -> (Generation, io::Result<StreamEnd>) {
+async fn answer(asked: &mut Option<PendingBarrier>) -> (Generation, io::Result<StreamEnd>) {
     let Some((_, barrier)) = asked else { return std::future::pending().await };
     let end = barrier.await;
     // Always `Some`: `asked` was set before the wait.
@@ -321,13 +321,13 @@ fn ask_later(tracker: Arc<dyn DurabilityTracker>) -> BoxFuture<'static, io::Resu
 /// Detects replies that only echo the gate's own barriers, as when a client runs `MONITOR`: no request passes
 /// and the stream does not grow, yet each barrier causes a new reply that needs the next barrier.
 #[derive(Default)]
-struct Echo {
+struct EchoDetector {
     questions: u32,
     sent_bytes: u64,
     end: u64,
 }
 
-impl Echo {
+impl EchoDetector {
     fn note(&mut self, counters: &Counters, end: u64) {
         let sent_bytes = counters.sent_bytes.load(Ordering::Relaxed);
         let is_idle = (sent_bytes, end) == (self.sent_bytes, self.end)
@@ -343,12 +343,12 @@ impl Echo {
 
 /// How long the target has been busy with one command, judged by its answers.
 #[derive(Default)]
-struct Busy {
+struct BusyPeriod {
     since: Option<Moment>,
     last: Moment,
 }
 
-impl Busy {
+impl BusyPeriod {
     /// Notes another busy answer. Returns whether the target has been busy for [`BUSY_FOR`].
     fn for_long(&mut self, at: Moment) -> bool {
         if at.since(self.last) > BUSY_GAP_MAX {
@@ -360,7 +360,7 @@ impl Busy {
 }
 
 /// Lets other ready tasks run first.
-async fn give_way() {
+async fn yield_to_others() {
     let mut given = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut given, true) {

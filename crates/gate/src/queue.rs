@@ -21,18 +21,18 @@ use tokio::net::tcp::OwnedWriteHalf;
 
 /// The part of a connection that the gate's task sees.
 pub(crate) struct Queue {
-    content: Mutex<Content>,
+    content: Mutex<QueueState>,
 }
 
 #[derive(Default)]
-struct Content {
+struct QueueState {
     /// `None` once nothing more is sent to the client.
     to: Option<OwnedWriteHalf>,
     bytes: BytesMut,
     /// How many bytes at the front of `bytes` are released.
     released: usize,
     /// The bytes behind the released ones, in order.
-    parts: VecDeque<Part>,
+    parts: VecDeque<Chunk>,
     /// The last generation in which this queue was registered.
     enlisted: Option<u64>,
     /// The error that ended writing to the client.
@@ -43,7 +43,7 @@ struct Content {
 }
 
 /// Bytes that were read in one generation.
-struct Part {
+struct Chunk {
     generation: u64,
     bytes: usize,
     /// Where in these bytes the first refusal begins.
@@ -66,12 +66,12 @@ impl Queue {
         }
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
+    fn content(&self) -> MutexGuard<'_, QueueState> {
         self.content.lock()
     }
 }
 
-impl Content {
+impl QueueState {
     /// Registers the task of `cx` as the one that this queue wakes.
     fn follow(&mut self, cx: &Context<'_>) {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
@@ -154,7 +154,7 @@ pub(crate) struct Replies {
 
 impl Replies {
     pub(crate) fn new(to: OwnedWriteHalf, hold: Arc<HeldReplies>, session: Arc<UpstreamSession>) -> Self {
-        let content = Content { to: Some(to), ..Content::default() };
+        let content = QueueState { to: Some(to), ..QueueState::default() };
         let queue = Arc::new(Queue { content: Mutex::new(content) });
         Self { queue, hold, scanner: session.scanner(), session, target_end: None, searched: false }
     }
@@ -180,17 +180,17 @@ impl Replies {
             }
             let read = ready!(poll_read(cx, from, room, |_, read| self.take_in(read, stage)));
             match read {
-                Ok(Read::Some) => {}
-                Ok(Read::End) => self.target_end = Some(Ok(())),
+                Ok(ReadOutcome::Some) => {}
+                Ok(ReadOutcome::End) => self.target_end = Some(Ok(())),
                 // Replies that were read before may still become durable.
                 Err(error) => self.target_end = Some(Err(error)),
             }
         }
     }
 
-    fn take_in(&mut self, read: &[u8], stage: Stage) -> Read {
+    fn take_in(&mut self, read: &[u8], stage: Stage) -> ReadOutcome {
         if read.is_empty() {
-            return Read::End;
+            return ReadOutcome::End;
         }
         let found = self.scanner.scan(read);
         let end = found.refusal.filter(|_| stage == Stage::Draining).into_iter().chain(found.redirect).min();
@@ -198,7 +198,7 @@ impl Replies {
         if !said.is_empty() {
             self.append(said, found.refusal.filter(|at| *at < said.len()), stage);
         }
-        if end.is_some() { Read::End } else { Read::Some }
+        if end.is_some() { ReadOutcome::End } else { ReadOutcome::Some }
     }
 
     fn append(&self, said: &[u8], refusal: Option<usize>, stage: Stage) {
@@ -219,7 +219,7 @@ impl Replies {
                 part.refusal = part.refusal.or(refusal.map(|at| part.bytes + at));
                 part.bytes += said.len();
             }
-            _ => content.parts.push_back(Part { generation, bytes: said.len(), refusal }),
+            _ => content.parts.push_back(Chunk { generation, bytes: said.len(), refusal }),
         }
     }
 
@@ -292,7 +292,7 @@ impl Replies {
 }
 
 /// The result of a read.
-enum Read {
+enum ReadOutcome {
     Some,
     End,
 }

@@ -46,26 +46,28 @@ pub(crate) async fn run(
     session: Arc<UpstreamSession>,
     left_open_max: Duration,
 ) -> io::Result<()> {
-    let mut target = Target::new(target);
-    let mut client = Client::new(client, &session);
-    let mut requests = Pump::default();
+    let mut target = TargetSocket::new(target);
+    let mut client = ClientSocket::new(client, &session);
+    let mut requests = Direction::default();
     let counters = session.counters();
     let (sent, received) = (&counters.sent_bytes, &counters.received_bytes);
-    let mut left_open = LeftOpen { max: left_open_max, timer: None };
+    let mut left_open = HalfClosedTimer { max: left_open_max, timer: None };
     let mut follower = session.follow();
     let ended = poll_fn(|cx| {
         let stage = follower.stage(cx);
         let (mut from_target, mut to_target) = target.0.split();
         let (forth, back) = match &mut client {
-            Client::Plain { stream, replies } => {
+            ClientSocket::Plain { stream, replies } => {
                 let (mut from, mut to) = stream.split();
                 (
                     requests.poll(cx, &mut from, &mut to_target, &session, sent)?,
                     replies.poll(cx, &mut from_target, &mut to, &session, received)?,
                 )
             }
-            Client::Held { .. } if stage == Stage::Closing => return Poll::Ready(Ok(Ended::Replaced)),
-            Client::Held { from, replies } => {
+            ClientSocket::Held { .. } if stage == Stage::Closing => {
+                return Poll::Ready(Ok(ExitReason::Replaced));
+            }
+            ClientSocket::Held { from, replies } => {
                 let forth = match stage {
                     Stage::Serving => requests.poll_held(cx, from, &mut to_target, &session, sent)?,
                     Stage::Draining | Stage::Closing => Poll::Pending,
@@ -75,17 +77,17 @@ pub(crate) async fn run(
             }
         };
         match (forth, back) {
-            (_, Poll::Ready(())) if stage == Stage::Finishing => Poll::Ready(Ok(Ended::Replaced)),
-            (Poll::Ready(()), Poll::Ready(())) => Poll::Ready(io::Result::Ok(Ended::ByBoth)),
-            (Poll::Pending, Poll::Ready(())) => left_open.poll(cx).map(|()| Ok(Ended::ByBoth)),
+            (_, Poll::Ready(())) if stage == Stage::Finishing => Poll::Ready(Ok(ExitReason::Replaced)),
+            (Poll::Ready(()), Poll::Ready(())) => Poll::Ready(io::Result::Ok(ExitReason::ByBoth)),
+            (Poll::Pending, Poll::Ready(())) => left_open.poll(cx).map(|()| Ok(ExitReason::ByBoth)),
             (_, Poll::Pending) => Poll::Pending,
         }
     })
     .await?;
     match ended {
-        Ended::ByBoth if session.is_open() => target.has_all(),
-        Ended::ByBoth => {}
-        Ended::Replaced => {
+        ExitReason::ByBoth if session.is_open() => target.has_all(),
+        ExitReason::ByBoth => {}
+        ExitReason::Replaced => {
             drop(target);
             client.finish().await?;
         }
@@ -94,7 +96,7 @@ pub(crate) async fn run(
 }
 
 /// Why the relay ended.
-enum Ended {
+enum ExitReason {
     /// Both sides closed their streams.
     ByBoth,
     /// The target is no longer the primary.
@@ -102,12 +104,12 @@ enum Ended {
 }
 
 /// How long the client has sent nothing since the target closed its stream.
-struct LeftOpen {
+struct HalfClosedTimer {
     max: Duration,
     timer: Option<Sleep>,
 }
 
-impl LeftOpen {
+impl HalfClosedTimer {
     /// Ready when `max` has passed. Any other event that wakes the relay restarts the timer.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.timer.as_mut().is_some_and(|timer| Pin::new(timer).poll(cx).is_ready()) {
@@ -118,24 +120,27 @@ impl LeftOpen {
 }
 
 /// The client's socket. If replies are held, the queue owns its write half.
-enum Client {
-    Plain { stream: TcpStream, replies: Pump },
+enum ClientSocket {
+    Plain { stream: TcpStream, replies: Direction },
     Held { from: OwnedReadHalf, replies: Replies },
 }
 
-impl Client {
-    fn new(stream: TcpStream, session: &Arc<UpstreamSession>) -> Client {
+impl ClientSocket {
+    fn new(stream: TcpStream, session: &Arc<UpstreamSession>) -> ClientSocket {
         let Some(hold) = session.hold() else {
-            return Client::Plain { stream, replies: Pump { scanner: session.scanner(), ..Pump::default() } };
+            return ClientSocket::Plain {
+                stream,
+                replies: Direction { scanner: session.scanner(), ..Direction::default() },
+            };
         };
         let (from, to) = stream.into_split();
-        Client::Held { from, replies: Replies::new(to, hold.clone(), session.clone()) }
+        ClientSocket::Held { from, replies: Replies::new(to, hold.clone(), session.clone()) }
     }
 
     /// Passes on the last replies and takes no further request. What the client still sends is read and
     /// discarded: otherwise the kernel would answer it with a reset, which may overtake the replies.
     async fn finish(self) -> io::Result<()> {
-        let Client::Held { mut from, mut replies } = self else { return Ok(()) };
+        let ClientSocket::Held { mut from, mut replies } = self else { return Ok(()) };
         poll_fn(|cx| replies.poll_rest(cx)).await?;
         while poll_fn(|cx| poll_read(cx, &mut from, READ_BYTES_MAX, |_, read| !read.is_empty())).await? {}
         Ok(())
@@ -145,13 +150,13 @@ impl Client {
 /// The target's socket. Bytes that the kernel still buffers for the target must not arrive after the end of
 /// the session or of this process. So the socket is reset when it is closed, which discards them, unless the
 /// relay ended in order.
-struct Target(TcpStream);
+struct TargetSocket(TcpStream);
 
-impl Target {
-    fn new(stream: TcpStream) -> Target {
+impl TargetSocket {
+    fn new(stream: TcpStream) -> TargetSocket {
         // Fails only on a socket that is closed already.
         let _ = stream.set_zero_linger();
-        Target(stream)
+        TargetSocket(stream)
     }
 
     fn has_all(&self) {
@@ -176,23 +181,23 @@ pub(crate) fn poll_read<T>(
 
 /// An error of the side that is written to, not of the side that is read.
 #[derive(Debug)]
-struct TakesNoMore(io::Error);
+struct WriteError(io::Error);
 
-impl fmt::Display for TakesNoMore {
+impl fmt::Display for WriteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl Error for TakesNoMore {}
+impl Error for WriteError {}
 
 fn takes_no_more(error: io::Error) -> io::Error {
-    io::Error::new(error.kind(), TakesNoMore(error))
+    io::Error::new(error.kind(), WriteError(error))
 }
 
 /// One direction of a relay.
 #[derive(Default)]
-struct Pump {
+struct Direction {
     /// Bytes that were read and that the other side has not taken yet.
     rest: Bytes,
     scanner: Scanner,
@@ -200,8 +205,8 @@ struct Pump {
     done: bool,
 }
 
-impl Pump {
-    /// [`Pump::poll`] for a connection whose replies are held. When the target takes no more requests, only
+impl Direction {
+    /// [`Direction::poll`] for a connection whose replies are held. When the target takes no more requests, only
     /// this direction ends: the target may still have answered earlier ones.
     fn poll_held(
         &mut self,
@@ -213,7 +218,7 @@ impl Pump {
     ) -> Poll<io::Result<()>> {
         let polled = self.poll(cx, from, to, session, counter);
         if let Poll::Ready(Err(error)) = &polled
-            && error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<TakesNoMore>)
+            && error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<WriteError>)
         {
             self.done = true;
             return Poll::Ready(Ok(()));

@@ -260,11 +260,11 @@ impl UpstreamSession {
     }
 
     /// Subscribes one relay to the changes of the stage.
-    pub(crate) fn follow(self: &Arc<Self>) -> Follower {
+    pub(crate) fn follow(self: &Arc<Self>) -> StageWatcher {
         let mut tasks = self.tasks();
         let key = tasks.next;
         tasks.next += 1;
-        Follower { session: self.clone(), key, waker: None }
+        StageWatcher { session: self.clone(), key, waker: None }
     }
 
     fn tasks(&self) -> MutexGuard<'_, Tasks> {
@@ -273,13 +273,13 @@ impl UpstreamSession {
 }
 
 /// Wakes a relay when the stage changes.
-pub(crate) struct Follower {
+pub(crate) struct StageWatcher {
     session: Arc<UpstreamSession>,
     key: u64,
     waker: Option<Waker>,
 }
 
-impl Follower {
+impl StageWatcher {
     /// The current stage. Each later change wakes the task of `cx`.
     pub(crate) fn stage(&mut self, cx: &Context<'_>) -> Stage {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
@@ -290,7 +290,7 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for StageWatcher {
     fn drop(&mut self) {
         self.session.tasks().wakers.remove(&self.key);
     }

@@ -100,14 +100,14 @@ impl Upstream {
 pub(crate) struct UpstreamController {
     name: String,
     counters: Arc<Counters>,
-    present: Mutex<Present>,
+    present: Mutex<Sessions>,
     /// Locked from reading the upstream until the sessions match it.
     turning: Mutex<()>,
     failed: Arc<Notify>,
 }
 
 #[derive(Default)]
-struct Present {
+struct Sessions {
     session: Option<Arc<UpstreamSession>>,
     /// Former sessions that still pass on their last replies, and until when they may.
     retired: Vec<(Arc<UpstreamSession>, Moment)>,
@@ -229,7 +229,7 @@ impl UpstreamController {
         present.session = Some(UpstreamSession::new(upstream, self.counters.clone(), self.failed.clone()));
     }
 
-    fn present(&self) -> MutexGuard<'_, Present> {
+    fn present(&self) -> MutexGuard<'_, Sessions> {
         self.present.lock()
     }
 }

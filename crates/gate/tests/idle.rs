@@ -4,7 +4,7 @@
 
 mod common;
 
-use common::{Stand, eventually, exchange, raise_open_files, thrifty_echo, upstream_to};
+use common::{TestGate, eventually, exchange, raise_open_files, unbuffered_echo, upstream_to};
 
 const CONNECTIONS: usize = 10_000;
 /// One of the client, two of the gate and one of the target: all of them are in this process.
@@ -27,12 +27,12 @@ async fn ten_thousand_idle_connections_hold_no_buffers() {
     if connections < CONNECTIONS {
         println!("{files} open files are permitted here: tested with {connections} connections");
     }
-    let stand = Stand::new(Some(upstream_to(thrifty_echo().await))).await;
+    let fixture = TestGate::new(Some(upstream_to(unbuffered_echo().await))).await;
     // The first connection allocates what exists once: buffers of threads, tables.
-    let mut clients = vec![stand.echoed_client().await];
+    let mut clients = vec![fixture.echoed_client().await];
     let before = resident_bytes();
     while clients.len() < connections {
-        clients.push(stand.echoed_client().await);
+        clients.push(fixture.echoed_client().await);
     }
     let each = resident_bytes().saturating_sub(before) / connections;
     assert!(each < BYTES_EACH_MAX, "{each} bytes for each idle connection");
@@ -40,8 +40,8 @@ async fn ten_thousand_idle_connections_hold_no_buffers() {
     for client in clients.iter_mut().step_by(97) {
         assert_eq!(exchange(client, b"awake").await.unwrap(), b"awake");
     }
-    assert_eq!(stand.gate.connections(), connections);
-    stand.upstream.send(None);
-    eventually("all to be closed", async || stand.gate.connections() == 0).await;
-    assert_eq!(stand.gate.stats().cut_total, connections as u64);
+    assert_eq!(fixture.gate.connections(), connections);
+    fixture.upstream.send(None);
+    eventually("all to be closed", async || fixture.gate.connections() == 0).await;
+    assert_eq!(fixture.gate.stats().cut_total, connections as u64);
 }

@@ -2,25 +2,25 @@
 //! it.
 
 use crate::common::resp::{Reply, Resp};
-use crate::common::tracker::Asking;
-use crate::common::{Stand, eventually, held_upstream_to, soon, upstream_to};
+use crate::common::tracker::RedisTracker;
+use crate::common::{TestGate, eventually, held_upstream_to, soon, upstream_to};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-struct Scene {
-    stand: Stand,
-    tracker: Arc<Asking>,
+struct RedisFixture {
+    fixture: TestGate,
+    tracker: Arc<RedisTracker>,
     redis: SocketAddr,
     server: RedisServer,
     workdir: Workdir,
 }
 
-impl Scene {
+impl RedisFixture {
     /// With `steered`, no offset is durable until the test says so. Otherwise each barrier's offset is
     /// durable at once.
-    async fn new(steered: bool, config: &[&str]) -> Scene {
+    async fn new(steered: bool, config: &[&str]) -> RedisFixture {
         let workdir = Workdir::create().unwrap();
         let mut options = RedisOptions::new("primary", workdir.subdir("primary").unwrap());
         options.config = config.iter().map(|&line| line.to_owned()).collect();
@@ -28,13 +28,13 @@ impl Scene {
         options.config.push("repl-ping-replica-period 3600".to_owned());
         let server = RedisServer::start(options).await.unwrap();
         let redis = server.address().parse().unwrap();
-        let tracker = Asking::new(redis, !steered).await;
-        let stand = Stand::new(Some(held_upstream_to(redis, tracker.clone()))).await;
-        Scene { stand, tracker, redis, server, workdir }
+        let tracker = RedisTracker::new(redis, !steered).await;
+        let fixture = TestGate::new(Some(held_upstream_to(redis, tracker.clone()))).await;
+        RedisFixture { fixture, tracker, redis, server, workdir }
     }
 
     async fn client(&self) -> Resp {
-        Resp::connect(self.stand.address).await.unwrap()
+        Resp::connect(self.fixture.address).await.unwrap()
     }
 
     async fn direct(&self) -> Resp {
@@ -67,11 +67,11 @@ async fn reply(client: &mut Resp) -> Reply {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_is_acknowledged_once_the_stream_is_durable_up_to_it() {
-    let scene = Scene::new(true, &[]).await;
+    let scene = RedisFixture::new(true, &[]).await;
     let _replica = scene.replica().await;
     let mut client = scene.client().await;
     client.send(&["SET", "key", "value"]).await.unwrap();
-    eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
+    eventually("the reply to be held", async || scene.fixture.gate.stats().held_bytes == 5).await;
     let mut direct = scene.direct().await;
     assert_eq!(call(&mut direct, "GET key").await, Reply::bulk("value"));
     let end = scene.tracker.offset().await;
@@ -86,7 +86,7 @@ async fn a_write_is_acknowledged_once_the_stream_is_durable_up_to_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
-    let scene = Scene::new(true, &[]).await;
+    let scene = RedisFixture::new(true, &[]).await;
     let replica = scene.replica().await;
     let address: SocketAddr = replica.address().parse().unwrap();
     let covered = scene.tracker.covered.clone();
@@ -105,7 +105,7 @@ async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
     }
     replica.freeze().unwrap();
     client.send(&["SET", "key", "last"]).await.unwrap();
-    eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
+    eventually("the reply to be held", async || scene.fixture.gate.stats().held_bytes == 5).await;
     assert!(tokio::time::timeout(Duration::from_millis(50), client.reply()).await.is_err());
     replica.thaw().unwrap();
     assert_eq!(reply(&mut client).await, Reply::ok());
@@ -114,29 +114,29 @@ async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_replies_of_a_killed_primary_are_released_only_if_durable() {
-    let scene = Scene::new(true, &[]).await;
+    let scene = RedisFixture::new(true, &[]).await;
     let _replica = scene.replica().await;
     let mut clients = [scene.client().await, scene.client().await];
     let [covered, uncovered] = &mut clients;
     covered.send(&["SET", "key", "value"]).await.unwrap();
-    eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
+    eventually("the reply to be held", async || scene.fixture.gate.stats().held_bytes == 5).await;
     let end = scene.tracker.offset().await;
     uncovered.send(&["SET", "key", "other"]).await.unwrap();
-    eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 10).await;
-    eventually("its barrier", async || scene.stand.gate.stats().barriers_total == 2).await;
+    eventually("the reply to be held", async || scene.fixture.gate.stats().held_bytes == 10).await;
+    eventually("its barrier", async || scene.fixture.gate.stats().barriers_total == 2).await;
     // By the time this call returns, the barrier has been answered as well.
     assert!(scene.tracker.offset().await > end);
     scene.server.kill().unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(50), uncovered.reply()).await.is_err());
     scene.tracker.covered.send(end);
     assert_eq!(reply(covered).await, Reply::ok());
-    scene.stand.upstream.send(None);
+    scene.fixture.upstream.send(None);
     assert!(soon("the end", uncovered.reply()).await.is_err());
-    assert_eq!(scene.stand.gate.stats().received_bytes_total, 5);
+    assert_eq!(scene.fixture.gate.stats().received_bytes_total, 5);
 }
 
 /// Commands whose replies are late, large or absent.
-async fn stock_commands(scene: &Scene) {
+async fn stock_commands(scene: &RedisFixture) {
     let mut client = scene.client().await;
     let mut other = scene.client().await;
 
@@ -185,33 +185,33 @@ async fn stock_commands(scene: &Scene) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standard_commands_work_while_replies_are_held() {
-    let scene = Scene::new(false, &[]).await;
+    let scene = RedisFixture::new(false, &[]).await;
     let _replica = scene.replica().await;
     stock_commands(&scene).await;
-    assert!(scene.stand.gate.stats().barriers_total > 10);
+    assert!(scene.fixture.gate.stats().barriers_total > 10);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standard_commands_work_with_held_replies_and_io_threads() {
-    let scene = Scene::new(false, &["io-threads 3", "io-threads-do-reads yes"]).await;
+    let scene = RedisFixture::new(false, &["io-threads 3", "io-threads-do-reads yes"]).await;
     let _replica = scene.replica().await;
     stock_commands(&scene).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standard_commands_work_without_held_replies() {
-    let scene = Scene::new(false, &[]).await;
-    let scene = Scene { stand: Stand::new(Some(upstream_to(scene.redis))).await, ..scene };
+    let scene = RedisFixture::new(false, &[]).await;
+    let scene = RedisFixture { fixture: TestGate::new(Some(upstream_to(scene.redis))).await, ..scene };
     stock_commands(&scene).await;
-    assert_eq!(scene.stand.gate.stats().barriers_total, 0);
+    assert_eq!(scene.fixture.gate.stats().barriers_total, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_clients_each_receive_their_own_replies_in_order() {
-    let scene = Scene::new(false, &[]).await;
+    let scene = RedisFixture::new(false, &[]).await;
     let _replica = scene.replica().await;
     let clients = (0..64).map(|client| {
-        let address = scene.stand.address;
+        let address = scene.fixture.address;
         tokio::spawn(async move {
             let mut connection = Resp::connect(address).await.unwrap();
             for n in 1..=50 {
@@ -227,5 +227,5 @@ async fn concurrent_clients_each_receive_their_own_replies_in_order() {
     for client in clients.collect::<Vec<_>>() {
         client.await.unwrap();
     }
-    eventually("nothing to be held", async || scene.stand.gate.stats().held_bytes == 0).await;
+    eventually("nothing to be held", async || scene.fixture.gate.stats().held_bytes == 0).await;
 }

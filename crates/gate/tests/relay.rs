@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout)]
 
-use crate::common::{Stand, eventually, options, read_to_the_end, server, soon, upstream_to};
+use crate::common::{TestGate, eventually, options, read_to_the_end, server, soon, upstream_to};
 use primacy_gate::GateOptions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -20,12 +20,12 @@ async fn a_half_closed_client_still_receives_the_answer() {
         stream.write_all(format!("{} bytes", all.len()).as_bytes()).await.unwrap();
     })
     .await;
-    let stand = Stand::new(Some(upstream_to(target))).await;
-    let mut client = stand.client().await;
+    let fixture = TestGate::new(Some(upstream_to(target))).await;
+    let mut client = fixture.client().await;
     client.write_all(&vec![1; 1_000_000]).await.unwrap();
     client.shutdown().await.unwrap();
     assert_eq!(read_to_the_end(&mut client).await, b"1000000 bytes");
-    eventually("the connection to end", async || stand.gate.connections() == 0).await;
+    eventually("the connection to end", async || fixture.gate.connections() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,8 +43,8 @@ async fn a_half_closed_target_still_receives_from_the_client() {
         }
     })
     .await;
-    let stand = Stand::new(Some(upstream_to(target))).await;
-    let mut client = stand.client().await;
+    let fixture = TestGate::new(Some(upstream_to(target))).await;
+    let mut client = fixture.client().await;
     assert_eq!(read_to_the_end(&mut client).await, b"that is all");
     client.write_all(b"understood").await.unwrap();
     client.shutdown().await.unwrap();
@@ -56,10 +56,10 @@ async fn a_half_closed_target_still_receives_from_the_client() {
 async fn an_idle_client_is_disconnected_after_its_target_closed() {
     let (target, _) = server(move |stream: TcpStream| async move { drop(stream) }).await;
     let options = GateOptions { left_open_max: Duration::from_millis(100), ..options() };
-    let stand = Stand::with(Some(upstream_to(target)), options).await;
-    let _client = stand.client().await;
-    eventually("the client to be let in", async || stand.gate.stats().accepted_total == 1).await;
-    eventually("its place to be free", async || stand.gate.connections() == 0).await;
+    let fixture = TestGate::with(Some(upstream_to(target)), options).await;
+    let _client = fixture.client().await;
+    eventually("the client to be let in", async || fixture.gate.stats().accepted_total == 1).await;
+    eventually("its place to be free", async || fixture.gate.connections() == 0).await;
 }
 
 /// Writes until one write has blocked for half a second. Returns how many bytes were written.
@@ -87,8 +87,8 @@ async fn a_slow_target_throttles_the_client_and_no_byte_is_lost() {
         }
     })
     .await;
-    let stand = Stand::new(Some(upstream_to(target))).await;
-    let mut client = stand.client().await;
+    let fixture = TestGate::new(Some(upstream_to(target))).await;
+    let mut client = fixture.client().await;
     let sent = write_until_stuck(&mut client).await;
     go.notify_one();
     client.shutdown().await.unwrap();
@@ -106,8 +106,8 @@ async fn a_slow_client_throttles_the_target_and_no_byte_is_lost() {
         }
     })
     .await;
-    let stand = Stand::new(Some(upstream_to(target))).await;
-    let mut client = stand.client().await;
+    let fixture = TestGate::new(Some(upstream_to(target))).await;
+    let mut client = fixture.client().await;
     eventually("the target to be stopped", async || sent.load(Ordering::SeqCst) > 0).await;
     let received = read_to_the_end(&mut client).await.len();
     assert_eq!(received, sent.load(Ordering::SeqCst));
@@ -138,11 +138,11 @@ async fn the_target_receives_the_client_address_in_a_proxy_header() {
         stream.write_all(format!("{source} {destination}").as_bytes()).await.unwrap();
     })
     .await;
-    let stand =
-        Stand::with(Some(upstream_to(target)), GateOptions { proxy_protocol: true, ..options() }).await;
-    let mut client = stand.client().await;
+    let fixture =
+        TestGate::with(Some(upstream_to(target)), GateOptions { proxy_protocol: true, ..options() }).await;
+    let mut client = fixture.client().await;
     client.write_all(b"hello").await.unwrap();
-    let expected = format!("{} {}", client.local_addr().unwrap(), stand.address);
+    let expected = format!("{} {}", client.local_addr().unwrap(), fixture.address);
     assert_eq!(read_to_the_end(&mut client).await, expected.as_bytes());
 }
 
@@ -151,8 +151,8 @@ async fn a_server_of_another_address_family_is_reached() {
     let Ok(listener) = tokio::net::TcpListener::bind("[::1]:0").await else {
         return println!("no IPv6 here: not tested");
     };
-    let stand = Stand::new(Some(upstream_to(listener.local_addr().unwrap()))).await;
-    let mut client = stand.client().await;
+    let fixture = TestGate::new(Some(upstream_to(listener.local_addr().unwrap()))).await;
+    let mut client = fixture.client().await;
     let (mut target, _) = soon("the gate", listener.accept()).await.unwrap();
     client.write_all(b"six").await.unwrap();
     let mut said = [0; 3];

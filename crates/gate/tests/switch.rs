@@ -1,8 +1,10 @@
 //! What happens to held replies when the target is replaced, is lost, or is too busy to report the end of its
 //! stream.
 
-use crate::common::tracker::{Asked, Steered};
-use crate::common::{Stand, Words, eventually, held_upstream_to, in_time, read_to_the_end, server, soon};
+use crate::common::tracker::{BarrierReply, ManualTracker};
+use crate::common::{
+    TestGate, WordScanner, eventually, held_upstream_to, in_time, read_to_the_end, server, soon,
+};
 use primacy_core::Epoch;
 use primacy_gate::{EVERYTHING, Passing, StreamEnd, Upstream};
 use std::io;
@@ -13,37 +15,37 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// A gate that holds replies, and both ends of one connection to its first target.
-struct Scene {
-    stand: Stand,
+struct SwitchFixture {
+    fixture: TestGate,
     upstream: Upstream,
-    tracker: Arc<Steered>,
-    questions: UnboundedReceiver<Asked>,
+    tracker: Arc<ManualTracker>,
+    questions: UnboundedReceiver<BarrierReply>,
     client: TcpStream,
     target: TcpStream,
 }
 
-impl Scene {
-    async fn new() -> Scene {
+impl SwitchFixture {
+    async fn new() -> SwitchFixture {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (tracker, questions) = Steered::new();
+        let (tracker, questions) = ManualTracker::new();
         let mut upstream = held_upstream_to(listener.local_addr().unwrap(), tracker.clone());
-        upstream.scanner = Some(|| Box::new(Words));
-        let stand = Stand::new(Some(upstream.clone())).await;
-        let client = stand.client().await;
+        upstream.scanner = Some(|| Box::new(WordScanner));
+        let fixture = TestGate::new(Some(upstream.clone())).await;
+        let client = fixture.client().await;
         let (target, _) = soon("the gate", listener.accept()).await.unwrap();
-        Scene { stand, upstream, tracker, questions, client, target }
+        SwitchFixture { fixture, upstream, tracker, questions, client, target }
     }
 
     fn turn_to(&self, passing: Passing) {
-        self.stand.upstream.send(Some(Upstream { passing, ..self.upstream.clone() }));
+        self.fixture.upstream.send(Some(Upstream { passing, ..self.upstream.clone() }));
     }
 
     /// Another target becomes the primary, under the next epoch.
     async fn replace(&self) {
         let (next, _) = server(|stream| async move { drop(stream) }).await;
         let epoch = Epoch(self.upstream.epoch.0 + 1);
-        let (tracker, _) = Steered::new();
-        self.stand.upstream.send(Some(Upstream { epoch, ..held_upstream_to(next, tracker) }));
+        let (tracker, _) = ManualTracker::new();
+        self.fixture.upstream.send(Some(Upstream { epoch, ..held_upstream_to(next, tracker) }));
     }
 
     async fn answer(&mut self, end: io::Result<StreamEnd>) {
@@ -57,17 +59,18 @@ impl Scene {
     }
 
     async fn holds(&self, bytes: u64) {
-        eventually("the gate to hold that much", async || self.stand.gate.stats().held_bytes == bytes).await;
+        eventually("the gate to hold that much", async || self.fixture.gate.stats().held_bytes == bytes)
+            .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn during_a_switchover_replies_pass_and_requests_do_not() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"popped").await.unwrap();
     scene.answer(Ok(StreamEnd::At(100))).await;
     scene.turn_to(Passing::Replies);
-    eventually("the gate to be shut", async || scene.stand.gate.is_closed()).await;
+    eventually("the gate to be shut", async || scene.fixture.gate.is_closed()).await;
     scene.client.write_all(b"next request").await.unwrap();
     scene.tracker.cover_up_to(100);
     scene.client_hears(b"popped").await;
@@ -85,9 +88,9 @@ async fn during_a_switchover_replies_pass_and_requests_do_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_switchover_keeps_every_connection() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.turn_to(Passing::Replies);
-    eventually("the gate to be shut", async || scene.stand.gate.is_closed()).await;
+    eventually("the gate to be shut", async || scene.fixture.gate.is_closed()).await;
     scene.client.write_all(b"request").await.unwrap();
     scene.target.write_all(b"reply").await.unwrap();
     scene.answer(Err(io::Error::other("it says nothing while it is fenced"))).await;
@@ -96,12 +99,12 @@ async fn a_rolled_back_switchover_keeps_every_connection() {
     soon("the request", scene.target.read_exact(&mut request)).await.unwrap();
     scene.answer(Ok(StreamEnd::At(0))).await;
     scene.client_hears(b"reply").await;
-    assert_eq!(scene.stand.gate.stats().cut_total, 0);
+    assert_eq!(scene.fixture.gate.stats().cut_total, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_of_a_fenced_target_ends_the_connection_and_is_not_relayed() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"done refused").await.unwrap();
     scene.holds(12).await;
     scene.turn_to(Passing::Replies);
@@ -113,12 +116,12 @@ async fn a_refusal_of_a_fenced_target_ends_the_connection_and_is_not_relayed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_redirect_is_not_relayed_while_the_gate_serves_nor_among_the_last_replies() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"done moved").await.unwrap();
     scene.answer(Ok(StreamEnd::At(0))).await;
     assert_eq!(read_to_the_end(&mut scene.client).await, b"done ");
 
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"popped ").await.unwrap();
     scene.holds(7).await;
     scene.turn_to(Passing::Replies);
@@ -131,21 +134,21 @@ async fn a_redirect_is_not_relayed_while_the_gate_serves_nor_among_the_last_repl
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_replies_of_a_lost_target_pass_if_the_next_primary_has_their_writes() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"kept").await.unwrap();
     scene.answer(Ok(StreamEnd::At(100))).await;
     scene.target.write_all(b"unknown").await.unwrap();
     scene.holds(11).await;
     drop(scene.target);
     scene.questions.recv().await.unwrap().send(Err(io::Error::other("it is gone"))).unwrap();
-    scene.stand.upstream.send(Some(Upstream { passing: Passing::HeldReplies, ..scene.upstream.clone() }));
+    scene.fixture.upstream.send(Some(Upstream { passing: Passing::HeldReplies, ..scene.upstream.clone() }));
     scene.tracker.cover_up_to(100);
     assert_eq!(read_to_the_end(&mut scene.client).await, b"kept");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_replies_are_dropped_if_the_next_primary_lacks_their_writes() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"lost").await.unwrap();
     scene.answer(Ok(StreamEnd::At(100))).await;
     scene.turn_to(Passing::HeldReplies);
@@ -156,28 +159,32 @@ async fn held_replies_are_dropped_if_the_next_primary_lacks_their_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_without_held_replies_ends_at_once_when_the_target_is_lost() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.turn_to(Passing::HeldReplies);
     assert_eq!(read_to_the_end(&mut scene.client).await, b"");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_replies_are_dropped_when_the_lease_ends() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"late").await.unwrap();
     scene.answer(Ok(StreamEnd::At(100))).await;
     let until = Some(in_time(Duration::from_millis(50)));
-    scene.stand.upstream.send(Some(Upstream { passing: Passing::Replies, until, ..scene.upstream.clone() }));
+    scene.fixture.upstream.send(Some(Upstream {
+        passing: Passing::Replies,
+        until,
+        ..scene.upstream.clone()
+    }));
     assert_eq!(read_to_the_end(&mut scene.client).await, b"");
-    assert_eq!(scene.stand.gate.stats().held_bytes, 0);
+    assert_eq!(scene.fixture.gate.stats().held_bytes, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_that_need_not_be_held_pass_at_once_and_in_order() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"free").await.unwrap();
     scene.client_hears(b"free").await;
-    assert_eq!(scene.stand.gate.stats().barriers_total, 0);
+    assert_eq!(scene.fixture.gate.stats().barriers_total, 0);
     scene.target.write_all(b"held").await.unwrap();
     scene.holds(4).await;
     scene.target.write_all(b"free").await.unwrap();
@@ -191,7 +198,7 @@ async fn replies_that_need_not_be_held_pass_at_once_and_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_of_a_target_that_stays_busy_are_released() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"hello").await.unwrap();
     let mut questions = std::mem::replace(&mut scene.questions, tokio::sync::mpsc::unbounded_channel().1);
     let answering = tokio::spawn(async move {
@@ -207,7 +214,7 @@ async fn replies_of_a_target_that_stays_busy_are_released() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn barriers_slow_down_when_the_target_echoes_each_of_them() {
-    let mut scene = Scene::new().await;
+    let mut scene = SwitchFixture::new().await;
     let began = Instant::now();
     for _ in 0..80 {
         scene.target.write_all(b"asked").await.unwrap();

@@ -32,7 +32,7 @@ const LOOK_UP_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_UP_EVERY: Duration = Duration::from_secs(30);
 
 /// A client, as far as a gate can tell: its host and its client id.
-pub(crate) type Client<'a> = (Option<IpAddr>, &'a str);
+pub(crate) type ClientKey<'a> = (Option<IpAddr>, &'a str);
 
 /// What a gate has learnt about commits since the active cluster changed.
 #[derive(Default)]
@@ -45,7 +45,7 @@ pub(crate) struct Commits {
 
 impl Commits {
     /// Notes that a client asks for the offsets of a group.
-    pub(crate) fn inform(&self, client: Client<'_>, group: &str) {
+    pub(crate) fn inform(&self, client: ClientKey<'_>, group: &str) {
         let mut informed = self.informed.lock();
         if informed.len() < CLIENTS_MAX {
             informed.insert(self.hasher.hash_one((client, group)));
@@ -57,7 +57,7 @@ impl Commits {
         &self,
         mut message: Message,
         request: &mut Request,
-        client: Client<'_>,
+        client: ClientKey<'_>,
         session: &Session,
     ) -> io::Result<Vec<u8>> {
         let body: OffsetCommitRequest = message.body()?;
@@ -77,7 +77,7 @@ impl Commits {
         refuse(request, &OffsetCommitResponse::default().with_topics(topics.collect()))
     }
 
-    fn is_informed(&self, client: Client<'_>, group: &str) -> bool {
+    fn is_informed(&self, client: ClientKey<'_>, group: &str) -> bool {
         let informed = self.informed.lock();
         informed.len() >= CLIENTS_MAX || informed.contains(&self.hasher.hash_one((client, group)))
     }

@@ -1,6 +1,6 @@
 //! One connection, from its client to a broker.
 
-use crate::leased::{Leased, Peer};
+use crate::leased::{LeasedStream, Peer};
 use crate::pipe::Pipe;
 use crate::session::{Session, Stage};
 use crate::{requests, responses};
@@ -46,10 +46,15 @@ pub(crate) struct Connection<'a> {
 }
 
 /// A connection to a broker, and the address of that broker.
-pub(crate) type Broker = (Box<dyn Stream>, String);
+pub(crate) type BrokerConnection = (Box<dyn Stream>, String);
 
 /// Relays until either side is done.
-pub(crate) async fn serve(client: TcpStream, broker: Broker, port: Option<usize>, session: &Arc<Session>) {
+pub(crate) async fn serve(
+    client: TcpStream,
+    broker: BrokerConnection,
+    port: Option<usize>,
+    session: &Arc<Session>,
+) {
     let (group, peer) = (&session.options.group, client.peer_addr().ok());
     match relay(client, broker, port, session).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -62,12 +67,12 @@ pub(crate) async fn serve(client: TcpStream, broker: Broker, port: Option<usize>
 
 async fn relay(
     client: TcpStream,
-    (broker, address): Broker,
+    (broker, address): BrokerConnection,
     port: Option<usize>,
     session: &Arc<Session>,
 ) -> io::Result<()> {
     let host = client.peer_addr().ok().map(|peer| peer.ip());
-    let client = greet(client, session).await?;
+    let client = client_handshake(client, session).await?;
     let connection = Connection { session, client: host, port, broker: address, awaited: Arc::default() };
     let ((from_client, to_client), (from_broker, to_broker)) =
         (tokio::io::split(client), tokio::io::split(broker));
@@ -84,9 +89,9 @@ async fn relay(
     }
 }
 
-async fn greet(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
+async fn client_handshake(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
     keep_alive(&client)?;
-    let client = Leased { stream: client, peer: Peer::Client, session: session.clone() };
+    let client = LeasedStream { stream: client, peer: Peer::Client, session: session.clone() };
     let Some(tls) = &session.options.tls else { return Ok(Box::new(client)) };
     let handshake = timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(tls.clone()).accept(client)).await;
     Ok(Box::new(handshake.map_err(|_| io::ErrorKind::TimedOut)??))
@@ -94,7 +99,7 @@ async fn greet(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn 
 
 /// Connects to the broker of the port, or else to another broker, whose metadata tells the client where its
 /// partitions are. Tries until a broker accepts.
-pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> Broker {
+pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> BrokerConnection {
     session.learn_brokers().await;
     loop {
         let addresses = session.brokers.lock().addresses_for(port, &session.access.bootstrap);
@@ -120,7 +125,7 @@ async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Strea
         | Err(LinkError::Authentication { .. } | LinkError::Tls { .. } | LinkError::Protocol { .. }) => {}
         Err(error) => return Err(io::Error::other(error)),
     }
-    let broker = Box::new(Leased { stream, peer: Peer::Broker, session: session.clone() });
+    let broker = Box::new(LeasedStream { stream, peer: Peer::Broker, session: session.clone() });
     secure(broker, address, session.options.broker_tls.as_ref()).await.map_err(io::Error::other)
 }
 

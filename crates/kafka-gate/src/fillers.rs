@@ -32,16 +32,16 @@ const GROWTH_BYTES_MAX: usize = 16 << 20;
 const HELD_WITHIN: Duration = Duration::from_secs(30);
 
 /// The memory and the threads for removing fillers, which the connections of one gate share.
-pub(crate) struct Room {
+pub(crate) struct FillerBudget {
     bytes: Semaphore,
     /// The threads that decode batches. Each may hold a decompressed batch.
     threads: Semaphore,
 }
 
-impl Default for Room {
-    fn default() -> Room {
+impl Default for FillerBudget {
+    fn default() -> FillerBudget {
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(8));
-        Room { bytes: Semaphore::new(HELD_BYTES_MAX as usize), threads: Semaphore::new(threads) }
+        FillerBudget { bytes: Semaphore::new(HELD_BYTES_MAX as usize), threads: Semaphore::new(threads) }
     }
 }
 
@@ -59,7 +59,7 @@ impl Fetches {
         &mut self,
         pipe: &mut Pipe<R, W>,
         version: i16,
-        room: &Room,
+        room: &FillerBudget,
     ) -> io::Result<()> {
         self.answers = self.answers.saturating_add(1);
         let bytes = pipe.left();
@@ -83,7 +83,7 @@ impl Fetches {
         &mut self,
         pipe: &mut Pipe<R, W>,
         version: i16,
-        room: &Room,
+        room: &FillerBudget,
     ) -> io::Result<()> {
         let mut frame = Vec::with_capacity(pipe.left().min(HELD_BYTES_MAX as usize));
         pipe.move_into(&mut frame).await?;
@@ -176,7 +176,7 @@ fn without_fillers(frame: &[u8], partitions: &[Range<usize>]) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::fetch::tests::{answer, with_records};
-    use crate::pipe::tests::{Tested, batch, batch_of, walked};
+    use crate::pipe::tests::{TestPipe, batch, batch_of, walked};
     use kafka_protocol::messages::FetchResponse;
     use kafka_protocol::protocol::Decodable;
     use kafka_protocol::records::RecordBatchDecoder;
@@ -188,14 +188,14 @@ mod tests {
         with_records(11, &[batch(5, 7, bytes), filler, batch(5, 7, 100)[..70].to_vec()].concat())
     }
 
-    fn passed(fetches: &mut Fetches, frame: &[u8], room: &Room) -> io::Result<bytes::Bytes> {
+    fn passed(fetches: &mut Fetches, frame: &[u8], room: &FillerBudget) -> io::Result<bytes::Bytes> {
         walked(frame, 9_000, async |pipe| fetches.pass(pipe, 11, room).await)
     }
 
     #[test]
     fn a_filler_becomes_a_marker_and_the_rest_stays() {
         for bytes in [10, SMALL_BYTES_MAX] {
-            let mut frame = passed(&mut Fetches::default(), &with_a_filler(bytes), &Room::default())
+            let mut frame = passed(&mut Fetches::default(), &with_a_filler(bytes), &FillerBudget::default())
                 .unwrap()
                 .split_off(4);
             let answer = FetchResponse::decode(&mut frame, 11).unwrap();
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_streams_ends_before_a_filler() {
-        let (large, room) = (with_a_filler(SMALL_BYTES_MAX), Room::default());
+        let (large, room) = (with_a_filler(SMALL_BYTES_MAX), FillerBudget::default());
         let mut streaming = Fetches { answers: FIRST_ANSWERS, has_fillers: false };
         assert_eq!(
             passed(&mut streaming, &large, &room).unwrap_err().kind(),
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn an_answer_without_fillers_does_not_wait_for_memory() {
-        let room = Room::default();
+        let room = FillerBudget::default();
         let _all = room.bytes.try_acquire_many(HELD_BYTES_MAX).unwrap();
         let large = |epoch| answer(11, epoch, &[SMALL_BYTES_MAX], 0);
         assert!(passed(&mut Fetches::default(), &large(7), &room).unwrap() == large(-1));
@@ -239,7 +239,7 @@ mod tests {
             sizes in prop::collection::vec(0..6_000_usize, 0..4),
             piece in 7..9_000_usize,
         ) {
-            let hold = async |pipe: &mut Tested<'_>| Fetches::default().pass(pipe, version, &Room::default()).await;
+            let hold = async |pipe: &mut TestPipe<'_>| Fetches::default().pass(pipe, version, &FillerBudget::default()).await;
             prop_assert!(walked(&answer(version, 7, &sizes, 0), piece, hold).unwrap() == answer(version, -1, &sizes, 0));
         }
     }

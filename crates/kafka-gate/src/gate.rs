@@ -1,8 +1,8 @@
 //! One gate: its ports, and where it leads.
 
 use crate::commits::Commits;
-use crate::connection::{self, Broker};
-use crate::fillers::Room;
+use crate::connection::{self, BrokerConnection};
+use crate::fillers::FillerBudget;
 use crate::session::{Session, Stage};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
@@ -55,22 +55,22 @@ pub struct Route {
 
 /// A gate for Kafka, closed until it gets a route. Dropping it closes its ports and every connection.
 pub struct KafkaGate {
-    shared: Arc<Shared>,
+    shared: Arc<GateState>,
     _accepting: Vec<Task<()>>,
 }
 
-struct Shared {
+struct GateState {
     options: Arc<KafkaGateOptions>,
     counters: Arc<Counters>,
     session: watch::Sender<Option<Arc<Session>>>,
     /// Former sessions, until their last connection is closed. Locked before `session`.
     ended: Mutex<Vec<Weak<Session>>>,
-    room: Arc<Room>,
-    last: Mutex<Option<Last>>,
+    room: Arc<FillerBudget>,
+    last: Mutex<Option<LastCluster>>,
 }
 
 /// The cluster that the gate led to last.
-struct Last {
+struct LastCluster {
     bootstrap: Vec<String>,
     commits: Option<Arc<Commits>>,
 }
@@ -79,7 +79,7 @@ impl KafkaGate {
     /// Accepts connections. `brokers` has one listener for each of the `ports` of `options`, in their order.
     pub fn spawn(bootstrap: TcpListener, brokers: Vec<TcpListener>, options: KafkaGateOptions) -> KafkaGate {
         let (options, session) = (Arc::new(options), watch::Sender::new(None));
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(GateState {
             options,
             counters: Arc::default(),
             session,
@@ -98,7 +98,7 @@ impl KafkaGate {
     /// Leads to a cluster, or cuts every connection. The same cluster under the same epoch keeps the
     /// connections, and ends a pause.
     pub fn lead(&self, route: Option<Route>) {
-        let Shared { options, counters, session, ended, room, .. } = &*self.shared;
+        let GateState { options, counters, session, ended, room, .. } = &*self.shared;
         let mut ended = ended.lock();
         ended.retain(|session| session.strong_count() > 0);
         let route = route.filter(|route| now() < route.until);
@@ -153,12 +153,12 @@ impl Drop for KafkaGate {
     }
 }
 
-impl Shared {
+impl GateState {
     fn commits_for(&self, bootstrap: &[String]) -> Option<Arc<Commits>> {
         let mut last = self.last.lock();
-        let last = last.get_or_insert_with(|| Last { bootstrap: bootstrap.to_vec(), commits: None });
+        let last = last.get_or_insert_with(|| LastCluster { bootstrap: bootstrap.to_vec(), commits: None });
         if last.bootstrap != bootstrap {
-            *last = Last { bootstrap: bootstrap.to_vec(), commits: Some(Arc::default()) };
+            *last = LastCluster { bootstrap: bootstrap.to_vec(), commits: Some(Arc::default()) };
         }
         last.commits.clone()
     }
@@ -186,7 +186,7 @@ impl Shared {
     }
 
     /// Connects to a broker of the active cluster, also if that changes meanwhile. None if the gate stays closed.
-    async fn connect(&self, port: Option<usize>) -> Option<(Arc<Session>, Broker)> {
+    async fn connect(&self, port: Option<usize>) -> Option<(Arc<Session>, BrokerConnection)> {
         let mut sessions = self.session.subscribe();
         let serves = |session: &Arc<Session>| session.is_open() && session.stage() == Stage::Serving;
         loop {

@@ -56,7 +56,7 @@ fn flipped(id: i64, high: u32) -> i64 {
 
 /// What the id of a client's producer says of the epoch in which it began.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Tagged {
+pub(crate) enum ProducerTag {
     /// The id has no tag: the producer is not transactional, or did not get its id from a gate that tags.
     No,
     /// The tag is that of the present epoch, and the brokers know the producer under this id.
@@ -75,13 +75,13 @@ pub(crate) fn tag(epoch: Epoch, id: i64) -> i64 {
     if id >> TAG_SHIFT == 0 { flipped(id, tag_of(epoch) << (TAG_SHIFT - 32)) } else { id }
 }
 
-pub(crate) fn untag(epoch: Epoch, id: i64) -> Tagged {
+pub(crate) fn untag(epoch: Epoch, id: i64) -> ProducerTag {
     match id >> TAG_SHIFT {
         tag if tag == i64::from(tag_of(epoch)) => {
-            Tagged::Present(flipped(id, tag_of(epoch) << (TAG_SHIFT - 32)))
+            ProducerTag::Present(flipped(id, tag_of(epoch) << (TAG_SHIFT - 32)))
         }
-        tag if tag >> 16 == 1 => Tagged::Stale,
-        _ => Tagged::No,
+        tag if tag >> 16 == 1 => ProducerTag::Stale,
+        _ => ProducerTag::No,
     }
 }
 
@@ -142,10 +142,10 @@ mod tests {
         let id = tag(Epoch(7), 4_001);
         assert_eq!(
             [6, 7, 8].map(|epoch| untag(Epoch(epoch), id)),
-            [Tagged::Stale, Tagged::Present(4_001), Tagged::Stale]
+            [ProducerTag::Stale, ProducerTag::Present(4_001), ProducerTag::Stale]
         );
         for other in [-1, 4_001, new_producer_id()] {
-            assert_eq!(untag(Epoch(7), other), Tagged::No);
+            assert_eq!(untag(Epoch(7), other), ProducerTag::No);
         }
         assert_eq!(tag(Epoch(7), -1), -1);
     }

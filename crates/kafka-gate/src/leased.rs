@@ -17,13 +17,13 @@ pub(crate) enum Peer {
     Broker,
 }
 
-pub(crate) struct Leased<S> {
+pub(crate) struct LeasedStream<S> {
     pub(crate) stream: S,
     pub(crate) peer: Peer,
     pub(crate) session: Arc<Session>,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Leased<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for LeasedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -33,7 +33,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Leased<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Leased<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for LeasedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if !self.session.is_open() {
             return Poll::Ready(Err(io::Error::other("the gate's session has ended")));

@@ -211,13 +211,13 @@ pub(crate) mod tests {
     };
     use tokio::io::DuplexStream;
 
-    pub(crate) type Tested<'a> = Pipe<DuplexStream, &'a mut Vec<u8>>;
+    pub(crate) type TestPipe<'a> = Pipe<DuplexStream, &'a mut Vec<u8>>;
 
     /// What `walk` makes of a frame that arrives in pieces of `piece` bytes. Both are without the length.
     pub(crate) fn walked(
         frame: &[u8],
         piece: usize,
-        walk: impl AsyncFnOnce(&mut Tested<'_>) -> io::Result<()>,
+        walk: impl AsyncFnOnce(&mut TestPipe<'_>) -> io::Result<()>,
     ) -> io::Result<Bytes> {
         let (mut sender, receiver) = tokio::io::duplex(piece);
         let sent = [&u32::try_from(frame.len()).unwrap().to_be_bytes(), frame].concat();

@@ -1,7 +1,7 @@
 //! Gives the batches of a Produce request the producer ids of the present epoch, while they stream through.
 
 use crate::fetch::batches;
-use crate::ids::{Tagged, producer_id_in, untag};
+use crate::ids::{ProducerTag, producer_id_in, untag};
 use crate::pipe::{LENGTH_BYTES, Pipe};
 use primacy_core::Epoch;
 use primacy_kafka::MARK_BYTES;
@@ -13,7 +13,7 @@ const PRODUCER_ID: usize = 43;
 
 /// What the gate must remember of a Produce request that it has passed on.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Produced {
+pub(crate) struct ProduceSummary {
     pub(crate) is_answered: bool,
     /// Whether its transactional producer began in another epoch. The broker refuses its batches.
     pub(crate) is_stale: bool,
@@ -24,7 +24,7 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     version: i16,
     epoch: Epoch,
-) -> io::Result<Produced> {
+) -> io::Result<ProduceSummary> {
     let (flexible, mut is_stale) = (version >= 9, false);
     // The key, the version and the correlation id; then the client id.
     pipe.pass(LENGTH_BYTES + 8).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         pipe.tags(flexible).await?;
     }
     pipe.pass_rest().await?;
-    Ok(Produced { is_answered: acks != 0, is_stale })
+    Ok(ProduceSummary { is_answered: acks != 0, is_stale })
 }
 
 /// Returns false for a stale producer.
@@ -61,9 +61,9 @@ fn rename(header: &mut [u8; MARK_BYTES], epoch: Epoch) -> bool {
     let Some(field) = header[PRODUCER_ID..].first_chunk_mut() else { return true };
     let id = i64::from_be_bytes(*field);
     match untag(epoch, id) {
-        Tagged::No => *field = producer_id_in(epoch, id).to_be_bytes(),
-        Tagged::Present(real) => *field = real.to_be_bytes(),
-        Tagged::Stale => {
+        ProducerTag::No => *field = producer_id_in(epoch, id).to_be_bytes(),
+        ProducerTag::Present(real) => *field = real.to_be_bytes(),
+        ProducerTag::Stale => {
             // No broker takes a batch from a client whose base offset is not zero.
             header[..8].copy_from_slice(&1_i64.to_be_bytes());
             return false;
@@ -106,7 +106,7 @@ mod tests {
             piece in 7..9_000_usize,
         ) {
             let passed = walked(&request(version, acks, crate::ids::tag(epoch, id), bytes), piece, async |pipe| {
-                assert_eq!(pass(pipe, version, epoch).await?, Produced { is_answered: acks != 0, is_stale: false });
+                assert_eq!(pass(pipe, version, epoch).await?, ProduceSummary { is_answered: acks != 0, is_stale: false });
                 Ok(())
             });
             prop_assert!(passed.unwrap() == request(version, acks, producer_id_in(epoch, id), bytes));

@@ -2,8 +2,8 @@
 
 use crate::connection::Connection;
 use crate::pipe::{Pipe, malformed};
-use crate::responses::Expected;
-use crate::session::{Awaited, Stage};
+use crate::responses::PendingRequest;
+use crate::session::{InFlightGuard, Stage};
 use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
@@ -22,7 +22,7 @@ const SUBSTITUTE_FOR: Duration = Duration::from_secs(1);
 /// Passes requests on until the client closes its stream.
 pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     mut pipe: Pipe<R, W>,
-    sent: mpsc::Sender<Expected>,
+    sent: mpsc::Sender<PendingRequest>,
     connection: &Connection<'_>,
 ) -> io::Result<()> {
     let connected_at = now();
@@ -44,7 +44,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         }
         if is_answered {
             let awaited = Some(awaited).filter(|_| request.as_ref().is_none_or(|r| apis::is_awaited(r.key)));
-            sent.send(Expected { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+            sent.send(PendingRequest { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
     }
     pipe.close().await
@@ -73,7 +73,7 @@ pub(crate) struct Request {
 async fn begin<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     connection: &Connection<'_>,
-) -> io::Result<Awaited> {
+) -> io::Result<InFlightGuard> {
     loop {
         if let Some(awaited) = connection.session.begin(&connection.awaited) {
             return Ok(awaited);

@@ -3,7 +3,7 @@
 use crate::fillers::Fetches;
 use crate::pipe::{Pipe, malformed};
 use crate::requests::Request;
-use crate::session::{Awaited, Session};
+use crate::session::{InFlightGuard, Session};
 use crate::{fetch, rewrite};
 use kafka_protocol::messages::ApiKey;
 use std::io;
@@ -14,22 +14,22 @@ use tokio::sync::mpsc;
 const DECODED_BYTES_MAX: usize = 100 << 20;
 
 /// A request that waits for its answer.
-pub(crate) struct Expected {
+pub(crate) struct PendingRequest {
     /// None for a SASL token without a header.
     pub(crate) request: Option<Request>,
     /// Set if a switchover waits for the answer.
-    pub(crate) awaited: Option<Awaited>,
+    pub(crate) awaited: Option<InFlightGuard>,
 }
 
 /// Passes answers on until the broker closes its stream.
 pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     mut pipe: Pipe<R, W>,
-    mut expected: mpsc::Receiver<Expected>,
+    mut expected: mpsc::Receiver<PendingRequest>,
     session: &Session,
 ) -> io::Result<()> {
     let mut fetches = Fetches::default();
     while pipe.begin().await? {
-        let Some(Expected { request, awaited }) = expected.recv().await else { break };
+        let Some(PendingRequest { request, awaited }) = expected.recv().await else { break };
         match request {
             Some(request) => pass(&mut pipe, request, &mut fetches, session).await?,
             None => pipe.pass_rest().await?,

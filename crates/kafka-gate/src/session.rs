@@ -2,7 +2,7 @@
 
 use crate::brokers::Brokers;
 use crate::commits::Commits;
-use crate::fillers::Room;
+use crate::fillers::FillerBudget;
 use crate::ids::{self, TopicIds};
 use crate::{KafkaGateOptions, Route};
 use parking_lot::Mutex;
@@ -41,7 +41,7 @@ pub(crate) struct Session {
     pub(crate) cluster_id: String,
     pub(crate) brokers: Mutex<Brokers>,
     pub(crate) topic_ids: Mutex<TopicIds>,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<FillerBudget>,
     /// Set if the gate has led to another cluster before.
     pub(crate) commits: Option<Arc<Commits>>,
     tags_producers: AtomicBool,
@@ -56,12 +56,12 @@ pub(crate) struct Session {
 }
 
 /// Counts a request as in flight until this guard is dropped.
-pub(crate) struct Awaited {
+pub(crate) struct InFlightGuard {
     session: Arc<Session>,
     _of_connection: Arc<()>,
 }
 
-impl Drop for Awaited {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.session.awaited.fetch_sub(1, Ordering::SeqCst);
     }
@@ -72,7 +72,7 @@ impl Session {
         route: Route,
         options: Arc<KafkaGateOptions>,
         counters: Arc<Counters>,
-        room: Arc<Room>,
+        room: Arc<FillerBudget>,
         commits: Option<Arc<Commits>>,
     ) -> Session {
         Session {
@@ -148,9 +148,9 @@ impl Session {
 
     /// Begins a request, unless the session is paused. The request is counted before the stage is read, so no
     /// request begins once the session counts as drained.
-    pub(crate) fn begin(self: &Arc<Self>, of_connection: &Arc<()>) -> Option<Awaited> {
+    pub(crate) fn begin(self: &Arc<Self>, of_connection: &Arc<()>) -> Option<InFlightGuard> {
         self.awaited.fetch_add(1, Ordering::SeqCst);
-        let awaited = Awaited { session: self.clone(), _of_connection: of_connection.clone() };
+        let awaited = InFlightGuard { session: self.clone(), _of_connection: of_connection.clone() };
         (self.stage() == Stage::Serving).then_some(awaited)
     }
 

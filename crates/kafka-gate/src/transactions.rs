@@ -5,7 +5,7 @@
 //! The idea: the producer id that a client gets carries the epoch. The gate removes that tag for the brokers, and
 //! refuses an id with the tag of another epoch.
 
-use crate::ids::{self, Tagged};
+use crate::ids::{self, ProducerTag};
 use crate::message::{Message, refuse};
 use crate::requests::Request;
 use crate::session::Session;
@@ -41,12 +41,12 @@ pub(crate) fn names_producer(request: &Request) -> bool {
 /// The new frame of a request that names a producer.
 pub(crate) fn request(mut message: Message, request: &mut Request, session: &Session) -> io::Result<Vec<u8>> {
     let mut untag = |id: &mut ProducerId| match ids::untag(session.epoch, id.0) {
-        Tagged::No => true,
-        Tagged::Present(real) => {
+        ProducerTag::No => true,
+        ProducerTag::Present(real) => {
             (id.0, request.is_tagged) = (real, true);
             true
         }
-        Tagged::Stale => false,
+        ProducerTag::Stale => false,
     };
     match message.key() {
         ApiKey::InitProducerId => {

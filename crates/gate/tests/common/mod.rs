@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 /// A limit for steps that take milliseconds unless something is broken.
 pub const SOON: Duration = Duration::from_secs(20);
 
-pub struct Stand {
+pub struct TestGate {
     pub gate: Gate,
     pub address: SocketAddr,
     pub upstream: watch::Sender<Option<Upstream>>,
@@ -44,9 +44,9 @@ pub fn upstream_to(target: SocketAddr) -> Upstream {
 }
 
 /// A protocol in which a target refuses and redirects with these words.
-pub struct Words;
+pub struct WordScanner;
 
-impl ReplyScanner for Words {
+impl ReplyScanner for WordScanner {
     fn scan(&mut self, said: &[u8]) -> Findings {
         let find = |word: &[u8]| said.windows(word.len()).position(|at| at == word);
         Findings { refusal: find(b"refused"), redirect: find(b"moved") }
@@ -61,16 +61,16 @@ pub fn in_time(duration: Duration) -> Moment {
     now().after(duration)
 }
 
-impl Stand {
-    pub async fn new(upstream: Option<Upstream>) -> Stand {
-        Stand::with(upstream, options()).await
+impl TestGate {
+    pub async fn new(upstream: Option<Upstream>) -> TestGate {
+        TestGate::with(upstream, options()).await
     }
 
-    pub async fn with(upstream: Option<Upstream>, options: GateOptions) -> Stand {
+    pub async fn with(upstream: Option<Upstream>, options: GateOptions) -> TestGate {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, receiver) = watch::channel(upstream);
-        Stand { gate: Gate::spawn(listener, receiver, options), address, upstream: sender }
+        TestGate { gate: Gate::spawn(listener, receiver, options), address, upstream: sender }
     }
 
     pub async fn client(&self) -> TcpStream {
@@ -142,7 +142,7 @@ pub fn raise_open_files(wanted: u64) -> u64 {
 }
 
 /// A server that sends back what it receives and keeps no buffer for idle connections.
-pub async fn thrifty_echo() -> SocketAddr {
+pub async fn unbuffered_echo() -> SocketAddr {
     let serve = |stream: TcpStream| async move {
         while stream.readable().await.is_ok() {
             let mut buffer = [0; 64];

@@ -16,27 +16,32 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 const PATIENCE: Duration = Duration::from_hours(1);
 
 /// A barrier that waits for the test's answer.
-pub type Asked = oneshot::Sender<io::Result<StreamEnd>>;
+pub type BarrierReply = oneshot::Sender<io::Result<StreamEnd>>;
 
 /// A tracker whose every answer comes from the test.
-pub struct Steered {
-    asked: mpsc::UnboundedSender<Asked>,
+pub struct ManualTracker {
+    asked: mpsc::UnboundedSender<BarrierReply>,
     covered: watch::Sender<u64>,
     in_flight: Arc<AtomicUsize>,
     pub in_flight_max: Arc<AtomicUsize>,
     patience: Duration,
 }
 
-impl Steered {
-    pub fn new() -> (Arc<Steered>, mpsc::UnboundedReceiver<Asked>) {
+impl ManualTracker {
+    pub fn new() -> (Arc<ManualTracker>, mpsc::UnboundedReceiver<BarrierReply>) {
         Self::patient_for(PATIENCE)
     }
 
-    pub fn patient_for(patience: Duration) -> (Arc<Steered>, mpsc::UnboundedReceiver<Asked>) {
+    pub fn patient_for(patience: Duration) -> (Arc<ManualTracker>, mpsc::UnboundedReceiver<BarrierReply>) {
         let (asked, questions) = mpsc::unbounded_channel();
         let covered = watch::channel(0).0;
-        let steered =
-            Steered { asked, covered, in_flight: Arc::default(), in_flight_max: Arc::default(), patience };
+        let steered = ManualTracker {
+            asked,
+            covered,
+            in_flight: Arc::default(),
+            in_flight_max: Arc::default(),
+            patience,
+        };
         (Arc::new(steered), questions)
     }
 
@@ -45,7 +50,7 @@ impl Steered {
     }
 }
 
-impl DurabilityTracker for Steered {
+impl DurabilityTracker for ManualTracker {
     fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
         let (answer, answered) = oneshot::channel();
         let in_flight = self.in_flight.clone();
@@ -75,17 +80,17 @@ impl DurabilityTracker for Steered {
 }
 
 /// Asks a Redis for its offset over its own connection. The test sets the durable offset.
-pub struct Asking {
+pub struct RedisTracker {
     connection: Arc<Mutex<Resp>>,
     pub covered: watch::Sender<u64>,
     /// Marks each answered offset as durable at once, like a copy of the stream that never lags.
     covers_itself: bool,
 }
 
-impl Asking {
-    pub async fn new(redis: SocketAddr, covers_itself: bool) -> Arc<Asking> {
+impl RedisTracker {
+    pub async fn new(redis: SocketAddr, covers_itself: bool) -> Arc<RedisTracker> {
         let connection = Arc::new(Mutex::new(Resp::connect(redis).await.expect("Redis is there")));
-        Arc::new(Asking { connection, covered: watch::channel(0).0, covers_itself })
+        Arc::new(RedisTracker { connection, covered: watch::channel(0).0, covers_itself })
     }
 
     /// The current end of the stream.
@@ -104,7 +109,7 @@ async fn ask(connection: &Mutex<Resp>) -> io::Result<u64> {
     }
 }
 
-impl DurabilityTracker for Asking {
+impl DurabilityTracker for RedisTracker {
     fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
         let connection = self.connection.clone();
         let covered = self.covers_itself.then(|| self.covered.clone());
