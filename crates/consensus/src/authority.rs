@@ -32,7 +32,7 @@ fn quorum_at(metrics: &Metrics, confirmed: &Confirmations, now: Moment) -> Optio
 
 /// What a leader knows about the committed entries of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Knowledge {
+pub(crate) struct CommitBound {
     /// When a quorum last confirmed the leader.
     pub(crate) at: Moment,
     /// Every entry that was committed at `at`, on any node, has an index below this one.
@@ -42,18 +42,18 @@ pub(crate) struct Knowledge {
 /// What this node knows as leader of `term`. Both fields come from one snapshot of the metrics, so an entry
 /// that `next` leaves out was committed after `at`. A leader knows what earlier leaders committed only after
 /// it has committed an entry of its own term.
-pub(crate) fn knowledge(
+pub(crate) fn commit_bound(
     metrics: &Metrics,
     confirmed: &Confirmations,
     term: u64,
     now: Moment,
-) -> Option<Knowledge> {
+) -> Option<CommitBound> {
     let committed = metrics.cluster_committed?;
     let knows = metrics.vote.leader_id.term == term && committed.leader_id.term == term;
     if !knows {
         return None;
     }
-    Some(Knowledge { at: quorum_at(metrics, confirmed, now)?, next: committed.index + 1 })
+    Some(CommitBound { at: quorum_at(metrics, confirmed, now)?, next: committed.index + 1 })
 }
 
 impl Core {
@@ -110,9 +110,9 @@ impl Core {
     /// How long ago this node last held every committed entry.
     pub(crate) fn staleness(&self) -> Option<Duration> {
         let now = primacy_runtime::now();
-        let as_leader =
-            self.metrics(|metrics| knowledge(metrics, &self.identity.confirmed, self.leads(metrics)?.0, now));
-        if let Some(Knowledge { at, next }) = as_leader {
+        let as_leader = self
+            .metrics(|metrics| commit_bound(metrics, &self.identity.confirmed, self.leads(metrics)?.0, now));
+        if let Some(CommitBound { at, next }) = as_leader {
             self.replica().heard(at, next);
         }
         Some(now.since(self.replica().fresh_at()?))

@@ -18,7 +18,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use primacy_core::{Command, NodeId, Revision, State};
 use primacy_runtime::{Task, watch};
-use primacy_storage::{Opened, Proposal};
+use primacy_storage::{Proposal, Store};
 use primacy_wire::v1::raft_server::RaftServer;
 use std::fmt;
 use std::future::Future;
@@ -80,7 +80,7 @@ impl Consensus {
     pub async fn start_on(
         config: Config,
         transport: Arc<dyn Transport>,
-        opened: Opened,
+        opened: Store,
     ) -> Result<Consensus, StartError> {
         let fatal = |reason: String| StartError::Fatal { reason };
         let raft_config = config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;

@@ -1,8 +1,8 @@
 //! What all parts of one node's consensus share.
 
-use crate::authority::{Knowledge, knowledge};
+use crate::authority::{CommitBound, commit_bound};
 use crate::confirmed::Confirmations;
-use crate::echo::{Echo, FollowerAnswer};
+use crate::echo::{FollowerAnswer, FollowerClock};
 use crate::machine::{Machine, Replica};
 use crate::transport::IdleConnection;
 use crate::{Config, Halted, LeaderHint, Link, Peer, Transport};
@@ -33,7 +33,7 @@ pub(crate) struct Identity {
     pub(crate) replica: Arc<Replica>,
     transport: Arc<dyn Transport>,
     links: Mutex<Links>,
-    pub(crate) echo: Echo,
+    pub(crate) echo: FollowerClock,
     /// The newest answer of each follower.
     heard: Mutex<BTreeMap<NodeId, FollowerAnswer>>,
     pub(crate) confirmed: Confirmations,
@@ -56,7 +56,7 @@ impl Identity {
             replica,
             transport,
             links: Mutex::default(),
-            echo: Echo::new(),
+            echo: FollowerClock::new(),
             heard: Mutex::default(),
             confirmed: Confirmations::default(),
             told_next: AtomicU64::new(0),
@@ -66,7 +66,7 @@ impl Identity {
 
     /// Records the clock reading in a follower's answer, and for how long that follower refuses other
     /// candidates.
-    pub(crate) fn hear(&self, follower: NodeId, answer: &v1::AppendResponse) {
+    pub(crate) fn record_answer(&self, follower: NodeId, answer: &v1::AppendResponse) {
         if let Some(time) = answer.time {
             let mut heard = self.heard.lock();
             heard.insert(follower, FollowerAnswer::new(time, answer.patience_us, primacy_runtime::now()));
@@ -87,8 +87,8 @@ impl Identity {
     }
 
     /// What this node knows as leader of `term`.
-    pub(crate) fn knowledge(&self, term: u64, now: Moment) -> Option<Knowledge> {
-        knowledge(&self.metrics.get()?.borrow_watched(), &self.confirmed, term, now)
+    pub(crate) fn commit_bound(&self, term: u64, now: Moment) -> Option<CommitBound> {
+        commit_bound(&self.metrics.get()?.borrow_watched(), &self.confirmed, term, now)
     }
 
     pub(crate) fn node(&self) -> NodeId {

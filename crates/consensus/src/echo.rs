@@ -13,12 +13,12 @@ use std::time::Duration;
 
 /// The follower's side: its own clock.
 #[derive(Debug)]
-pub(crate) struct Echo {
+pub(crate) struct FollowerClock {
     /// A random id of this process, because each process of a node has its own clock.
     process: u64,
 }
 
-impl Echo {
+impl FollowerClock {
     pub(crate) fn new() -> Self {
         Self { process: primacy_runtime::random_u64() }
     }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_delayed_request_counts_as_old() {
-        let follower = Echo::new();
+        let follower = FollowerClock::new();
         // The follower answers at 1,000 ms by its own clock. The leader receives the answer at 70 ms by its
         // clock, and sends its next request at 95 ms.
         let heard = FollowerAnswer::new(follower.time(at(1_000)), 0, at(70));
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_request_is_never_newer_than_its_receipt() {
-        let follower = Echo::new();
+        let follower = FollowerClock::new();
         assert_eq!(follower.made_at(follower.time(at(1_000)), ms(500), at(1_200)), Some(at(1_200)));
         assert_eq!(
             follower.made_at(FollowerTime { at_us: u64::MAX, ..follower.time(at(0)) }, ms(1), at(7)),
@@ -99,8 +99,8 @@ mod tests {
 
     #[test]
     fn the_time_of_an_earlier_process_is_ignored() {
-        let before = Echo { process: 1 };
-        let after = Echo { process: 2 };
+        let before = FollowerClock { process: 1 };
+        let after = FollowerClock { process: 2 };
         assert_eq!(after.made_at(before.time(at(1_000)), ms(0), at(2_000)), None);
     }
 }

@@ -34,11 +34,11 @@ pub(crate) fn node_to(peer: &Peer) -> v1::RaftNode {
 
 /// The result of one round of questions.
 #[derive(Debug, PartialEq, Eq)]
-enum Finding {
+enum FoundingStatus {
     /// A majority of the founding nodes answered, and there is no cluster yet.
-    Found,
+    NoCluster,
     /// There is a cluster. Its leader will contact this node.
-    Founded,
+    ClusterExists,
     /// No majority of the founding nodes answered.
     Unclear { answered: usize },
     /// The cluster has registered another data directory for this node.
@@ -60,7 +60,7 @@ impl Identity {
     }
 
     /// Asks every other founding node whether a cluster exists.
-    async fn ask_around(&self) -> Finding {
+    async fn ask_founders(&self) -> FoundingStatus {
         let others = self.config.founding.iter().filter(|peer| peer.id != self.node());
         let answers = join_all(others.map(|peer| async { (peer.id, self.identify(peer).await) })).await;
         for (peer, answer) in &answers {
@@ -70,18 +70,18 @@ impl Identity {
         }
         let answers: Vec<_> =
             answers.into_iter().filter_map(|(id, answer)| Some((id, answer.ok()?))).collect();
-        self.weigh(&answers)
+        self.judge_answers(&answers)
     }
 
-    fn weigh(&self, answers: &[(NodeId, v1::IdentifyResponse)]) -> Finding {
+    fn judge_answers(&self, answers: &[(NodeId, v1::IdentifyResponse)]) -> FoundingStatus {
         let elsewhere = |answer: &v1::IdentifyResponse| {
             answer.registered_store_id.is_some_and(|known| known != self.store_id)
         };
         if answers.iter().any(|(_, answer)| elsewhere(answer)) {
-            return Finding::Emptied;
+            return FoundingStatus::Emptied;
         }
         if answers.iter().any(|(_, answer)| answer.founded) {
-            return Finding::Founded;
+            return FoundingStatus::ClusterExists;
         }
         let mut mine: Vec<_> = self.config.founding.iter().map(node_to).collect();
         mine.sort_by_key(|node| node.id);
@@ -89,23 +89,26 @@ impl Identity {
             let mut theirs = answer.founding.clone();
             theirs.sort_by_key(|node| node.id);
             if theirs != mine {
-                return Finding::Differs { peer: *peer };
+                return FoundingStatus::Differs { peer: *peer };
             }
         }
         let answered = answers.len() + 1;
         if self.config.founds() && answered > self.config.founding.len() / 2 {
-            Finding::Found
+            FoundingStatus::NoCluster
         } else {
-            Finding::Unclear { answered }
+            FoundingStatus::Unclear { answered }
         }
     }
 
     /// Asks the founding nodes once before an empty node starts, so that a node with an emptied data
     /// directory fails at its start.
     pub(crate) async fn refuse_emptied(&self) -> Result<(), Halted> {
-        match self.ask_around().await {
-            Finding::Emptied => Err(Halted::KnownElsewhere { node: self.node() }),
-            Finding::Found | Finding::Founded | Finding::Unclear { .. } | Finding::Differs { .. } => Ok(()),
+        match self.ask_founders().await {
+            FoundingStatus::Emptied => Err(Halted::KnownElsewhere { node: self.node() }),
+            FoundingStatus::NoCluster
+            | FoundingStatus::ClusterExists
+            | FoundingStatus::Unclear { .. }
+            | FoundingStatus::Differs { .. } => Ok(()),
         }
     }
 }
@@ -115,16 +118,18 @@ pub(crate) async fn settle(core: Arc<Core>) {
     let mut pause = ROUND_MIN;
     let mut round = 0_u32;
     while !core.is_open() && core.halt_reason().is_none() {
-        let finding = core.identity.ask_around().await;
+        let finding = core.identity.ask_founders().await;
         core.waits_for(lacking(&core, &finding));
         match finding {
-            Finding::Emptied => return core.halt(Halted::KnownElsewhere { node: core.node() }),
-            Finding::Found => return found(&core).await,
-            Finding::Founded | Finding::Unclear { .. } | Finding::Differs { .. } => {}
+            FoundingStatus::Emptied => return core.halt(Halted::KnownElsewhere { node: core.node() }),
+            FoundingStatus::NoCluster => return found(&core).await,
+            FoundingStatus::ClusterExists
+            | FoundingStatus::Unclear { .. }
+            | FoundingStatus::Differs { .. } => {}
         }
         round = round.saturating_add(1);
         if round.is_multiple_of(ROUNDS_QUIET) {
-            tell_waiting(&core, &finding);
+            log_waiting(&core, &finding);
         }
         let jitter = Duration::from_millis(primacy_runtime::random_u64() % 20);
         primacy_runtime::sleep(pause + jitter).await;
@@ -133,20 +138,23 @@ pub(crate) async fn settle(core: Arc<Core>) {
 }
 
 /// What is missing to found the cluster: the reason that this node gives while it is not ready.
-fn lacking(core: &Core, finding: &Finding) -> Option<String> {
+fn lacking(core: &Core, finding: &FoundingStatus) -> Option<String> {
     let (node, listed) = (core.node(), core.config().founding.len());
     match finding {
-        Finding::Unclear { answered } if core.config().founds() => Some(format!(
+        FoundingStatus::Unclear { answered } if core.config().founds() => Some(format!(
             "{answered} of the {listed} nodes that found the cluster answer; a majority is waited for"
         )),
-        Finding::Differs { peer } => Some(format!(
+        FoundingStatus::Differs { peer } => Some(format!(
             "the [[cluster.peer]] lists of nodes {node} and {peer} differ; make them the same and start both again"
         )),
-        Finding::Found | Finding::Founded | Finding::Unclear { .. } | Finding::Emptied => None,
+        FoundingStatus::NoCluster
+        | FoundingStatus::ClusterExists
+        | FoundingStatus::Unclear { .. }
+        | FoundingStatus::Emptied => None,
     }
 }
 
-fn tell_waiting(core: &Core, finding: &Finding) {
+fn log_waiting(core: &Core, finding: &FoundingStatus) {
     let node = core.node();
     if let Some(lacking) = lacking(core, finding) {
         tracing::warn!(%node, "{lacking}");

@@ -68,7 +68,7 @@ impl PeerClient {
         self.identity.header(self.to)
     }
 
-    fn late(&self, action: RPCTypes, timeout: Duration) -> Failure {
+    fn timed_out(&self, action: RPCTypes, timeout: Duration) -> Failure {
         RPCError::Timeout(Timeout { action, id: self.identity.node().0, target: self.to.0, timeout })
     }
 
@@ -80,7 +80,7 @@ impl PeerClient {
     ) -> Result<T, Failure> {
         match primacy_runtime::timeout(within, reply).await {
             Ok(answer) => answer.map_err(|status| failure(&status)),
-            Err(_) => Err(self.late(action, within)),
+            Err(_) => Err(self.timed_out(action, within)),
         }
     }
 
@@ -93,14 +93,14 @@ impl PeerClient {
         self.identity
             .told_next
             .fetch_max(request.leader_commit.map_or(0, |id| id.index + 1), Ordering::SeqCst);
-        let knowledge = self.identity.knowledge(request.vote.leader_id.term, now);
-        codec::append_to(request, header, knowledge, self.identity.heard(self.to), now)
+        let commit_bound = self.identity.commit_bound(request.vote.leader_id.term, now);
+        codec::append_to(request, header, commit_bound, self.identity.heard(self.to), now)
     }
 
     /// Records the answer to a request that the leader of `term` sent at `sent`.
     fn answered(&self, answer: v1::AppendResponse, term: u64, sent: Moment) -> AppendResult {
-        self.identity.hear(self.to, &answer);
-        let result = codec::append_response_from(answer).map_err(|e| nonsense(&e))?;
+        self.identity.record_answer(self.to, &answer);
+        let result = codec::append_response_from(answer).map_err(|e| invalid_answer(&e))?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             self.identity.confirmed.note(self.to, term, sent);
         }
@@ -108,7 +108,7 @@ impl PeerClient {
     }
 
     /// A copy that an append request or stream can own.
-    fn twin(&self) -> Self {
+    fn duplicate(&self) -> Self {
         Self { identity: self.identity.clone(), to: self.to, link: self.link.clone() }
     }
 }
@@ -128,7 +128,7 @@ fn describe(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-fn nonsense(error: &WireError) -> Failure {
+fn invalid_answer(error: &WireError) -> Failure {
     RPCError::Network(NetworkError::from_string(format!("invalid answer: {error}")))
 }
 
@@ -140,7 +140,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Failure> {
-        Ok(append_once(&self.twin(), &request, option.hard_ttl()).await?.into())
+        Ok(append_once(&self.duplicate(), &request, option.hard_ttl()).await?.into())
     }
 
     fn stream_append<'s, S>(
@@ -152,7 +152,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         // Returns the stream before it is open: openraft can cancel a stream, but not this call.
-        let answers = futures::stream::once(open_append(self.twin(), input, option.hard_ttl())).flatten();
+        let answers =
+            futures::stream::once(open_append(self.duplicate(), input, option.hard_ttl())).flatten();
         async move { Ok(answers.boxed() as BoxStream<'s, AppendResult>) }.boxed()
     }
 
@@ -163,7 +164,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<VoteResponse<TypeConfig>, Failure> {
         let reply = self.link()?.vote(codec::vote_request_to(&request, self.header()));
         let answer = self.call(RPCTypes::Vote, option.hard_ttl(), reply).await?;
-        codec::vote_response_from(answer).map_err(|e| nonsense(&e))
+        codec::vote_response_from(answer).map_err(|e| invalid_answer(&e))
     }
 
     async fn pre_vote(
@@ -173,7 +174,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<VoteResponse<TypeConfig>, Failure> {
         let reply = self.link()?.pre_vote(codec::vote_request_to(&request, self.header()));
         let answer = self.call(RPCTypes::Vote, option.hard_ttl(), reply).await?;
-        codec::vote_response_from(answer).map_err(|e| nonsense(&e))
+        codec::vote_response_from(answer).map_err(|e| invalid_answer(&e))
     }
 
     async fn full_snapshot(
@@ -196,7 +197,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         match futures::future::select(cancel, sent).await {
             Either::Left((closed, _)) => Err(closed.into()),
             Either::Right((answer, _)) => {
-                let vote = codec::vote_from(answer?.vote, "vote").map_err(|e| nonsense(&e))?;
+                let vote = codec::vote_from(answer?.vote, "vote").map_err(|e| invalid_answer(&e))?;
                 Ok(SnapshotResponse::new(vote))
             }
         }
@@ -209,7 +210,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failure> {
         let reply = self.link()?.transfer_leader(codec::transfer_to(&request, self.header()));
         let answer = self.call(RPCTypes::TransferLeader, option.hard_ttl(), reply).await?;
-        codec::transfer_response_from(answer).map_err(|e| nonsense(&e))
+        codec::transfer_response_from(answer).map_err(|e| invalid_answer(&e))
     }
 }
 
@@ -347,7 +348,7 @@ where
                     }
                     None => self.input = None,
                 },
-                () = limit => return Some(Err(self.peer_client.late(RPCTypes::AppendEntries, stall))),
+                () = limit => return Some(Err(self.peer_client.timed_out(RPCTypes::AppendEntries, stall))),
             }
         }
     }

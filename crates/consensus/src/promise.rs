@@ -34,7 +34,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 impl Core {
     /// Refuses a candidate while a promise from before the restart may bind this node.
-    pub(crate) fn owes_nothing(&self) -> Result<(), Status> {
+    pub(crate) fn check_may_vote(&self) -> Result<(), Status> {
         let now = primacy_runtime::now();
         match self.promised_until.filter(|until| now < *until) {
             Some(until) => Err(Status::unavailable(format!(

@@ -10,7 +10,7 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use primacy_core::{Event, Moment, Revision, Term};
-use primacy_storage::{Applied, Proposal, TypeConfig};
+use primacy_storage::{ApplyResult, Proposal, TypeConfig};
 use std::time::Duration;
 
 /// The first and the longest pause before a leader that no quorum answers tries again.
@@ -29,7 +29,7 @@ pub struct Committed {
 
 /// The result of one attempt.
 enum Attempt {
-    Applied(Applied),
+    Applied(ApplyResult),
     /// Not written: no quorum answers the leader at the moment.
     NoLease,
     Failed(ProposeError),

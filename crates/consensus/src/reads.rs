@@ -22,11 +22,11 @@ type Answer = Result<(), ReadError>;
 pub(crate) struct Reads(mpsc::UnboundedSender<oneshot::Sender<Answer>>);
 
 /// The readers that wait for the next round.
-pub(crate) struct Waiting(mpsc::UnboundedReceiver<oneshot::Sender<Answer>>);
+pub(crate) struct WaitingReaders(mpsc::UnboundedReceiver<oneshot::Sender<Answer>>);
 
-pub(crate) fn channel() -> (Reads, Waiting) {
+pub(crate) fn channel() -> (Reads, WaitingReaders) {
     let (sender, receiver) = mpsc::unbounded_channel();
-    (Reads(sender), Waiting(receiver))
+    (Reads(sender), WaitingReaders(receiver))
 }
 
 fn unavailable(reason: impl Into<String>) -> ReadError {
@@ -48,7 +48,7 @@ impl Reads {
 }
 
 /// Confirms the leadership with a quorum, in one round for all waiting readers.
-pub(crate) async fn serve(core: Arc<Core>, mut waiting: Waiting) {
+pub(crate) async fn serve(core: Arc<Core>, mut waiting: WaitingReaders) {
     let mut readers = Vec::new();
     while waiting.0.recv_many(&mut readers, usize::MAX).await > 0 {
         let answer = core.confirm().await;

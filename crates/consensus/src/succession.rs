@@ -39,14 +39,14 @@ const ELECTION_WITHIN: Duration = Duration::from_millis(200);
 const TRIED_FOR: Duration = Duration::from_secs(2);
 
 /// The shortest time between two attempts to open an idle connection to the leader.
-const LINE_AGAIN: Duration = Duration::from_millis(200);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a process may take to close all its sockets.
 const EXITS_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a voter remembers between its idle connections.
 #[derive(Default)]
-struct Memory {
+struct SuccessionState {
     /// The term of the leader that last closed an idle connection by EOF, and when.
     closed: Option<(Term, Moment)>,
     /// When this node last stood for election.
@@ -55,7 +55,7 @@ struct Memory {
 
 /// Holds an idle connection to the leader, and stands for election when the leader is gone.
 pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<LeadershipView>) {
-    let mut memory = Memory::default();
+    let mut memory = SuccessionState::default();
     loop {
         let leader = leadership.borrow_and_update().leader.clone();
         let other = leader.filter(|leader| leader.id != core.node());
@@ -66,7 +66,7 @@ pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<Leaders
                     // This node or another one has started an election. Wait until that election can have
                     // ended.
                     memory.stood_at.get_or_insert_with(primacy_runtime::now);
-                    core.succeed(&lost, &mut memory.stood_at).await;
+                    core.stand_for_election(&lost, &mut memory.stood_at).await;
                 }
                 (None, _) => {}
             }
@@ -117,8 +117,8 @@ impl Core {
     }
 
     /// Opens an idle connection to the leader and waits until it ends.
-    async fn watch_leader_process(&self, leader: &LeaderHint, memory: &mut Memory) {
-        let again = primacy_runtime::now().after(LINE_AGAIN);
+    async fn watch_leader_process(&self, leader: &LeaderHint, memory: &mut SuccessionState) {
+        let again = primacy_runtime::now().after(RECONNECT_PAUSE);
         if let Some(idle_connection) = self.identity.idle_connection(&peer_of(leader)).await {
             self.set_disconnected_leader(None);
             memory.stood_at = None;
@@ -131,14 +131,14 @@ impl Core {
         };
         if memory.closed.is_some_and(may_exit) {
             self.set_disconnected_leader(Some(leader.clone()));
-            self.succeed(leader, &mut memory.stood_at).await;
+            self.stand_for_election(leader, &mut memory.stood_at).await;
         }
         primacy_runtime::sleep_until(again).await;
     }
 
     /// Stands for election in its turn, when a majority of the voters finds the leader gone. Returns when
     /// that fails. When a new leader is elected, `run` sees the change and cancels this future.
-    async fn succeed(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
+    async fn stand_for_election(&self, leader: &LeaderHint, stood_at: &mut Option<Moment>) {
         let Some((turn, voters)) = self.turn(leader.id) else { return };
         let until = primacy_runtime::now().after(TRIED_FOR);
         primacy_runtime::sleep(TURN * turn).await;

@@ -9,7 +9,7 @@
 
 use crate::log::LogStore;
 use crate::snapshot::SnapshotStore;
-use crate::{Entry, LogId, Opened, SnapshotMeta, StorageError, Vote};
+use crate::{Entry, LogId, SnapshotMeta, StorageError, Store, Vote};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::future::Future;
@@ -125,9 +125,9 @@ pub struct Mounted {
 ///
 /// # Errors
 /// Those of the disk.
-pub fn open_on(mounted: Mounted) -> Result<Opened, StorageError> {
+pub fn open_on(mounted: Mounted) -> Result<Store, StorageError> {
     let Mounted { disk, reader, snapshots, found, store_id } = mounted;
     let (snapshots, snapshot) = SnapshotStore::on(snapshots)?;
     let fresh = found.vote.is_none() && found.last.is_none() && snapshot.is_none();
-    Ok(Opened { log: LogStore::start_on(disk, reader, found), snapshots, store_id, fresh })
+    Ok(Store { log: LogStore::start_on(disk, reader, found), snapshots, store_id, fresh })
 }

@@ -29,12 +29,12 @@ mod type_config;
 pub use disk::{Disk, DiskReader, Found, Mounted, SnapshotDisk, Wait, open_on};
 pub use error::StorageError;
 pub use log::{LogReader, LogStore};
-pub use open::{Opened, open};
+pub use open::{Store, open};
 pub use proposal::{EncodedCommand, Proposal};
 pub use record::read_as_every_record;
 pub use seam::{SeamInstant, SeamRng, SeamRuntime, SeamWatch, SeamWatchReceiver, SeamWatchSender};
 pub use snapshot::SnapshotStore;
 pub use type_config::{
-    Applied, Entry, LogId, Membership, NodeInfo, Payload, SnapshotMeta, StoredMembership, TypeConfig, Vote,
-    log_id,
+    ApplyResult, Entry, LogId, Membership, NodeInfo, Payload, SnapshotMeta, StoredMembership, TypeConfig,
+    Vote, log_id,
 };

@@ -15,14 +15,14 @@
 //! A new log is created in another directory and then renamed, so that there is either no log or a complete
 //! one. An existing log is read and checked completely before anything is changed.
 
-use crate::engine::{Chain, Copier, Engine, Loaded, Watermark, table};
+use crate::engine::{Chain, CheckedLog, Copier, Engine, Watermark, table};
 use crate::files::{self, Context, create_dir, remove_tree, rename, replace, sync_dir, sync_tree};
 use crate::format_1;
 use crate::log::{KEPT_ENTRIES, LogStore};
 use crate::record::{
     Batch, Fault, SCHEMA_VERSION, State, decode_identity, encode_batch, encode_identity, frame, unframe,
 };
-use crate::segments::{Place, Replayed, Segments, replay};
+use crate::segments::{LogDirectory, SegmentContent, Segments, replay};
 use crate::snapshot::SnapshotStore;
 use crate::{SnapshotMeta, StorageError};
 use bytes::Bytes;
@@ -36,7 +36,7 @@ const IDENTITY_KEY: &[u8] = b"identity";
 
 /// An open data directory.
 #[derive(Debug)]
-pub struct Opened {
+pub struct Store {
     /// The log and the votes.
     pub log: LogStore,
     /// The snapshots.
@@ -54,36 +54,40 @@ pub struct Opened {
 /// # Errors
 /// The directory is in use, belongs to another node or cluster, was written by another version, or is
 /// damaged. The message names the file, the record and the remedy. Nothing was changed.
-pub fn open(dir: &Path, cluster: &str, node: NodeId) -> Result<Opened, StorageError> {
-    let places = Places::new(dir);
+pub fn open(dir: &Path, cluster: &str, node: NodeId) -> Result<Store, StorageError> {
+    let places = Paths::new(dir);
     create_data_dir(dir)?;
     let lock = Arc::new(files::lock(places.lock.clone())?);
     let ready = open_locked(&places, cluster, node)?;
-    let Ready { engine, copier, loaded, snapshots, store_id, fresh } = ready;
+    let OpenDirectory { engine, copier, loaded, snapshots, store_id, fresh } = ready;
     copier.start(lock.clone());
     let log = LogStore::start(engine, loaded, places.segments, lock)?;
-    Ok(Opened { log, snapshots, store_id, fresh })
+    Ok(Store { log, snapshots, store_id, fresh })
 }
 
 /// An open data directory whose log has no writer yet.
-pub(crate) struct Ready {
+pub(crate) struct OpenDirectory {
     pub(crate) engine: Engine,
     copier: Copier,
-    pub(crate) loaded: Loaded,
+    pub(crate) loaded: CheckedLog,
     pub(crate) snapshots: SnapshotStore,
     store_id: u64,
     fresh: bool,
 }
 
 /// Opens a directory that this process has locked.
-pub(crate) fn open_locked(places: &Places, cluster: &str, node: NodeId) -> Result<Ready, StorageError> {
+pub(crate) fn open_locked(
+    places: &Paths,
+    cluster: &str,
+    node: NodeId,
+) -> Result<OpenDirectory, StorageError> {
     remove_tree(&places.creating)?;
     remove_tree(&places.checking)?;
     let identity = match files::read(&places.identity)? {
         Some(content) => check_identity(&places.identity, &content, cluster, node)?,
         None => create(places, cluster, node)?,
     };
-    let place = Place { dir: places.segments.clone(), store_id: identity.store_id };
+    let place = LogDirectory { dir: places.segments.clone(), store_id: identity.store_id };
     let mut watermark = Watermark::open(&places.watermark)?;
     let (snapshots, snapshot) = SnapshotStore::open(places.snapshot.clone())?;
     if identity.schema == format_1::FORMER_VERSION {
@@ -101,11 +105,11 @@ pub(crate) fn open_locked(places: &Places, cluster: &str, node: NodeId) -> Resul
     let (changes, copier) = table(&places.table, loaded.first, replayed.entries);
     let engine = Engine::new(segments, changes, &loaded, watermark);
     let fresh = loaded.state.vote.is_none() && loaded.state.last.is_none() && snapshot.is_none();
-    Ok(Ready { engine, copier, loaded, snapshots, store_id: place.store_id, fresh })
+    Ok(OpenDirectory { engine, copier, loaded, snapshots, store_id: place.store_id, fresh })
 }
 
 /// The paths in a data directory.
-pub(crate) struct Places {
+pub(crate) struct Paths {
     dir: PathBuf,
     lock: PathBuf,
     pub(crate) log: PathBuf,
@@ -120,7 +124,7 @@ pub(crate) struct Places {
     pub(crate) creating: PathBuf,
 }
 
-impl Places {
+impl Paths {
     pub(crate) fn new(dir: &Path) -> Self {
         let log = dir.join("log");
         Self {
@@ -152,7 +156,7 @@ fn create_data_dir(dir: &Path) -> Result<(), StorageError> {
 }
 
 /// Creates an empty log. Refuses when the directory holds a log or a snapshot without an identity file.
-fn create(places: &Places, cluster: &str, node: NodeId) -> Result<StoredIdentity, StorageError> {
+fn create(places: &Paths, cluster: &str, node: NodeId) -> Result<StoredIdentity, StorageError> {
     let missing = |what: &Path, beside: &str| {
         Err(Fault::new("identity", format!("it is missing, but there is {beside}")).at(what))
     };
@@ -169,7 +173,7 @@ fn create(places: &Places, cluster: &str, node: NodeId) -> Result<StoredIdentity
     create_dir(&segments)?;
     let state = State { batch: 1, ..State::default() };
     let body = encode_batch(Batch { state, first: 0, entries: Vec::new() });
-    Segments::create(Place { dir: segments, store_id }, 1, &body)?;
+    Segments::create(LogDirectory { dir: segments, store_id }, 1, &body)?;
     Watermark::create(&creating.join("watermark"))?;
     let identity =
         StoredIdentity { schema: SCHEMA_VERSION, cluster: cluster.to_owned(), node: node.0, store_id };
@@ -212,7 +216,7 @@ pub(crate) fn check_identity(
 }
 
 /// Reads the whole log and checks it.
-pub(crate) fn load(place: &Place) -> Result<(Replayed, Loaded), StorageError> {
+pub(crate) fn load(place: &LogDirectory) -> Result<(SegmentContent, CheckedLog), StorageError> {
     let replayed = replay(place)?;
     let mut chain = Chain::new(replayed.state.clone(), KEPT_ENTRIES);
     let entries = (replayed.first..).zip(&replayed.entries);

@@ -1,7 +1,7 @@
 //! For tests: what a disk may hold after a power cut at any step.
 //!
 //! The problem: a process sees its own writes whether or not they are on the disk. The idea: [`crate::files`]
-//! reports each step, and [`Disk`] separates synced from unsynced data. After a power cut the disk holds any
+//! reports each step, and [`PowerCutDisk`] separates synced from unsynced data. After a power cut the disk holds any
 //! subset of the unsynced blocks, and the first part, of any length, of the unsynced changes of directories.
 #![allow(clippy::unwrap_used)]
 
@@ -60,10 +60,10 @@ pub(crate) fn recording() -> Vec<Step> {
 }
 
 /// Identifies a file or directory independently of its name.
-type Number = usize;
+type Inode = usize;
 
 /// The names in all directories.
-type Names = BTreeMap<(Number, OsString), Number>;
+type Names = BTreeMap<(Inode, OsString), Inode>;
 
 #[derive(Clone, Debug, Default)]
 struct File {
@@ -76,44 +76,46 @@ struct File {
 
 /// A change of directories.
 #[derive(Clone, Debug)]
-enum Naming {
-    Add(Number, OsString, Number),
-    Move((Number, OsString), (Number, OsString), Number),
-    Remove(Number, OsString),
+enum DirectoryChange {
+    Add(Inode, OsString, Inode),
+    Move((Inode, OsString), (Inode, OsString), Inode),
+    Remove(Inode, OsString),
 }
 
-impl Naming {
+impl DirectoryChange {
     /// A renamed file is durable when its new directory is synced.
-    fn is_in(&self, dir: Number) -> bool {
-        let (Naming::Add(changed, ..) | Naming::Move(_, (changed, _), _) | Naming::Remove(changed, _)) = self;
+    fn is_in(&self, dir: Inode) -> bool {
+        let (DirectoryChange::Add(changed, ..)
+        | DirectoryChange::Move(_, (changed, _), _)
+        | DirectoryChange::Remove(changed, _)) = self;
         *changed == dir
     }
 
     fn apply(&self, names: &mut Names) {
         match self {
-            Naming::Add(dir, name, number) => drop(names.insert((*dir, name.clone()), *number)),
-            Naming::Move(from, to, number) => {
+            DirectoryChange::Add(dir, name, number) => drop(names.insert((*dir, name.clone()), *number)),
+            DirectoryChange::Move(from, to, number) => {
                 names.remove(from);
                 names.insert(to.clone(), *number);
             }
-            Naming::Remove(dir, name) => drop(names.remove(&(*dir, name.clone()))),
+            DirectoryChange::Remove(dir, name) => drop(names.remove(&(*dir, name.clone()))),
         }
     }
 }
 
 /// The disk under one directory, which has the number 0.
 #[derive(Clone, Debug)]
-pub(crate) struct Disk {
+pub(crate) struct PowerCutDisk {
     root: PathBuf,
     files: Vec<File>,
     /// The names that the process sees.
     names: Names,
     /// The names that are certainly on the disk.
     synced_names: Names,
-    unsynced: Vec<Naming>,
+    unsynced: Vec<DirectoryChange>,
 }
 
-impl Disk {
+impl PowerCutDisk {
     /// A disk with the content of `dir`, all of it synced.
     pub(crate) fn of(dir: &Path) -> Self {
         let root = File { is_dir: true, ..File::default() };
@@ -126,7 +128,7 @@ impl Disk {
         disk
     }
 
-    fn add(&mut self, dir: &Path, number: Number) {
+    fn add(&mut self, dir: &Path, number: Inode) {
         for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             let is_dir = path.is_dir();
@@ -141,7 +143,7 @@ impl Disk {
     }
 
     /// None for files of sled, which [`crate::files`] does not create.
-    fn find(&self, path: &Path) -> Option<Number> {
+    fn find(&self, path: &Path) -> Option<Inode> {
         let inside = path.strip_prefix(&self.root).unwrap();
         inside.iter().try_fold(0, |dir, name| self.names.get(&(dir, name.to_owned())).copied())
     }
@@ -151,11 +153,11 @@ impl Disk {
     }
 
     /// The directory of `path` and the name in it.
-    fn place(&self, path: &Path) -> (Number, OsString) {
+    fn place(&self, path: &Path) -> (Inode, OsString) {
         (self.find(path.parent().unwrap()).unwrap(), path.file_name().unwrap().to_owned())
     }
 
-    fn name(&mut self, naming: Naming) {
+    fn name(&mut self, naming: DirectoryChange) {
         naming.apply(&mut self.names);
         self.unsynced.push(naming);
     }
@@ -169,7 +171,7 @@ impl Disk {
                 }
                 self.files.push(File { is_dir, ..File::default() });
                 let (dir, name) = self.place(path);
-                self.name(Naming::Add(dir, name, self.files.len() - 1));
+                self.name(DirectoryChange::Add(dir, name, self.files.len() - 1));
             }
             Step::Write(path, at, bytes) => {
                 let (file, at) = (self.file(path).unwrap(), *at as usize);
@@ -179,11 +181,11 @@ impl Disk {
             Step::Cut(path, length) => self.file(path).unwrap().seen.truncate(*length as usize),
             Step::Rename(from, to) => {
                 let number = self.find(from).unwrap();
-                self.name(Naming::Move(self.place(from), self.place(to), number));
+                self.name(DirectoryChange::Move(self.place(from), self.place(to), number));
             }
             Step::Remove(path) => {
                 let (dir, name) = self.place(path);
-                self.name(Naming::Remove(dir, name));
+                self.name(DirectoryChange::Remove(dir, name));
             }
             Step::SyncData(path) => {
                 // fdatasync does not make a shorter length durable.
@@ -200,7 +202,7 @@ impl Disk {
             }
             Step::SyncDir(path) => {
                 let dir = self.find(path);
-                let is_synced = |naming: &Naming| dir.is_some_and(|dir| naming.is_in(dir));
+                let is_synced = |naming: &DirectoryChange| dir.is_some_and(|dir| naming.is_in(dir));
                 let (synced, unsynced): (Vec<_>, _) =
                     std::mem::take(&mut self.unsynced).into_iter().partition(is_synced);
                 self.unsynced = unsynced;
@@ -222,7 +224,7 @@ impl Disk {
         self.write(0, to, &names, arrived, rng);
     }
 
-    fn write(&self, dir: Number, to: &Path, names: &Names, arrived: f64, rng: &mut SmallRng) {
+    fn write(&self, dir: Inode, to: &Path, names: &Names, arrived: f64, rng: &mut SmallRng) {
         fs::create_dir_all(to).unwrap();
         for ((_, name), number) in names.range((dir, OsString::new())..(dir + 1, OsString::new())) {
             let (path, file) = (to.join(name), &self.files[*number]);

@@ -21,40 +21,40 @@ const KEY: &[u8] = b"snapshot";
 /// Saves and loads the latest snapshot of one node. Clones share it.
 #[derive(Clone, Debug)]
 pub struct SnapshotStore {
-    kept: Arc<Kept>,
+    kept: Arc<SnapshotLocation>,
     /// The last entry that the saved snapshot covers. Locked while a snapshot is saved.
     covered: Arc<Mutex<Option<LogId>>>,
 }
 
-enum Kept {
+enum SnapshotLocation {
     File(PathBuf),
     On(Box<dyn SnapshotDisk>),
 }
 
-impl fmt::Debug for Kept {
+impl fmt::Debug for SnapshotLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Kept::File(path) => f.debug_tuple("File").field(path).finish(),
-            Kept::On(_) => f.write_str("On"),
+            SnapshotLocation::File(path) => f.debug_tuple("File").field(path).finish(),
+            SnapshotLocation::On(_) => f.write_str("On"),
         }
     }
 }
 
-impl Kept {
+impl SnapshotLocation {
     fn replace(&self, meta: &SnapshotMeta, data: &Bytes) -> Result<(), StorageError> {
         match self {
-            Kept::File(path) => {
+            SnapshotLocation::File(path) => {
                 let head = frame(KEY, &encode_snapshot(meta, data));
                 replace(path, &[&(head.len() as u32).to_le_bytes(), &head, data])
             }
-            Kept::On(disk) => disk.replace(meta, data),
+            SnapshotLocation::On(disk) => disk.replace(meta, data),
         }
     }
 
     fn load(&self) -> Result<Option<(SnapshotMeta, Bytes)>, StorageError> {
         match self {
-            Kept::File(path) => load(path),
-            Kept::On(disk) => disk.load(),
+            SnapshotLocation::File(path) => load(path),
+            SnapshotLocation::On(disk) => disk.load(),
         }
     }
 }
@@ -62,15 +62,15 @@ impl Kept {
 impl SnapshotStore {
     /// Opens the store and checks the snapshot in it.
     pub(crate) fn open(path: PathBuf) -> Result<(Self, Option<SnapshotMeta>), StorageError> {
-        Self::keep(Kept::File(path))
+        Self::keep(SnapshotLocation::File(path))
     }
 
     /// Like `open`, on a disk that is not a directory.
     pub(crate) fn on(disk: Box<dyn SnapshotDisk>) -> Result<(Self, Option<SnapshotMeta>), StorageError> {
-        Self::keep(Kept::On(disk))
+        Self::keep(SnapshotLocation::On(disk))
     }
 
-    fn keep(kept: Kept) -> Result<(Self, Option<SnapshotMeta>), StorageError> {
+    fn keep(kept: SnapshotLocation) -> Result<(Self, Option<SnapshotMeta>), StorageError> {
         let meta = kept.load()?.map(|(meta, _)| meta);
         let covered = meta.as_ref().and_then(|meta| meta.last_log_id);
         let store = Self { kept: Arc::new(kept), covered: Arc::new(Mutex::new(covered)) };
@@ -79,7 +79,7 @@ impl SnapshotStore {
 
     /// Replaces the latest snapshot by `data`, unless the latest one covers more. Durable when this returns.
     pub async fn save(&self, meta: &SnapshotMeta, data: Bytes) -> Result<(), StorageError> {
-        if let Kept::On(disk) = &*self.kept {
+        if let SnapshotLocation::On(disk) = &*self.kept {
             disk.wait(data.len()).await;
         }
         let (store, meta) = (self.clone(), meta.clone());

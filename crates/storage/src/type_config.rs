@@ -10,7 +10,7 @@ openraft::declare_raft_types!(
     /// several.
     pub TypeConfig:
         D = Proposal,
-        R = Applied,
+        R = ApplyResult,
         NodeId = u64,
         Node = NodeInfo,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
@@ -54,7 +54,7 @@ impl fmt::Display for NodeInfo {
 
 /// The result of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Applied {
+pub struct ApplyResult {
     /// The entry's index.
     pub revision: Revision,
     /// The events of its command, or why the command was rejected. Empty for entries that hold no command.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use primacy_core::NodeId;
-use primacy_storage::{Entry, Opened, StorageError, Vote, log_id, open};
+use primacy_storage::{Entry, StorageError, Store, Vote, log_id, open};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::fs;
@@ -19,7 +19,7 @@ const REMEDY: &str = "set the data directory aside";
 const SNAPSHOT: &[u8] = b"the state machine";
 
 /// A store with a history: entries of all kinds, a vote, a snapshot, a purge, and two restarts.
-struct Written {
+struct StoreFixture {
     dir: TempDir,
     entries: Vec<Entry>,
     vote: Vote,
@@ -27,12 +27,12 @@ struct Written {
 }
 
 /// Writes `count` entries in three runs. The second run purges a third of them.
-async fn written(count: u64) -> Written {
+async fn written(count: u64) -> StoreFixture {
     let dir = tempfile::tempdir().unwrap();
     let vote = Vote::new_committed(3, 7);
     let (sitting, snapshot_at) = (count / 3, count / 3 - 1);
     for part in 0..3 {
-        let Opened { mut log, snapshots, .. } = reopen(dir.path()).unwrap();
+        let Store { mut log, snapshots, .. } = reopen(dir.path()).unwrap();
         let indexes: Vec<u64> = (part * sitting..(part + 1) * sitting).collect();
         for some in indexes.chunks((indexes.len() / 20).max(5)) {
             append(&mut log, some.iter().map(|index| assorted(log_id(2, *index))).collect()).await.unwrap();
@@ -45,7 +45,7 @@ async fn written(count: u64) -> Written {
     }
     let entries = (sitting..3 * sitting).map(|index| assorted(log_id(2, index))).collect();
     wait_until_closed(dir.path());
-    Written { dir, entries, vote, snapshot_at }
+    StoreFixture { dir, entries, vote, snapshot_at }
 }
 
 /// Waits until the writer of a dropped store has released the directory.
@@ -60,7 +60,7 @@ fn wait_until_closed(dir: &Path) {
 
 /// Opens `dir`, in which something was damaged. Either everything is there, or it is refused without a
 /// change.
-async fn intact_or_refused(written: &Written, dir: &Path, what: &str) -> Option<StorageError> {
+async fn intact_or_refused(written: &StoreFixture, dir: &Path, what: &str) -> Option<StorageError> {
     let before = content(dir);
     match reopen(dir) {
         Ok(mut opened) => {
@@ -82,7 +82,7 @@ async fn intact_or_refused(written: &Written, dir: &Path, what: &str) -> Option<
 }
 
 /// A copy of the store with a change in one file.
-fn damaged(written: &Written, file: &str, damage: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
+fn damaged(written: &StoreFixture, file: &str, damage: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     copy(written.dir.path(), dir.path());
     let path = dir.path().join(file);
@@ -194,13 +194,13 @@ async fn a_truncated_log_is_refused() {
 #[tokio::test]
 async fn an_older_copy_of_the_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let Opened { mut log, .. } = reopen(dir.path()).unwrap();
+    let Store { mut log, .. } = reopen(dir.path()).unwrap();
     append(&mut log, vec![assorted(log_id(1, 0))]).await.unwrap();
     drop(log);
     wait_until_closed(dir.path());
     let former = tempfile::tempdir().unwrap();
     copy(&dir.path().join("log/segments"), former.path());
-    let Opened { mut log, .. } = reopen(dir.path()).unwrap();
+    let Store { mut log, .. } = reopen(dir.path()).unwrap();
     log.save_vote(&Vote::new(9, 7)).await.unwrap();
     drop(log);
     wait_until_closed(dir.path());

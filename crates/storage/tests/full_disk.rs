@@ -6,14 +6,14 @@ use crate::common::{all, append, command, reopen, snapshot_meta};
 use bytes::Bytes;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use openraft::storage::RaftLogStorage;
-use primacy_storage::{Entry, Opened, Vote, log_id};
+use primacy_storage::{Entry, Store, Vote, log_id};
 use std::path::Path;
 use tempfile::TempDir;
 
 /// A tmpfs, unmounted when dropped.
-struct Disk(TempDir);
+struct Tmpfs(TempDir);
 
-impl Disk {
+impl Tmpfs {
     fn mount(mib: u32) -> nix::Result<Self> {
         let dir = tempfile::tempdir().unwrap();
         let options = format!("size={mib}m");
@@ -32,7 +32,7 @@ impl Disk {
     }
 }
 
-impl Drop for Disk {
+impl Drop for Tmpfs {
     fn drop(&mut self) {
         umount2(self.path(), MntFlags::MNT_DETACH).unwrap();
     }
@@ -40,12 +40,12 @@ impl Drop for Disk {
 
 #[tokio::test]
 async fn a_full_disk_loses_no_acknowledged_entry() {
-    let disk = match Disk::mount(4) {
+    let disk = match Tmpfs::mount(4) {
         Ok(disk) => disk,
         Err(reason) => return println!("skipped: mounting a tmpfs needs root ({reason})"),
     };
     let entry = |index| Entry { log_id: log_id(1, index), payload: command(3_000) };
-    let Opened { mut log, snapshots, .. } = reopen(disk.path()).unwrap();
+    let Store { mut log, snapshots, .. } = reopen(disk.path()).unwrap();
     let vote = Vote::new(1, 7);
     log.save_vote(&vote).await.unwrap();
     let mut acknowledged = 0;
@@ -73,7 +73,7 @@ async fn a_full_disk_loses_no_acknowledged_entry() {
     assert!(refused.to_string().contains("free some space"), "{refused}");
 
     disk.resize(64);
-    let Opened { mut log, .. } = reopen(disk.path()).unwrap();
+    let Store { mut log, .. } = reopen(disk.path()).unwrap();
     let found = all(&mut log).await;
     assert!(found.len() as u64 >= acknowledged, "{} of {acknowledged} entries are left", found.len());
     assert!(found.iter().enumerate().all(|(index, found)| *found == entry(index as u64)));

@@ -10,7 +10,7 @@ mod common;
 use common::{all, append, command, marked, reopen, snapshot_meta};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
-use primacy_storage::{Entry, Opened, Payload, Proposal, Vote, log_id};
+use primacy_storage::{Entry, Payload, Proposal, Store, Vote, log_id};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ const SEED: &str = "PRIMACY_TEST_WRITER_SEED";
 
 /// What the store must hold after a kill.
 #[derive(Default)]
-struct Promised {
+struct ExpectedContent {
     /// The mark of each acknowledged entry that the writer did not start to remove.
     entries: BTreeMap<u64, u64>,
     vote: u64,
@@ -34,7 +34,7 @@ struct Promised {
     purged: Option<u64>,
 }
 
-impl Promised {
+impl ExpectedContent {
     /// Reads the output of a killed writer.
     fn hear(&mut self, said: &str) {
         // The last line may be incomplete.
@@ -53,7 +53,7 @@ impl Promised {
         }
     }
 
-    async fn check(&self, opened: &mut Opened) {
+    async fn check(&self, opened: &mut Store) {
         let found: BTreeMap<u64, u64> =
             all(&mut opened.log).await.iter().map(|e| (e.log_id.index, mark(e))).collect();
         let state = opened.log.get_log_state().await.unwrap();
@@ -89,7 +89,7 @@ fn say(line: &str) {
 /// Appends, truncates, votes, snapshots and purges until it is killed.
 async fn write_until_killed(dir: &Path, seed: u64) {
     let mut rng = SmallRng::seed_from_u64(seed);
-    let Opened { mut log, snapshots, .. } = reopen(dir).unwrap();
+    let Store { mut log, snapshots, .. } = reopen(dir).unwrap();
     let mut term = log.read_vote().await.unwrap().map_or(0, |vote| vote.leader_id.term);
     loop {
         let state = log.get_log_state().await.unwrap();
@@ -171,7 +171,7 @@ async fn a_hundred_kills_lose_no_acknowledged_entry() {
         std::env::var("PRIMACY_TEST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("PRIMACY_TEST_SEED={seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
-    let mut promised = Promised::default();
+    let mut promised = ExpectedContent::default();
     let started = Instant::now();
     for kill in 0..KILLS {
         let life = Duration::from_millis(rng.random_range(LIFE_MS));

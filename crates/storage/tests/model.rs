@@ -6,7 +6,7 @@ use crate::common::{all, append, assorted, command, marked, reopen, snapshot_met
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
-use primacy_storage::{Entry, LogId, LogStore, Opened, TypeConfig, log_id};
+use primacy_storage::{Entry, LogId, LogStore, Store, TypeConfig, log_id};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::fs;
@@ -48,7 +48,7 @@ async fn append_soon(log: &mut LogStore, entries: Vec<Entry>) {
     log.append(entries, IOFlushed::signal(done)).await.unwrap();
 }
 
-async fn change(model: &mut Model, opened: &mut Opened, term: u64, rng: &mut SmallRng) {
+async fn change(model: &mut Model, opened: &mut Store, term: u64, rng: &mut SmallRng) {
     let next = model.next();
     match rng.random_range(0..20) {
         0 if !model.entries.is_empty() => {

@@ -8,7 +8,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use primacy_core::{NodeId, Revision};
 use primacy_storage::{
-    Applied, LogId, LogStore, Payload, SeamRuntime, SnapshotMeta, SnapshotStore, StoredMembership,
+    ApplyResult, LogId, LogStore, Payload, SeamRuntime, SnapshotMeta, SnapshotStore, StoredMembership,
     TypeConfig, open,
 };
 use std::io;
@@ -54,7 +54,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 self.membership = StoredMembership::new(self.last, membership);
             }
             if let Some(responder) = responder {
-                responder.send(Applied { revision: Revision(entry.log_id.index), outcome: Ok(Vec::new()) });
+                responder
+                    .send(ApplyResult { revision: Revision(entry.log_id.index), outcome: Ok(Vec::new()) });
             }
         }
         Ok(())

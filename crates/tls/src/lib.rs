@@ -13,4 +13,4 @@ mod stream;
 
 pub use certificate::{Certificate, NodeNames};
 pub use material::{Pems, Unusable};
-pub use stream::{Protocol, Secured, Tls};
+pub use stream::{Protocol, Tls, TrustedStream};

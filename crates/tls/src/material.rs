@@ -51,7 +51,7 @@ impl Unusable {
 }
 
 /// What one set of files gives.
-pub(crate) struct Material {
+pub(crate) struct TlsConfigs {
     pub(crate) client: ClientConfig,
     /// None without an own certificate.
     pub(crate) server: Option<ServerConfig>,
@@ -62,8 +62,8 @@ pub(crate) struct Material {
     of_clients: Arc<dyn ClientCertVerifier>,
 }
 
-impl Material {
-    pub(crate) fn new(pems: &Pems, now: WallTime) -> Result<Material, Unusable> {
+impl TlsConfigs {
+    pub(crate) fn new(pems: &Pems, now: WallTime) -> Result<TlsConfigs, Unusable> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let (roots, mut ends_at) = roots(&pems.ca, now)?;
         let crls = pems.crl.as_deref().map(crls).transpose()?.unwrap_or_default();
@@ -107,7 +107,7 @@ impl Material {
         };
         // A resumed session would skip the check of the certificate.
         client.resumption = Resumption::disabled();
-        Ok(Material { client, server, chain, ends_at, of_servers, of_clients })
+        Ok(TlsConfigs { client, server, chain, ends_at, of_servers, of_clients })
     }
 
     /// Checks the chain of a server with that name, or that of a client. A client may have none.

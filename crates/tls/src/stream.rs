@@ -1,6 +1,6 @@
 //! Handshakes with the present files, and connections that end when their peer is no longer trusted.
 
-use crate::material::{Material, unix};
+use crate::material::{TlsConfigs, unix};
 use crate::{Certificate, NodeNames, Pems, Unusable};
 use arc_swap::ArcSwap;
 use primacy_core::{Identity, NodeId, WallTime};
@@ -33,7 +33,7 @@ impl Protocol {
 
 /// The present certificates of a node or a client. Clones share them.
 #[derive(Clone)]
-pub struct Tls(Arc<ArcSwap<Material>>);
+pub struct Tls(Arc<ArcSwap<TlsConfigs>>);
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -47,7 +47,7 @@ impl Tls {
     /// # Errors
     /// The first file that is damaged, has expired, or does not belong to the others.
     pub fn new(pems: &Pems, now: WallTime) -> Result<Tls, Unusable> {
-        Ok(Tls(Arc::new(ArcSwap::from_pointee(Material::new(pems, now)?))))
+        Ok(Tls(Arc::new(ArcSwap::from_pointee(TlsConfigs::new(pems, now)?))))
     }
 
     /// Checks that the other nodes would accept the own certificate as that of `node`, in both directions.
@@ -105,7 +105,7 @@ impl Tls {
         &self,
         stream: S,
         protocol: Protocol,
-    ) -> io::Result<Secured<S>> {
+    ) -> io::Result<TrustedStream<S>> {
         let material = self.0.load_full();
         let mut config =
             material.server.clone().ok_or_else(|| io::Error::other("there is no own certificate"))?;
@@ -123,7 +123,7 @@ impl Tls {
         stream: S,
         name: &str,
         protocol: Protocol,
-    ) -> io::Result<Secured<S>> {
+    ) -> io::Result<TrustedStream<S>> {
         let (material, name) =
             (self.0.load_full(), ServerName::try_from(name.to_owned()).map_err(io::Error::other)?);
         let mut config = material.client.clone();
@@ -136,24 +136,24 @@ impl Tls {
         &self,
         stream: TlsStream<S>,
         server: Option<ServerName<'static>>,
-        checked: Arc<Material>,
-    ) -> Secured<S> {
-        Secured { stream, server, opened_at: UnixTime::now(), checked, present: self.clone() }
+        checked: Arc<TlsConfigs>,
+    ) -> TrustedStream<S> {
+        TrustedStream { stream, server, opened_at: UnixTime::now(), checked, present: self.clone() }
     }
 }
 
 /// A connection after its handshake. Reads and writes fail once new files refuse its peer.
-pub struct Secured<S> {
+pub struct TrustedStream<S> {
     stream: TlsStream<S>,
     /// The name that the peer has proven, if it is the server.
     server: Option<ServerName<'static>>,
     opened_at: UnixTime,
     /// The files by which the peer was checked last.
-    checked: Arc<Material>,
+    checked: Arc<TlsConfigs>,
     present: Tls,
 }
 
-impl<S> Secured<S> {
+impl<S> TrustedStream<S> {
     /// The certificate of the peer, if it has shown one.
     pub fn peer(&self) -> Option<Certificate> {
         Certificate::read(self.chain().first()?)
@@ -174,7 +174,7 @@ impl<S> Secured<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TrustedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -185,7 +185,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Secured<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TrustedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.check()?;
         Pin::new(&mut self.stream).poll_write(cx, buf)

@@ -3,7 +3,7 @@
 
 use primacy_core::{NodeId, WallTime};
 use primacy_tls::issue::{Authority, Issued};
-use primacy_tls::{NodeNames, Pems, Protocol, Secured, Tls};
+use primacy_tls::{NodeNames, Pems, Protocol, Tls, TrustedStream};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -47,7 +47,7 @@ impl Pki {
 async fn connect(
     client: &Tls,
     server: &Tls,
-) -> std::io::Result<(Secured<DuplexStream>, Secured<DuplexStream>)> {
+) -> std::io::Result<(TrustedStream<DuplexStream>, TrustedStream<DuplexStream>)> {
     let ((near, far), name) = (tokio::io::duplex(1 << 16), names().of(NodeId(1)));
     tokio::try_join!(client.connect(near, &name, Protocol::Grpc), server.accept(far, Protocol::Grpc))
 }

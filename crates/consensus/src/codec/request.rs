@@ -2,7 +2,7 @@
 
 use super::entry::{entry_from, entry_to};
 use super::{log_id_from, log_id_to, required, vote_from, vote_to};
-use crate::authority::Knowledge;
+use crate::authority::CommitBound;
 use crate::echo::FollowerAnswer;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(crate) fn append_to(
     request: &AppendEntriesRequest<TypeConfig>,
     header: Option<v1::RaftHeader>,
-    knowledge: Option<Knowledge>,
+    commit_bound: Option<CommitBound>,
     heard: Option<FollowerAnswer>,
     now: Moment,
 ) -> v1::AppendRequest {
@@ -28,10 +28,10 @@ pub(crate) fn append_to(
         prev: request.prev_log_id.as_ref().map(log_id_to),
         entries: request.entries.iter().map(entry_to).collect(),
         committed: request.leader_commit.as_ref().map(log_id_to),
-        quorum_age_us: knowledge.map(|known| now.since(known.at).as_micros() as u64),
+        quorum_age_us: commit_bound.map(|known| now.since(known.at).as_micros() as u64),
         follower_time: heard.as_ref().map(FollowerAnswer::time),
         follower_time_age_us: heard.map_or(0, |heard| heard.age(now).as_micros() as u64),
-        quorum_committed_next: knowledge.map_or(0, |known| known.next),
+        quorum_committed_next: commit_bound.map_or(0, |known| known.next),
     }
 }
 

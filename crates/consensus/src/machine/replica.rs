@@ -5,7 +5,9 @@ use openraft::storage::EntryResponder;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use primacy_core::{Moment, NodeId, Revision, State, Term};
 use primacy_runtime::watch;
-use primacy_storage::{Applied, Entry, LogId, Payload, Proposal, SnapshotMeta, StoredMembership, TypeConfig};
+use primacy_storage::{
+    ApplyResult, Entry, LogId, Payload, Proposal, SnapshotMeta, StoredMembership, TypeConfig,
+};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -168,7 +170,7 @@ impl Replica {
 }
 
 impl Content {
-    fn apply(&mut self, entry: &Entry) -> Applied {
+    fn apply(&mut self, entry: &Entry) -> ApplyResult {
         let outcome = match &entry.payload {
             Payload::Normal(Proposal::Command(command)) => self.state.apply(entry.log_id.index, command),
             Payload::Normal(Proposal::RegisterNode { node, store_id }) => {
@@ -182,6 +184,6 @@ impl Content {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
         self.applied = Some(entry.log_id);
-        Applied { revision: self.state.revision, outcome }
+        ApplyResult { revision: self.state.revision, outcome }
     }
 }

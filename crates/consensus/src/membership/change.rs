@@ -42,7 +42,7 @@ pub(crate) async fn add_learner(core: Arc<Core>, node: Peer, within: Duration) -
         );
         return Err(refused("node_exists", message));
     }
-    core.acquaint(&node, deadline).await?;
+    core.check_and_register(&node, deadline).await?;
     let info = NodeInfo { site: node.site.to_string(), address: node.address.clone() };
     change(core.clone(), Change::AddNodes(BTreeMap::from([(node.id.0, info)])), deadline).await?;
     core.caught_up(node.id, deadline).await
@@ -167,7 +167,7 @@ impl Core {
 
     /// Checks the site and the data directory of a node that is to be added, and registers a new data
     /// directory.
-    async fn acquaint(&self, node: &Peer, deadline: Moment) -> Result<(), ChangeError> {
+    async fn check_and_register(&self, node: &Peer, deadline: Moment) -> Result<(), ChangeError> {
         let store = self.replica().store_of(node.id);
         let asked_at = primacy_runtime::now();
         let patience = |status: &Status| match status.code() {

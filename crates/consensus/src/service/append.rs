@@ -76,7 +76,7 @@ pub(super) async fn once(service: Service, request: v1::AppendRequest) -> Result
 
 /// Shared by the two halves of a stream: one half reads requests, the other answers them in the same order.
 #[derive(Default)]
-struct Shared {
+struct StreamState {
     commit_reports: VecDeque<CommitReport>,
     refused: Option<Status>,
 }
@@ -88,7 +88,7 @@ pub(super) async fn stream(
     let first = primacy_runtime::timeout(IDLE_MAX, requests.next()).await.ok().flatten();
     let first = first.ok_or_else(|| Status::from(WireError::missing("the first request")))?;
     service.admit(first.header.as_ref())?;
-    let shared = Arc::new(Mutex::new(Shared::default()));
+    let shared = Arc::new(Mutex::new(StreamState::default()));
     let input = readable(service.clone(), stream::iter([first]).chain(requests).boxed(), shared.clone());
     let answers = service.core.raft.stream_append(input).boxed();
     let replies = stream::unfold(Some((answers, shared)), move |state| {
@@ -120,7 +120,7 @@ pub(super) async fn stream(
 fn readable(
     service: Service,
     requests: Requests<v1::AppendRequest>,
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<StreamState>>,
 ) -> stream::BoxStream<'static, AppendEntriesRequest<TypeConfig>> {
     stream::unfold((service, requests, shared), |(service, mut requests, shared)| async move {
         let request = primacy_runtime::timeout(IDLE_MAX, requests.next()).await.ok().flatten()?;

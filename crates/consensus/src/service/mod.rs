@@ -44,7 +44,7 @@ impl Service {
     }
 
     /// Checks that the request comes from this cluster and is meant for this node. Returns the sender.
-    fn acquaint(&self, header: Option<&v1::RaftHeader>) -> Result<NodeId, Status> {
+    fn check_header(&self, header: Option<&v1::RaftHeader>) -> Result<NodeId, Status> {
         let header = header.ok_or_else(|| WireError::missing("header"))?;
         let config = self.core.config();
         if header.from_node == 0 || header.from_store_id == 0 {
@@ -68,7 +68,7 @@ impl Service {
     /// Checks the data directories of the sender and of this node. Starts taking part when the sender names
     /// this node's data directory.
     fn admit(&self, header: Option<&v1::RaftHeader>) -> Result<(), Status> {
-        let from = self.acquaint(header)?;
+        let from = self.check_header(header)?;
         if let Some(why) = self.core.halt_reason() {
             return Err(stopped(why));
         }
@@ -125,7 +125,7 @@ impl Link for Service {
             // A promise to a leader whose process is gone no longer binds this node.
             request.leadership_transfer |= core.promised_leader_is_gone().await;
             if !request.leadership_transfer {
-                core.owes_nothing()?;
+                core.check_may_vote()?;
             }
             core.raft.vote(request).await.map_err(stopped)
         })
@@ -133,7 +133,7 @@ impl Link for Service {
 
     fn pre_vote(&self, request: v1::VoteRequest) -> Reply<v1::VoteResponse> {
         self.answer_vote(request, |core, request| async move {
-            core.owes_nothing()?;
+            core.check_may_vote()?;
             core.raft.pre_vote(request).await.map_err(stopped)
         })
     }
@@ -160,7 +160,7 @@ impl Link for Service {
     /// A node answers this before it takes part, because an empty node needs these answers to found the
     /// cluster.
     fn identify(&self, request: v1::IdentifyRequest) -> Reply<v1::IdentifyResponse> {
-        let acquainted = self.acquaint(request.header.as_ref());
+        let acquainted = self.check_header(request.header.as_ref());
         let core = self.core.clone();
         async move {
             let from = acquainted?;

@@ -47,7 +47,7 @@ impl Transport for Grpc {
                     ));
                 Arc::new(GrpcLink { channel })
             }
-            Err(e) => Arc::new(NoLink { reason: format!("{:?} is no address: {e}", peer.address) }),
+            Err(e) => Arc::new(InvalidLink { reason: format!("{:?} is no address: {e}", peer.address) }),
         }
     }
 
@@ -105,7 +105,7 @@ macro_rules! call {
 impl Link for GrpcLink {
     fn append(&self, requests: Requests<v1::AppendRequest>) -> Reply<Replies<v1::AppendResponse>> {
         let mut client = self.client();
-        let request = Request::new(Named(requests));
+        let request = Request::new(RequestStream(requests));
         async move { Ok(client.append(request).await?.into_inner().boxed()) }.boxed()
     }
 
@@ -125,7 +125,7 @@ impl Link for GrpcLink {
         &self,
         parts: Requests<v1::InstallSnapshotRequest>,
     ) -> Reply<v1::InstallSnapshotResponse> {
-        let parts = Named(parts);
+        let parts = RequestStream(parts);
         call!(self, install_snapshot, parts)
     }
 
@@ -140,9 +140,9 @@ impl Link for GrpcLink {
 
 /// Gives the boxed stream a named type: the compiler cannot prove that a future which holds the boxed stream
 /// is `Send`.
-struct Named<T>(Requests<T>);
+struct RequestStream<T>(Requests<T>);
 
-impl<T> Stream for Named<T> {
+impl<T> Stream for RequestStream<T> {
     type Item = T;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
@@ -151,18 +151,18 @@ impl<T> Stream for Named<T> {
 }
 
 /// The link to a peer whose address is invalid.
-struct NoLink {
+struct InvalidLink {
     reason: String,
 }
 
-impl NoLink {
+impl InvalidLink {
     fn refuse<T: Send + 'static>(&self) -> Reply<T> {
         let status = Status::unavailable(self.reason.clone());
         async move { Err(status) }.boxed()
     }
 }
 
-impl Link for NoLink {
+impl Link for InvalidLink {
     fn append(&self, _: Requests<v1::AppendRequest>) -> Reply<Replies<v1::AppendResponse>> {
         self.refuse()
     }

@@ -1,13 +1,13 @@
 //! The nodes found one cluster in any order of their start. A node with an emptied data directory is refused.
 
-use crate::support::{Site, all_hold, eventually, leader, propose, registered, within};
+use crate::support::{ClusterSetup, all_hold, eventually, leader, propose, registered, within};
 use primacy_consensus::{Halted, StartError};
 use primacy_core::NodeId;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_found_the_cluster_in_any_order_and_a_late_one_joins() {
     for order in [[1, 2, 3], [3, 1, 2], [2, 3, 1]] {
-        let site = Site::new(3);
+        let site = ClusterSetup::new(3);
         let first = site.start(order[0]).await;
         let alone = tokio::time::timeout(std::time::Duration::from_millis(300), async {
             eventually("nothing", async || if first.leads() { Ok(()) } else { Err(String::new()) }).await;
@@ -35,7 +35,7 @@ async fn nodes_found_the_cluster_in_any_order_and_a_late_one_joins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_is_a_cluster() {
-    let site = Site::new(1);
+    let site = ClusterSetup::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;
     propose(&nodes[0], 1).await;
@@ -45,7 +45,7 @@ async fn a_single_node_is_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_an_emptied_directory_does_not_start() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     leader(&nodes).await;
     registered(&nodes[0], 1, 3).await;
@@ -67,7 +67,7 @@ async fn a_node_with_an_emptied_directory_does_not_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_an_emptied_directory_halts_when_the_others_return() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let nodes = site.start_all().await;
     leader(&nodes).await;
     registered(&nodes[0], 1, 3).await;
@@ -82,7 +82,7 @@ async fn a_node_with_an_emptied_directory_halts_when_the_others_return() {
     leader(&[one, two]).await;
 }
 
-async fn empty(site: &Site, id: u64) {
+async fn empty(site: &ClusterSetup, id: u64) {
     eventually("an empty directory", async || {
         let dir = site.dir(id);
         std::fs::remove_dir_all(&dir).or_else(|e| if dir.exists() { Err(e.to_string()) } else { Ok(()) })
@@ -92,7 +92,7 @@ async fn empty(site: &Site, id: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_of_another_cluster_are_refused() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let ours = [site.start(1).await, site.start(2).await];
     leader(&ours).await;
     let mut config = site.config(3);

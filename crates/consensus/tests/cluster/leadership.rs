@@ -1,12 +1,12 @@
 //! There is one leader at a time, also after a kill and a transfer.
 
-use crate::support::{SOON, Site, TIMINGS, all_hold, eventually, leader, propose, within};
+use crate::support::{ClusterSetup, SOON, TIMINGS, all_hold, eventually, leader, propose, within};
 use primacy_consensus::{ChangeError, ProposeError};
 use primacy_core::NodeId;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_and_nothing_committed_is_lost() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     for n in 1..=20 {
@@ -23,7 +23,7 @@ async fn a_killed_leader_is_replaced_and_nothing_committed_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_says_who_leads_and_proposes_nothing() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     let (id, address) = (leading as u64 + 1, site.founding[leading].address.clone());
@@ -48,7 +48,7 @@ async fn a_follower_says_who_leads_and_proposes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_to_the_named_node() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -68,7 +68,7 @@ async fn leadership_is_transferred_to_the_named_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_not_transferred_to_a_dead_node() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     let gone = (leading + 1) % 3;
@@ -88,7 +88,7 @@ async fn leadership_is_not_transferred_to_a_dead_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_transfers_leadership_before_it_shuts_down() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -108,7 +108,7 @@ async fn a_leader_transfers_leadership_before_it_shuts_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn linearizable_reads_see_earlier_writes() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let nodes = site.start_all().await;
     let leading = &nodes[leader(&nodes).await];
     let reader = |n: u64| async move {
@@ -129,7 +129,7 @@ async fn linearizable_reads_see_earlier_writes() {
 /// The threads that wait for the lock of the state are blocked, so this needs more of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 16)]
 async fn a_read_by_lease_sees_what_a_follower_has_applied() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let nodes = site.start_all().await;
     let at = leader(&nodes).await;
     let (leading, follower) = (&nodes[at], &nodes[(at + 1) % 3]);

@@ -1,11 +1,11 @@
 //! Adding, promoting and removing nodes. No id is used twice.
 
-use crate::support::{Node, SOON, Site, all_hold, eventually, leader, peer, propose, registered};
+use crate::support::{ClusterSetup, Node, SOON, all_hold, eventually, leader, peer, propose, registered};
 use primacy_consensus::{ChangeError, Peer};
 use primacy_core::NodeId;
 
 /// Starts a node that is not in the founding list.
-async fn join(site: &Site, id: u64) -> (Node, Peer) {
+async fn join(site: &ClusterSetup, id: u64) -> (Node, Peer) {
     let config = site.config(id);
     let me = peer(id, &config.address);
     (site.try_start(config).await.unwrap(), me)
@@ -13,7 +13,7 @@ async fn join(site: &Site, id: u64) -> (Node, Peer) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_added_promoted_and_removed() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -50,7 +50,7 @@ async fn a_node_is_added_promoted_and_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_node_is_replaced_under_a_new_id_and_not_under_the_old_one() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
@@ -77,7 +77,7 @@ async fn a_lost_node_is_replaced_under_a_new_id_and_not_under_the_old_one() {
     assert!(refused.to_string().ends_with("join under a new id"), "{refused}");
 
     // The lost id again, on another machine with another data directory.
-    let elsewhere = Site::new(3);
+    let elsewhere = ClusterSetup::new(3);
     let mut config = elsewhere.config(lost_id.0);
     config.founding.retain(|peer| peer.id == lost_id);
     config.founding.push(peer(77, "127.0.0.1:1"));
@@ -97,7 +97,7 @@ async fn a_lost_node_is_replaced_under_a_new_id_and_not_under_the_old_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn harmful_membership_changes_are_refused() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     let follower = (leading + 1) % 3;
@@ -133,7 +133,7 @@ async fn harmful_membership_changes_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_leader_steps_down() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;

@@ -99,8 +99,8 @@ struct NodeTransport {
 }
 
 impl NodeTransport {
-    fn way(&self, peer: &Peer) -> Way {
-        Way { mesh: self.mesh.clone(), from: self.from, to: peer.id.0 }
+    fn way(&self, peer: &Peer) -> MeshLink {
+        MeshLink { mesh: self.mesh.clone(), from: self.from, to: peer.id.0 }
     }
 }
 
@@ -138,13 +138,13 @@ impl Transport for NodeTransport {
 
 /// The two directions between one node and another.
 #[derive(Clone)]
-struct Way {
+struct MeshLink {
     mesh: Mesh,
     from: u64,
     to: u64,
 }
 
-impl Way {
+impl MeshLink {
     async fn pass(&self, from: u64, to: u64) {
         let mut cuts = self.mesh.cuts.subscribe();
         // Cannot fail: the mesh outlives its messages.
@@ -207,7 +207,7 @@ impl Way {
     }
 }
 
-impl Link for Way {
+impl Link for MeshLink {
     fn append(&self, requests: Requests<v1::AppendRequest>) -> Reply<Replies<v1::AppendResponse>> {
         let way = self.clone();
         let held = self.clone();

@@ -1,14 +1,14 @@
 //! Network cuts: terms do not rise without need, and a node without a quorum claims no leadership.
 
 use crate::mesh::Mesh;
-use crate::support::{Node, SOON, Site, TIMINGS, all_hold, eventually, leader, mark, propose};
+use crate::support::{ClusterSetup, Node, SOON, TIMINGS, all_hold, eventually, leader, mark, propose};
 use primacy_consensus::{ProposeError, ReadError};
 use std::time::{Duration, Instant};
 
-async fn meshed(count: u64) -> (Mesh, Site, Vec<Node>) {
+async fn meshed(count: u64) -> (Mesh, ClusterSetup, Vec<Node>) {
     let mesh = Mesh::new();
     let carrier = mesh.clone();
-    let site = Site::over(count, move |id| carrier.transport(id));
+    let site = ClusterSetup::over(count, move |id| carrier.transport(id));
     let mut nodes = vec![];
     for id in 1..=count {
         let node = site.start(id).await;

@@ -1,10 +1,10 @@
 //! Committed entries survive a restart, and reach a node that was away.
 
-use crate::support::{SOON, Site, all_hold, eventually, leader, propose};
+use crate::support::{ClusterSetup, SOON, all_hold, eventually, leader, propose};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_of_all_nodes_loses_no_committed_entry() {
-    let site = Site::new(3);
+    let site = ClusterSetup::new(3);
     let nodes = site.start_all().await;
     let leading = leader(&nodes).await;
     for n in 1..=10 {
@@ -21,7 +21,7 @@ async fn a_restart_of_all_nodes_loses_no_committed_entry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_opens_again_after_a_clean_stop() {
-    let site = Site::new(1);
+    let site = ClusterSetup::new(1);
     for n in 1..=3 {
         let nodes = site.start_all().await;
         leader(&nodes).await;
@@ -35,7 +35,7 @@ async fn a_data_directory_opens_again_after_a_clean_stop() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lags_too_far_installs_a_snapshot() {
-    let mut site = Site::new(3);
+    let mut site = ClusterSetup::new(3);
     site.snapshot_every = 50;
     let mut nodes = site.start_all().await;
     let leading = leader(&nodes).await;
@@ -63,7 +63,7 @@ async fn a_node_that_lags_too_far_installs_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_node_refuses_proposals_and_reads() {
-    let site = Site::new(1);
+    let site = ClusterSetup::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;
     nodes[0].consensus.stop().await;

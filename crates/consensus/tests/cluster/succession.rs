@@ -1,7 +1,7 @@
 //! The voters replace a leader whose process is gone without waiting for its lease.
 
 use crate::mesh::Mesh;
-use crate::support::{Node, Site, eventually, leader, mark, propose};
+use crate::support::{ClusterSetup, Node, eventually, leader, mark, propose};
 use primacy_consensus::{Config, Consensus, Timings};
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const SLOW: Timings = Timings {
 /// Well below `election_max + election_min`, the earliest election after a leader has fallen silent.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_secs(7);
 
-async fn started() -> (Site, Vec<Node>) {
-    let site = Site::new(3);
+async fn started() -> (ClusterSetup, Vec<Node>) {
+    let site = ClusterSetup::new(3);
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let mut config = site.config(id);
@@ -46,7 +46,7 @@ async fn the_voters_replace_a_dead_leader_before_its_lease_ends() {
 async fn a_leader_that_still_listens_while_it_exits_is_replaced_before_its_lease_ends() {
     let mesh = Mesh::new();
     let carrier = mesh.clone();
-    let (site, mut nodes) = (Site::over(3, move |id| carrier.transport(id)), Vec::new());
+    let (site, mut nodes) = (ClusterSetup::over(3, move |id| carrier.transport(id)), Vec::new());
     for id in 1..=3 {
         let node = site.try_start(Config { timings: SLOW, ..site.config(id) }).await.unwrap();
         mesh.join(id, &node.consensus);

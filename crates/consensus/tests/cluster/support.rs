@@ -112,14 +112,14 @@ impl Drop for Node {
 }
 
 /// The configuration of a cluster, from which nodes are started one by one.
-pub(crate) struct Site {
+pub(crate) struct ClusterSetup {
     dirs: tempfile::TempDir,
     pub(crate) founding: Vec<Peer>,
     pub(crate) snapshot_every: u64,
     transport: Arc<dyn Fn(u64) -> Arc<dyn Transport>>,
 }
 
-impl Site {
+impl ClusterSetup {
     pub(crate) fn new(nodes: u64) -> Self {
         Self::over(nodes, |_| Arc::new(Grpc(Arc::new(primacy_consensus::Plain))))
     }

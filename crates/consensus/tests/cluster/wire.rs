@@ -1,6 +1,6 @@
 //! A malformed request is refused, the answer names the field, and the node goes on.
 
-use crate::support::{SOON, Site, leader, propose};
+use crate::support::{ClusterSetup, SOON, leader, propose};
 use primacy_wire::v1;
 use tonic::Code;
 
@@ -62,7 +62,7 @@ fn appends() -> Vec<(&'static str, v1::AppendRequest)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_requests_are_invalid_arguments() {
-    let site = Site::new(1);
+    let site = ClusterSetup::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;
     let service = nodes[0].consensus.service();
@@ -109,7 +109,7 @@ async fn malformed_requests_are_invalid_arguments() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_malformed_snapshot_is_an_invalid_argument() {
     use v1::install_snapshot_request::Part;
-    let site = Site::new(1);
+    let site = ClusterSetup::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;
     let service = nodes[0].consensus.service();
@@ -155,7 +155,7 @@ async fn a_malformed_snapshot_is_an_invalid_argument() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_for_another_node_is_refused() {
-    let site = Site::new(1);
+    let site = ClusterSetup::new(1);
     let nodes = site.start_all().await;
     leader(&nodes).await;
     let mut to_another = header().unwrap();

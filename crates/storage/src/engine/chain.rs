@@ -3,14 +3,14 @@
 
 use super::Link;
 use super::table::parts;
-use crate::record::{Fault, Key, Linked, State, decode_entry};
+use crate::record::{ChainedEntry, Fault, Key, State, decode_entry};
 use crate::{Entry, LogId};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
 /// A log that passed the checks.
 #[derive(Debug)]
-pub(crate) struct Loaded {
+pub(crate) struct CheckedLog {
     pub(crate) state: State,
     /// The index of the first entry; meaningless when there is none.
     pub(crate) first: u64,
@@ -49,7 +49,7 @@ impl Chain {
     pub(crate) fn entry(&mut self, index: u64, body: Bytes) -> Result<(), Fault> {
         let name = Key::Entry(index);
         let parts = parts(&body);
-        let Linked { entry, previous_link, checksum } = decode_entry(index, body)?;
+        let ChainedEntry { entry, previous_link, checksum } = decode_entry(index, body)?;
         match self.first {
             None => (self.first, self.entered_by) = (Some(index), previous_link),
             Some(first) if first + self.links.len() as u64 != index => {
@@ -69,7 +69,7 @@ impl Chain {
     }
 
     /// Compares the entries with the ends that the state names.
-    pub(crate) fn finish(self) -> Result<Loaded, Fault> {
+    pub(crate) fn finish(self) -> Result<CheckedLog, Fault> {
         let state = self.state;
         let found_last = self.tail.back().map(|entry| entry.log_id).or(state.purged);
         if found_last != state.last {
@@ -91,7 +91,7 @@ impl Chain {
             }
         }
         let first = self.first.unwrap_or(0);
-        Ok(Loaded { state, first, links: self.links, tail: self.tail })
+        Ok(CheckedLog { state, first, links: self.links, tail: self.tail })
     }
 }
 

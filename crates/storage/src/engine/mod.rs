@@ -10,9 +10,9 @@ mod source;
 mod table;
 mod watermark;
 
-pub(crate) use chain::{Chain, Loaded};
+pub(crate) use chain::{Chain, CheckedLog};
 pub(crate) use source::Source;
-pub(crate) use table::{Changes, Copier, table};
+pub(crate) use table::{Copier, TableSender, table};
 pub(crate) use watermark::Watermark;
 
 use crate::disk::Disk;
@@ -23,7 +23,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use table::{Change, parts};
+use table::{TableChange, parts};
 
 /// The approximate size of a removal in a batch.
 const REMOVAL_BYTES: usize = 32;
@@ -43,7 +43,7 @@ pub(crate) struct Engine {
     segments: Segments,
     /// Held while segments are removed, and while a reader reads all segments.
     whole: Arc<Mutex<()>>,
-    table: Changes,
+    table: TableSender,
     watermark: Watermark,
     state: State,
     /// One link for each entry of the log, from `first` on.
@@ -53,13 +53,18 @@ pub(crate) struct Engine {
     batch: VecDeque<Bytes>,
     batch_bytes: usize,
     /// The changes that the table has not received yet.
-    changes: Vec<Change>,
+    changes: Vec<TableChange>,
     voted: bool,
 }
 
 impl Engine {
     /// Continues the log that was loaded from `segments`, and copied to `table`.
-    pub(crate) fn new(segments: Segments, table: Changes, loaded: &Loaded, watermark: Watermark) -> Self {
+    pub(crate) fn new(
+        segments: Segments,
+        table: TableSender,
+        loaded: &CheckedLog,
+        watermark: Watermark,
+    ) -> Self {
         Self {
             segments,
             whole: Arc::default(),
@@ -86,7 +91,7 @@ impl Engine {
     }
 
     fn remove(&mut self, index: u64, parts: u16) {
-        self.changes.push(Change::Remove(index, parts));
+        self.changes.push(TableChange::Remove(index, parts));
         self.batch_bytes += REMOVAL_BYTES;
     }
 }
@@ -106,7 +111,7 @@ impl Disk for Engine {
         self.state.last = Some(entry.log_id);
         self.state.last_link = checksum;
         self.batch_bytes += bytes.len();
-        self.changes.push(Change::Put(index, bytes.clone()));
+        self.changes.push(TableChange::Put(index, bytes.clone()));
         self.batch.push_back(bytes);
     }
 
@@ -178,7 +183,7 @@ impl Disk for Engine {
     }
 
     fn settle(&mut self) -> Result<(), StorageError> {
-        self.table.tell(std::mem::take(&mut self.changes));
+        self.table.send(std::mem::take(&mut self.changes));
         match self.state.purged {
             Some(purged) => self.segments.remove_purged(purged.index, &self.whole),
             None => Ok(()),

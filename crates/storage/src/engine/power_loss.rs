@@ -4,8 +4,8 @@
 
 use super::Engine;
 use crate::disk::Disk as _;
-use crate::open::{Places, Ready, open_locked};
-use crate::power_cut::{Disk, new_dir, record, recorded, recording};
+use crate::open::{OpenDirectory, Paths, open_locked};
+use crate::power_cut::{PowerCutDisk, new_dir, record, recorded, recording};
 use crate::record::State;
 use crate::snapshot::SnapshotStore;
 use crate::{Entry, Payload, Proposal, SnapshotMeta, StoredMembership, Vote, log_id};
@@ -54,7 +54,7 @@ fn change(engine: &mut Engine, snapshots: &SnapshotStore, rng: &mut SmallRng) {
 
 /// What the process knew about the log when the power was cut.
 #[derive(Default)]
-struct Known {
+struct ExpectedLog {
     /// The state after each batch that was started.
     states: Vec<State>,
     /// The last acknowledged batch.
@@ -62,9 +62,8 @@ struct Known {
 }
 
 /// Opens the log in `dir` and checks it.
-fn reopen(dir: &Path, known: &Known, cut: u64) -> Ready {
-    let ready =
-        open_locked(&Places::new(dir), "prod", NodeId(7)).unwrap_or_else(|e| panic!("cut {cut}: {e}"));
+fn reopen(dir: &Path, known: &ExpectedLog, cut: u64) -> OpenDirectory {
+    let ready = open_locked(&Paths::new(dir), "prod", NodeId(7)).unwrap_or_else(|e| panic!("cut {cut}: {e}"));
     let found = &ready.loaded.state;
     assert!(found.batch >= known.acknowledged, "cut {cut}: {} < {}", found.batch, known.acknowledged);
     let expected = known.states.iter().find(|state| state.batch == found.batch);
@@ -77,10 +76,10 @@ fn reopen(dir: &Path, known: &Known, cut: u64) -> Ready {
 
 /// Writes some batches to the log in `dir` and cuts the power at a random step. `after` gets what the disk
 /// holds then.
-fn live(dir: &Path, after: &Path, known: &Known, cut: u64, rng: &mut SmallRng) -> Known {
-    let mut disk = Disk::of(dir);
+fn live(dir: &Path, after: &Path, known: &ExpectedLog, cut: u64, rng: &mut SmallRng) -> ExpectedLog {
+    let mut disk = PowerCutDisk::of(dir);
     record();
-    let Ready { mut engine, loaded, snapshots, .. } = reopen(dir, known, cut);
+    let OpenDirectory { mut engine, loaded, snapshots, .. } = reopen(dir, known, cut);
     // Each state, with the number of steps after which it was acknowledged.
     let mut states = vec![(recorded(), loaded.state)];
     for _ in 0..rng.random_range(0..8) {
@@ -96,7 +95,7 @@ fn live(dir: &Path, after: &Path, known: &Known, cut: u64, rng: &mut SmallRng) -
     }
     disk.cut(after, rng);
     let acknowledged = states.iter().rfind(|(at, _)| *at <= end).map_or(known.acknowledged, |(_, s)| s.batch);
-    Known { acknowledged, states: states.into_iter().map(|(_, state)| state).collect() }
+    ExpectedLog { acknowledged, states: states.into_iter().map(|(_, state)| state).collect() }
 }
 
 #[test]
@@ -109,7 +108,7 @@ fn a_power_cut_loses_no_acknowledged_batch() {
     println!("PRIMACY_TEST_SEED={seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut dir = new_dir();
-    let mut known = Known::default();
+    let mut known = ExpectedLog::default();
     for cut in 0..cuts {
         let after = new_dir();
         known = live(dir.path(), after.path(), &known, cut, &mut rng);

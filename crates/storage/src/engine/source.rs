@@ -3,7 +3,7 @@
 use super::table::Table;
 use crate::disk::DiskReader;
 use crate::record::decode_entry;
-use crate::segments::{Place, replay};
+use crate::segments::{LogDirectory, replay};
 use crate::{Entry, StorageError};
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// Reads the log while its writer writes.
 pub(crate) struct Source {
     pub(super) table: Arc<Table>,
-    pub(super) log: Place,
+    pub(super) log: LogDirectory,
     pub(super) whole: Arc<Mutex<()>>,
 }
 

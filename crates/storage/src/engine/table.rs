@@ -34,7 +34,7 @@ const RETRY: Duration = Duration::from_millis(1);
 const GATHER: Duration = Duration::from_millis(200);
 
 /// A change of the log that the copy must repeat.
-pub(super) enum Change {
+pub(super) enum TableChange {
     Put(u64, Bytes),
     /// The index, and the number of parts besides the first.
     Remove(u64, u16),
@@ -52,20 +52,20 @@ pub(crate) struct Table {
 }
 
 /// Sends the changes of the log to the copy.
-pub(crate) struct Changes {
+pub(crate) struct TableSender {
     pub(super) table: Arc<Table>,
-    queue: Sender<Vec<Change>>,
+    queue: Sender<Vec<TableChange>>,
 }
 
 /// Applies the changes to the copy on its own thread, so that writes to the log never wait for sled.
 pub(crate) struct Copier {
     table: Arc<Table>,
     dir: PathBuf,
-    queue: Receiver<Vec<Change>>,
+    queue: Receiver<Vec<TableChange>>,
 }
 
 /// A copy in `dir` of a log whose entries start at the index `first`.
-pub(crate) fn table(dir: &Path, first: u64, entries: VecDeque<Bytes>) -> (Changes, Copier) {
+pub(crate) fn table(dir: &Path, first: u64, entries: VecDeque<Bytes>) -> (TableSender, Copier) {
     let (queue, changes) = mpsc::channel();
     let table = Arc::new(Table {
         path: data_file(dir),
@@ -76,13 +76,13 @@ pub(crate) fn table(dir: &Path, first: u64, entries: VecDeque<Bytes>) -> (Change
         copier: OnceLock::new(),
     });
     let copier = Copier { table: table.clone(), dir: dir.to_owned(), queue: changes };
-    let changes = Changes { table, queue };
-    changes.tell((first..).zip(entries).map(|(index, entry)| Change::Put(index, entry)).collect());
+    let changes = TableSender { table, queue };
+    changes.send((first..).zip(entries).map(|(index, entry)| TableChange::Put(index, entry)).collect());
     (changes, copier)
 }
 
-impl Changes {
-    pub(super) fn tell(&self, changes: Vec<Change>) {
+impl TableSender {
+    pub(super) fn send(&self, changes: Vec<TableChange>) {
         if !changes.is_empty() {
             self.table.made.fetch_add(1, Ordering::Release);
             // Fails when the copy was abandoned. It then needs no changes.
@@ -91,7 +91,7 @@ impl Changes {
     }
 }
 
-impl Drop for Changes {
+impl Drop for TableSender {
     /// A closed log needs no copy.
     fn drop(&mut self) {
         self.table.given_up.store(true, Ordering::Release);
@@ -181,15 +181,15 @@ impl Table {
     }
 }
 
-fn apply(tree: &sled::Tree, change: &Change) -> sled::Result<()> {
+fn apply(tree: &sled::Tree, change: &TableChange) -> sled::Result<()> {
     match change {
-        Change::Put(index, entry) => {
+        TableChange::Put(index, entry) => {
             for (part, bytes) in (0..).zip(entry.chunks(PART_BYTES)) {
                 let key = key(*index, part).bytes();
                 tree.insert(&key, frame(&key, bytes))?;
             }
         }
-        Change::Remove(index, parts) => {
+        TableChange::Remove(index, parts) => {
             for part in 0..=*parts {
                 tree.remove(key(*index, part).bytes())?;
             }

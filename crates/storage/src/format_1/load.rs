@@ -3,7 +3,7 @@
 
 use crate::StorageError;
 use crate::database::{data_file, guarded, tree};
-use crate::engine::{Chain, Loaded};
+use crate::engine::{Chain, CheckedLog};
 use crate::record::{Fault, Key, State, decode_state, unframe};
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use std::path::Path;
 const SCHEMA_VERSION: u32 = 1;
 
 /// Reads the log in `db`, which was opened in `dir`.
-pub(super) fn load(dir: &Path, db: &sled::Db) -> Result<Loaded, StorageError> {
+pub(super) fn load(dir: &Path, db: &sled::Db) -> Result<CheckedLog, StorageError> {
     let path = data_file(dir);
     let tree = tree(db, &path)?;
     let get = |key: Key| {
@@ -24,7 +24,7 @@ pub(super) fn load(dir: &Path, db: &sled::Db) -> Result<Loaded, StorageError> {
         return Err(StorageError::Schema { path, found, expected: SCHEMA_VERSION });
     }
     let state = decode_state(get(Key::State)?).map_err(|fault| fault.at(&path))?;
-    let mut walk = Walk { chain: Chain::new(state.clone(), usize::MAX), state, open: None };
+    let mut walk = EntryAssembler { chain: Chain::new(state.clone(), usize::MAX), state, open: None };
     let mut records = tree.iter();
     while let Some((key, value)) = guarded(&path, "read", || records.next().transpose())? {
         walk.record(&key, &value).map_err(|fault| fault.at(&path))?;
@@ -38,19 +38,19 @@ fn schema(body: &[u8]) -> Result<u32, Fault> {
 }
 
 /// Joins the parts of long entries while the database is read in the order of its keys.
-struct Walk {
+struct EntryAssembler {
     state: State,
     chain: Chain,
-    open: Option<Open>,
+    open: Option<PartialEntry>,
 }
 
-struct Open {
+struct PartialEntry {
     index: u64,
     body: Vec<u8>,
     parts: u16,
 }
 
-impl Walk {
+impl EntryAssembler {
     fn record(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
         let Some(name) = Key::parse(key) else {
             return Err(Fault::new(format!("{key:02x?}"), "no record of this version has such a key"));
@@ -61,7 +61,7 @@ impl Walk {
                 if self.state.last.is_none_or(|last| last.index < index) => {}
             Key::Entry(index) => {
                 self.close()?;
-                self.open = Some(Open { index, body: unframe(name, key, value)?.into(), parts: 0 });
+                self.open = Some(PartialEntry { index, body: unframe(name, key, value)?.into(), parts: 0 });
             }
             Key::Part(index, part) => match &mut self.open {
                 Some(open) if open.index == index && open.parts + 1 == part => {
@@ -78,12 +78,12 @@ impl Walk {
     /// Adds the current entry, which has all its parts.
     fn close(&mut self) -> Result<(), Fault> {
         match self.open.take() {
-            Some(Open { index, body, .. }) => self.chain.entry(index, body.into()),
+            Some(PartialEntry { index, body, .. }) => self.chain.entry(index, body.into()),
             None => Ok(()),
         }
     }
 
-    fn finish(mut self) -> Result<Loaded, Fault> {
+    fn finish(mut self) -> Result<CheckedLog, Fault> {
         self.close()?;
         self.chain.finish()
     }

@@ -13,11 +13,11 @@ mod load;
 mod power_loss;
 
 use crate::database::{data_file, open_sled};
-use crate::engine::{Loaded, Watermark};
+use crate::engine::{CheckedLog, Watermark};
 use crate::files::{self, copy_tree, create_dir, remove_tree, rename, sync_dir};
-use crate::open::{Places, check_coverage, check_end, load, write_identity};
+use crate::open::{Paths, check_coverage, check_end, load, write_identity};
 use crate::record::{Batch, Fault, SCHEMA_VERSION, State, encode_batch, encode_entry};
-use crate::segments::{Place, Segments};
+use crate::segments::{LogDirectory, Segments};
 use crate::{SnapshotMeta, StorageError};
 use primacy_wire::v1::StoredIdentity;
 use std::path::Path;
@@ -30,7 +30,7 @@ const BATCH_ENTRIES: usize = 256;
 
 /// Converts the log in the data directory to the present version. The caller removes the old database.
 pub(crate) fn take_over(
-    places: &Places,
+    places: &Paths,
     identity: StoredIdentity,
     watermark: &Watermark,
     snapshot: Option<&SnapshotMeta>,
@@ -38,7 +38,7 @@ pub(crate) fn take_over(
     let loaded = read_copy(places)?;
     check_end(&data_file(&places.sled), &loaded.state, watermark)?;
     check_coverage(&places.snapshot, &loaded.state, snapshot)?;
-    let aside = Place { dir: places.creating.clone(), store_id: identity.store_id };
+    let aside = LogDirectory { dir: places.creating.clone(), store_id: identity.store_id };
     write(&aside, &loaded)?;
     load(&aside)?;
     remove_tree(&places.segments)?;
@@ -54,7 +54,7 @@ pub(crate) fn take_over(
 }
 
 /// Reads a copy of the database, and removes the copy also after an error.
-fn read_copy(places: &Places) -> Result<Loaded, StorageError> {
+fn read_copy(places: &Paths) -> Result<CheckedLog, StorageError> {
     if !places.sled.is_dir() {
         return Err(Fault::new("database", "it is missing").at(&places.sled));
     }
@@ -80,7 +80,7 @@ fn remove_unfinished_snapshots(dir: &Path) -> Result<(), StorageError> {
 
 /// Writes the log as segments. The numbers of the batches continue, because the watermark holds such a
 /// number.
-fn write(place: &Place, loaded: &Loaded) -> Result<(), StorageError> {
+fn write(place: &LogDirectory, loaded: &CheckedLog) -> Result<(), StorageError> {
     create_dir(&place.dir)?;
     let former = &loaded.state;
     let mut state = State {

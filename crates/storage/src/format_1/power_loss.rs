@@ -3,8 +3,8 @@
 
 use super::FORMER_VERSION;
 use crate::files;
-use crate::open::{Places, check_identity, open_locked};
-use crate::power_cut::{Disk, new_dir, record, recording};
+use crate::open::{Paths, check_identity, open_locked};
+use crate::power_cut::{PowerCutDisk, new_dir, record, recording};
 use crate::record::State;
 use primacy_core::NodeId;
 use rand::SeedableRng;
@@ -14,7 +14,7 @@ use std::process::Command;
 
 /// Opens the log in `dir`. Returns its state without the number of the last batch, and the number of entries.
 fn open(dir: &Path, step: usize) -> (State, usize) {
-    let opened = open_locked(&Places::new(dir), "prod", NodeId(7));
+    let opened = open_locked(&Paths::new(dir), "prod", NodeId(7));
     let loaded = opened.unwrap_or_else(|e| panic!("step {step}: {e}")).loaded;
     (State { batch: 0, ..loaded.state }, loaded.links.len())
 }
@@ -31,7 +31,7 @@ fn a_conversion_starts_again_after_a_power_cut() {
     assert!(unpacked.unwrap().success());
     let old_log = std::fs::read(dir.path().join("log/sled/db")).unwrap();
 
-    let mut disk = Disk::of(dir.path());
+    let mut disk = PowerCutDisk::of(dir.path());
     record();
     let whole = open(dir.path(), 0);
     let steps = recording();
@@ -39,7 +39,7 @@ fn a_conversion_starts_again_after_a_power_cut() {
     for (number, step) in (0..).zip(&steps) {
         let after = new_dir();
         disk.cut(after.path(), &mut rng);
-        let places = Places::new(after.path());
+        let places = Paths::new(after.path());
         let identity = files::read(&places.identity).unwrap().unwrap();
         if check_identity(&places.identity, &identity, "prod", NodeId(7)).unwrap().schema == FORMER_VERSION {
             assert!(std::fs::read(places.sled.join("db")).unwrap() == old_log, "step {number}");

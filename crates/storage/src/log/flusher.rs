@@ -4,7 +4,7 @@
 //! queue up while the disk works. When the disk is ready, all queued changes are written as one batch and
 //! acknowledged together. A single entry is written at once, without waiting for others.
 
-use super::Shared;
+use super::LogShared;
 use crate::disk::Disk;
 use crate::engine::Watermark;
 use crate::{Entry, LogId, StorageError, TypeConfig, Vote};
@@ -24,7 +24,7 @@ const BATCH_BYTES: usize = 128 << 10;
 const PURGE_STEP: usize = 512;
 
 /// A change of the log. The queue keeps the order in which readers saw the changes.
-pub(crate) enum Change {
+pub(crate) enum LogChange {
     Append {
         entries: Vec<Entry>,
         truncations: u64,
@@ -32,11 +32,11 @@ pub(crate) enum Change {
     },
     Truncate {
         after: Option<LogId>,
-        done: Done,
+        done: DurableReply,
     },
     Vote {
         vote: Vote,
-        done: Done,
+        done: DurableReply,
     },
     /// Written with the next batch, or after [`Watermark::SYNC_AFTER`].
     Committed(Option<LogId>),
@@ -45,7 +45,7 @@ pub(crate) enum Change {
 }
 
 /// Answers the caller that waits until a change is durable.
-pub(crate) type Done = oneshot::Sender<io::Result<()>>;
+pub(crate) type DurableReply = oneshot::Sender<io::Result<()>>;
 
 /// Why the log was closed. Copied into each later answer.
 #[derive(Clone, Debug)]
@@ -55,13 +55,13 @@ struct Refusal {
 }
 
 impl Refusal {
-    fn tell(&self, change: Change) {
+    fn answer(&self, change: LogChange) {
         match change {
-            Change::Append { done, .. } => Waiter::Append(done).tell(Err(self.error())),
-            Change::Truncate { done, .. } | Change::Vote { done, .. } => {
-                Waiter::Other(done).tell(Err(self.error()));
+            LogChange::Append { done, .. } => Waiter::Append(done).answer(Err(self.error())),
+            LogChange::Truncate { done, .. } | LogChange::Vote { done, .. } => {
+                Waiter::Other(done).answer(Err(self.error()));
             }
-            Change::Committed(_) | Change::Purge(_) => {}
+            LogChange::Committed(_) | LogChange::Purge(_) => {}
         }
     }
 
@@ -73,13 +73,13 @@ impl Refusal {
 /// Sends changes to the writer.
 #[derive(Debug)]
 pub(super) enum Queue {
-    Thread(Sender<Change>),
-    Task(UnboundedSender<Change>),
+    Thread(Sender<LogChange>),
+    Task(UnboundedSender<LogChange>),
 }
 
 impl Queue {
     /// False when the writer has ended.
-    pub(super) fn send(&self, change: Change) -> bool {
+    pub(super) fn send(&self, change: LogChange) -> bool {
         match self {
             Queue::Thread(queue) => queue.send(change).is_ok(),
             Queue::Task(queue) => queue.send(change).is_ok(),
@@ -88,13 +88,17 @@ impl Queue {
 }
 
 /// Starts the thread. It ends when the senders of the queue are dropped and all their changes are written.
-pub(super) fn start(disk: Box<dyn Disk>, queue: Receiver<Change>, shared: Arc<Shared>) -> io::Result<()> {
+pub(super) fn start(
+    disk: Box<dyn Disk>,
+    queue: Receiver<LogChange>,
+    shared: Arc<LogShared>,
+) -> io::Result<()> {
     let flusher = Flusher::new(disk, shared);
     thread::Builder::new().name("log".to_owned()).spawn(move || flusher.run(&queue)).map(drop)
 }
 
 /// Starts the writer as a task.
-pub(super) fn spawn(disk: Box<dyn Disk>, shared: Arc<Shared>) -> UnboundedSender<Change> {
+pub(super) fn spawn(disk: Box<dyn Disk>, shared: Arc<LogShared>) -> UnboundedSender<LogChange> {
     let (queue, changes) = mpsc::unbounded_channel();
     primacy_runtime::spawn(Flusher::new(disk, shared).run_as_task(changes)).detach();
     queue
@@ -102,7 +106,7 @@ pub(super) fn spawn(disk: Box<dyn Disk>, shared: Arc<Shared>) -> UnboundedSender
 
 struct Flusher {
     disk: Box<dyn Disk>,
-    shared: Arc<Shared>,
+    shared: Arc<LogShared>,
     /// The callers that wait for the batch.
     waiting: Vec<Waiter>,
     /// The index of the last entry in the batch, and the number of truncations before it.
@@ -115,11 +119,11 @@ struct Flusher {
 
 enum Waiter {
     Append(IOFlushed<TypeConfig>),
-    Other(Done),
+    Other(DurableReply),
 }
 
 impl Waiter {
-    fn tell(self, outcome: io::Result<()>) {
+    fn answer(self, outcome: io::Result<()>) {
         match self {
             Waiter::Append(done) => done.io_completed(outcome),
             // Fails when the caller was cancelled.
@@ -129,38 +133,38 @@ impl Waiter {
 }
 
 /// The result of one poll of the queue.
-enum Next {
-    Change(Change),
+enum QueuePoll {
+    Change(LogChange),
     /// No change. Do the work that could wait.
     Idle,
     End,
 }
 
 /// What to do after a step.
-enum Then {
+enum NextAction {
     Commit,
     Wait,
     End,
 }
 
 impl Flusher {
-    fn new(disk: Box<dyn Disk>, shared: Arc<Shared>) -> Self {
+    fn new(disk: Box<dyn Disk>, shared: Arc<LogShared>) -> Self {
         Self { disk, shared, waiting: Vec::new(), flushed: None, purging: None, stale: false }
     }
 
-    fn run(mut self, queue: &Receiver<Change>) {
+    fn run(mut self, queue: &Receiver<LogChange>) {
         let Err(closed) = self.write(queue) else { return };
         let refusal = self.close(&closed);
         while let Ok(change) = queue.recv() {
-            refusal.tell(change);
+            refusal.answer(change);
         }
     }
 
-    async fn run_as_task(mut self, mut queue: UnboundedReceiver<Change>) {
+    async fn run_as_task(mut self, mut queue: UnboundedReceiver<LogChange>) {
         let Err(closed) = self.write_as_task(&mut queue).await else { return };
         let refusal = self.close(&closed);
         while let Some(change) = queue.recv().await {
-            refusal.tell(change);
+            refusal.answer(change);
         }
     }
 
@@ -168,41 +172,45 @@ impl Flusher {
         tracing::error!(error = %closed, "the log cannot be written any more; restart this node");
         let refusal = Refusal { kind: kind(closed), reason: closed.to_string() };
         for waiter in self.waiting.drain(..) {
-            waiter.tell(Err(refusal.error()));
+            waiter.answer(Err(refusal.error()));
         }
         refusal
     }
 
     /// Writes until the queue ends.
-    fn write(&mut self, queue: &Receiver<Change>) -> Result<(), StorageError> {
+    fn write(&mut self, queue: &Receiver<LogChange>) -> Result<(), StorageError> {
         loop {
             let next = self.next(queue);
             match self.step(next, || queue.try_recv().ok())? {
-                Then::Commit => self.commit()?,
-                Then::Wait => {}
-                Then::End => return Ok(()),
+                NextAction::Commit => self.commit()?,
+                NextAction::Wait => {}
+                NextAction::End => return Ok(()),
             }
         }
     }
 
-    async fn write_as_task(&mut self, queue: &mut UnboundedReceiver<Change>) -> Result<(), StorageError> {
+    async fn write_as_task(&mut self, queue: &mut UnboundedReceiver<LogChange>) -> Result<(), StorageError> {
         loop {
             let next = self.next_as_task(queue).await;
             match self.step(next, || queue.try_recv().ok())? {
-                Then::Commit => {
+                NextAction::Commit => {
                     self.disk.wait().await;
                     self.commit()?;
                 }
-                Then::Wait => {}
-                Then::End => return Ok(()),
+                NextAction::Wait => {}
+                NextAction::End => return Ok(()),
             }
         }
     }
 
     /// Takes a change and as many queued changes as fit into the batch.
-    fn step(&mut self, next: Next, mut queued: impl FnMut() -> Option<Change>) -> Result<Then, StorageError> {
+    fn step(
+        &mut self,
+        next: QueuePoll,
+        mut queued: impl FnMut() -> Option<LogChange>,
+    ) -> Result<NextAction, StorageError> {
         match next {
-            Next::Change(change) => {
+            QueuePoll::Change(change) => {
                 self.take(change)?;
                 while self.disk.batch_bytes() < BATCH_BYTES
                     && let Some(change) = queued()
@@ -210,22 +218,22 @@ impl Flusher {
                     self.take(change)?;
                 }
             }
-            Next::Idle if self.purging.is_some() => {}
-            Next::Idle if self.stale => return Ok(Then::Commit),
-            Next::Idle => self.disk.sync_rest()?,
-            Next::End => return self.end().map(|()| Then::End),
+            QueuePoll::Idle if self.purging.is_some() => {}
+            QueuePoll::Idle if self.stale => return Ok(NextAction::Commit),
+            QueuePoll::Idle => self.disk.sync_rest()?,
+            QueuePoll::End => return self.end().map(|()| NextAction::End),
         }
         self.purge_a_step();
         let full = self.disk.batch_bytes() > 0 || !self.waiting.is_empty();
-        Ok(if full { Then::Commit } else { Then::Wait })
+        Ok(if full { NextAction::Commit } else { NextAction::Wait })
     }
 
     /// Waits for the next change. Returns earlier when other work is due.
-    fn next(&self, queue: &Receiver<Change>) -> Next {
-        let or_idle = |received: Result<Change, TryRecvError>| match received {
-            Ok(change) => Next::Change(change),
-            Err(TryRecvError::Empty) => Next::Idle,
-            Err(TryRecvError::Disconnected) => Next::End,
+    fn next(&self, queue: &Receiver<LogChange>) -> QueuePoll {
+        let or_idle = |received: Result<LogChange, TryRecvError>| match received {
+            Ok(change) => QueuePoll::Change(change),
+            Err(TryRecvError::Empty) => QueuePoll::Idle,
+            Err(TryRecvError::Disconnected) => QueuePoll::End,
         };
         if self.purging.is_some() {
             return or_idle(queue.try_recv());
@@ -234,31 +242,31 @@ impl Flusher {
             return or_idle(queue.recv().map_err(|_| TryRecvError::Disconnected));
         }
         match queue.recv_timeout(Watermark::SYNC_AFTER) {
-            Ok(change) => Next::Change(change),
-            Err(RecvTimeoutError::Timeout) => Next::Idle,
-            Err(RecvTimeoutError::Disconnected) => Next::End,
+            Ok(change) => QueuePoll::Change(change),
+            Err(RecvTimeoutError::Timeout) => QueuePoll::Idle,
+            Err(RecvTimeoutError::Disconnected) => QueuePoll::End,
         }
     }
 
-    async fn next_as_task(&mut self, queue: &mut UnboundedReceiver<Change>) -> Next {
-        let or_end = |received: Option<Change>| received.map_or(Next::End, Next::Change);
+    async fn next_as_task(&mut self, queue: &mut UnboundedReceiver<LogChange>) -> QueuePoll {
+        let or_end = |received: Option<LogChange>| received.map_or(QueuePoll::End, QueuePoll::Change);
         if self.purging.is_some() {
             return match queue.try_recv() {
-                Ok(change) => Next::Change(change),
-                Err(mpsc::error::TryRecvError::Empty) => Next::Idle,
-                Err(mpsc::error::TryRecvError::Disconnected) => Next::End,
+                Ok(change) => QueuePoll::Change(change),
+                Err(mpsc::error::TryRecvError::Empty) => QueuePoll::Idle,
+                Err(mpsc::error::TryRecvError::Disconnected) => QueuePoll::End,
             };
         }
         if !self.stale && !self.disk.is_dirty() {
             return or_end(queue.recv().await);
         }
         let received = primacy_runtime::timeout(Watermark::SYNC_AFTER, queue.recv()).await;
-        received.map_or(Next::Idle, or_end)
+        received.map_or(QueuePoll::Idle, or_end)
     }
 
-    fn take(&mut self, change: Change) -> Result<(), StorageError> {
+    fn take(&mut self, change: LogChange) -> Result<(), StorageError> {
         match change {
-            Change::Append { entries, truncations, done } => {
+            LogChange::Append { entries, truncations, done } => {
                 for entry in &entries {
                     if self.disk.batch_bytes() >= BATCH_BYTES
                         && let Err(error) = self.commit()
@@ -271,20 +279,20 @@ impl Flusher {
                 }
                 self.waiting.push(Waiter::Append(done));
             }
-            Change::Truncate { after, done } => {
+            LogChange::Truncate { after, done } => {
                 self.disk.truncate_after(after);
                 self.flushed = None;
                 self.waiting.push(Waiter::Other(done));
             }
-            Change::Vote { vote, done } => {
+            LogChange::Vote { vote, done } => {
                 self.disk.set_vote(vote);
                 self.waiting.push(Waiter::Other(done));
             }
-            Change::Committed(committed) => {
+            LogChange::Committed(committed) => {
                 self.disk.set_committed(committed);
                 self.stale = true;
             }
-            Change::Purge(upto) => {
+            LogChange::Purge(upto) => {
                 self.stale = true;
                 // A purge past the end of the log is complete now: the next append must find the log empty.
                 self.purging = if self.disk.purge(upto, PURGE_STEP) { None } else { Some(upto) };
@@ -307,7 +315,7 @@ impl Flusher {
         self.disk.commit()?;
         self.stale = false;
         for waiter in self.waiting.drain(..) {
-            waiter.tell(Ok(()));
+            waiter.answer(Ok(()));
         }
         self.disk.settle()?;
         if let Some((index, truncations)) = self.flushed.take() {

@@ -18,7 +18,7 @@ pub(crate) const KEPT_ENTRIES: usize = 4096;
 const KEPT_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct LogCache {
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
@@ -42,7 +42,7 @@ pub(crate) struct View {
     pub(crate) truncations: u64,
 }
 
-impl Memory {
+impl LogCache {
     pub(crate) fn new(found: Found) -> Self {
         let end = found.last.map_or(0, |last| last.index + 1);
         let mut memory = Self {

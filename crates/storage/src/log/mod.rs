@@ -8,11 +8,11 @@ pub(crate) use memory::KEPT_ENTRIES;
 pub use reader::LogReader;
 
 use crate::disk::{Disk, DiskReader, Found};
-use crate::engine::{Engine, Loaded};
+use crate::engine::{CheckedLog, Engine};
 use crate::files::{Context, Lock};
 use crate::{Entry, LogId, StorageError, TypeConfig, Vote};
-use flusher::{Change, Done, Queue};
-use memory::Memory;
+use flusher::{DurableReply, LogChange, Queue};
+use memory::LogCache;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::{Mutex, MutexGuard};
@@ -33,8 +33,8 @@ pub struct LogStore {
 }
 
 /// What the store, its readers and its writer share.
-struct Shared {
-    memory: Mutex<Memory>,
+struct LogShared {
+    memory: Mutex<LogCache>,
     source: Box<dyn DiskReader>,
     /// The path that errors name.
     path: PathBuf,
@@ -42,13 +42,13 @@ struct Shared {
     _lock: Option<Arc<Lock>>,
 }
 
-impl Shared {
-    fn memory(&self) -> MutexGuard<'_, Memory> {
+impl LogShared {
+    fn memory(&self) -> MutexGuard<'_, LogCache> {
         self.memory.lock()
     }
 }
 
-impl Debug for Shared {
+impl Debug for LogShared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared").field("path", &self.path).finish_non_exhaustive()
     }
@@ -58,11 +58,11 @@ impl LogStore {
     /// Continues the loaded log. Errors name `path`. Holds `lock` until the last reader and the writer end.
     pub(crate) fn start(
         engine: Engine,
-        loaded: Loaded,
+        loaded: CheckedLog,
         path: PathBuf,
         lock: Arc<Lock>,
     ) -> Result<Self, StorageError> {
-        let Loaded { state, first, tail, .. } = loaded;
+        let CheckedLog { state, first, tail, .. } = loaded;
         let found = Found {
             vote: state.vote,
             committed: state.committed,
@@ -73,7 +73,7 @@ impl LogStore {
         };
         let source = Box::new(engine.source());
         let shared =
-            Arc::new(Shared { memory: Mutex::new(Memory::new(found)), source, path, _lock: Some(lock) });
+            Arc::new(LogShared { memory: Mutex::new(LogCache::new(found)), source, path, _lock: Some(lock) });
         let (queue, changes) = mpsc::channel();
         flusher::start(Box::new(engine), changes, shared.clone())
             .context(&shared.path, "start the writing thread")?;
@@ -82,16 +82,16 @@ impl LogStore {
 
     /// Continues the log that was found on `disk`. The writer is a task instead of a thread.
     pub(crate) fn start_on(disk: Box<dyn Disk>, source: Box<dyn DiskReader>, found: Found) -> Self {
-        let memory = Mutex::new(Memory::new(found));
+        let memory = Mutex::new(LogCache::new(found));
         let path = PathBuf::from("simulated");
-        let shared = Arc::new(Shared { memory, source, path, _lock: None });
+        let shared = Arc::new(LogShared { memory, source, path, _lock: None });
         let queue = flusher::spawn(disk, shared.clone());
         Self { queue: Queue::Task(queue), reader: LogReader { shared } }
     }
 
     /// Changes what readers see and queues the change for the disk, both under one lock, so that both have
     /// the same order.
-    fn change(&self, change: impl FnOnce(&mut Memory) -> io::Result<Option<Change>>) -> io::Result<()> {
+    fn change(&self, change: impl FnOnce(&mut LogCache) -> io::Result<Option<LogChange>>) -> io::Result<()> {
         let mut memory = self.reader.shared.memory();
         let Some(change) = change(&mut memory)? else {
             return Ok(());
@@ -102,7 +102,7 @@ impl LogStore {
     /// Like `change`, but waits until the change is durable. Returns at once when there is no change.
     async fn change_durably(
         &self,
-        change: impl FnOnce(&mut Memory, Done) -> Option<Change>,
+        change: impl FnOnce(&mut LogCache, DurableReply) -> Option<LogChange>,
     ) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
         let mut changed = false;
@@ -148,7 +148,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let vote = *vote;
         self.change_durably(|memory, done| {
             memory.vote = Some(vote);
-            Some(Change::Vote { vote, done })
+            Some(LogChange::Vote { vote, done })
         })
         .await
     }
@@ -158,7 +158,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.change(|memory| {
             memory.committed = committed;
-            Ok(Some(Change::Committed(committed)))
+            Ok(Some(LogChange::Committed(committed)))
         })
     }
 
@@ -177,19 +177,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 memory.push(entry.clone())?;
             }
             let truncations = memory.truncations();
-            Ok(Some(Change::Append { entries, truncations, done: callback }))
+            Ok(Some(LogChange::Append { entries, truncations, done: callback }))
         })
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         self.change_durably(|memory, done| {
-            memory.truncate_after(last_log_id).then_some(Change::Truncate { after: last_log_id, done })
+            memory.truncate_after(last_log_id).then_some(LogChange::Truncate { after: last_log_id, done })
         })
         .await
     }
 
     /// Does not wait: if a crash undoes the purge, openraft purges again.
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        self.change(|memory| Ok(memory.purge(log_id).then_some(Change::Purge(log_id))))
+        self.change(|memory| Ok(memory.purge(log_id).then_some(LogChange::Purge(log_id))))
     }
 }

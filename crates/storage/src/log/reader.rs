@@ -1,6 +1,6 @@
 //! Reads the log while the writer writes.
 
-use super::Shared;
+use super::LogShared;
 use crate::{Entry, StorageError, TypeConfig, Vote};
 use openraft::RaftLogReader;
 use std::fmt::Debug;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Reads the log of a [`LogStore`](crate::LogStore).
 #[derive(Clone, Debug)]
 pub struct LogReader {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<LogShared>,
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
@@ -41,7 +41,7 @@ fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
-impl Shared {
+impl LogShared {
     /// The entries of `range` that the log holds, all as of one moment.
     pub(super) async fn read(self: &Arc<Self>, range: Range<u64>) -> io::Result<Vec<Entry>> {
         loop {

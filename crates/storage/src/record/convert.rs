@@ -124,14 +124,14 @@ pub(crate) fn encode_entry(entry: &Entry, previous_link: u32) -> (Bytes, u32) {
 }
 
 /// A decoded entry, the checksum that it names for the entry before it, and its own checksum.
-pub(crate) struct Linked {
+pub(crate) struct ChainedEntry {
     pub(crate) entry: Entry,
     pub(crate) previous_link: u32,
     pub(crate) checksum: u32,
 }
 
 /// Decodes the entry that was stored under `index`.
-pub(crate) fn decode_entry(index: u64, body: Bytes) -> Result<Linked, Fault> {
+pub(crate) fn decode_entry(index: u64, body: Bytes) -> Result<ChainedEntry, Fault> {
     use v1::stored_entry::Payload as Stored;
     let name = Key::Entry(index);
     let checksum = crc32fast::hash(&body);
@@ -151,7 +151,7 @@ pub(crate) fn decode_entry(index: u64, body: Bytes) -> Result<Linked, Fault> {
         return Err(Fault::new(name, format!("it holds entry {}", stored.index)));
     }
     let log_id = log_id(stored.term, index);
-    Ok(Linked { entry: Entry { log_id, payload }, previous_link: stored.previous_link, checksum })
+    Ok(ChainedEntry { entry: Entry { log_id, payload }, previous_link: stored.previous_link, checksum })
 }
 
 fn membership_to(membership: &Membership) -> v1::StoredMembership {

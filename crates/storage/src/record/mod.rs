@@ -6,7 +6,7 @@ mod convert;
 mod key;
 
 pub(crate) use convert::{
-    Batch, Linked, SnapshotHead, State, decode_batch, decode_entry, decode_identity, decode_snapshot,
+    Batch, ChainedEntry, SnapshotHead, State, decode_batch, decode_entry, decode_identity, decode_snapshot,
     decode_state, encode_batch, encode_entry, encode_identity, encode_snapshot,
 };
 pub(crate) use key::Key;

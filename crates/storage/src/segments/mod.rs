@@ -12,7 +12,7 @@
 mod frame;
 mod replay;
 
-pub(crate) use replay::{Replayed, replay};
+pub(crate) use replay::{SegmentContent, replay};
 
 use crate::StorageError;
 use crate::files::{self, DurableFile, remove_file, sync_dir};
@@ -32,13 +32,13 @@ const ROOM_BYTES: u64 = if cfg!(test) { 16 << 10 } else { 256 << 10 };
 
 /// The directory of a log and the id of its data directory.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct LogDirectory {
     pub(crate) dir: PathBuf,
     /// Part of each checksum, so that segments of another node are refused.
     pub(crate) store_id: u64,
 }
 
-impl Place {
+impl LogDirectory {
     fn path(&self, first_batch: u64) -> PathBuf {
         self.dir.join(format!("{first_batch:020}"))
     }
@@ -59,7 +59,7 @@ pub(crate) struct Extent {
 /// The open segments of one log.
 #[derive(Debug)]
 pub(crate) struct Segments {
-    place: Place,
+    place: LogDirectory,
     /// The full segments, in order.
     full: VecDeque<Extent>,
     last: Extent,
@@ -72,7 +72,7 @@ pub(crate) struct Segments {
 
 impl Segments {
     /// Creates a log with a first batch in an empty directory.
-    pub(crate) fn create(place: Place, batch: u64, body: &[u8]) -> Result<Self, StorageError> {
+    pub(crate) fn create(place: LogDirectory, batch: u64, body: &[u8]) -> Result<Self, StorageError> {
         let (file, end, length) = begin(&place, batch, body)?;
         let last = Extent { first_batch: batch, highest: None };
         Ok(Self { place, full: VecDeque::new(), last, file, end, length })
@@ -80,7 +80,7 @@ impl Segments {
 
     /// Continues the log that was read. Removes an incomplete last batch. Reserves space for the next
     /// batches, so that a full disk is noticed at the start.
-    pub(crate) fn resume(place: Place, replayed: &Replayed) -> Result<Self, StorageError> {
+    pub(crate) fn resume(place: LogDirectory, replayed: &SegmentContent) -> Result<Self, StorageError> {
         remove_unfinished(&place.dir)?;
         let mut full = replayed.extents.clone();
         let last = full.pop_back().unwrap_or_default();
@@ -104,7 +104,7 @@ impl Segments {
     }
 
     /// The directory and the id of the log.
-    pub(crate) fn place(&self) -> Place {
+    pub(crate) fn place(&self) -> LogDirectory {
         self.place.clone()
     }
 
@@ -151,7 +151,7 @@ fn room(end: u64) -> u64 {
 
 /// Writes a new segment, and renames it once its first batch is durable. Returns the file, the end of that
 /// batch and the length of the file.
-fn begin(place: &Place, batch: u64, body: &[u8]) -> Result<(DurableFile, u64, u64), StorageError> {
+fn begin(place: &LogDirectory, batch: u64, body: &[u8]) -> Result<(DurableFile, u64, u64), StorageError> {
     let (path, segment) = (place.path(batch), place.segment(batch));
     let end = segment.frame(0, body, 0).len() as u64;
     let length = room(end);

@@ -1,7 +1,7 @@
 //! Reads the segments of a log batch by batch, up to the state after the last one.
 
 use super::frame::Segment;
-use super::{Extent, Place};
+use super::{Extent, LogDirectory};
 use crate::StorageError;
 use crate::files::{self, Context};
 use crate::record::{Batch, Fault, State, decode_batch};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// The content of the segments. The entries are not checked yet.
 #[derive(Debug, Default)]
-pub(crate) struct Replayed {
+pub(crate) struct SegmentContent {
     pub(crate) state: State,
     /// The index of the first entry; meaningless when there is none.
     pub(crate) first: u64,
@@ -30,9 +30,9 @@ pub(crate) struct Replayed {
 }
 
 /// Reads the log without changing it.
-pub(crate) fn replay(place: &Place) -> Result<Replayed, StorageError> {
+pub(crate) fn replay(place: &LogDirectory) -> Result<SegmentContent, StorageError> {
     let segments = list(&place.dir)?;
-    let mut replayed = Replayed::default();
+    let mut replayed = SegmentContent::default();
     for (number, first_batch) in (1..).zip(&segments) {
         let path = place.path(*first_batch);
         let expected = replayed.state.batch + 1;
@@ -63,9 +63,9 @@ fn list(dir: &Path) -> Result<Vec<u64>, StorageError> {
     Ok(segments)
 }
 
-impl Replayed {
+impl SegmentContent {
     /// The last file of the log.
-    pub(crate) fn last_path(&self, place: &Place) -> PathBuf {
+    pub(crate) fn last_path(&self, place: &LogDirectory) -> PathBuf {
         place.path(self.extents.back().map_or(0, |last| last.first_batch))
     }
 

@@ -6,7 +6,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use primacy_core::{Command, GroupName, NodeId, WallTime};
 use primacy_storage::{
-    Entry, LogId, LogStore, Membership, NodeInfo, Opened, Payload, Proposal, SnapshotMeta, StorageError,
+    Entry, LogId, LogStore, Membership, NodeInfo, Payload, Proposal, SnapshotMeta, StorageError, Store,
     StoredMembership, TypeConfig, open,
 };
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 pub const CLUSTER: &str = "prod";
 pub const NODE: NodeId = NodeId(7);
 
-pub fn reopen(dir: &Path) -> Result<Opened, StorageError> {
+pub fn reopen(dir: &Path) -> Result<Store, StorageError> {
     open(dir, CLUSTER, NODE)
 }
 
