@@ -38,15 +38,15 @@ const WRITES_MAX: u64 = 100_000;
 
 /// An acknowledged write.
 #[derive(Clone, Copy, Debug, Deserialize)]
-struct Ack {
+struct KeyAck {
     n: u64,
     at_ms: u64,
 }
 
 #[derive(Debug)]
-enum Writer {
+enum ApplicationWriter {
     Program(Process),
-    Task { acks: Arc<Mutex<Vec<Ack>>>, _task: JoinSet<()> },
+    Task { acks: Arc<Mutex<Vec<KeyAck>>>, _task: JoinSet<()> },
 }
 
 /// It writes a new key every 5 ms. Dropping it ends it.
@@ -55,7 +55,7 @@ pub struct RedisApplication {
     /// One of [`LIBRARIES`], or `geo-redis-py` or `geo-jedis`.
     pub library: &'static str,
     prefix: String,
-    writer: Writer,
+    writer: ApplicationWriter,
 }
 
 impl RedisApplication {
@@ -72,11 +72,11 @@ impl RedisApplication {
             let client = SentinelClient::build(urls, group.to_owned(), None, SentinelServerType::Master)?;
             let (acks, mut task) = (Arc::default(), JoinSet::new());
             task.spawn(write(client, prefix.clone(), Arc::clone(&acks)));
-            Writer::Task { acks, _task: task }
+            ApplicationWriter::Task { acks, _task: task }
         } else {
             let dir = dir.join(&prefix);
             std::fs::create_dir_all(&dir)?;
-            Writer::Program(Process::start(&programs::spec(
+            ApplicationWriter::Program(Process::start(&programs::spec(
                 library,
                 &[&addresses.join(","), group, &prefix],
                 &dir,
@@ -85,10 +85,10 @@ impl RedisApplication {
         Ok(Self { library, prefix, writer })
     }
 
-    fn acks(&self) -> Result<Vec<Ack>> {
+    fn acks(&self) -> Result<Vec<KeyAck>> {
         Ok(match &self.writer {
-            Writer::Task { acks, .. } => acks.lock().clone(),
-            Writer::Program(process) => {
+            ApplicationWriter::Task { acks, .. } => acks.lock().clone(),
+            ApplicationWriter::Program(process) => {
                 let log = std::fs::read(process.log())?;
                 log.split(|byte| *byte == b'\n')
                     .filter_map(|line| serde_json::from_slice(line).ok())
@@ -101,8 +101,11 @@ impl RedisApplication {
     pub async fn goes_on(&self, deadline: Duration) -> Result<()> {
         let since_ms = now_ms();
         wait_for(&format!("{} to write", self.library), deadline, async || {
-            let log =
-                if let Writer::Program(process) = &self.writer { process.log_tail(8) } else { String::new() };
+            let log = if let ApplicationWriter::Program(process) = &self.writer {
+                process.log_tail(8)
+            } else {
+                String::new()
+            };
             ensure!(self.acks()?.iter().filter(|ack| ack.at_ms > since_ms).count() >= 20, "{log}");
             Ok(())
         })
@@ -129,7 +132,7 @@ impl RedisApplication {
 }
 
 /// redis-rs leaves it to the application to ask for a new connection after an error.
-async fn write(mut client: SentinelClient, prefix: String, acks: Arc<Mutex<Vec<Ack>>>) {
+async fn write(mut client: SentinelClient, prefix: String, acks: Arc<Mutex<Vec<KeyAck>>>) {
     let mut open = None;
     for n in 0..WRITES_MAX {
         let connection = match open.take() {
@@ -139,7 +142,7 @@ async fn write(mut client: SentinelClient, prefix: String, acks: Arc<Mutex<Vec<A
         if let Some(mut connection) = connection
             && connection.set(format!("{prefix}:{n}"), 1).await.is_ok()
         {
-            acks.lock().push(Ack { n, at_ms: now_ms() });
+            acks.lock().push(KeyAck { n, at_ms: now_ms() });
             open = Some(connection);
         }
         tokio::time::sleep(PAUSE).await;

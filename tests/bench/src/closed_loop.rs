@@ -85,16 +85,21 @@ pub(crate) async fn run<C: Call>(clients: Vec<C>, bounds: Bounds) -> Result<Roun
     }
 }
 
-struct Ended {
+struct ClientOutcome {
     used_up: bool,
     last_error: Option<anyhow::Error>,
 }
 
-async fn one_client(mut client: impl Call, calls_max: u64, until: Instant, counters: Arc<Counters>) -> Ended {
+async fn one_client(
+    mut client: impl Call,
+    calls_max: u64,
+    until: Instant,
+    counters: Arc<Counters>,
+) -> ClientOutcome {
     let mut last_error = None;
     for _ in 0..calls_max {
         if Instant::now() >= until {
-            return Ended { used_up: false, last_error };
+            return ClientOutcome { used_up: false, last_error };
         }
         match client.call().await {
             Ok(()) => {
@@ -108,7 +113,7 @@ async fn one_client(mut client: impl Call, calls_max: u64, until: Instant, count
             }
         }
     }
-    Ended { used_up: true, last_error }
+    ClientOutcome { used_up: true, last_error }
 }
 
 #[cfg(test)]
@@ -123,18 +128,18 @@ mod tests {
         calls_max: 1_000_000,
     };
 
-    struct Millisecond;
+    struct MillisecondCall;
 
-    impl Call for Millisecond {
+    impl Call for MillisecondCall {
         async fn call(&mut self) -> Result<()> {
             tokio::time::sleep(Duration::from_millis(1)).await;
             Ok(())
         }
     }
 
-    struct Failing;
+    struct FailingCall;
 
-    impl Call for Failing {
+    impl Call for FailingCall {
         async fn call(&mut self) -> Result<()> {
             Err(anyhow!("no leader"))
         }
@@ -142,7 +147,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_rate_counts_only_answers_in_the_window() {
-        let round = run([(); 4].map(|()| Millisecond).into(), BOUNDS).await.unwrap();
+        let round = run([(); 4].map(|()| MillisecondCall).into(), BOUNDS).await.unwrap();
         // A call takes at least 1 ms, and more on a busy machine.
         assert!(round.per_second > 100.0 && round.per_second <= 4_100.0, "{round:?}");
         assert!(round.answered as f64 > round.per_second * 0.1 && round.failed == 0);
@@ -150,14 +155,14 @@ mod tests {
 
     #[tokio::test]
     async fn failures_are_reported_with_their_number() {
-        let error = run(vec![Failing], BOUNDS).await.unwrap_err();
+        let error = run(vec![FailingCall], BOUNDS).await.unwrap_err();
         assert!(format!("{error:#}").contains("calls failed, 0 succeeded: no leader"), "{error:#}");
     }
 
     #[tokio::test]
     async fn a_client_stops_after_its_last_call() {
         let bounds = Bounds { calls_max: 3, ..BOUNDS };
-        let error = run(vec![Millisecond], bounds).await.unwrap_err();
+        let error = run(vec![MillisecondCall], bounds).await.unwrap_err();
         assert!(error.to_string().contains("sent 3 requests"), "{error}");
     }
 }

@@ -15,7 +15,7 @@ use std::path::Path;
 use anyhow::Result;
 use primacy_wan::Wan;
 
-use crate::fault::{Fault, Ours, Tally, Writers, cost, over_a_wan};
+use crate::fault::{Fault, FaultCosts, PrimacyDeployment, Writers, cost, over_a_wan};
 use crate::figure::{Figure, Goal};
 use crate::phases::{Phases, last_transition};
 use crate::plan::Plan;
@@ -108,7 +108,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
         });
         tallies.push(tally);
     }
-    let all = Tally::of(&tallies);
+    let all = FaultCosts::of(&tallies);
     figures.push(Figure {
         name: "cut.overlap",
         title: format!("{FAULT}: how often two members accepted writes at the same time"),
@@ -122,12 +122,12 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-async fn outages(binary: &Path, wan: &Wan, case: &Case) -> Result<(Tally, Phases)> {
-    let mut ours = Ours::start_over(binary, wan, case.members, case.profile).await?;
+async fn outages(binary: &Path, wan: &Wan, case: &Case) -> Result<(FaultCosts, Phases)> {
+    let mut ours = PrimacyDeployment::start_over(binary, wan, case.members, case.profile).await?;
     let writers = Writers { at_each: true, ..Writers::steady() };
-    let (mut tally, mut phases) = (Tally::default(), Phases::default());
+    let (mut tally, mut phases) = (FaultCosts::default(), Phases::default());
     for round in 0..case.rounds {
-        ours.let_lead(case.leader_too).await?;
+        ours.move_leader(case.leader_too).await?;
         let cost = cost(&mut ours, Fault::CutOff(wan), writers, &format!("cut-{round}")).await?;
         phases.add(cost.caused_us, &last_transition(&ours.deployment).await?);
         progress!("{FAULT}, {}: {cost}", case.text);

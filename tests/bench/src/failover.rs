@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Result;
 use futures::future::try_join;
 
-use crate::fault::{Fault, Ours, SentinelDeployment, Tally, Writers, in_turns};
+use crate::fault::{Fault, FaultCosts, PrimacyDeployment, SentinelDeployment, Writers, in_turns};
 use crate::figure::{Figure, Goal, Peer};
 use crate::phases::{Phases, last_transition};
 use crate::plan::Plan;
@@ -20,8 +20,10 @@ const FAULT: &str = "primary killed";
 /// Measures outage and loss of both sides.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("failover: starting a deployment of primacy and one of Redis Sentinel");
-    let (mut ours, mut peer) = try_join(Ours::start(binary, &[]), SentinelDeployment::start(None)).await?;
-    let (mut tally, mut of_peer, mut phases) = (Tally::default(), Tally::default(), Phases::default());
+    let (mut ours, mut peer) =
+        try_join(PrimacyDeployment::start(binary, &[]), SentinelDeployment::start(None)).await?;
+    let (mut tally, mut of_peer, mut phases) =
+        (FaultCosts::default(), FaultCosts::default(), Phases::default());
     for round in 0..plan.failover_rounds {
         let (writers, key) = (Writers::at_full_speed(), format!("failover-{round}"));
         let (cost, theirs) = in_turns(&mut ours, &mut peer, Fault::Kill, writers, &key).await?;

@@ -9,7 +9,9 @@ use std::path::Path;
 use anyhow::Result;
 use futures::future::{try_join, try_join3};
 
-use crate::fault::{Fault, Ours, SentinelDeployment, Tally, Writers, bear, cost, count};
+use crate::fault::{
+    Fault, FaultCosts, PrimacyDeployment, SentinelDeployment, Writers, cost, count, run_trial,
+};
 use crate::figure::{Figure, Goal, Peer};
 use crate::phases::{Phases, last_transition};
 use crate::plan::Plan;
@@ -21,16 +23,17 @@ const FAULT: &str = "primary frozen";
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("freeze: starting two deployments of primacy and one of Redis Sentinel");
     let (mut waiting, mut killing, mut peer) = Box::pin(try_join3(
-        Ours::start(binary, &[]),
-        Ours::start(binary, &["may_kill = true"]),
+        PrimacyDeployment::start(binary, &[]),
+        PrimacyDeployment::start(binary, &["may_kill = true"]),
         SentinelDeployment::start(None),
     ))
     .await?;
-    let (mut waited, mut killed, mut of_peer) = (Tally::default(), Tally::default(), Tally::default());
+    let (mut waited, mut killed, mut of_peer) =
+        (FaultCosts::default(), FaultCosts::default(), FaultCosts::default());
     let (mut of_waited, mut of_killed) = (Phases::default(), Phases::default());
     for round in 0..plan.freeze_rounds {
         let (writers, key) = (Writers::steady(), format!("freeze-{round}"));
-        let trial = bear(&mut peer, Fault::Freeze, writers, &key).await?;
+        let trial = run_trial(&mut peer, Fault::Freeze, writers, &key).await?;
         let both = async {
             let waited = cost(&mut waiting, Fault::Freeze, writers, &key).await?;
             Ok((waited, cost(&mut killing, Fault::Freeze, writers, &key).await?))

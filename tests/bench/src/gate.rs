@@ -9,15 +9,15 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::fault::{Ours, Side, options, site_of};
+use crate::fault::{FailoverSystem, PrimacyDeployment, options, site_of};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::{BenchmarkPlan, Plan};
 use crate::progress;
-use crate::redis_benchmark::{Sets, set};
+use crate::redis_benchmark::{SetLoad, set};
 use primacy_testbed::Haproxy;
 
 /// The goals for one kind of replies.
-struct Promise {
+struct GateGoals {
     durability: &'static str,
     throughput: &'static str,
     throughput_min: f64,
@@ -26,8 +26,8 @@ struct Promise {
     added_us_max: f64,
 }
 
-const PROMISES: [Promise; 2] = [
-    Promise {
+const PROMISES: [GateGoals; 2] = [
+    GateGoals {
         durability: "async",
         throughput: "gate.async_throughput",
         throughput_min: 0.9,
@@ -35,7 +35,7 @@ const PROMISES: [Promise; 2] = [
         added: "gate.async_added_p50",
         added_us_max: 60.0,
     },
-    Promise {
+    GateGoals {
         durability: "local",
         throughput: "gate.local_throughput",
         throughput_min: 0.75,
@@ -55,43 +55,43 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 }
 
 /// The measurements over one path to the server.
-struct Way {
+struct RouteSamples {
     address: String,
     per_second: Vec<f64>,
     p50_us: Vec<f64>,
     p50_of_50_us: Vec<f64>,
 }
 
-impl Way {
+impl RouteSamples {
     fn new(address: &str) -> Self {
-        Way { address: address.to_owned(), per_second: vec![], p50_us: vec![], p50_of_50_us: vec![] }
+        RouteSamples { address: address.to_owned(), per_second: vec![], p50_us: vec![], p50_of_50_us: vec![] }
     }
 
     async fn measure(&mut self, plan: BenchmarkPlan) -> Result<()> {
         let address = &self.address;
-        let many = Sets { clients: 50, pipeline: 16, requests: plan.pipelined };
+        let many = SetLoad { clients: 50, pipeline: 16, requests: plan.pipelined };
         self.per_second.push(set(None, address, many).await?.per_second);
-        let one = Sets { clients: 1, pipeline: 1, requests: plan.single };
+        let one = SetLoad { clients: 1, pipeline: 1, requests: plan.single };
         self.p50_us.push(set(None, address, one).await?.p50_us);
-        let plain = Sets { clients: 50, pipeline: 1, requests: plan.single * 4 };
+        let plain = SetLoad { clients: 50, pipeline: 1, requests: plan.single * 4 };
         self.p50_of_50_us.push(set(None, address, plain).await?.p50_us);
         Ok(())
     }
 }
 
-async fn measure(binary: &Path, promise: &Promise, plan: BenchmarkPlan) -> Result<Vec<Figure>> {
-    let Promise { durability, .. } = promise;
+async fn measure(binary: &Path, promise: &GateGoals, plan: BenchmarkPlan) -> Result<Vec<Figure>> {
+    let GateGoals { durability, .. } = promise;
     progress!("gate: starting a deployment with durability {durability}");
     let setting = format!("durability = {durability:?}");
     let mut options = options(binary, &[&setting]);
     // Only one standby, because on a small machine every further one takes CPU time from the
     // measurement on both sides.
     options.member_sites = options.cluster.sites.iter().take(2).cloned().collect();
-    let mut ours = Ours::start_with(options).await?;
+    let mut ours = PrimacyDeployment::start_with(options).await?;
     let primary = ours.ready().await?;
     let direct = ours.deployment.group.member(&primary)?.address().to_owned();
     let haproxy = Haproxy::start(&direct).await?;
-    let mut ways = [ours.gate_at(site_of(&primary))?, &direct, haproxy.address()].map(Way::new);
+    let mut ways = [ours.gate_at(site_of(&primary))?, &direct, haproxy.address()].map(RouteSamples::new);
     for round in 0..plan.rounds {
         // Each path comes first in turn.
         for turn in 0..ways.len() {

@@ -10,7 +10,7 @@ const DEADLINE: Duration = Duration::from_mins(2);
 
 /// The number of SETs, and how they are sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sets {
+pub(crate) struct SetLoad {
     pub(crate) clients: u32,
     pub(crate) pipeline: u32,
     pub(crate) requests: u32,
@@ -18,7 +18,7 @@ pub(crate) struct Sets {
 
 /// The result of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Served {
+pub(crate) struct BenchmarkResult {
     pub(crate) per_second: f64,
     pub(crate) p50_us: f64,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Served {
 ///
 /// # Errors
 /// If the program is not installed, does not end in two minutes, or prints no result.
-pub(crate) async fn set(from: Option<&Host>, address: &str, sets: Sets) -> Result<Served> {
+pub(crate) async fn set(from: Option<&Host>, address: &str, sets: SetLoad) -> Result<BenchmarkResult> {
     let program =
         on_path("redis-benchmark").context("redis-benchmark is not installed (Debian: redis-tools)")?;
     let workdir = Workdir::create()?;
@@ -52,11 +52,11 @@ pub(crate) async fn set(from: Option<&Host>, address: &str, sets: Sets) -> Resul
 }
 
 /// The last line is `"SET","requests a second","average ms","min ms","p50 ms",...`.
-fn read(said: &str) -> Result<Served> {
+fn read(said: &str) -> Result<BenchmarkResult> {
     let last = said.trim_end().lines().last().context("there is no output")?;
     let cells: Vec<&str> = last.split(',').map(|cell| cell.trim_matches('"')).collect();
     let ["SET", per_second, _, _, p50_ms, ..] = cells[..] else { bail!("no result of SET") };
-    Ok(Served { per_second: per_second.parse()?, p50_us: p50_ms.parse::<f64>()? * 1_000.0 })
+    Ok(BenchmarkResult { per_second: per_second.parse()?, p50_us: p50_ms.parse::<f64>()? * 1_000.0 })
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
     fn the_result_is_read_from_the_last_line() {
         let said = "WARNING: Could not fetch server CONFIG\n\"test\",\"rps\",\"avg\"\n\
                     \"SET\",\"190114.06\",\"0.143\",\"0.048\",\"0.135\",\"0.207\",\"0.295\",\"0.431\"\n";
-        assert_eq!(read(said).unwrap(), Served { per_second: 190_114.06, p50_us: 135.0 });
+        assert_eq!(read(said).unwrap(), BenchmarkResult { per_second: 190_114.06, p50_us: 135.0 });
         assert!(read("Could not connect to Redis at 127.0.0.1:1: Connection refused").is_err());
     }
 
@@ -77,7 +77,7 @@ mod tests {
     async fn the_benchmark_measures_a_real_server() {
         let workdir = Workdir::create().unwrap();
         let server = RedisServer::start(RedisOptions::new("alone", workdir.path().join("a"))).await.unwrap();
-        let sets = Sets { clients: 2, pipeline: 1, requests: 1_000 };
+        let sets = SetLoad { clients: 2, pipeline: 1, requests: 1_000 };
         let served = set(None, server.address(), sets).await.unwrap();
         assert!(served.per_second > 10.0 && served.p50_us > 0.0, "{served:?}");
     }

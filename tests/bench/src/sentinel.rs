@@ -13,7 +13,7 @@ use primacy_testbed::{RedisAddress, RedisApplication, Workdir, wait_for};
 use redis::aio::MultiplexedConnection;
 
 use crate::closed_loop::{self, Call};
-use crate::fault::{Ours, SETTLE_DEADLINE, SentinelDeployment, Side, options};
+use crate::fault::{FailoverSystem, PrimacyDeployment, SETTLE_DEADLINE, SentinelDeployment, options};
 use crate::figure::{Figure, Goal};
 use crate::plan::Plan;
 use crate::progress;
@@ -24,13 +24,14 @@ const SUBSCRIBERS: usize = 1_000;
 const FAULTS: [&str; 2] = ["primary killed", "SENTINEL FAILOVER"];
 
 /// The longest gaps and the lost acknowledgements, by fault and library.
-type Tally = BTreeMap<(&'static str, &'static str), (Vec<f64>, usize)>;
+type GapsByLibrary = BTreeMap<(&'static str, &'static str), (Vec<f64>, usize)>;
 
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("sentinel: starting a deployment of primacy and one of Redis Sentinel");
     let mut options = options(binary, &[]);
     options.cluster.sentinel = true;
-    let (mut ours, mut peer) = try_join(Ours::start_with(options), SentinelDeployment::start(None)).await?;
+    let (mut ours, mut peer) =
+        try_join(PrimacyDeployment::start_with(options), SentinelDeployment::start(None)).await?;
     let (mut rates, mut waits) = ((vec![], vec![]), (vec![], vec![]));
     for _ in 0..plan.rate_rounds {
         rates.0.push(lookups(&ours, plan).await?);
@@ -56,7 +57,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         )?
         .beside("Sentinel", waits.1),
     ];
-    let (mut of_ours, mut of_peer) = (Tally::new(), Tally::new());
+    let (mut of_ours, mut of_peer) = (GapsByLibrary::new(), GapsByLibrary::new());
     let libraries: Vec<_> =
         LIBRARIES.into_iter().filter(|library| RedisApplication::is_installed(library)).collect();
     for some in libraries.chunks(AT_ONCE) {
@@ -80,10 +81,10 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 }
 
 async fn faults(
-    side: &mut impl Side,
+    side: &mut impl FailoverSystem,
     libraries: &[&'static str],
     plan: &Plan,
-    tally: &mut Tally,
+    tally: &mut GapsByLibrary,
 ) -> Result<()> {
     let (dir, sentinels, group) = (Workdir::create()?, side.sentinels(), side.group().name().to_owned());
     let start = |library: &&'static str| RedisApplication::start(library, &sentinels, &group, dir.path());
@@ -128,7 +129,7 @@ impl Call for Lookup {
     }
 }
 
-async fn lookups(side: &impl Side, plan: &Plan) -> Result<f64> {
+async fn lookups(side: &impl FailoverSystem, plan: &Plan) -> Result<f64> {
     let address = RedisAddress::new(side.sentinels().pop().context("there is no Sentinel")?);
     let connections = try_join_all((0..16).map(|_| address.connect())).await?;
     let clients =
@@ -137,7 +138,7 @@ async fn lookups(side: &impl Side, plan: &Plan) -> Result<f64> {
 }
 
 /// The milliseconds until all have subscribed.
-async fn subscribe(side: &impl Side) -> Result<f64> {
+async fn subscribe(side: &impl FailoverSystem) -> Result<f64> {
     let (client, began) = (redis::Client::open(format!("redis://{}", side.sentinels()[0]))?, Instant::now());
     let one = async |_| {
         let mut subscriber = client.get_async_pubsub().await?;

@@ -11,11 +11,13 @@ use futures::future::try_join;
 use primacy_testbed::{Host, wait_for};
 use primacy_wan::Wan;
 
-use crate::fault::{Ours, RTT, SETTLE_DEADLINE, Side, options_over, over_a_wan, site_of};
+use crate::fault::{
+    FailoverSystem, PrimacyDeployment, RTT, SETTLE_DEADLINE, options_over, over_a_wan, site_of,
+};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
-use crate::redis_benchmark::{Sets, set};
+use crate::redis_benchmark::{SetLoad, set};
 
 const FEW: u32 = 32;
 const MANY: u32 = 512;
@@ -38,8 +40,8 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     })
     .await?;
     let (far, plain) = (Gate::of(&mut far, wan).await?, Gate::of(&mut plain, wan).await?);
-    let few = Sets { clients: FEW, pipeline: 1, requests: FEW * plan.benchmark.far };
-    let many = Sets { clients: MANY, pipeline: 1, requests: MANY * plan.benchmark.far * 2 };
+    let few = SetLoad { clients: FEW, pipeline: 1, requests: FEW * plan.benchmark.far };
+    let many = SetLoad { clients: MANY, pipeline: 1, requests: MANY * plan.benchmark.far * 2 };
     let possible = f64::from(MANY) / RTT.as_secs_f64();
     let (mut p50_ms, mut ours, mut peer) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..plan.benchmark.rounds {
@@ -75,9 +77,9 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     ])
 }
 
-async fn start(binary: &Path, wan: &Wan, durability: &str) -> Result<Ours> {
+async fn start(binary: &Path, wan: &Wan, durability: &str) -> Result<PrimacyDeployment> {
     let setting = format!("durability = {durability:?}");
-    Ours::start_with(options_over(binary, wan, &[&setting])).await
+    PrimacyDeployment::start_with(options_over(binary, wan, &[&setting])).await
 }
 
 /// The gate at the primary's site, and the host there. Clients on that host need no network between hosts.
@@ -87,7 +89,7 @@ struct Gate {
 }
 
 impl Gate {
-    async fn of(ours: &mut Ours, wan: &Wan) -> Result<Self> {
+    async fn of(ours: &mut PrimacyDeployment, wan: &Wan) -> Result<Self> {
         let primary = ours.ready().await?;
         let site = site_of(&primary);
         Ok(Self { host: wan.host(site)?.clone(), address: ours.gate_at(site)?.to_owned() })

@@ -7,7 +7,7 @@ use futures::future::try_join;
 use primacy_client::{Client, v1};
 
 use crate::closed_loop::{self, Call};
-use crate::fault::{Fault, Ours, SETTLE_DEADLINE, Side, Writers, cost, options};
+use crate::fault::{FailoverSystem, Fault, PrimacyDeployment, SETTLE_DEADLINE, Writers, cost, options};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::locate::{SdkLocate, client};
 use crate::plan::Plan;
@@ -28,7 +28,8 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("tls: starting a deployment with TLS and one without");
     let mut closed = options(binary, &[]);
     closed.cluster.tls = true;
-    let mut sides: [Ours; 2] = try_join(Ours::start_with(closed), Ours::start(binary, &[])).await?.into();
+    let mut sides: [PrimacyDeployment; 2] =
+        try_join(PrimacyDeployment::start_with(closed), PrimacyDeployment::start(binary, &[])).await?.into();
     let (rate, time) = (("1/s", Goal::RatioAtLeast(0.9)), ("ms", Goal::RatioAtMost(1.1)));
     let mut figures = Vec::new();
     for (work, rounds, name, title, (unit, goal)) in [
@@ -71,7 +72,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-async fn measure(side: &mut Ours, work: Work, key: String, plan: &Plan) -> Result<f64> {
+async fn measure(side: &mut PrimacyDeployment, work: Work, key: String, plan: &Plan) -> Result<f64> {
     let primary = side.ready().await?;
     let (cluster, group) = (&side.deployment.cluster, side.group().name().to_owned());
     let time = match work {

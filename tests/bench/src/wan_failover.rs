@@ -13,7 +13,8 @@ use primacy_wan::Wan;
 use primacy_wire::v1::Transition;
 
 use crate::fault::{
-    Fault, Ours, RTT, SentinelDeployment, Tally, Writers, cost, in_turns, over_a_wan, site_of,
+    Fault, FaultCosts, PrimacyDeployment, RTT, SentinelDeployment, Writers, cost, in_turns, over_a_wan,
+    site_of,
 };
 use crate::figure::{Figure, Goal, Peer};
 use crate::phases::{Phases, last_transition};
@@ -31,10 +32,12 @@ pub(crate) fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     progress!("wan_failover: starting primacy and Redis Sentinel at three sites");
     let (mut ours, mut peer) =
-        try_join(Ours::start_over(binary, wan, 3, "wan"), SentinelDeployment::start(Some(wan))).await?;
-    let (mut tally, mut of_peer, mut phases) = (Tally::default(), Tally::default(), Phases::default());
+        try_join(PrimacyDeployment::start_over(binary, wan, 3, "wan"), SentinelDeployment::start(Some(wan)))
+            .await?;
+    let (mut tally, mut of_peer, mut phases) =
+        (FaultCosts::default(), FaultCosts::default(), Phases::default());
     let fault = format!("primary killed, sites {} ms apart", RTT.as_millis());
-    let mut places = Places::default();
+    let mut places = CostsByLeaderSite::default();
     for round in 0..plan.wan_failover_rounds {
         let writers = Writers { direct: 32, patience: Duration::from_millis(500), ..Writers::steady() };
         let key = format!("wan-failover-{round}");
@@ -93,7 +96,7 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
 }
 
 /// The rounds by the site of the leader.
-type Places = BTreeMap<&'static str, Tally>;
+type CostsByLeaderSite = BTreeMap<&'static str, FaultCosts>;
 
 fn place(leader: &str, transition: &Transition) -> &'static str {
     match transition.from.as_deref().map(site_of) {
@@ -103,8 +106,8 @@ fn place(leader: &str, transition: &Transition) -> &'static str {
     }
 }
 
-fn by_place(places: &Places) -> Result<String> {
-    let median = |(place, tally): (&&str, &Tally)| {
+fn by_place(places: &CostsByLeaderSite) -> Result<String> {
+    let median = |(place, tally): (&&str, &FaultCosts)| {
         let (direct, gate) = (tally.outage()?, tally.outage_gate()?);
         Ok(format!("leader {place} {:.0} ms and {:.0} ms, n {}", direct.median(), gate.median(), direct.n()))
     };

@@ -8,11 +8,11 @@ use anyhow::{Context, Result};
 use futures::future::try_join3;
 use primacy_testbed::{Deployment, DeploymentOptions, RedisServer};
 
-use crate::fault::{Ours, Side, options};
+use crate::fault::{FailoverSystem, PrimacyDeployment, options};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
-use crate::redis_benchmark::{Sets, set};
+use crate::redis_benchmark::{SetLoad, set};
 use crate::usage::cpu_time;
 
 /// Measures the throughput with and without a pipeline, and the CPU time of the primary itself. On a machine
@@ -20,7 +20,7 @@ use crate::usage::cpu_time;
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("witness: starting a deployment with a witness, one without, and one with another replica");
     let unfenced = |members| Deployment::start_serving(small(binary, members, &["fence = \"none\""]));
-    let with = Ours::start_with(small(binary, 2, &[]));
+    let with = PrimacyDeployment::start_with(small(binary, 2, &[]));
     let (mut ours, peer, replica) = Box::pin(try_join3(with, unfenced(2), unfenced(3))).await?;
     let primary = ours.ready().await?;
     let with = ours.deployment.group.member(&primary)?;
@@ -35,7 +35,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
             plan.pipelined,
         ),
     ] {
-        let sets = Sets { clients: 50, pipeline, requests };
+        let sets = SetLoad { clients: 50, pipeline, requests };
         figures.extend(compare(names, [with, without, replica], sets, plan.rounds).await?);
     }
     Ok(figures)
@@ -55,13 +55,13 @@ async fn primary_of(deployment: &Deployment) -> Result<&RedisServer> {
 
 /// The measurements of one server.
 #[derive(Default)]
-struct Served {
+struct ServerSamples {
     per_second: Vec<f64>,
     cpu_us: Vec<f64>,
 }
 
-impl Served {
-    async fn measure(&mut self, server: &RedisServer, sets: Sets) -> Result<()> {
+impl ServerSamples {
+    async fn measure(&mut self, server: &RedisServer, sets: SetLoad) -> Result<()> {
         let pid = server.process().pid();
         let before = cpu_time(pid)?;
         self.per_second.push(set(None, server.address(), sets).await?.per_second);
@@ -74,10 +74,10 @@ impl Served {
 async fn compare(
     names: [&'static str; 3],
     servers: [&RedisServer; 3],
-    sets: Sets,
+    sets: SetLoad,
     rounds: usize,
 ) -> Result<[Figure; 3]> {
-    let mut served = [Served::default(), Served::default(), Served::default()];
+    let mut served = [ServerSamples::default(), ServerSamples::default(), ServerSamples::default()];
     for round in 0..rounds {
         // Each server comes first in turn.
         for turn in 0..servers.len() {

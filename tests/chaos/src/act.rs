@@ -9,13 +9,13 @@ use anyhow::{Context, Result};
 use primacy_testbed::Ledger;
 use primacy_wan::{Wan, WanOptions};
 
-use crate::check::leaks::{self, Held};
-use crate::check::loss::Account;
+use crate::check::leaks::{self, ResourceUsage};
+use crate::check::loss::LossAccount;
 use crate::check::{self, Violation, converges, one_writer};
 use crate::clients::Clients;
 use crate::fault::{Fault, SITES};
 use crate::nemesis::Nemesis;
-use crate::record::{Record, Recorded};
+use crate::record::{Record, RecordContent};
 use crate::schedule::{self, Setting, Step};
 use crate::world::World;
 
@@ -62,13 +62,13 @@ pub(crate) struct Act {
     /// The violations that the checks found.
     pub(crate) violations: Vec<Violation>,
     /// The faults, and what the clients of the Directory saw.
-    pub(crate) recorded: Recorded,
+    pub(crate) recorded: RecordContent,
     /// The ledgers of the writers: direct, and through the gates.
     pub(crate) ledgers: (Ledger, Ledger),
     /// Lost records and transitions.
-    pub(crate) account: Account,
+    pub(crate) account: LossAccount,
     /// The resources of the processes, before the first fault and after the last check.
-    pub(crate) held: (Vec<Held>, Vec<Held>),
+    pub(crate) held: (Vec<ResourceUsage>, Vec<ResourceUsage>),
     /// How many acknowledgements of frozen servers were excluded.
     pub(crate) set_aside: u64,
     /// How many faults were skipped.
@@ -102,7 +102,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         before: leaks::look(&world).await?,
         after: Vec::new(),
         nemesis: Nemesis::new(record.clone()),
-        account: Account::default(),
+        account: LossAccount::default(),
         rounds: Vec::new(),
         violations: Vec::new(),
         set_aside: 0,
@@ -154,11 +154,11 @@ async fn warm_up(clients: &Clients) -> Result<()> {
 /// An act in progress.
 struct ActRun {
     began: Instant,
-    before: Vec<Held>,
-    after: Vec<Held>,
+    before: Vec<ResourceUsage>,
+    after: Vec<ResourceUsage>,
     nemesis: Nemesis,
     record: Record,
-    account: Account,
+    account: LossAccount,
     rounds: Vec<Round>,
     violations: Vec<Violation>,
     set_aside: u64,
@@ -214,12 +214,12 @@ impl ActRun {
 /// lost.
 fn gates_lose_nothing(steps: &[Step], durability: &str) -> bool {
     let site_lost = steps.len() == 1 && steps[0].fault.takes_primary_site();
-    let spared = steps.iter().all(|step| step.fault.spares_witnesses() && !harsh(step.fault));
+    let spared = steps.iter().all(|step| step.fault.spares_witnesses() && !allows_loss(step.fault));
     spared || (durability == "site" && site_lost)
 }
 
 /// Whether an operator allowed any loss.
-fn harsh(fault: Fault) -> bool {
+fn allows_loss(fault: Fault) -> bool {
     fault == Fault::Operator(crate::fault::Command::FailoverAtAnyPrice)
 }
 

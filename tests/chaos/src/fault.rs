@@ -9,7 +9,7 @@ pub(crate) const SITES: [&str; 3] = ["east", "north", "west"];
 
 /// A site, by its present role or by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(crate) enum Place {
+pub(crate) enum SiteSelector {
     /// The site of the primary.
     Primary,
     /// The site of the leader.
@@ -26,7 +26,7 @@ pub(crate) enum Command {
     /// `switchover`, to the best candidate.
     Switchover,
     /// `switchover --to` the member at a site.
-    SwitchoverTo(Place),
+    SwitchoverTo(SiteSelector),
     /// `failover`, within the loss budget.
     Failover,
     /// `failover --allow-data-loss`.
@@ -45,53 +45,53 @@ pub(crate) enum Command {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) enum Fault {
     /// SIGKILL of a Redis server.
-    KillRedis(Place),
+    KillRedis(SiteSelector),
     /// SIGKILL of a node.
-    KillNode(Place),
+    KillNode(SiteSelector),
     /// SIGKILL of the Redis server and the node at a site.
-    KillBoth(Place),
+    KillBoth(SiteSelector),
     /// SIGKILL of both, and the site is cut off.
-    LoseSite(Place),
+    LoseSite(SiteSelector),
     /// SIGSTOP of a Redis server.
-    FreezeRedis(Place),
+    FreezeRedis(SiteSelector),
     /// SIGSTOP of a node.
-    FreezeNode(Place),
+    FreezeNode(SiteSelector),
     /// SIGSTOP of both at a site.
-    FreezeBoth(Place),
+    FreezeBoth(SiteSelector),
     /// The site is cut off in both directions.
-    Isolate(Place),
+    Isolate(SiteSelector),
     /// No packet leaves the site.
-    Mute(Place),
+    Mute(SiteSelector),
     /// No packet reaches the site.
-    Deafen(Place),
+    Deafen(SiteSelector),
     /// No packet passes between two sites.
-    Cut(Place, Place),
+    Cut(SiteSelector, SiteSelector),
     /// No packet passes from the first site to the second.
-    CutOneWay(Place, Place),
+    CutOneWay(SiteSelector, SiteSelector),
     /// The site is cut off and reconnected in turn, for this many milliseconds each.
-    Flap(Place, u64),
+    Flap(SiteSelector, u64),
     /// Packets from and to the site are delayed by this many milliseconds.
-    Delay(Place, u64),
+    Delay(SiteSelector, u64),
     /// This many of a thousand packets from and to the site are lost.
-    Lose(Place, u64),
+    Lose(SiteSelector, u64),
     /// The wall clock of a Redis server is this many milliseconds ahead.
-    RedisClock(Place, i64),
+    RedisClock(SiteSelector, i64),
     /// The wall clock of a node is this many milliseconds ahead.
-    NodeClock(Place, i64),
+    NodeClock(SiteSelector, i64),
     /// The disk of a node is full.
-    FillDisk(Place),
+    FillDisk(SiteSelector),
     /// Each sync of a node takes this many milliseconds longer.
-    SlowDisk(Place, u64),
+    SlowDisk(SiteSelector, u64),
     /// SIGTERM of a node and a restart, as in a rolling upgrade.
-    Restart(Place),
+    Restart(SiteSelector),
     /// A node is replaced by one with a new id.
-    Replace(Place),
+    Replace(SiteSelector),
     /// A command of an operator.
     Operator(Command),
 }
 
-impl Place {
-    fn words(self) -> String {
+impl SiteSelector {
+    fn describe(self) -> String {
         match self {
             Self::Primary => "the primary's site".to_owned(),
             Self::Leader => "the leader's site".to_owned(),
@@ -137,7 +137,7 @@ impl Fault {
     }
 
     /// The site of the fault, or its first site. None for commands of operators.
-    pub(crate) fn place(&self) -> Option<Place> {
+    pub(crate) fn place(&self) -> Option<SiteSelector> {
         match *self {
             Self::KillRedis(place)
             | Self::KillNode(place)
@@ -168,7 +168,9 @@ impl Fault {
     pub(crate) fn takes_primary_site(&self) -> bool {
         matches!(
             self,
-            Self::KillBoth(Place::Primary) | Self::LoseSite(Place::Primary) | Self::Isolate(Place::Primary)
+            Self::KillBoth(SiteSelector::Primary)
+                | Self::LoseSite(SiteSelector::Primary)
+                | Self::Isolate(SiteSelector::Primary)
         )
     }
 
@@ -183,18 +185,18 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match *self {
-            Self::Cut(one, other) => write!(f, ": {} and {}", one.words(), other.words()),
-            Self::CutOneWay(from, to) => write!(f, ": from {} to {}", from.words(), to.words()),
-            Self::Flap(place, ms) => write!(f, ": {}, every {ms} ms", place.words()),
+            Self::Cut(one, other) => write!(f, ": {} and {}", one.describe(), other.describe()),
+            Self::CutOneWay(from, to) => write!(f, ": from {} to {}", from.describe(), to.describe()),
+            Self::Flap(place, ms) => write!(f, ": {}, every {ms} ms", place.describe()),
             Self::Delay(place, ms) | Self::SlowDisk(place, ms) => {
-                write!(f, ": {}, by {ms} ms", place.words())
+                write!(f, ": {}, by {ms} ms", place.describe())
             }
             Self::RedisClock(place, ms) | Self::NodeClock(place, ms) => {
-                write!(f, ": {}, by {ms:+} ms", place.words())
+                write!(f, ": {}, by {ms:+} ms", place.describe())
             }
-            Self::Lose(place, share) => write!(f, ": {}, {share} of 1000", place.words()),
-            Self::Operator(Command::SwitchoverTo(place)) => write!(f, " to {}", place.words()),
-            _ => self.place().map_or(Ok(()), |place| write!(f, ": {}", place.words())),
+            Self::Lose(place, share) => write!(f, ": {}, {share} of 1000", place.describe()),
+            Self::Operator(Command::SwitchoverTo(place)) => write!(f, " to {}", place.describe()),
+            _ => self.place().map_or(Ok(()), |place| write!(f, ": {}", place.describe())),
         }
     }
 }

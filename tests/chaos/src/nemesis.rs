@@ -13,11 +13,11 @@ use anyhow::{Context, Result};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 
-use crate::fault::{Command, Fault, Place, SITES};
+use crate::fault::{Command, Fault, SITES, SiteSelector};
 use crate::operator;
 use crate::record::Record;
 use crate::schedule::Step;
-use crate::world::{Addition, World};
+use crate::world::{Replacement, World};
 use fault_state::FaultState;
 
 const TICK: Duration = Duration::from_millis(20);
@@ -28,7 +28,7 @@ const KILLED_MAX: usize = 2;
 
 /// An active fault.
 #[derive(Debug)]
-struct Active {
+struct ActiveFault {
     fault: Fault,
     /// The site, and the other end of a link.
     sites: (usize, usize),
@@ -41,16 +41,16 @@ struct Active {
 #[derive(Debug)]
 pub(crate) struct Nemesis {
     record: Record,
-    active: Vec<Active>,
+    active: Vec<ActiveFault>,
     fault_state: FaultState,
     /// Redis servers that were killed in this round.
     killed: BTreeSet<usize>,
     /// Sites whose Redis server or node must be started when the fault ends.
-    down: Down,
+    down: DownProcesses,
     /// Nodes that were told to end and will be started again.
     ending: Vec<(usize, Instant, usize)>,
     operators: JoinSet<()>,
-    replacing: Option<(Addition, usize, JoinHandle<Result<()>>)>,
+    replacing: Option<(Replacement, usize, JoinHandle<Result<()>>)>,
     /// Nodes whose disk was full.
     filled: BTreeSet<usize>,
     paused: bool,
@@ -59,7 +59,7 @@ pub(crate) struct Nemesis {
 }
 
 #[derive(Debug, Default)]
-struct Down {
+struct DownProcesses {
     redis: BTreeSet<usize>,
     nodes: BTreeSet<usize>,
 }
@@ -72,7 +72,7 @@ impl Nemesis {
             active: Vec::new(),
             fault_state: FaultState::default(),
             killed: BTreeSet::new(),
-            down: Down::default(),
+            down: DownProcesses::default(),
             ending: Vec::new(),
             operators: JoinSet::new(),
             replacing: None,
@@ -135,7 +135,7 @@ impl Nemesis {
     fn begin(&mut self, world: &mut World, step: &Step) -> Result<()> {
         let (one, other) = self.sites(step.fault);
         let site = step.fault.place().map(|_| one);
-        let struck = self.strike(world, step.fault, one)?;
+        let struck = self.inject(world, step.fault, one)?;
         let said = match site {
             Some(_) if one != other => format!("{} ({}, {})", step.fault, SITES[one], SITES[other]),
             Some(site) => format!("{} ({})", step.fault, SITES[site]),
@@ -149,12 +149,12 @@ impl Nemesis {
         let since = Instant::now();
         let until = since + Duration::from_millis(step.for_ms);
         let mark = self.record.begin(step.fault.name(), site, said);
-        self.active.push(Active { fault: step.fault, sites: (one, other), since, until, mark });
+        self.active.push(ActiveFault { fault: step.fault, sites: (one, other), since, until, mark });
         Ok(())
     }
 
     /// Causes the part of a fault that happens at once. Returns false if the fault is not possible now.
-    fn strike(&mut self, world: &mut World, fault: Fault, site: usize) -> Result<bool> {
+    fn inject(&mut self, world: &mut World, fault: Fault, site: usize) -> Result<bool> {
         match fault {
             Fault::KillRedis(_) => return self.kill_redis(world, site),
             Fault::KillNode(_) => self.kill_node(world, site)?,
@@ -227,7 +227,7 @@ impl Nemesis {
         Ok(true)
     }
 
-    fn replaced(&mut self, world: &mut World, addition: &Addition, mark: usize) -> Result<()> {
+    fn replaced(&mut self, world: &mut World, addition: &Replacement, mark: usize) -> Result<()> {
         world.replaced(addition)?;
         self.down.nodes.remove(&addition.site);
         self.ending.retain(|(site, ..)| *site != addition.site);
@@ -239,7 +239,7 @@ impl Nemesis {
 
     fn command(&mut self, world: &World, command: Command) {
         self.paused |= command == Command::Pause;
-        let words = operator::words(command, |place| self.site(place));
+        let words = operator::arguments(command, |place| self.site(place));
         let (cli, record) = (world.d.cluster.cli(), self.record.clone());
         self.operators.spawn(async move {
             let mark = record.begin("command", None, format!("primacy {}", words.join(" ")));
@@ -253,7 +253,7 @@ impl Nemesis {
     fn tick(&mut self, world: &mut World, now: Instant) -> Result<()> {
         let (over, active) = std::mem::take(&mut self.active).into_iter().partition(|a| a.until <= now);
         self.active = active;
-        for Active { fault, mark, .. } in over {
+        for ActiveFault { fault, mark, .. } in over {
             self.record.end(mark);
             if fault == Fault::Operator(Command::Pause) {
                 let cli = world.d.cluster.cli();
@@ -318,17 +318,17 @@ impl Nemesis {
     }
 
     /// The present site of a place.
-    fn site(&self, place: Place) -> usize {
+    fn site(&self, place: SiteSelector) -> usize {
         let of = |name: &str| SITES.iter().position(|site| *site == name);
         let primary = || {
             let member = self.record.primary().and_then(|answer| answer.member);
             member.and_then(|member| of(member.strip_suffix("-a").unwrap_or(&member))).unwrap_or(0)
         };
         match place {
-            Place::Primary => primary(),
-            Place::Leader => self.record.leader().and_then(|(_, site)| of(&site)).unwrap_or(0),
-            Place::Beyond(n) => (primary() + n) % SITES.len(),
-            Place::At(index) => index % SITES.len(),
+            SiteSelector::Primary => primary(),
+            SiteSelector::Leader => self.record.leader().and_then(|(_, site)| of(&site)).unwrap_or(0),
+            SiteSelector::Beyond(n) => (primary() + n) % SITES.len(),
+            SiteSelector::At(index) => index % SITES.len(),
         }
     }
 }

@@ -7,9 +7,9 @@ use primacy_testbed::{Cli, CliOutput};
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::fault::{Command, Place, SITES};
+use crate::fault::{Command, SITES, SiteSelector};
 use crate::record::Record;
-use crate::world::{Addition, GROUP, World};
+use crate::world::{GROUP, Replacement, World};
 
 /// The time limit of one command.
 const PATIENCE: &str = "20s";
@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_millis(500);
 const REPLACE_WITHIN: Duration = Duration::from_secs(150);
 
 /// The arguments of a command; `at` returns the site of a place.
-pub(crate) fn words(command: Command, at: impl Fn(Place) -> usize) -> Vec<String> {
+pub(crate) fn arguments(command: Command, at: impl Fn(SiteSelector) -> usize) -> Vec<String> {
     let text = match command {
         Command::Switchover => format!("switchover {GROUP} --reason chaos"),
         Command::SwitchoverTo(place) => format!("switchover {GROUP} --to {}", World::member(at(place))),
@@ -104,7 +104,7 @@ async fn group(cli: &Cli) -> Option<Value> {
 ///
 /// # Errors
 /// When this takes too long.
-pub(crate) async fn replace(cli: Cli, addition: Addition) -> Result<()> {
+pub(crate) async fn replace(cli: Cli, addition: Replacement) -> Result<()> {
     let began = Instant::now();
     let mut last = String::new();
     while began.elapsed() < REPLACE_WITHIN {
@@ -119,12 +119,12 @@ pub(crate) async fn replace(cli: Cli, addition: Addition) -> Result<()> {
 }
 
 /// Runs the next command of the replacement. Returns its outcome, or none when the replacement is complete.
-async fn next(cli: &Cli, addition: &Addition) -> Result<Option<String>> {
+async fn next(cli: &Cli, addition: &Replacement) -> Result<Option<String>> {
     let output = cli.run(["--timeout", "5s", "cluster", "status", "-o", "json"]).await?.success()?;
     let status: Value = output.json()?;
     let nodes = status["nodes"].as_array().context("a cluster without nodes")?;
     let find = |id: u64| nodes.iter().find(|node| node["id"].as_u64() == Some(id));
-    let Addition { id, old, site, address } = addition;
+    let Replacement { id, old, site, address } = addition;
     let words = match (find(*id), find(*old)) {
         (None, _) => format!("cluster add {id} --site {} --address {address}", SITES[*site]),
         (Some(new), _) if new["voter"] != true => format!("cluster promote {id}"),

@@ -50,13 +50,13 @@ pub(crate) struct Read {
 
 /// The content of a watch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum WatchContent {
     /// A progress message: everything up to this revision was sent.
     Progress,
     /// The events of one revision.
     Batch {
         /// The events that matter to checkers and reports.
-        events: Vec<Noted>,
+        events: Vec<WatchEvent>,
         /// All events as text, for comparison.
         text: String,
     },
@@ -66,7 +66,7 @@ pub(crate) enum Seen {
 
 /// An event that matters to a checker or to a reader of the report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Noted {
+pub(crate) enum WatchEvent {
     /// A transition began.
     Started {
         /// Its epoch.
@@ -101,7 +101,7 @@ pub(crate) struct WatchLine {
     /// Its revision.
     pub(crate) revision: u64,
     /// Its content.
-    pub(crate) seen: Seen,
+    pub(crate) seen: WatchContent,
 }
 
 /// A line of the timeline.
@@ -130,7 +130,7 @@ pub(crate) struct LeaderChange {
 
 /// The whole record.
 #[derive(Debug, Default)]
-pub(crate) struct Recorded {
+pub(crate) struct RecordContent {
     /// Answers of the Directory.
     pub(crate) reads: Vec<Read>,
     /// Responses of watches.
@@ -147,11 +147,11 @@ pub(crate) struct Recorded {
 
 /// The record while it is written. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Record(Arc<Mutex<Recorded>>);
+pub(crate) struct Record(Arc<Mutex<RecordContent>>);
 
 impl Record {
     /// Locks the record to read or write it. Callers must not keep the lock for long.
-    pub(crate) fn recorded(&self) -> MutexGuard<'_, Recorded> {
+    pub(crate) fn recorded(&self) -> MutexGuard<'_, RecordContent> {
         self.0.lock()
     }
 

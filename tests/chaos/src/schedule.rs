@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
 
-use crate::fault::{Command, Fault, Place};
+use crate::fault::{Command, Fault, SiteSelector};
 
 /// The largest number of independent faults in a round. Each may add a command of an operator.
 const FAULTS_MAX: u64 = 5;
@@ -74,19 +74,19 @@ pub(crate) fn round(seed: u64, act: u64, round: u64) -> Vec<Step> {
         steps.extend((0..3).map(|site| Step {
             at_ms: at_ms + site * 3_000,
             for_ms: 0,
-            fault: Fault::Restart(Place::At(site as usize)),
+            fault: Fault::Restart(SiteSelector::At(site as usize)),
         }));
     }
     steps.sort_by_key(|step| step.at_ms);
     steps
 }
 
-fn place(rng: &mut SmallRng) -> Place {
+fn place(rng: &mut SmallRng) -> SiteSelector {
     match rng.random_range(0..10) {
-        0..=4 => Place::Primary,
-        5..=6 => Place::Leader,
-        7..=8 => Place::Beyond(rng.random_range(1..=2)),
-        _ => Place::At(rng.random_range(0..3)),
+        0..=4 => SiteSelector::Primary,
+        5..=6 => SiteSelector::Leader,
+        7..=8 => SiteSelector::Beyond(rng.random_range(1..=2)),
+        _ => SiteSelector::At(rng.random_range(0..3)),
     }
 }
 
@@ -108,12 +108,12 @@ fn fault(rng: &mut SmallRng) -> Fault {
         15..=16 => Fault::Isolate(here),
         17 => Fault::Mute(here),
         18 => Fault::Deafen(here),
-        19..=20 => Fault::Cut(Place::Primary, Place::Beyond(rng.random_range(1..=2))),
-        21 => Fault::Cut(Place::Beyond(1), Place::Beyond(2)),
+        19..=20 => Fault::Cut(SiteSelector::Primary, SiteSelector::Beyond(rng.random_range(1..=2))),
+        21 => Fault::Cut(SiteSelector::Beyond(1), SiteSelector::Beyond(2)),
         22..=23 => match rng.random_range(0..3) {
-            0 => Fault::CutOneWay(Place::Primary, Place::Beyond(rng.random_range(1..=2))),
-            1 => Fault::CutOneWay(Place::Beyond(rng.random_range(1..=2)), Place::Primary),
-            _ => Fault::CutOneWay(Place::Beyond(1), Place::Beyond(2)),
+            0 => Fault::CutOneWay(SiteSelector::Primary, SiteSelector::Beyond(rng.random_range(1..=2))),
+            1 => Fault::CutOneWay(SiteSelector::Beyond(rng.random_range(1..=2)), SiteSelector::Primary),
+            _ => Fault::CutOneWay(SiteSelector::Beyond(1), SiteSelector::Beyond(2)),
         },
         24 => Fault::Flap(here, rng.random_range(100..1_500)),
         25..=26 => Fault::Delay(here, rng.random_range(20..600)),
@@ -130,7 +130,7 @@ fn fault(rng: &mut SmallRng) -> Fault {
 fn command(rng: &mut SmallRng) -> Command {
     match rng.random_range(0..11) {
         0..=2 => Command::Switchover,
-        3..=4 => Command::SwitchoverTo(Place::At(rng.random_range(0..3))),
+        3..=4 => Command::SwitchoverTo(SiteSelector::At(rng.random_range(0..3))),
         5 => Command::Failover,
         6 => Command::FailoverAtAnyPrice,
         7 => Command::Failback,

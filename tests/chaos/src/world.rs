@@ -23,7 +23,7 @@ pub(crate) const MARK: &str = "PRIMACY_CHAOS_ACT";
 
 /// The addresses of a node, for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct NodeAddresses {
     /// Its id.
     pub(crate) id: u64,
     /// Its process id.
@@ -38,20 +38,20 @@ pub(crate) struct Entry {
 
 /// The present node of each site, for clients that do not know the deployment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AddressBook(Arc<RwLock<Vec<Entry>>>);
+pub(crate) struct AddressBook(Arc<RwLock<Vec<NodeAddresses>>>);
 
 impl AddressBook {
     /// The node at a site.
-    pub(crate) fn at(&self, site: usize) -> Option<Entry> {
+    pub(crate) fn at(&self, site: usize) -> Option<NodeAddresses> {
         self.all().get(site).cloned()
     }
 
     /// All nodes, in the order of the sites.
-    pub(crate) fn all(&self) -> Vec<Entry> {
+    pub(crate) fn all(&self) -> Vec<NodeAddresses> {
         self.0.read().clone()
     }
 
-    fn set(&self, site: usize, entry: Entry) {
+    fn set(&self, site: usize, entry: NodeAddresses) {
         let mut entries = self.0.write();
         match entries.get_mut(site) {
             Some(slot) => *slot = entry,
@@ -162,15 +162,15 @@ impl World {
     }
 
     /// Starts a node with a new id, which is not in the cluster yet.
-    pub(crate) fn add_node(&mut self, site: usize) -> Result<Addition> {
+    pub(crate) fn add_node(&mut self, site: usize) -> Result<Replacement> {
         let id = self.next_id;
         self.next_id += 1;
         let address = self.d.cluster.add(id, SITES[site])?.address().to_owned();
-        Ok(Addition { id, old: self.node_ids[site], site, address })
+        Ok(Replacement { id, old: self.node_ids[site], site, address })
     }
 
     /// Makes the new node the node of its site, and removes the old node with its data.
-    pub(crate) fn replaced(&mut self, addition: &Addition) -> Result<()> {
+    pub(crate) fn replaced(&mut self, addition: &Replacement) -> Result<()> {
         self.node_ids[addition.site] = addition.id;
         self.list(addition.site)?;
         self.d.cluster.discard(addition.old)
@@ -203,14 +203,15 @@ impl World {
         let node = self.node(site)?;
         let gate = node.gate(GROUP).context("a node without a gate")?.to_owned();
         let (grpc, http) = (node.address().to_owned(), node.http().to_owned());
-        self.address_book.set(site, Entry { id: node.id(), pid: node.process().pid(), grpc, http, gate });
+        self.address_book
+            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, gate });
         Ok(())
     }
 }
 
 /// A node that replaces another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Addition {
+pub(crate) struct Replacement {
     /// The new id.
     pub(crate) id: u64,
     /// The id of the old node.

@@ -25,7 +25,7 @@ const FIRST_RECORDS: &str = "bootstrap.checkpoint";
 
 /// The ports of one broker.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ports {
+pub(super) struct BrokerPorts {
     pub(super) client: u16,
     pub(super) internal: u16,
     pub(super) controller: u16,
@@ -55,7 +55,7 @@ pub struct Broker {
 
 impl Broker {
     /// Writes the configuration file; starts nothing.
-    pub(super) fn prepare(options: &KafkaOptions, id: i32, ports: &[Ports]) -> Result<Self> {
+    pub(super) fn prepare(options: &KafkaOptions, id: i32, ports: &[BrokerPorts]) -> Result<Self> {
         let host = options.hosts.get(usize::try_from(id - 1)?).or(options.hosts.first()).cloned();
         let dir = options.dir.join(format!("broker-{id}"));
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
@@ -197,12 +197,12 @@ fn ip(options: &KafkaOptions, id: i32) -> Ipv4Addr {
     of_broker.or(options.hosts.first()).map_or(Ipv4Addr::LOCALHOST, Host::address)
 }
 
-fn port_of(ports: &[Ports], id: i32) -> Result<Ports> {
+fn port_of(ports: &[BrokerPorts], id: i32) -> Result<BrokerPorts> {
     let port = usize::try_from(id - 1).ok().and_then(|index| ports.get(index));
     port.copied().ok_or_else(|| anyhow!("broker {id} has no ports"))
 }
 
-fn properties(options: &KafkaOptions, id: i32, ports: &[Ports], dir: &Path) -> Result<String> {
+fn properties(options: &KafkaOptions, id: i32, ports: &[BrokerPorts], dir: &Path) -> Result<String> {
     let (ip_here, own) = (ip(options, id), port_of(ports, id)?);
     let ids = 1..=i32::try_from(ports.len())?;
     let voters: Vec<String> =

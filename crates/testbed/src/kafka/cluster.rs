@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow, ensure};
 use futures::future::try_join_all;
 use rand::RngExt;
 
-use super::broker::{Broker, Ports};
+use super::broker::{Broker, BrokerPorts};
 use super::install::{Jvm, KafkaVersion};
 use crate::host::Host;
 use crate::ports;
@@ -182,9 +182,9 @@ impl KafkaCluster {
     }
 }
 
-fn ports_of(client: Option<u16>) -> Result<Ports> {
+fn ports_of(client: Option<u16>) -> Result<BrokerPorts> {
     let [internal, controller] = ports::free_many()?;
-    Ok(Ports { client: client.map_or_else(ports::free, Ok)?, internal, controller })
+    Ok(BrokerPorts { client: client.map_or_else(ports::free, Ok)?, internal, controller })
 }
 
 /// An id of 16 bytes, as base64 without padding. It must not begin with a dash, which tools would take for an

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use super::{Entry, Ledger, Page};
+use super::{ClientLog, Entry, Ledger};
 
 impl Ledger {
     /// Removes the acknowledgements of `member` that came after it `woke`, for writes that were sent before.
@@ -21,7 +21,7 @@ impl Ledger {
                 && entry.sent_ns <= woke_ns
                 && entry.at_ns >= woke_ns
         };
-        let mut clear = |page: &mut Page| {
+        let mut clear = |page: &mut ClientLog| {
             let before = page.entries.len();
             page.entries.retain(|entry| !in_flight(entry));
             set_aside += (before - page.entries.len()) as u64;
@@ -49,7 +49,7 @@ mod tests {
             members: vec!["a".to_owned(), "b".to_owned()],
             runs: vec![MemberRun { member: 0, run_id: String::new() }],
             shape: RecordShape { key_prefix: "w".into(), pad_bytes: 0 },
-            writers: vec![Page { entries, ..Page::default() }],
+            writers: vec![ClientLog { entries, ..ClientLog::default() }],
             strays: Vec::new(),
         };
         let woke = origin + Duration::from_nanos(10);

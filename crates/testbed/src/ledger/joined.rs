@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Entry, Ledger, MemberRun, Page, Refusal};
+use super::{ClientLog, Entry, Ledger, MemberRun, Refusal};
 
 impl Ledger {
     /// Adds the acknowledgements of `relayed` to those of this ledger's direct writers. Outage and loss still
@@ -45,7 +45,7 @@ impl Ledger {
             }) as u16);
         }
         let ns = |at_ns: u64| self.ns(relayed.instant(at_ns));
-        let pages = relayed.writers.iter().chain(&relayed.strays).map(|page| Page {
+        let pages = relayed.writers.iter().chain(&relayed.strays).map(|page| ClientLog {
             entries: page
                 .entries
                 .iter()
@@ -64,7 +64,7 @@ impl Ledger {
             failures: page.failures,
             last_failure: page.last_failure.clone(),
         });
-        let pages: Vec<Page> = pages.collect();
+        let pages: Vec<ClientLog> = pages.collect();
         self.members = members;
         self.strays.extend(pages);
         self
@@ -93,7 +93,7 @@ mod tests {
                 .map(|(member, id)| MemberRun { member: *member, run_id: (*id).to_owned() })
                 .collect(),
             shape: RecordShape { key_prefix: "w".into(), pad_bytes: 0 },
-            writers: vec![Page { entries: acks.iter().map(entry).collect(), ..Page::default() }],
+            writers: vec![ClientLog { entries: acks.iter().map(entry).collect(), ..ClientLog::default() }],
             strays: Vec::new(),
         }
     }

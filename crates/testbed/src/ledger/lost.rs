@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use redis::aio::MultiplexedConnection;
 
-use super::{Ack, Ledger, Page, RecordShape};
+use super::{Ack, ClientLog, Ledger, RecordShape};
 use crate::redis_address::RedisAddress;
 
 const ENTRIES_PER_READ: u64 = 10_000;
@@ -75,7 +75,7 @@ impl Ledger {
 }
 
 /// For each number up to the last acknowledged one: whether the list has it.
-async fn survivors(connection: &mut MultiplexedConnection, key: &str, page: &Page) -> Result<Vec<bool>> {
+async fn survivors(connection: &mut MultiplexedConnection, key: &str, page: &ClientLog) -> Result<Vec<bool>> {
     let last = page.entries.last().map_or(0, |entry| entry.n) as usize;
     let mut survived = vec![false; last + 1];
     let mut start = 0;

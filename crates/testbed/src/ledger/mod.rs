@@ -46,7 +46,7 @@ pub(crate) struct Refusal {
 
 /// What one client saw, in order of time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Page {
+pub(crate) struct ClientLog {
     pub(crate) entries: Vec<Entry>,
     pub(crate) refusals: Vec<Refusal>,
     pub(crate) failures: u64,
@@ -67,8 +67,8 @@ pub struct Ledger {
     pub(crate) members: Vec<String>,
     pub(crate) runs: Vec<MemberRun>,
     pub(crate) shape: RecordShape,
-    pub(crate) writers: Vec<Page>,
-    pub(crate) strays: Vec<Page>,
+    pub(crate) writers: Vec<ClientLog>,
+    pub(crate) strays: Vec<ClientLog>,
 }
 
 /// One acknowledged write.

@@ -30,7 +30,7 @@ pub struct Overlap {
 
 /// A time in which one process of a member accepted writes, and no client saw it refuse one.
 #[derive(Clone, Debug)]
-struct Tenure {
+struct WritePeriod {
     member: u16,
     run: u16,
     /// (sent, acknowledged), in the order of acknowledgement.
@@ -38,7 +38,7 @@ struct Tenure {
     sent_last: u64,
 }
 
-impl Tenure {
+impl WritePeriod {
     /// The time in which the member is proven to accept writes. Empty (start after end) if all its writes
     /// were in flight at once.
     fn open(&self) -> (u64, u64) {
@@ -67,10 +67,10 @@ impl Ledger {
     /// This uses the acknowledgements to the writers and to the direct writers. Run a direct writer on each
     /// member: otherwise a change of primary that gave no client an error counts as an overlap.
     pub fn overlaps(&self) -> Vec<Overlap> {
-        let tenures = self.tenures();
+        let write_periods = self.write_periods();
         let mut overlaps = Vec::new();
-        for (index, one) in tenures.iter().enumerate() {
-            for other in &tenures[index + 1..] {
+        for (index, one) in write_periods.iter().enumerate() {
+            for other in &write_periods[index + 1..] {
                 if one.member != other.member
                     && let Some(span) = both_open(one, other)
                 {
@@ -85,24 +85,26 @@ impl Ledger {
     /// The highest number of members that accepted writes at the same time: 0 without any write, 1 if all is
     /// well.
     pub fn writers_at_once(&self) -> usize {
-        let tenures = self.tenures();
+        let write_periods = self.write_periods();
         let overlaps = self.overlaps();
         // The highest number is reached when one of the overlaps begins.
         let at_start = |overlap: &Overlap| {
             let time = self.ns(overlap.from);
             let mut members: Vec<&str> = overlap.members.iter().map(String::as_str).collect();
-            for tenure in tenures.iter().filter(|tenure| tenure.open().0 <= time && time <= tenure.open().1) {
-                members.push(&self.members[usize::from(tenure.member)]);
+            for period in
+                write_periods.iter().filter(|period| period.open().0 <= time && time <= period.open().1)
+            {
+                members.push(&self.members[usize::from(period.member)]);
             }
             members.sort_unstable();
             members.dedup();
             members.len()
         };
-        overlaps.iter().map(at_start).max().unwrap_or(usize::from(!tenures.is_empty()))
+        overlaps.iter().map(at_start).max().unwrap_or(usize::from(!write_periods.is_empty()))
     }
 
-    fn overlap(&self, one: &Tenure, other: &Tenure, span: (u64, u64)) -> Overlap {
-        let mut members = [one, other].map(|tenure| self.members[usize::from(tenure.member)].clone());
+    fn overlap(&self, one: &WritePeriod, other: &WritePeriod, span: (u64, u64)) -> Overlap {
+        let mut members = [one, other].map(|period| self.members[usize::from(period.member)].clone());
         members.sort_unstable();
         Overlap {
             members,
@@ -112,11 +114,11 @@ impl Ledger {
         }
     }
 
-    fn tenures(&self) -> Vec<Tenure> {
-        (0..self.members.len() as u16).flat_map(|member| self.tenures_of(member)).collect()
+    fn write_periods(&self) -> Vec<WritePeriod> {
+        (0..self.members.len() as u16).flat_map(|member| self.write_periods_of(member)).collect()
     }
 
-    fn tenures_of(&self, member: u16) -> Vec<Tenure> {
+    fn write_periods_of(&self, member: u16) -> Vec<WritePeriod> {
         let pages = || self.writers.iter().chain(&self.strays);
         let of_member = |entry: &&Entry| self.runs[usize::from(entry.run)].member == member;
         let mut entries: Vec<&Entry> = pages().flat_map(|page| &page.entries).filter(of_member).collect();
@@ -128,15 +130,15 @@ impl Ledger {
             .collect();
         refusals.sort_unstable();
 
-        let mut tenures: Vec<Tenure> = Vec::new();
+        let mut write_periods: Vec<WritePeriod> = Vec::new();
         for entry in entries {
             let write = (entry.sent_ns, entry.at_ns);
-            match tenures.last_mut() {
-                Some(tenure) if tenure.run == entry.run && !refused_since(&refusals, tenure, entry) => {
-                    tenure.writes.push(write);
-                    tenure.sent_last = tenure.sent_last.max(entry.sent_ns);
+            match write_periods.last_mut() {
+                Some(period) if period.run == entry.run && !refused_since(&refusals, period, entry) => {
+                    period.writes.push(write);
+                    period.sent_last = period.sent_last.max(entry.sent_ns);
                 }
-                _ => tenures.push(Tenure {
+                _ => write_periods.push(WritePeriod {
                     member,
                     run: entry.run,
                     writes: vec![write],
@@ -144,20 +146,20 @@ impl Ledger {
                 }),
             }
         }
-        tenures
+        write_periods
     }
 }
 
 /// Whether a client saw the member refuse between the last write of the period and this one.
-fn refused_since(refusals: &[u64], tenure: &Tenure, entry: &Entry) -> bool {
-    let since = tenure.writes.last().map_or(0, |write| write.1);
+fn refused_since(refusals: &[u64], period: &WritePeriod, entry: &Entry) -> bool {
+    let since = period.writes.last().map_or(0, |write| write.1);
     let next = refusals.partition_point(|at| *at < since);
     refusals.get(next).is_some_and(|at| *at <= entry.at_ns)
 }
 
 /// The time in which both are proven to accept writes, or in which one wrote during the proven time of the
 /// other.
-fn both_open(one: &Tenure, other: &Tenure) -> Option<(u64, u64)> {
+fn both_open(one: &WritePeriod, other: &WritePeriod) -> Option<(u64, u64)> {
     let (a, b) = (one.open(), other.open());
     let common = (a.0.max(b.0), a.1.min(b.1));
     if common.0 <= common.1 { Some(common) } else { other.writes_within(a).or_else(|| one.writes_within(b)) }
@@ -166,7 +168,7 @@ fn both_open(one: &Tenure, other: &Tenure) -> Option<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-    use super::super::{MemberRun, Page, RecordShape, Refusal};
+    use super::super::{ClientLog, MemberRun, RecordShape, Refusal};
     use super::*;
 
     /// Each string is one client. `a 10-12` is a write to member a, sent at 10 and acknowledged at 12. `a
@@ -179,8 +181,8 @@ mod tests {
         Ledger { origin: Instant::now(), members, runs, shape, writers, strays: Vec::new() }
     }
 
-    fn page(client: &str) -> Page {
-        let mut page = Page::default();
+    fn page(client: &str) -> ClientLog {
+        let mut page = ClientLog::default();
         for (n, event) in client.split(", ").enumerate() {
             let (member, times) = event.split_once(' ').unwrap();
             let member = u16::from(member.as_bytes()[0] - b'a');

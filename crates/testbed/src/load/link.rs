@@ -20,20 +20,20 @@ pub(super) enum Failure {
 }
 
 /// When a write was sent and acknowledged, and the run id of the process that acknowledged it.
-pub(super) struct Written<'a> {
+pub(super) struct WriteReceipt<'a> {
     pub(super) sent: Instant,
     pub(super) at: Instant,
     pub(super) run_id: &'a str,
 }
 
-struct Open {
+struct OpenConnection {
     connection: MultiplexedConnection,
     run_id: String,
 }
 
 /// The open connections of one client.
 pub(super) struct Links {
-    open: BTreeMap<String, Open>,
+    open: BTreeMap<String, OpenConnection>,
     credentials: Option<Credentials>,
     connect_timeout: Duration,
     response_timeout: Duration,
@@ -53,11 +53,11 @@ impl Links {
         &mut self,
         target: &Target,
         command: &Cmd,
-    ) -> Result<Written<'_>, (Failure, String)> {
+    ) -> Result<WriteReceipt<'_>, (Failure, String)> {
         match self.try_write(target, command).await {
             Ok((sent, at)) => {
                 let run_id = self.open.get(&target.address).map_or("", |open| &open.run_id);
-                Ok(Written { sent, at, run_id })
+                Ok(WriteReceipt { sent, at, run_id })
             }
             Err(error) => {
                 // After an error reply the connection still works.
@@ -82,7 +82,7 @@ impl Links {
         Ok((sent, Instant::now()))
     }
 
-    async fn open(&self, address: &str) -> Result<Open, RedisError> {
+    async fn open(&self, address: &str) -> Result<OpenConnection, RedisError> {
         let address = RedisAddress { address: address.to_owned(), credentials: self.credentials.clone() };
         let mut connection = address.connect_within(self.connect_timeout, self.response_timeout).await?;
         let info = redis::cmd("INFO").arg("server").query_async::<String>(&mut connection).await;
@@ -92,7 +92,7 @@ impl Links {
             Err(error) if error.code().is_some() => String::new(),
             Err(error) => return Err(error),
         };
-        Ok(Open { connection, run_id })
+        Ok(OpenConnection { connection, run_id })
     }
 }
 

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Progress;
-use super::link::Written;
-use crate::ledger::{Entry, Ledger, MemberRun, Page, RecordShape, Refusal};
+use super::link::WriteReceipt;
+use crate::ledger::{ClientLog, Entry, Ledger, MemberRun, RecordShape, Refusal};
 
 /// The shortest time between two recorded refusals of one client by the same member.
 const REFUSAL_INTERVAL_NS: u64 = 5_000_000;
 
 /// The members and runs that clients have seen. Their indexes are their numbers.
 #[derive(Debug, Default)]
-struct Names {
+struct MemberIndex {
     members: Vec<String>,
     runs: Vec<MemberRun>,
 }
@@ -25,9 +25,9 @@ struct Names {
 pub(super) struct LoadRecorder {
     pub(super) shape: RecordShape,
     origin: Instant,
-    names: Mutex<Names>,
-    writers: Vec<Mutex<Page>>,
-    strays: Vec<Mutex<Page>>,
+    names: Mutex<MemberIndex>,
+    writers: Vec<Mutex<ClientLog>>,
+    strays: Vec<Mutex<ClientLog>>,
     first_failure: OnceLock<(Duration, String)>,
     closed: AtomicBool,
     writers_open: AtomicUsize,
@@ -65,11 +65,11 @@ impl LoadRecorder {
         !self.writers.is_empty() && self.writers_open.load(Ordering::Relaxed) == 0
     }
 
-    pub(super) fn acknowledged(&self, writer: usize, member: &str, n: u64, written: &Written<'_>) {
+    pub(super) fn acknowledged(&self, writer: usize, member: &str, n: u64, written: &WriteReceipt<'_>) {
         self.accept(&self.writers[writer], member, n, written);
     }
 
-    pub(super) fn stray_acknowledged(&self, stray: usize, member: &str, n: u64, written: &Written<'_>) {
+    pub(super) fn stray_acknowledged(&self, stray: usize, member: &str, n: u64, written: &WriteReceipt<'_>) {
         self.accept(&self.strays[stray], member, n, written);
     }
 
@@ -88,13 +88,13 @@ impl LoadRecorder {
         page.last_failure = Some(reason);
     }
 
-    fn accept(&self, page: &Mutex<Page>, member: &str, n: u64, written: &Written<'_>) {
+    fn accept(&self, page: &Mutex<ClientLog>, member: &str, n: u64, written: &WriteReceipt<'_>) {
         let run = self.names.lock().run(member, written.run_id);
         let entry = Entry { n, sent_ns: self.ns(written.sent), at_ns: self.ns(written.at), run };
         page.lock().entries.push(entry);
     }
 
-    fn refuse(&self, page: &Mutex<Page>, member: &str) {
+    fn refuse(&self, page: &Mutex<ClientLog>, member: &str) {
         let member = self.names.lock().member(member);
         let at_ns = self.ns(Instant::now());
         let mut page = page.lock();
@@ -126,7 +126,7 @@ impl LoadRecorder {
     }
 
     pub(super) fn ledger(&self) -> Ledger {
-        let copy = |pages: &[Mutex<Page>]| pages.iter().map(|page| page.lock().clone()).collect();
+        let copy = |pages: &[Mutex<ClientLog>]| pages.iter().map(|page| page.lock().clone()).collect();
         // Copy the logs first: the names then include all members that the logs mention.
         let (writers, strays) = (copy(&self.writers), copy(&self.strays));
         let names = self.names.lock();
@@ -145,7 +145,7 @@ impl LoadRecorder {
     }
 }
 
-impl Names {
+impl MemberIndex {
     fn member(&mut self, name: &str) -> u16 {
         let index = self.members.iter().position(|known| known == name).unwrap_or_else(|| {
             self.members.push(name.to_owned());

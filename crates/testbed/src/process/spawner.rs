@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 
 use anyhow::Result;
 
-struct Order {
+struct SpawnRequest {
     command: Command,
     reply: Sender<io::Result<Child>>,
 }
@@ -21,7 +21,7 @@ struct Order {
 /// A thread that starts processes. When it is dropped its children get the parent death signal.
 #[derive(Debug)]
 pub(crate) struct Spawner {
-    orders: Option<Sender<Order>>,
+    orders: Option<Sender<SpawnRequest>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -50,7 +50,7 @@ impl Spawner {
     /// Starts `command` from the thread.
     pub(crate) fn spawn(&self, command: Command) -> io::Result<Child> {
         let (reply, answer) = channel();
-        self.orders.as_ref().ok_or_else(gone)?.send(Order { command, reply }).map_err(|_| gone())?;
+        self.orders.as_ref().ok_or_else(gone)?.send(SpawnRequest { command, reply }).map_err(|_| gone())?;
         answer.recv().map_err(|_| gone())?
     }
 }
@@ -85,8 +85,8 @@ fn with_ours<T>(use_it: impl FnOnce(&Spawner) -> Result<T>) -> Result<T> {
     use_it(ours.insert(spawner))
 }
 
-fn run(orders: &Receiver<Order>) {
-    for Order { mut command, reply } in orders {
+fn run(orders: &Receiver<SpawnRequest>) {
+    for SpawnRequest { mut command, reply } in orders {
         // No caller waits for the answer any more, so no caller would kill the child either.
         if let Err(unclaimed) = reply.send(command.spawn())
             && let Ok(mut child) = unclaimed.0

@@ -19,9 +19,9 @@ use futures::future::try_join;
 use primacy_testbed::{Ledger, RedisAddress, RedisGroup, Signal};
 use primacy_wan::{Wan, WanOptions};
 
-pub(crate) use ours::{Ours, options, options_over};
+pub(crate) use ours::{PrimacyDeployment, options, options_over};
 pub(crate) use sentinel::SentinelDeployment;
-pub(crate) use tally::Tally;
+pub(crate) use tally::FaultCosts;
 pub(crate) use workload::{Workload, Writers};
 
 use crate::figure::Figure;
@@ -54,7 +54,7 @@ impl Fault<'_> {
         }
     }
 
-    fn strike(self, group: &RedisGroup, primary: &str) -> Result<()> {
+    fn inject(self, group: &RedisGroup, primary: &str) -> Result<()> {
         match self {
             // Only send the signal. Waiting for the end of the process here would delay the writers.
             Fault::Kill => group.member(primary)?.process().signal(Signal::SIGKILL),
@@ -80,7 +80,7 @@ pub(crate) fn site_of(member: &str) -> &str {
 }
 
 /// A group, and the system that replaces its primary.
-pub(crate) trait Side {
+pub(crate) trait FailoverSystem {
     /// Waits until the group is ready for a fault, and returns the primary's name.
     async fn ready(&mut self) -> Result<String>;
 
@@ -94,7 +94,7 @@ pub(crate) trait Side {
     fn sentinels(&self) -> Vec<String>;
 
     /// The name by which writers know a member.
-    fn called(&self, member: &str) -> Result<String>;
+    fn name_for_writers(&self, member: &str) -> Result<String>;
 
     /// Starts writers that find the primary in the usual way of this side.
     async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload>;
@@ -161,18 +161,18 @@ impl fmt::Display for Cost {
 
 /// Causes a fault of the primary under load, waits until all writers continue at another member, and repairs
 /// the old primary. A frozen or cut-off primary resumes under load.
-pub(crate) async fn bear(
-    side: &mut impl Side,
+pub(crate) async fn run_trial(
+    side: &mut impl FailoverSystem,
     fault: Fault<'_>,
     writers: Writers,
     key_prefix: &str,
 ) -> Result<Trial> {
     let old = side.ready().await?;
-    let called = side.called(&old)?;
+    let called = side.name_for_writers(&old)?;
     let workload = side.workload(writers, key_prefix).await?;
     workload.wait_for_warm_up().await?;
     let (struck, caused_us) = (Instant::now(), wall_us());
-    fault.strike(side.group(), &old)?;
+    fault.inject(side.group(), &old)?;
     workload.wait_for_other_member(&called).await?;
     if fault.may_wake_up() {
         fault.heal(side.group_mut(), &old).await?;
@@ -187,7 +187,7 @@ pub(crate) async fn bear(
 }
 
 /// Waits until the group has settled, and measures the cost.
-pub(crate) async fn count(side: &mut impl Side, trial: &Trial) -> Result<Cost> {
+pub(crate) async fn count(side: &mut impl FailoverSystem, trial: &Trial) -> Result<Cost> {
     let primary = side.settled(&trial.old).await?;
     // Connects as the writers do, because the user of the control connection may not read data.
     let address = RedisAddress::new(side.group().member(&primary)?.address());
@@ -219,24 +219,24 @@ pub(crate) async fn count(side: &mut impl Side, trial: &Trial) -> Result<Cost> {
 /// Causes the same fault on both sides, first at the peer. Returns the cost for Primacy and for the peer.
 /// Sentinel needs ten idle seconds to settle, so Primacy is measured meanwhile.
 pub(crate) async fn in_turns(
-    ours: &mut Ours,
+    ours: &mut PrimacyDeployment,
     peer: &mut SentinelDeployment,
     fault: Fault<'_>,
     writers: Writers,
     key_prefix: &str,
 ) -> Result<(Cost, Cost)> {
-    let of_peer = bear(peer, fault, writers, key_prefix).await?;
+    let of_peer = run_trial(peer, fault, writers, key_prefix).await?;
     try_join(cost(ours, fault, writers, key_prefix), count(peer, &of_peer)).await
 }
 
 /// Measures the cost of a fault on one side.
 pub(crate) async fn cost(
-    side: &mut impl Side,
+    side: &mut impl FailoverSystem,
     fault: Fault<'_>,
     writers: Writers,
     key_prefix: &str,
 ) -> Result<Cost> {
-    let trial = bear(side, fault, writers, key_prefix).await?;
+    let trial = run_trial(side, fault, writers, key_prefix).await?;
     count(side, &trial).await
 }
 

@@ -8,7 +8,7 @@ use primacy_wan::Wan;
 use primacy_wire::v1::loss::Amount;
 use primacy_wire::v1::{HistoryRequest, StatusRequest};
 
-use super::{SETTLE_DEADLINE, Side, Workload, Writers, site_of};
+use super::{FailoverSystem, SETTLE_DEADLINE, Workload, Writers, site_of};
 use crate::fleet::cluster_options;
 use crate::locate::SdkLocate;
 
@@ -16,7 +16,7 @@ use crate::locate::SdkLocate;
 const HISTORY: u32 = 50;
 
 /// A deployment of Primacy, measured from outside.
-pub(crate) struct Ours {
+pub(crate) struct PrimacyDeployment {
     pub(crate) deployment: Deployment,
     /// The epoch of the last transition whose loss was counted.
     counted: u64,
@@ -40,7 +40,7 @@ pub(crate) fn options_over(binary: &Path, wan: &Wan, settings: &[&str]) -> Deplo
     options
 }
 
-impl Ours {
+impl PrimacyDeployment {
     /// Starts three nodes and three members on this machine.
     pub(crate) async fn start(binary: &Path, settings: &[&str]) -> Result<Self> {
         Self::start_with(options(binary, settings)).await
@@ -66,7 +66,7 @@ impl Ours {
 
     /// Makes a node at the primary's site the leader, or a node at another site. Does nothing if
     /// such a node leads already.
-    pub(crate) async fn let_lead(&self, at_primary: bool) -> Result<()> {
+    pub(crate) async fn move_leader(&self, at_primary: bool) -> Result<()> {
         let primary = self.deployment.wait_settled(SETTLE_DEADLINE).await?.member;
         let primary = primary.context("the group serves without a primary")?;
         let wanted = |id: &u64| Ok::<_, anyhow::Error>((self.site(*id)? == site_of(&primary)) == at_primary);
@@ -141,7 +141,7 @@ impl Ours {
     }
 }
 
-impl Side for Ours {
+impl FailoverSystem for PrimacyDeployment {
     async fn ready(&mut self) -> Result<String> {
         let primary = self.deployment.wait_settled(SETTLE_DEADLINE).await?;
         let primary = primary.member.context("the group serves without a primary")?;
@@ -162,7 +162,7 @@ impl Side for Ours {
         self.deployment.cluster.sentinels()
     }
 
-    fn called(&self, member: &str) -> Result<String> {
+    fn name_for_writers(&self, member: &str) -> Result<String> {
         Ok(member.to_owned())
     }
 

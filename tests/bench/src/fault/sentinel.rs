@@ -8,7 +8,7 @@ use primacy_testbed::load::SentinelLocate;
 use primacy_testbed::{RedisGroup, RedisSentinel, SentinelOptions, Target, Workdir, wait_for};
 use primacy_wan::Wan;
 
-use super::{SETTLE_DEADLINE, Side, Workload, Writers};
+use super::{FailoverSystem, SETTLE_DEADLINE, Workload, Writers};
 
 const GROUP: &str = "features";
 const DOWN_AFTER: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ impl SentinelDeployment {
     }
 }
 
-impl Side for SentinelDeployment {
+impl FailoverSystem for SentinelDeployment {
     async fn ready(&mut self) -> Result<String> {
         let primary = wait_for("the Sentinels to agree", SETTLE_DEADLINE, || self.primary()).await?;
         self.wait_discovered().await?;
@@ -93,7 +93,7 @@ impl Side for SentinelDeployment {
     }
 
     /// Clients of Sentinel know only addresses.
-    fn called(&self, member: &str) -> Result<String> {
+    fn name_for_writers(&self, member: &str) -> Result<String> {
         Ok(self.group.member(member)?.address().to_owned())
     }
 
@@ -124,7 +124,7 @@ impl Side for SentinelDeployment {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-    use super::super::{Fault, bear, count};
+    use super::super::{Fault, count, run_trial};
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,7 +133,7 @@ mod tests {
         let mut sentinel = SentinelDeployment::start(None).await.unwrap();
         for round in 0..2 {
             let key = format!("round-{round}");
-            let trial = bear(&mut sentinel, Fault::Kill, Writers::at_full_speed(), &key).await.unwrap();
+            let trial = run_trial(&mut sentinel, Fault::Kill, Writers::at_full_speed(), &key).await.unwrap();
             let outage = count(&mut sentinel, &trial).await.unwrap().outage;
             crate::progress!("{outage:?}");
             assert!(outage > DOWN_AFTER && outage < Duration::from_secs(10), "{outage:?}");

@@ -7,17 +7,17 @@ use crate::figure::{Figure, Goal, Peer, Samples};
 
 /// The cost of each round.
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct FaultCosts {
     rounds: Vec<Cost>,
 }
 
-impl Tally {
+impl FaultCosts {
     pub(crate) fn add(&mut self, cost: Cost) {
         self.rounds.push(cost);
     }
 
     /// The rounds of several tallies together.
-    pub(crate) fn of<'a>(tallies: impl IntoIterator<Item = &'a Tally>) -> Self {
+    pub(crate) fn of<'a>(tallies: impl IntoIterator<Item = &'a FaultCosts>) -> Self {
         Self { rounds: tallies.into_iter().flat_map(|tally| tally.rounds.iter().cloned()).collect() }
     }
 

@@ -12,7 +12,7 @@ use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_testbed::KafkaCluster;
 use std::time::{Duration, Instant};
 
-use super::mirrors::Running;
+use super::mirrors::MirrorProcess;
 use super::{Clusters, DEADLINE, steady};
 
 pub(super) const WITHIN: Duration = Duration::from_secs(20);
@@ -47,15 +47,15 @@ pub(super) async fn delete(cluster: &KafkaCluster, topics: &[&str]) -> Result<()
 }
 
 /// A topic on a cluster of one broker, with a connection for repeated requests.
-pub(super) struct Watched {
+pub(super) struct TopicHandle {
     cluster: Result<Cluster>,
     topic: String,
     request: Option<ListOffsetsRequest>,
 }
 
-impl Watched {
-    pub(super) fn new(cluster: &KafkaCluster, topic: &str) -> Watched {
-        Watched { cluster: link(cluster), topic: topic.to_owned(), request: None }
+impl TopicHandle {
+    pub(super) fn new(cluster: &KafkaCluster, topic: &str) -> TopicHandle {
+        TopicHandle { cluster: link(cluster), topic: topic.to_owned(), request: None }
     }
 
     /// The number of records in the topic, or zero if the topic does not exist.
@@ -91,11 +91,11 @@ impl Watched {
 pub(super) async fn lags(
     clusters: &Clusters,
     topic: &str,
-    mirror: &impl Running,
+    mirror: &impl MirrorProcess,
     seconds: u64,
 ) -> Result<Vec<f64>> {
     let (mut source, mut target) =
-        (Watched::new(&clusters.a, topic), Watched::new(&clusters.b, mirror.topic()));
+        (TopicHandle::new(&clusters.a, topic), TopicHandle::new(&clusters.b, mirror.topic()));
     let until = Instant::now() + DEADLINE;
     while target.records().await < 10 {
         ensure!(Instant::now() < until, "{topic} is not copied: {}", mirror.process().log_tail(5));

@@ -10,8 +10,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use super::ends;
-use super::mirrors::Ours;
-use super::{Clusters, Places, behind, copy, fill, lag};
+use super::mirrors::PrimacyMirror;
+use super::{Clusters, Hosts, behind, copy, fill, lag};
 use crate::fault::RTT;
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
@@ -36,7 +36,7 @@ async fn measure(plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     progress!("kafka-far: starting two clusters");
     let (east, west) = (wan.host("east")?, wan.host("west")?);
     // The writers run at the lab, which has no slow link to the source.
-    let places = Places { a: east, b: wan.host("west/kafka")?, mirrors: west, writers: wan.lab() };
+    let places = Hosts { a: east, b: wan.host("west/kafka")?, mirrors: west, writers: wan.lab() };
     let clusters = Clusters::start(Some(places)).await?;
     let records = plan.kafka.records / 5;
     let topic = "far";
@@ -44,7 +44,7 @@ async fn measure(plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     fill(&clusters, topic, records, RECORD, -1).await?;
     let (mut ours, mut plain) = (Vec::new(), Vec::new());
     for _ in 0..plan.kafka.rounds {
-        let copied = copy(&clusters, topic, records, &Ours::start(&clusters, topic)?).await?;
+        let copied = copy(&clusters, topic, records, &PrimacyMirror::start(&clusters, topic)?).await?;
         ends::delete(&clusters.b, &[topic]).await?;
         ours.push(copied.records_per_second * RECORD as f64 / f64::from(1 << 20));
         plain.push(stream(east, west, records * RECORD as u64)? / f64::from(1 << 20));

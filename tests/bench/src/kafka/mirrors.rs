@@ -8,19 +8,19 @@ use primacy_testbed::{KafkaVersion, Process};
 use super::Clusters;
 
 /// A running mirror.
-pub(crate) trait Running {
+pub(crate) trait MirrorProcess {
     fn process(&self) -> &Process;
     /// The name of the copied topic on the target.
     fn topic(&self) -> &str;
 }
 
-pub(crate) struct Ours {
+pub(crate) struct PrimacyMirror {
     process: Process,
     topic: String,
 }
 
-impl Ours {
-    pub(crate) fn start(clusters: &Clusters, topic: &str) -> Result<Ours> {
+impl PrimacyMirror {
+    pub(crate) fn start(clusters: &Clusters, topic: &str) -> Result<PrimacyMirror> {
         let dir = clusters.dir.path();
         let args = ["--mirror", &clusters.a.bootstrap().join(","), &clusters.b.bootstrap().join(","), topic];
         let spec = ProcessSpec {
@@ -32,11 +32,11 @@ impl Ours {
             log: dir.join("mirror.log"),
         };
         let process = Process::start_at(clusters.mirrors_at.as_ref(), &spec)?;
-        Ok(Ours { process, topic: topic.to_owned() })
+        Ok(PrimacyMirror { process, topic: topic.to_owned() })
     }
 }
 
-impl Running for Ours {
+impl MirrorProcess for PrimacyMirror {
     fn process(&self) -> &Process {
         &self.process
     }
@@ -48,14 +48,14 @@ impl Running for Ours {
 
 /// MirrorMaker 2 with the settings that its documentation recommends: larger fetches and batches, short
 /// refresh intervals and enough tasks.
-pub(crate) struct Maker {
+pub(crate) struct MirrorMaker {
     process: Process,
     topic: String,
 }
 
-impl Maker {
+impl MirrorMaker {
     /// Every start uses a different alias, so that MirrorMaker 2 copies from the beginning.
-    pub(crate) fn start(clusters: &Clusters, topic: &str, round: usize) -> Result<Maker> {
+    pub(crate) fn start(clusters: &Clusters, topic: &str, round: usize) -> Result<MirrorMaker> {
         let dir = clusters.dir.path();
         let alias = format!("m{round}-{topic}");
         let properties = format!(
@@ -93,11 +93,11 @@ impl Maker {
         let class = "org.apache.kafka.connect.mirror.MirrorMaker";
         let spec = java(KafkaVersion::V4_1, &Jvm::fast(1024), class, vec![file.into()], dir, &log)?;
         let process = Process::start_at(clusters.mirrors_at.as_ref(), &spec)?;
-        Ok(Maker { process, topic: format!("{alias}.{topic}") })
+        Ok(MirrorMaker { process, topic: format!("{alias}.{topic}") })
     }
 }
 
-impl Running for Maker {
+impl MirrorProcess for MirrorMaker {
     fn process(&self) -> &Process {
         &self.process
     }

@@ -21,8 +21,8 @@ pub(crate) use redirect::figures as redirect_figures;
 pub(crate) use silence::figures as silence_figures;
 
 use anyhow::{Context, Result};
-use ends::Watched;
-use mirrors::{Maker, Ours, Running};
+use ends::TopicHandle;
+use mirrors::{MirrorMaker, MirrorProcess, PrimacyMirror};
 use primacy_testbed::kafka::{Jvm, java};
 use primacy_testbed::{Host, KafkaCluster, KafkaOptions, KafkaVersion, Process, Workdir};
 use std::time::{Duration, Instant};
@@ -45,7 +45,7 @@ pub(crate) struct Clusters {
 }
 
 /// The hosts of all processes in a run with distant sites.
-pub(crate) struct Places<'a> {
+pub(crate) struct Hosts<'a> {
     pub(crate) a: &'a Host,
     pub(crate) b: &'a Host,
     pub(crate) mirrors: &'a Host,
@@ -53,7 +53,7 @@ pub(crate) struct Places<'a> {
 }
 
 impl Clusters {
-    async fn start(places: Option<Places<'_>>) -> Result<Clusters> {
+    async fn start(places: Option<Hosts<'_>>) -> Result<Clusters> {
         let dir = Workdir::create()?;
         let options = |name: &str, host: Option<&Host>| {
             let mut options = KafkaOptions::new(name, dir.path().join(name));
@@ -80,7 +80,7 @@ impl Clusters {
 }
 
 /// The cost of one copy.
-struct Copy {
+struct CopyCost {
     records_per_second: f64,
     cpu_seconds_per_million: f64,
     resident_mib: f64,
@@ -102,9 +102,9 @@ pub(crate) async fn figures(plan: &Plan) -> Result<Vec<Figure>> {
         fill(&clusters, &topic, records, size, -1).await?;
         let (mut ours, mut peer) = (Vec::new(), Vec::new());
         for round in 0..plan.kafka.rounds {
-            ours.push(copy(&clusters, &topic, records, &Ours::start(&clusters, &topic)?).await?);
+            ours.push(copy(&clusters, &topic, records, &PrimacyMirror::start(&clusters, &topic)?).await?);
             ends::delete(&clusters.b, &[&topic]).await?;
-            let maker = Maker::start(&clusters, &topic, round)?;
+            let maker = MirrorMaker::start(&clusters, &topic, round)?;
             peer.push(copy(&clusters, &topic, records, &maker).await?);
             ends::delete(&clusters.b, &[maker.topic()]).await?;
         }
@@ -139,13 +139,13 @@ fn figure(
     name: &'static str,
     title: &str,
     unit: &'static str,
-    ours: &[Copy],
-    peer: &[Copy],
+    ours: &[CopyCost],
+    peer: &[CopyCost],
     goal: Goal,
-    of: impl Fn(&Copy) -> f64,
+    of: impl Fn(&CopyCost) -> f64,
 ) -> Result<Figure> {
     let samples =
-        |copies: &[Copy]| Samples::new(copies.iter().map(&of).collect()).context("nothing was measured");
+        |copies: &[CopyCost]| Samples::new(copies.iter().map(&of).collect()).context("nothing was measured");
     let (ours, peer) = (samples(ours)?, samples(peer)?);
     progress!("{name}: {:.2} {unit}, MirrorMaker 2 {:.2}", ours.median(), peer.median());
     let peer = Some(Peer { name: "MirrorMaker 2", samples: peer });
@@ -188,8 +188,13 @@ fn writer(clusters: &Clusters, topic: &str, records: u64, size: usize, rate: i64
 }
 
 /// Waits until a mirror has copied a topic, and returns the cost. Then kills the mirror.
-async fn copy(clusters: &Clusters, topic: &str, records: u64, mirror: &impl Running) -> Result<Copy> {
-    let mut target = Watched::new(&clusters.b, mirror.topic());
+async fn copy(
+    clusters: &Clusters,
+    topic: &str,
+    records: u64,
+    mirror: &impl MirrorProcess,
+) -> Result<CopyCost> {
+    let mut target = TopicHandle::new(&clusters.b, mirror.topic());
     let until = Instant::now() + DEADLINE;
     let mut first = None;
     loop {
@@ -206,7 +211,7 @@ async fn copy(clusters: &Clusters, topic: &str, records: u64, mirror: &impl Runn
             let seconds = now.duration_since(since).as_secs_f64().max(0.01);
             let copied = if held > from { held - from } else { held };
             mirror.process().kill()?;
-            return Ok(Copy {
+            return Ok(CopyCost {
                 records_per_second: copied as f64 / seconds,
                 cpu_seconds_per_million: cpu.saturating_sub(before).as_secs_f64() / (copied as f64 / 1e6),
                 resident_mib: resident as f64 / f64::from(1 << 20),
@@ -224,7 +229,9 @@ async fn memory(clusters: &Clusters, plan: &Plan) -> Result<Figure> {
     let mut ours = Vec::new();
     for _ in 0..plan.kafka.rounds {
         ours.push(
-            copy(clusters, topic, plan.kafka.records, &Ours::start(clusters, topic)?).await?.resident_mib,
+            copy(clusters, topic, plan.kafka.records, &PrimacyMirror::start(clusters, topic)?)
+                .await?
+                .resident_mib,
         );
         ends::delete(&clusters.b, &[topic]).await?;
     }
@@ -252,9 +259,10 @@ async fn lag(clusters: &Clusters, plan: &Plan) -> Result<[(Vec<f64>, Vec<f64>); 
             fill(clusters, &topic, 10, 100, -1).await?;
             let seconds = plan.kafka.lag_seconds;
             let lags = if side == 0 {
-                ends::lags(clusters, &topic, &Ours::start(clusters, &topic)?, seconds).await?
+                ends::lags(clusters, &topic, &PrimacyMirror::start(clusters, &topic)?, seconds).await?
             } else {
-                ends::lags(clusters, &topic, &Maker::start(clusters, &topic, 1000 + round)?, seconds).await?
+                ends::lags(clusters, &topic, &MirrorMaker::start(clusters, &topic, 1000 + round)?, seconds)
+                    .await?
             };
             for (share, (ours, peer)) in [0.5, 0.99].into_iter().zip(&mut samples) {
                 let of_side = if side == 0 { ours } else { peer };

@@ -13,8 +13,8 @@ use primacy_kafka::link::CoordinatorKind;
 use primacy_testbed::{KafkaCluster, wait_for};
 use std::time::{Duration, Instant};
 
-use super::ends::{self, WITHIN, Watched, link, name};
-use super::mirrors::{Maker, Ours, Running};
+use super::ends::{self, TopicHandle, WITHIN, link, name};
+use super::mirrors::{MirrorMaker, MirrorProcess, PrimacyMirror};
 use super::{Clusters, DEADLINE, writer};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
@@ -28,7 +28,7 @@ const PER_SECOND: u32 = 2_000;
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
 /// The effect of a failover on one group.
-struct Resumed {
+struct ResumeOutcome {
     /// Records that the group reads a second time.
     duplicates: f64,
     /// Records before the group's offset that the target does not have.
@@ -46,19 +46,19 @@ pub(crate) async fn figures(plan: &Plan) -> Result<Vec<Figure>> {
             ends::create(&clusters.a, &topic, 1).await?;
             super::fill(&clusters, &topic, 10, 100, -1).await?;
             if side == 0 {
-                let mirror = Ours::start(&clusters, &topic)?;
+                let mirror = PrimacyMirror::start(&clusters, &topic)?;
                 ours.push(resume(&clusters, &topic, &mirror, plan.kafka.lag_seconds).await?);
             } else {
-                let mirror = Maker::start(&clusters, &topic, 2000 + round)?;
+                let mirror = MirrorMaker::start(&clusters, &topic, 2000 + round)?;
                 peer.push(resume(&clusters, &topic, &mirror, plan.kafka.lag_seconds).await?);
             }
             clusters.a.restart().await?;
         }
     }
-    let of = |sides: &[Resumed], what: fn(&Resumed) -> f64| {
+    let of = |sides: &[ResumeOutcome], what: fn(&ResumeOutcome) -> f64| {
         Samples::new(sides.iter().map(what).collect()).context("nothing was measured")
     };
-    let figure = |name, title: &str, what: fn(&Resumed) -> f64, goal| -> Result<Figure> {
+    let figure = |name, title: &str, what: fn(&ResumeOutcome) -> f64, goal| -> Result<Figure> {
         let (ours, samples) = (of(&ours, what)?, of(&peer, what)?);
         progress!("{name}: {:.0}, MirrorMaker 2 {:.0}", ours.median(), samples.median());
         let peer = Some(Peer { name: "MirrorMaker 2", samples });
@@ -80,10 +80,15 @@ pub(crate) async fn figures(plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds: u64) -> Result<Resumed> {
+async fn resume(
+    clusters: &Clusters,
+    topic: &str,
+    mirror: &impl MirrorProcess,
+    seconds: u64,
+) -> Result<ResumeOutcome> {
     let group = format!("readers-{topic}");
-    let mut source = Watched::new(&clusters.a, topic);
-    let mut target = Watched::new(&clusters.b, mirror.topic());
+    let mut source = TopicHandle::new(&clusters.a, topic);
+    let mut target = TopicHandle::new(&clusters.b, mirror.topic());
     let until = Instant::now() + DEADLINE;
     // Enough records for the writer to run until the cluster is killed, however long a mirror takes to start.
     let records = 2 * DEADLINE.as_secs() * u64::from(PER_SECOND);
@@ -120,7 +125,7 @@ async fn resume(clusters: &Clusters, topic: &str, mirror: &impl Running, seconds
     }
     let held = target.records().await;
     mirror.process().kill()?;
-    Ok(Resumed {
+    Ok(ResumeOutcome {
         duplicates: read.min(held).saturating_sub(resumes_at) as f64,
         missing: resumes_at.saturating_sub(held) as f64,
     })

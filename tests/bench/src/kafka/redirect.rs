@@ -20,7 +20,7 @@ const PER_SECOND: u32 = 50;
 
 /// The samples of one library, in milliseconds.
 #[derive(Clone, Default)]
-struct Waits {
+struct LibraryGaps {
     switchover: Vec<f64>,
     failover: Vec<f64>,
 }
@@ -34,7 +34,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let applications = start(&d).await?;
     let go_on =
         async || try_join_all(applications.iter().map(|application| application.goes_on(DEADLINE))).await;
-    let (mut closed, mut waits) = (Vec::new(), vec![Waits::default(); applications.len()]);
+    let (mut closed, mut waits) = (Vec::new(), vec![LibraryGaps::default(); applications.len()]);
     for round in 1..=plan.kafka.rounds {
         go_on().await?;
         d.wait_checks("west").await?;

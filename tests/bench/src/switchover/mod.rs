@@ -30,7 +30,7 @@ const GOAL: Goal = Goal::MedianOrRatioAtMost(5.0, 1.5);
 
 /// The waiting times of writers in milliseconds, and the number of lost acknowledged records.
 #[derive(Default)]
-struct Tally {
+struct SwitchoverSamples {
     waits_ms: Vec<f64>,
     lost: u64,
     phases: Phases,
@@ -45,7 +45,8 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     })
     .await?;
     let raw = RawDeployment::start(SETTLE_DEADLINE).await?;
-    let (mut circle, mut sdk, mut peer) = (Tally::default(), Tally::default(), Tally::default());
+    let (mut circle, mut sdk, mut peer) =
+        (SwitchoverSamples::default(), SwitchoverSamples::default(), SwitchoverSamples::default());
     for round in 0..plan.switchover_rounds {
         let trying = StaticLocate::new(ours.targets());
         switch_ours(&ours, trying, format!("circle-{round}"), &mut circle).await?;
@@ -53,7 +54,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         peer.add(wait, lost);
         let asking = SdkLocate::new(&ours.cluster, ours.group.name()).await?;
         switch_ours(&ours, asking, format!("sdk-{round}"), &mut sdk).await?;
-        let last = |tally: &Tally| tally.waits_ms.last().copied().unwrap_or_default();
+        let last = |tally: &SwitchoverSamples| tally.waits_ms.last().copied().unwrap_or_default();
         progress!(
             "switchover: wait {:.1} ms, of the SDK {:.1} ms, peer {:.1} ms",
             last(&circle),
@@ -68,7 +69,12 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-fn figure(name: &'static str, title: String, ours: &Tally, peer: &Tally) -> Result<Figure> {
+fn figure(
+    name: &'static str,
+    title: String,
+    ours: &SwitchoverSamples,
+    peer: &SwitchoverSamples,
+) -> Result<Figure> {
     let samples =
         |waits: &[f64]| Samples::new(waits.to_vec()).ok_or_else(|| anyhow!("there was no switchover"));
     let lost = format!("acknowledged records lost: {} of ours, {} of the peer", ours.lost, peer.lost);
@@ -77,7 +83,7 @@ fn figure(name: &'static str, title: String, ours: &Tally, peer: &Tally) -> Resu
     Ok(Figure { name, title, unit: "ms", ours: samples(&ours.waits_ms)?, peer, goal: GOAL, note })
 }
 
-impl Tally {
+impl SwitchoverSamples {
     fn add(&mut self, wait: Duration, lost: u64) {
         self.waits_ms.push(wait.as_secs_f64() * 1_000.0);
         self.lost += lost;
@@ -89,7 +95,7 @@ async fn switch_ours(
     ours: &Deployment,
     locate: impl Locate + 'static,
     key: String,
-    tally: &mut Tally,
+    tally: &mut SwitchoverSamples,
 ) -> Result<()> {
     let primary =
         ours.wait_settled(SETTLE_DEADLINE).await?.member.context("the group serves without a primary")?;

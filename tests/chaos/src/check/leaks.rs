@@ -18,7 +18,7 @@ const SLACK: u64 = 40;
 
 /// The resources of the processes at one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct ResourceUsage {
     /// Open files and sockets of the node.
     pub(crate) files: u64,
     /// Threads of the node.
@@ -30,7 +30,7 @@ pub(crate) struct Held {
 }
 
 /// The present resources of all sites.
-pub(crate) async fn look(world: &World) -> Result<Vec<Held>> {
+pub(crate) async fn look(world: &World) -> Result<Vec<ResourceUsage>> {
     let mut all = Vec::new();
     for site in 0..SITES.len() {
         let pid = world.node(site)?.process().pid();
@@ -40,7 +40,7 @@ pub(crate) async fn look(world: &World) -> Result<Vec<Held>> {
             line.and_then(|rest| rest.trim_matches([':', '\t', ' ', 'k', 'B']).parse().ok()).unwrap_or(0)
         };
         let server = world.d.group.member(&World::member(site))?;
-        all.push(Held {
+        all.push(ResourceUsage {
             files: std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64,
             threads: field("Threads"),
             rss_kib: field("VmRSS"),
@@ -51,11 +51,11 @@ pub(crate) async fn look(world: &World) -> Result<Vec<Held>> {
 }
 
 /// Waits until the processes use about as much as before. Returns what they use, or what is too much.
-pub(crate) async fn check(world: &World, before: &[Held]) -> Result<Vec<Held>, Violation> {
+pub(crate) async fn check(world: &World, before: &[ResourceUsage]) -> Result<Vec<ResourceUsage>, Violation> {
     let waited = wait_for("what is held to go back to what it was", WITHIN, async || {
         let now = look(world).await?;
         // A primary has more connections than a standby, and any site may have the primary.
-        let most = |of: fn(&Held) -> u64| before.iter().map(of).max().unwrap_or(0) + SLACK;
+        let most = |of: fn(&ResourceUsage) -> u64| before.iter().map(of).max().unwrap_or(0) + SLACK;
         for (site, held) in SITES.iter().zip(&now) {
             let grown = held.files > most(|held| held.files)
                 || held.threads > most(|held| held.threads)

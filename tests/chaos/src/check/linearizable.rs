@@ -17,22 +17,22 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::Violation;
-use crate::record::{Freshness, Read, Recorded, Seen};
+use crate::record::{Freshness, Read, RecordContent, WatchContent};
 
 /// The possible error of a local answer's age. The age is rounded down. And the leader dates the commit
 /// before it sends it, which takes longer on a busy machine.
 const AGE_SLACK: Duration = Duration::from_millis(500);
 
 /// All violations by reads of the Directory.
-pub(crate) fn check(recorded: &Recorded) -> Vec<Violation> {
+pub(crate) fn check(recorded: &RecordContent) -> Vec<Violation> {
     let reads = |freshness| recorded.reads.iter().filter(move |read| read.freshness == freshness);
     let strong: Vec<&Read> = reads(Freshness::Linearizable).chain(reads(Freshness::Lease)).collect();
     let local: Vec<&Read> = reads(Freshness::Local).collect();
-    let watched = recorded.watched.iter().filter(|line| matches!(line.seen, Seen::Batch { .. }));
-    let known: Vec<Known> = strong
+    let watched = recorded.watched.iter().filter(|line| matches!(line.seen, WatchContent::Batch { .. }));
+    let known: Vec<CommittedRevision> = strong
         .iter()
-        .map(|read| Known { at: read.answered, revision: read.answer.revision })
-        .chain(watched.map(|line| Known { at: line.at, revision: line.revision }))
+        .map(|read| CommittedRevision { at: read.answered, revision: read.answer.revision })
+        .chain(watched.map(|line| CommittedRevision { at: line.at, revision: line.revision }))
         .collect();
     let mut found = values(recorded.reads.iter());
     found.extend(recent(&strong, known.clone(), Duration::ZERO, |_| Duration::ZERO, "linearizable"));
@@ -44,7 +44,7 @@ pub(crate) fn check(recorded: &Recorded) -> Vec<Violation> {
 
 /// At this moment the revision was committed.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct CommittedRevision {
     at: Instant,
     revision: u64,
 }
@@ -74,7 +74,7 @@ fn values<'a>(reads: impl Iterator<Item = &'a Read>) -> Vec<Violation> {
 /// the question.
 fn recent(
     reads: &[&Read],
-    mut known: Vec<Known>,
+    mut known: Vec<CommittedRevision>,
     slack: Duration,
     age: impl Fn(&Read) -> Duration,
     checker: &'static str,
@@ -158,7 +158,7 @@ mod tests {
             calls.push((*seen, 1, client, false, Call::Write(value)));
         }
         calls.sort_by_key(|(at, order, client, begins, _)| (*at, *order, *client, !*begins));
-        let mut tester = LinearizabilityTester::new(Increasing::default());
+        let mut tester = LinearizabilityTester::new(IncreasingRegister::default());
         for (_, _, client, begins, call) in calls {
             let op = match call {
                 Call::Write(value) => RegisterOp::Write(value),
@@ -179,9 +179,9 @@ mod tests {
 
     /// A register whose writes are numbered: a write out of order is impossible.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-    struct Increasing(u64);
+    struct IncreasingRegister(u64);
 
-    impl stateright::semantics::SequentialSpec for Increasing {
+    impl stateright::semantics::SequentialSpec for IncreasingRegister {
         type Op = RegisterOp<u64>;
         type Ret = RegisterRet<u64>;
 
@@ -217,8 +217,8 @@ mod tests {
             let origin = Instant::now();
             let history: Vec<Read> = reads.iter().map(|(a, b, r)| read(origin, *a, *b, *r)).collect();
             let strong: Vec<&Read> = history.iter().collect();
-            let of_reads = strong.iter().map(|read| Known { at: read.answered, revision: read.answer.revision });
-            let of_watch = (1..).zip(&seen).map(|(revision, at)| Known { at: origin + Duration::from_millis(*at), revision });
+            let of_reads = strong.iter().map(|read| CommittedRevision { at: read.answered, revision: read.answer.revision });
+            let of_watch = (1..).zip(&seen).map(|(revision, at)| CommittedRevision { at: origin + Duration::from_millis(*at), revision });
             let known = of_reads.chain(of_watch).collect();
             let ours = recent(&strong, known, Duration::ZERO, |_| Duration::ZERO, "x").is_empty();
             prop_assert_eq!(ours, tester(&reads, &seen));
@@ -230,7 +230,8 @@ mod tests {
         let origin = Instant::now();
         let mut other = read(origin, 3, 4, 7);
         other.answer.member = Some("b".to_owned());
-        let recorded = Recorded { reads: vec![read(origin, 1, 2, 7), other], ..Recorded::default() };
+        let recorded =
+            RecordContent { reads: vec![read(origin, 1, 2, 7), other], ..RecordContent::default() };
         assert_eq!(check(&recorded).len(), 1);
     }
 
@@ -240,7 +241,7 @@ mod tests {
         let mut local = read(origin, 9_000, 9_001, 5);
         local.freshness = Freshness::Local;
         let strong = read(origin, 1_000, 1_001, 6);
-        let mut recorded = Recorded { reads: vec![strong, local], ..Recorded::default() };
+        let mut recorded = RecordContent { reads: vec![strong, local], ..RecordContent::default() };
         assert_eq!(check(&recorded).len(), 1);
         recorded.reads[1].answer.age_ms = 7_500;
         assert_eq!(check(&recorded), []);

@@ -16,7 +16,7 @@ use crate::world::GROUP;
 
 /// The missing records that are known, and the last epoch that was read from the history.
 #[derive(Debug, Default)]
-pub(crate) struct Account {
+pub(crate) struct LossAccount {
     direct: BTreeSet<(usize, u64)>,
     gated: BTreeSet<(usize, u64)>,
     epoch: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Account {
     pub(crate) transitions: Vec<Value>,
 }
 
-impl Account {
+impl LossAccount {
     /// Reads the present primary and the history, and checks the losses.
     ///
     /// # Errors
@@ -41,8 +41,8 @@ impl Account {
         let since: Vec<Value> = history(d).await?.into_iter().filter(|t| epoch(t) > self.epoch).collect();
         let reported = since.iter().map(bytes).fold(0, u64::saturating_add);
         let address = RedisAddress::new(d.group.member(primary)?.address());
-        let direct = news(ledgers.0.lost(&address).await?, &mut self.direct);
-        let gated = news(ledgers.1.lost(&address).await?, &mut self.gated);
+        let direct = newly_lost(ledgers.0.lost(&address).await?, &mut self.direct);
+        let gated = newly_lost(ledgers.1.lost(&address).await?, &mut self.gated);
         self.lost.0 += direct.count();
         self.lost.1 += gated.count();
         self.epoch = since.iter().map(epoch).fold(self.epoch, u64::max);
@@ -54,12 +54,13 @@ impl Account {
                 "{missing} bytes are missing, {reported} were reported: {} direct, {} by gate, {}",
                 direct.count(),
                 gated.count(),
-                tell(&direct, &gated, &since)
+                describe_loss(&direct, &gated, &since)
             );
             found.push(Violation::new("loss_is_reported", evidence));
         }
         if gates_lose_nothing && gated.count() > 0 {
-            let evidence = format!("{} lost by gates, {}", gated.count(), tell(&direct, &gated, &since));
+            let evidence =
+                format!("{} lost by gates, {}", gated.count(), describe_loss(&direct, &gated, &since));
             found.push(Violation::new("gates_lose_nothing", evidence));
         }
         self.transitions.extend(since);
@@ -87,13 +88,13 @@ async fn history(d: &Deployment) -> Result<Vec<Value>> {
 }
 
 /// The lost records that earlier rounds have not found.
-fn news(lost: Lost, known: &mut BTreeSet<(usize, u64)>) -> Lost {
+fn newly_lost(lost: Lost, known: &mut BTreeSet<(usize, u64)>) -> Lost {
     Lost {
         records: lost.records.into_iter().filter(|record| known.insert((record.writer, record.n))).collect(),
     }
 }
 
-fn tell(direct: &Lost, gated: &Lost, since: &[Value]) -> String {
+fn describe_loss(direct: &Lost, gated: &Lost, since: &[Value]) -> String {
     let line = |r: &LostRecord| format!("writer {} record {} by {}", r.writer, r.n, r.member);
     let some: Vec<String> = direct.records.iter().chain(&gated.records).take(20).map(line).collect();
     let since: Vec<String> = since.iter().map(Value::to_string).collect();

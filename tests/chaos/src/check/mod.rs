@@ -39,7 +39,7 @@ impl Violation {
 }
 
 /// All checks of what clients of the Directory saw.
-pub(crate) fn directory(recorded: &crate::record::Recorded) -> Vec<Violation> {
+pub(crate) fn directory(recorded: &crate::record::RecordContent) -> Vec<Violation> {
     [linearizable::check(recorded), watched::check(&recorded.watched), paused_group::check(&recorded.watched)]
         .concat()
 }

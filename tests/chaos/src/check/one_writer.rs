@@ -8,10 +8,10 @@ use primacy_testbed::Ledger;
 use primacy_testbed::ledger::Overlap;
 
 use super::Violation;
-use crate::record::Recorded;
+use crate::record::RecordContent;
 
 /// The overlaps, and how many acknowledgements of frozen servers were excluded.
-pub(crate) fn check(direct: Ledger, gated: &Ledger, recorded: &Recorded) -> (Vec<Violation>, u64) {
+pub(crate) fn check(direct: Ledger, gated: &Ledger, recorded: &RecordContent) -> (Vec<Violation>, u64) {
     let mut all = direct.joined(gated);
     let mut set_aside = 0;
     for (member, woke) in &recorded.woken {

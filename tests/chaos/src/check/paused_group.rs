@@ -4,27 +4,27 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use crate::record::{Noted, Seen, WatchLine};
+use crate::record::{WatchContent, WatchEvent, WatchLine};
 
 /// Automatic transitions between a pause and the next resume, and epochs that do not rise.
 pub(crate) fn check(lines: &[WatchLine]) -> Vec<Violation> {
-    let batches: BTreeMap<u64, (&WatchLine, &Vec<Noted>)> = lines
+    let batches: BTreeMap<u64, (&WatchLine, &Vec<WatchEvent>)> = lines
         .iter()
         .filter_map(|line| match &line.seen {
-            Seen::Batch { events, .. } => Some((line.revision, (line, events))),
-            Seen::Progress | Seen::Compacted => None,
+            WatchContent::Batch { events, .. } => Some((line.revision, (line, events))),
+            WatchContent::Progress | WatchContent::Compacted => None,
         })
         .collect();
     let (mut paused, mut epoch, mut found) = (false, 0, Vec::new());
     for (line, events) in batches.into_values() {
         for event in events {
             match event {
-                Noted::Paused => paused = true,
-                Noted::Resumed => paused = false,
-                Noted::Started { automatic: true, .. } if paused => {
+                WatchEvent::Paused => paused = true,
+                WatchEvent::Resumed => paused = false,
+                WatchEvent::Started { automatic: true, .. } if paused => {
                     found.push(Violation::at("paused_is_still", line.at, format!("{line:?}")));
                 }
-                Noted::Primary { epoch: next, .. } => {
+                WatchEvent::Primary { epoch: next, .. } => {
                     if *next <= epoch {
                         found.push(Violation::at(
                             "epoch_rises",
@@ -34,7 +34,7 @@ pub(crate) fn check(lines: &[WatchLine]) -> Vec<Violation> {
                     }
                     epoch = *next;
                 }
-                Noted::Started { .. } | Noted::Other => {}
+                WatchEvent::Started { .. } | WatchEvent::Other => {}
             }
         }
     }
@@ -47,27 +47,30 @@ mod tests {
     use super::*;
     use std::time::Instant;
 
-    fn found(events: &[Noted]) -> usize {
-        let line = |(revision, event): (u64, &Noted)| WatchLine {
+    fn found(events: &[WatchEvent]) -> usize {
+        let line = |(revision, event): (u64, &WatchEvent)| WatchLine {
             at: Instant::now(),
             watcher: 0,
             first: false,
             revision,
-            seen: Seen::Batch { events: vec![event.clone()], text: String::new() },
+            seen: WatchContent::Batch { events: vec![event.clone()], text: String::new() },
         };
         check(&(1..).zip(events).map(line).collect::<Vec<_>>()).len()
     }
 
     #[test]
     fn only_automatic_transitions_of_a_paused_group_are_found() {
-        let started = |automatic| Noted::Started { epoch: 3, automatic };
-        assert_eq!(found(&[started(true), Noted::Paused, started(false), Noted::Resumed, started(true)]), 0);
-        assert_eq!(found(&[Noted::Paused, started(true)]), 1);
+        let started = |automatic| WatchEvent::Started { epoch: 3, automatic };
+        assert_eq!(
+            found(&[started(true), WatchEvent::Paused, started(false), WatchEvent::Resumed, started(true)]),
+            0
+        );
+        assert_eq!(found(&[WatchEvent::Paused, started(true)]), 1);
     }
 
     #[test]
     fn epochs_rise() {
-        let primary = |epoch| Noted::Primary { epoch, member: "a".to_owned() };
+        let primary = |epoch| WatchEvent::Primary { epoch, member: "a".to_owned() };
         assert_eq!(found(&[primary(1), primary(4)]), 0);
         assert_eq!(found(&[primary(4), primary(4)]), 1);
     }

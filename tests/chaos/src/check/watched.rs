@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use crate::record::{Seen, WatchLine};
+use crate::record::{WatchContent, WatchLine};
 
 const CHECKER: &str = "watch";
 
@@ -17,9 +17,9 @@ pub(crate) fn check(lines: &[WatchLine]) -> Vec<Violation> {
     let mut watchers: BTreeMap<usize, Vec<&WatchLine>> = BTreeMap::new();
     for line in lines {
         watchers.entry(line.watcher).or_default().push(line);
-        if let Seen::Batch { text, .. } = &line.seen {
+        if let WatchContent::Batch { text, .. } = &line.seen {
             let first = batches.entry(line.revision).or_insert(line);
-            if !matches!(&first.seen, Seen::Batch { text: known, .. } if known == text) {
+            if !matches!(&first.seen, WatchContent::Batch { text: known, .. } if known == text) {
                 found.push(Violation::at(
                     CHECKER,
                     line.at,
@@ -44,10 +44,10 @@ fn in_order(lines: &[&WatchLine]) -> Vec<Violation> {
         let [before, after] = [pair[0], pair[1]];
         let fell = match after.seen {
             // After a compaction the watcher begins again.
-            _ if before.seen == Seen::Compacted => false,
-            Seen::Batch { .. } => after.revision <= before.revision,
-            Seen::Progress => after.revision < before.revision,
-            Seen::Compacted => false,
+            _ if before.seen == WatchContent::Compacted => false,
+            WatchContent::Batch { .. } => after.revision <= before.revision,
+            WatchContent::Progress => after.revision < before.revision,
+            WatchContent::Compacted => false,
         };
         if fell {
             let evidence = format!("a revision came again or fell: {before:?}, then {after:?}");
@@ -64,7 +64,7 @@ struct Span<'a> {
 
 fn spans<'a>(lines: &[&'a WatchLine]) -> Vec<Span<'a>> {
     lines
-        .split(|line| line.seen == Seen::Compacted)
+        .split(|line| line.seen == WatchContent::Compacted)
         .filter(|lines| !lines.is_empty())
         .map(|lines| Span { lines: lines.to_vec() })
         .collect()
@@ -77,7 +77,9 @@ fn complete(span: &Span<'_>, batches: &BTreeMap<u64, &WatchLine>) -> Vec<Violati
         return Vec::new();
     }
     let has = |revision: u64| {
-        span.lines.iter().any(|line| line.revision == revision && matches!(line.seen, Seen::Batch { .. }))
+        span.lines
+            .iter()
+            .any(|line| line.revision == revision && matches!(line.seen, WatchContent::Batch { .. }))
     };
     batches
         .range(first.revision + 1..=last.revision)
@@ -103,9 +105,9 @@ mod tests {
         let line = |word: &str| {
             let (kind, revision) = word.split_at(1);
             let seen = match kind {
-                "p" => Seen::Progress,
-                "b" => Seen::Batch { events: Vec::new(), text: revision.to_owned() },
-                _ => Seen::Compacted,
+                "p" => WatchContent::Progress,
+                "b" => WatchContent::Batch { events: Vec::new(), text: revision.to_owned() },
+                _ => WatchContent::Compacted,
             };
             let revision = revision.parse().unwrap_or(0);
             WatchLine { at: Instant::now(), watcher: number, first: false, revision, seen }

@@ -14,7 +14,7 @@ use v1::directory_client::DirectoryClient;
 use super::within;
 use crate::fault::SITES;
 use crate::record::{Answer, Freshness, LeaderChange, Read, Record};
-use crate::world::{AddressBook, Entry, GROUP, World};
+use crate::world::{AddressBook, GROUP, NodeAddresses, World};
 
 const PAUSE: Duration = Duration::from_millis(40);
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
 }
 
 async fn ask(site: usize, freshness: Freshness, address_book: AddressBook, record: Record) {
-    let mut open: Option<(Entry, DirectoryClient<Channel>)> = None;
+    let mut open: Option<(NodeAddresses, DirectoryClient<Channel>)> = None;
     loop {
         sleep(PAUSE).await;
         let Some(node) = address_book.at(site) else { continue };
@@ -67,7 +67,7 @@ fn of(freshness: Freshness) -> v1::Consistency {
     }
 }
 
-pub(super) async fn connect(node: &Entry) -> Option<DirectoryClient<Channel>> {
+pub(super) async fn connect(node: &NodeAddresses) -> Option<DirectoryClient<Channel>> {
     let endpoint = Endpoint::from_shared(format!("http://{}", node.grpc)).ok()?;
     within(CONNECT_WITHIN, endpoint.connect()).await.map(DirectoryClient::new)
 }

@@ -9,8 +9,8 @@ use v1::event::Kind;
 
 use super::ask::connect;
 use crate::fault::SITES;
-use crate::record::{Noted, Record, Seen, WatchLine};
-use crate::world::{AddressBook, Entry, World};
+use crate::record::{Record, WatchContent, WatchEvent, WatchLine};
+use crate::world::{AddressBook, NodeAddresses, World};
 
 const PAUSE: Duration = Duration::from_millis(100);
 const OPEN_WITHIN: Duration = Duration::from_secs(2);
@@ -46,19 +46,19 @@ impl Watcher {
             if let Some(node) = self.address_book.at(self.site) {
                 self.follow(&node).await;
             }
-            if self.wanders() {
+            if self.changes_nodes() {
                 self.site = (self.site + 1) % SITES.len();
             }
             sleep(PAUSE).await;
         }
     }
 
-    fn wanders(&self) -> bool {
+    fn changes_nodes(&self) -> bool {
         self.number >= SITES.len()
     }
 
     /// Reads until the stream ends, or until the site has another node.
-    async fn follow(&mut self, node: &Entry) {
+    async fn follow(&mut self, node: &NodeAddresses) {
         let Some(mut client) = connect(node).await else { return };
         let request = v1::WatchRequest { groups: Vec::new(), from_revision: self.last };
         let opened = timeout(OPEN_WITHIN, client.watch(request)).await;
@@ -76,7 +76,7 @@ impl Watcher {
             }
             first = false;
             let moved = self.address_book.at(self.site).as_ref() != Some(node);
-            if moved || self.wanders() && began.elapsed() > STAY {
+            if moved || self.changes_nodes() && began.elapsed() > STAY {
                 return;
             }
         }
@@ -85,10 +85,10 @@ impl Watcher {
     fn take(&mut self, response: &v1::WatchResponse, first: bool) {
         let revision = response.revision;
         let seen = if response.progress {
-            Seen::Progress
+            WatchContent::Progress
         } else {
-            let events = response.events.iter().map(noted).collect();
-            Seen::Batch { events, text: format!("{:?}", response.events) }
+            let events = response.events.iter().map(watch_event).collect();
+            WatchContent::Batch { events, text: format!("{:?}", response.events) }
         };
         self.write(revision, first, seen);
         self.last = Some(revision);
@@ -96,28 +96,28 @@ impl Watcher {
 
     fn refused(&mut self, status: &tonic::Status) {
         if status.code() == tonic::Code::OutOfRange {
-            self.write(self.last.unwrap_or(0), false, Seen::Compacted);
+            self.write(self.last.unwrap_or(0), false, WatchContent::Compacted);
             self.last = None;
         }
     }
 
-    fn write(&self, revision: u64, first: bool, seen: Seen) {
+    fn write(&self, revision: u64, first: bool, seen: WatchContent) {
         let line = WatchLine { at: Instant::now(), watcher: self.number, first, revision, seen };
         self.record.recorded().watched.push(line);
     }
 }
 
-fn noted(event: &v1::Event) -> Noted {
+fn watch_event(event: &v1::Event) -> WatchEvent {
     match &event.kind {
-        Some(Kind::TransitionStarted(started)) => Noted::Started {
+        Some(Kind::TransitionStarted(started)) => WatchEvent::Started {
             epoch: started.epoch,
             automatic: matches!(started.cause(), v1::Cause::Death | v1::Cause::Silence),
         },
         Some(Kind::PrimaryChanged(changed)) => {
-            Noted::Primary { epoch: changed.epoch, member: changed.member.clone() }
+            WatchEvent::Primary { epoch: changed.epoch, member: changed.member.clone() }
         }
-        Some(Kind::GroupPaused(_)) => Noted::Paused,
-        Some(Kind::GroupResumed(_)) => Noted::Resumed,
-        _ => Noted::Other,
+        Some(Kind::GroupPaused(_)) => WatchEvent::Paused,
+        Some(Kind::GroupResumed(_)) => WatchEvent::Resumed,
+        _ => WatchEvent::Other,
     }
 }

@@ -11,7 +11,7 @@ use primacy_client::Client;
 use primacy_testbed::{Load, LoadOptions, Locate, Target};
 
 use crate::fault::SITES;
-use crate::world::{AddressBook, Entry, GROUP, World};
+use crate::world::{AddressBook, GROUP, NodeAddresses, World};
 
 const WRITERS: u16 = 3;
 const PACE: Duration = Duration::from_millis(6);
@@ -34,25 +34,25 @@ fn options(prefix: &str) -> LoadOptions {
 pub(super) fn direct(world: &World) -> Result<Load> {
     let options =
         LoadOptions { strays: world.d.targets(), stray_pace: Duration::from_millis(4), ..options("direct") };
-    Load::start(options, BySdk { address_book: world.address_book.clone(), open: Mutex::default() })
+    Load::start(options, SdkLocate { address_book: world.address_book.clone(), open: Mutex::default() })
 }
 
 pub(super) fn gated(world: &World) -> Result<Load> {
     // A gate sends each write over the WAN, and each reply waits for the witness or for another site.
     let options = LoadOptions { response_timeout: Duration::from_secs(3), ..options("gated") };
-    Load::start(options, ByGate { address_book: world.address_book.clone() })
+    Load::start(options, GateLocate { address_book: world.address_book.clone() })
 }
 
 /// Finds the primary through the SDK, which knows all present nodes.
-struct BySdk {
+struct SdkLocate {
     address_book: AddressBook,
     open: Mutex<Option<(Vec<String>, Client)>>,
 }
 
-impl BySdk {
+impl SdkLocate {
     fn client(&self) -> Result<Client> {
         let endpoints: Vec<String> =
-            self.address_book.all().into_iter().map(|Entry { grpc, .. }| grpc).collect();
+            self.address_book.all().into_iter().map(|NodeAddresses { grpc, .. }| grpc).collect();
         let mut open = self.open.lock();
         if let Some((_, client)) = open.as_ref().filter(|(known, _)| *known == endpoints) {
             return Ok(client.clone());
@@ -73,14 +73,14 @@ impl BySdk {
     }
 }
 
-impl Locate for BySdk {
+impl Locate for SdkLocate {
     fn locate<'a>(&'a self, failed: Option<&'a Target>) -> BoxFuture<'a, Result<Target>> {
         self.ask(failed).boxed()
     }
 }
 
 /// Tries the gates in turn.
-struct ByGate {
+struct GateLocate {
     address_book: AddressBook,
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn gate_name(site: usize) -> String {
     format!("gate {}", SITES[site % SITES.len()])
 }
 
-impl Locate for ByGate {
+impl Locate for GateLocate {
     fn locate<'a>(&'a self, failed: Option<&'a Target>) -> BoxFuture<'a, Result<Target>> {
         let after = |failed: &Target| (0..SITES.len()).find(|site| gate_name(*site) == failed.member);
         let site = failed.and_then(after).map_or(0, |site| (site + 1) % SITES.len());

@@ -6,7 +6,7 @@ use anyhow::Result;
 use primacy_testbed::Process;
 use primacy_wan::WanLink;
 
-use super::Active;
+use super::ActiveFault;
 use crate::fault::{Fault, SITES};
 use crate::record::Record;
 use crate::world::World;
@@ -14,23 +14,23 @@ use crate::world::World;
 const COUNT: usize = SITES.len();
 
 /// One value for each site.
-type Each<T> = [T; COUNT];
+type PerSite<T> = [T; COUNT];
 
 /// The state of all sites and links.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct FaultState {
-    frozen_redis: Each<bool>,
-    frozen_node: Each<bool>,
+    frozen_redis: PerSite<bool>,
+    frozen_node: PerSite<bool>,
     /// Indexes: from, to.
-    cut: Each<Each<bool>>,
+    cut: PerSite<PerSite<bool>>,
     /// The additional delay in milliseconds of packets from and to a site, and how many of a thousand are
     /// lost.
-    delay_ms: Each<u64>,
-    loss: Each<u64>,
-    redis_ahead_ms: Each<i64>,
-    node_ahead_ms: Each<i64>,
-    full: Each<bool>,
-    slower_ms: Each<u64>,
+    delay_ms: PerSite<u64>,
+    loss: PerSite<u64>,
+    redis_ahead_ms: PerSite<i64>,
+    node_ahead_ms: PerSite<i64>,
+    full: PerSite<bool>,
+    slower_ms: PerSite<u64>,
 }
 
 impl Default for FaultState {
@@ -65,7 +65,7 @@ impl FaultState {
         &mut self,
         world: &World,
         record: &Record,
-        active: &[Active],
+        active: &[ActiveFault],
         now: Instant,
     ) -> Result<()> {
         let want = wanted(active, now);
@@ -80,14 +80,14 @@ impl FaultState {
             if want.frozen_node[site] != self.frozen_node[site] {
                 freeze(world.node(site)?.process(), want.frozen_node[site])?;
             }
-            self.beneath(world, &want, site)?;
+            self.apply_clocks_and_disk(world, &want, site)?;
         }
         self.network(world, &want)?;
         *self = want;
         Ok(())
     }
 
-    fn beneath(&self, world: &World, want: &Self, site: usize) -> Result<()> {
+    fn apply_clocks_and_disk(&self, world: &World, want: &Self, site: usize) -> Result<()> {
         if want.redis_ahead_ms[site] != self.redis_ahead_ms[site] {
             world.redis_plans[site].set_clock_ahead_ms(want.redis_ahead_ms[site])?;
         }
@@ -142,9 +142,9 @@ fn freeze(process: &Process, frozen: bool) -> Result<()> {
     done.or_else(|error| if process.is_running() { Err(error) } else { Ok(()) })
 }
 
-fn wanted(active: &[Active], now: Instant) -> FaultState {
+fn wanted(active: &[ActiveFault], now: Instant) -> FaultState {
     let mut want = FaultState::default();
-    for Active { fault, sites: (one, other), since, .. } in active {
+    for ActiveFault { fault, sites: (one, other), since, .. } in active {
         let (one, other) = (*one, *other);
         match *fault {
             Fault::FreezeRedis(_) => want.frozen_redis[one] = true,

@@ -10,7 +10,7 @@ use anyhow::Result;
 use crate::act::Act;
 use crate::clients::gate_name;
 use crate::fault::SITES;
-use crate::record::{Mark, Noted, Seen};
+use crate::record::{Mark, WatchContent, WatchEvent};
 use crate::world::World;
 
 const PIXELS_PER_S: f64 = 14.0;
@@ -166,9 +166,9 @@ fn primaries(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.label("primary");
     let mut changes: BTreeMap<u64, (Instant, &str)> = BTreeMap::new();
     for line in &act.recorded.watched {
-        let Seen::Batch { events, .. } = &line.seen else { continue };
+        let WatchContent::Batch { events, .. } = &line.seen else { continue };
         for event in events {
-            if let Noted::Primary { epoch, member } = event {
+            if let WatchEvent::Primary { epoch, member } = event {
                 let first = changes.entry(*epoch).or_insert((line.at, member));
                 first.0 = first.0.min(line.at);
             }
