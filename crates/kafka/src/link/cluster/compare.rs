@@ -154,8 +154,8 @@ fn is_newer(second: &Topology, first: &Topology, address: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::topology::{Broker, Partition, Topic};
     use super::*;
+    use crate::link::topology::{Broker, Partition, Topic};
 
     /// A cluster with these live brokers and one topic, which has this id and leader epoch.
     fn seen(brokers: &[i32], id: u128, leader_epoch: i32) -> Topology {
