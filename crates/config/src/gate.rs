@@ -2,6 +2,7 @@
 
 use super::credentials::{file_of, tls, warn_if_open};
 use super::node::socket;
+use super::Problem;
 use super::section::{Findings, Section, Wrong, boolean, integer, parsed, string};
 use super::text;
 use primacy_core::{Address, GroupKind, GroupName};
@@ -67,7 +68,7 @@ impl GateConfig {
     }
 
     /// The key for which clients of such a group could not use this gate.
-    pub(crate) fn unusable_for(&self, kind: &GroupKind) -> Option<(&'static str, Wrong)> {
+    pub fn unusable_for(&self, kind: &GroupKind) -> Option<Problem> {
         let group = &self.group;
         let (key, reason, remedy) = match (kind, &self.kafka) {
             (GroupKind::Redis(_) | GroupKind::Kafka(_), _) if self.proxy_protocol => (
@@ -95,7 +96,7 @@ impl GateConfig {
                 return None;
             }
         };
-        Some((key, Wrong::new(reason, remedy)))
+        Some(Problem { key: key.to_owned(), reason, remedy: remedy.to_owned() })
     }
 }
 

@@ -2,17 +2,18 @@
 //!
 //! The problem: a reply says that a write is done, but the write is safe only once the nodes that keep a copy
 //! of the replication stream have it, and a reply does not say where in the stream its write is. The idea: a
-//! barrier. Replies are grouped into generations by the time at which they were read. When a generation ends,
-//! the gate asks the primary for the end of its stream. That offset lies behind every write that was answered
-//! before the question, so the generation is released once the offset is durable ("covered"). Only one
-//! question is under way at a time: the next generation lasts as long as the answer takes.
+//! barrier, which is a request for the primary's replication offset. Replies are grouped into generations by
+//! the time at which they were read. When a generation ends, the gate sends a barrier. The offset in its
+//! answer includes every write that was answered before the barrier, so the generation is released once the
+//! offset is durable ("covered"). Only one barrier is in flight at a time: the next generation lasts as long
+//! as the answer takes.
 //!
 //! This module must not know what the bytes mean. It holds the replies of transactions, scripts,
 //! subscriptions and reads alike. Holding a read is right, too: it may show a write that is not yet safe.
 //!
-//! A target that is busy with one command does not answer the question. It runs no other command meanwhile,
-//! so what it sends then acknowledges no write. Replies that it sent before it was busy are released after
-//! [`BUSY_FOR`], which gives their writes time to reach the copies.
+//! A target that is busy with one command reports no offset. It runs no other command meanwhile, so what it
+//! sends then acknowledges no write. Replies that it sent before it was busy are released after [`BUSY_FOR`],
+//! which gives their writes time to reach the copies.
 
 use crate::queue::Queue;
 use crate::session::{Stage, UpstreamSession};
@@ -41,14 +42,14 @@ const SHARE_BYTES: usize = 16 * 1024;
 /// After so many connections the task yields, so that other tasks can run.
 const RELEASES_AT_ONCE: usize = 128;
 
-/// The pause before the next question to a busy target, and to one that echoes our questions to its clients.
+/// The pause before the next barrier to a busy target, and to a target that echoes barriers to its clients.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long a target must have been busy before its remaining replies are released: several times what the
 /// stream takes to another site.
 const BUSY_FOR: Duration = Duration::from_millis(500);
-/// After so many questions in a row without a request between them, each waits for [`PAUSE`].
+/// After so many barriers in a row without a client's request between them, each barrier waits for [`PAUSE`].
 const ECHOES_MAX: u32 = 64;
-/// Held replies count as echoes of our questions only below this size.
+/// Held replies count as echoes of barriers only below this size.
 const ECHO_BYTES_MAX: u64 = 4 * 1024;
 /// Two busy answers that are further apart may be about two commands, with other commands between them.
 const BUSY_GAP_MAX: Duration = Duration::from_millis(200);
@@ -73,7 +74,7 @@ struct Generation {
 }
 
 /// A generation whose barrier has been answered with this offset.
-struct Answered {
+struct AnsweredBarrier {
     generation: Generation,
     offset: u64,
 }
@@ -108,7 +109,7 @@ impl HeldReplies {
         *covered.borrow() == EVERYTHING
     }
 
-    /// The session has entered another stage.
+    /// Notes that the session has entered another stage.
     pub(crate) fn turned(&self) {
         self.turned.notify_one();
     }
@@ -183,10 +184,10 @@ impl HeldReplies {
     ) -> io::Result<()> {
         let mut tracker = covers.borrow_and_update().clone();
         let mut covered = tracker.covered();
-        let mut asked: Option<Asked> = None;
-        let mut answered: VecDeque<Answered> = VecDeque::new();
-        let mut busy = Busy::default();
-        let mut echo = Echo::default();
+        let mut asked: Option<PendingBarrier> = None;
+        let mut answered: VecDeque<AnsweredBarrier> = VecDeque::new();
+        let mut busy = BusyPeriod::default();
+        let mut echo = EchoDetector::default();
         // The generation whose barrier failed while the target was being replaced.
         let mut unanswered: Option<Generation> = None;
         let mut is_fenced = false;
@@ -227,7 +228,7 @@ impl HeldReplies {
                         return Err(io::Error::other("the primary's stream went back"));
                     }
                     Ok(StreamEnd::At(offset)) => {
-                        busy = Busy::default();
+                        busy = BusyPeriod::default();
                         echo.note(&self.counters, offset);
                         tracker.want(offset);
                         if answered.is_empty() {
@@ -235,7 +236,7 @@ impl HeldReplies {
                         }
                         self.awaited_before.store(generation.number + 1, Ordering::SeqCst);
                         debug_assert!(answered.back().is_none_or(|last| last.generation.number < generation.number), "replies overtake each other");
-                        answered.push_back(Answered { generation, offset });
+                        answered.push_back(AnsweredBarrier { generation, offset });
                     }
                     Ok(StreamEnd::Busy) => {
                         if busy.for_long(now()) && answered.is_empty() {
@@ -290,7 +291,7 @@ impl HeldReplies {
                 queue.release(generation.number, self, session);
             }
             if queues.len() == RELEASES_AT_ONCE {
-                give_way().await;
+                yield_to_others().await;
             }
         }
     }
@@ -301,10 +302,10 @@ impl HeldReplies {
 }
 
 /// A generation that has ended, and the pending barrier for it.
-type Asked = (Generation, BoxFuture<'static, io::Result<StreamEnd>>);
+type PendingBarrier = (Generation, BoxFuture<'static, io::Result<StreamEnd>>);
 
 /// Waits for the pending barrier. Never returns while there is none.
-async fn answer(asked: &mut Option<Asked>) -> (Generation, io::Result<StreamEnd>) {
+async fn answer(asked: &mut Option<PendingBarrier>) -> (Generation, io::Result<StreamEnd>) {
     let Some((_, barrier)) = asked else { return std::future::pending().await };
     let end = barrier.await;
     // Always `Some`: `asked` was set before the wait.
@@ -319,16 +320,16 @@ fn ask_later(tracker: Arc<dyn DurabilityTracker>) -> BoxFuture<'static, io::Resu
     })
 }
 
-/// Detects replies that only echo our own questions, as when a client runs `MONITOR`: no request passes and
-/// the stream does not grow, yet there is always a new reply to ask about.
+/// Detects replies that only echo the gate's own barriers, as when a client runs `MONITOR`: no request passes
+/// and the stream does not grow, yet each barrier causes a new reply that needs the next barrier.
 #[derive(Default)]
-struct Echo {
+struct EchoDetector {
     questions: u32,
     sent_bytes: u64,
     end: u64,
 }
 
-impl Echo {
+impl EchoDetector {
     fn note(&mut self, counters: &Counters, end: u64) {
         let sent_bytes = counters.sent_bytes.load(Ordering::Relaxed);
         let is_idle = (sent_bytes, end) == (self.sent_bytes, self.end)
@@ -344,12 +345,12 @@ impl Echo {
 
 /// How long the target has been busy with one command, judged by its answers.
 #[derive(Default)]
-struct Busy {
+struct BusyPeriod {
     since: Option<Moment>,
     last: Moment,
 }
 
-impl Busy {
+impl BusyPeriod {
     /// Notes another busy answer. Returns whether the target has been busy for [`BUSY_FOR`].
     fn for_long(&mut self, at: Moment) -> bool {
         if at.since(self.last) > BUSY_GAP_MAX {
@@ -361,7 +362,7 @@ impl Busy {
 }
 
 /// Lets other ready tasks run first.
-async fn give_way() {
+async fn yield_to_others() {
     let mut given = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut given, true) {

@@ -120,8 +120,8 @@ impl UpstreamSession {
         &self.counters
     }
 
-    /// Whether bytes may pass now. Checked right before each write, because the process can freeze at any
-    /// other point.
+    /// Whether bytes may pass now. The relays check this right before each write, because the process can
+    /// freeze at any other point.
     pub(crate) fn is_open(&self) -> bool {
         if self.ended.load(Ordering::SeqCst) {
             return false;
@@ -162,7 +162,7 @@ impl UpstreamSession {
             && self.hold.is_some() == upstream.hold.is_some()
     }
 
-    /// Takes over the end of the lease, the tracker and what passes from `upstream`.
+    /// Copies the end of the lease, the tracker and the value of `passing` from `upstream`.
     pub(crate) fn renew(&self, upstream: &Upstream) {
         self.until_us.store(in_us(upstream.until), Ordering::SeqCst);
         if let (Some(hold), Some(tracker)) = (&self.hold, &upstream.hold) {
@@ -259,12 +259,12 @@ impl UpstreamSession {
         self.failed.notify_one();
     }
 
-    /// Follows the stage on behalf of one relay.
-    pub(crate) fn follow(self: &Arc<Self>) -> Follower {
+    /// Subscribes one relay to the changes of the stage.
+    pub(crate) fn follow(self: &Arc<Self>) -> StageWatcher {
         let mut tasks = self.tasks();
         let key = tasks.next;
         tasks.next += 1;
-        Follower { session: self.clone(), key, waker: None }
+        StageWatcher { session: self.clone(), key, waker: None }
     }
 
     fn tasks(&self) -> MutexGuard<'_, Tasks> {
@@ -273,13 +273,13 @@ impl UpstreamSession {
 }
 
 /// Wakes a relay when the stage changes.
-pub(crate) struct Follower {
+pub(crate) struct StageWatcher {
     session: Arc<UpstreamSession>,
     key: u64,
     waker: Option<Waker>,
 }
 
-impl Follower {
+impl StageWatcher {
     /// The current stage. Each later change wakes the task of `cx`.
     pub(crate) fn stage(&mut self, cx: &Context<'_>) -> Stage {
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
@@ -290,7 +290,7 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for StageWatcher {
     fn drop(&mut self) {
         self.session.tasks().wakers.remove(&self.key);
     }

@@ -1,8 +1,9 @@
-//! Refuses a commit of offsets that a consumer has learnt on the previous cluster, where they meant other records.
+//! Refuses a commit of offsets that a consumer has learnt on the previous cluster, where they meant other
+//! records.
 //!
-//! Only topics with translated offsets have that problem. The brokers refuse the commit of a member that they do not
-//! know, but they take one without a generation. The gate passes that only from a client that has asked this cluster
-//! for the offsets of its group.
+//! Only topics with translated offsets have that problem. The brokers refuse the commit of a member that they
+//! do not know, but they accept a commit without a generation. The gate passes such a commit only from a
+//! client that has asked this cluster for the offsets of its group.
 
 use crate::message::{Message, refuse};
 use crate::requests::Request;
@@ -31,9 +32,9 @@ const LOOK_UP_WITHIN: Duration = Duration::from_secs(3);
 const LOOK_UP_EVERY: Duration = Duration::from_secs(30);
 
 /// A client, as far as a gate can tell: its host and its client id.
-pub(crate) type Client<'a> = (Option<IpAddr>, &'a str);
+pub(crate) type ClientKey<'a> = (Option<IpAddr>, &'a str);
 
-/// What a gate knows since it leads to another cluster than before.
+/// What a gate has learnt about commits since the active cluster changed.
 #[derive(Default)]
 pub(crate) struct Commits {
     hasher: RandomState,
@@ -44,7 +45,7 @@ pub(crate) struct Commits {
 
 impl Commits {
     /// Notes that a client asks for the offsets of a group.
-    pub(crate) fn inform(&self, client: Client<'_>, group: &str) {
+    pub(crate) fn inform(&self, client: ClientKey<'_>, group: &str) {
         let mut informed = self.informed.lock();
         if informed.len() < CLIENTS_MAX {
             informed.insert(self.hasher.hash_one((client, group)));
@@ -56,7 +57,7 @@ impl Commits {
         &self,
         mut message: Message,
         request: &mut Request,
-        client: Client<'_>,
+        client: ClientKey<'_>,
         session: &Session,
     ) -> io::Result<Vec<u8>> {
         let body: OffsetCommitRequest = message.body()?;
@@ -76,12 +77,13 @@ impl Commits {
         refuse(request, &OffsetCommitResponse::default().with_topics(topics.collect()))
     }
 
-    fn is_informed(&self, client: Client<'_>, group: &str) -> bool {
+    fn is_informed(&self, client: ClientKey<'_>, group: &str) -> bool {
         let informed = self.informed.lock();
         informed.len() >= CLIENTS_MAX || informed.contains(&self.hasher.hash_one((client, group)))
     }
 
-    /// If the cluster does not tell, the last answer holds. Without one, no topic counts as translated.
+    /// If the cluster does not answer, the previous answer holds. Without any answer, no topic counts as
+    /// translated.
     async fn is_translated(&self, commit: &OffsetCommitRequest, session: &Session) -> bool {
         let mut known = self.translated.lock().await;
         if known.as_ref().is_none_or(|(at, _)| now().since(*at) >= LOOK_UP_EVERY) {

@@ -1,9 +1,9 @@
-//! From a client to its broker.
+//! Passes the requests of a client on to its broker.
 
 use crate::connection::Connection;
 use crate::pipe::{Pipe, malformed};
-use crate::responses::Expected;
-use crate::session::{Awaited, Stage};
+use crate::responses::PendingRequest;
+use crate::session::{InFlightGuard, Stage};
 use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
@@ -16,13 +16,13 @@ use tokio::sync::mpsc;
 /// The largest request that is decoded. Requests with records are not decoded.
 const DECODED_BYTES_MAX: usize = 4 << 20;
 
-/// How long a connection to another broker than that of its port is left alone: enough to ask for metadata.
+/// How long a connection may lead to another broker than that of its port: enough to ask for metadata.
 const SUBSTITUTE_FOR: Duration = Duration::from_secs(1);
 
 /// Passes requests on until the client closes its stream.
 pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     mut pipe: Pipe<R, W>,
-    sent: mpsc::Sender<Expected>,
+    sent: mpsc::Sender<PendingRequest>,
     connection: &Connection<'_>,
 ) -> io::Result<()> {
     let connected_at = now();
@@ -44,7 +44,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         }
         if is_answered {
             let awaited = Some(awaited).filter(|_| request.as_ref().is_none_or(|r| apis::is_awaited(r.key)));
-            sent.send(Expected { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
+            sent.send(PendingRequest { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
     }
     pipe.close().await
@@ -73,7 +73,7 @@ pub(crate) struct Request {
 async fn begin<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     connection: &Connection<'_>,
-) -> io::Result<Awaited> {
+) -> io::Result<InFlightGuard> {
     loop {
         if let Some(awaited) = connection.session.begin(&connection.awaited) {
             return Ok(awaited);

@@ -2,13 +2,13 @@
 
 use crate::brokers::Brokers;
 use crate::commits::Commits;
-use crate::fillers::Room;
+use crate::fillers::FillerBudget;
 use crate::ids::{self, TopicIds};
 use crate::{KafkaGateOptions, Route};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_gate::Counters;
-use primacy_kafka::link::Wanted;
+use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_runtime::{now, sleep_until, timeout};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -41,13 +41,13 @@ pub(crate) struct Session {
     pub(crate) cluster_id: String,
     pub(crate) brokers: Mutex<Brokers>,
     pub(crate) topic_ids: Mutex<TopicIds>,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<FillerBudget>,
     /// Set if the gate has led to another cluster before.
     pub(crate) commits: Option<Arc<Commits>>,
     tags_producers: AtomicBool,
     until_us: AtomicU64,
     stage: watch::Sender<Stage>,
-    /// The requests that a planned switch waits for.
+    /// The requests that a switchover waits for.
     awaited: AtomicUsize,
     first_look: OnceCell<()>,
     /// When the gate last asked for all topics.
@@ -55,13 +55,13 @@ pub(crate) struct Session {
     lacks_ports: Once,
 }
 
-/// A request that was begun. It is awaited until this is dropped.
-pub(crate) struct Awaited {
+/// Counts a request as in flight until this guard is dropped.
+pub(crate) struct InFlightGuard {
     session: Arc<Session>,
     _of_connection: Arc<()>,
 }
 
-impl Drop for Awaited {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.session.awaited.fetch_sub(1, Ordering::SeqCst);
     }
@@ -72,7 +72,7 @@ impl Session {
         route: Route,
         options: Arc<KafkaGateOptions>,
         counters: Arc<Counters>,
-        room: Arc<Room>,
+        room: Arc<FillerBudget>,
         commits: Option<Arc<Commits>>,
     ) -> Session {
         Session {
@@ -136,7 +136,7 @@ impl Session {
         let _ = self.stage.subscribe().wait_for(|stage| wanted(*stage)).await;
     }
 
-    /// Returns when the session has ended, or its lease.
+    /// Returns when the session or its lease has ended.
     pub(crate) async fn is_over(&self) {
         while self.is_open() {
             tokio::select! {
@@ -146,11 +146,11 @@ impl Session {
         }
     }
 
-    /// Begins a request, unless the session is paused. It counts before the stage is read: so a session that
-    /// was seen drained begins none.
-    pub(crate) fn begin(self: &Arc<Self>, of_connection: &Arc<()>) -> Option<Awaited> {
+    /// Begins a request, unless the session is paused. The request is counted before the stage is read, so no
+    /// request begins once the session counts as drained.
+    pub(crate) fn begin(self: &Arc<Self>, of_connection: &Arc<()>) -> Option<InFlightGuard> {
         self.awaited.fetch_add(1, Ordering::SeqCst);
-        let awaited = Awaited { session: self.clone(), _of_connection: of_connection.clone() };
+        let awaited = InFlightGuard { session: self.clone(), _of_connection: of_connection.clone() };
         (self.stage() == Stage::Serving).then_some(awaited)
     }
 
@@ -169,20 +169,21 @@ impl Session {
     /// Learns the brokers before the first client of the session is connected. Clients of the previous cluster
     /// come to the ports of brokers at once.
     pub(crate) async fn learn_brokers(&self) {
-        self.first_look.get_or_init(|| self.look_up(Wanted::None)).await;
+        self.first_look.get_or_init(|| self.look_up(TopicSelection::None)).await;
     }
 
     /// Learns the ids of all topics, because a client may have learnt an id from another gate or cluster.
     pub(crate) async fn learn_topics(&self) {
         let mut looked_up = self.looked_up.lock().await;
         if looked_up.is_none_or(|at| now().since(at) >= LOOK_UP_EVERY) {
-            self.look_up(Wanted::All).await;
+            self.look_up(TopicSelection::All).await;
             *looked_up = Some(now());
         }
     }
 
-    /// Asks as the node's own user. If that fails, the answers to clients teach the same later.
-    async fn look_up(&self, wanted: Wanted<'_>) {
+    /// Asks the cluster as the node's own user. If that fails, the gate learns the same later from the
+    /// answers to clients.
+    async fn look_up(&self, wanted: TopicSelection<'_>) {
         let Ok(cluster) = Cluster::new(self.access.clone()) else { return };
         let Ok(Ok(topology)) = timeout(LOOK_UP_WITHIN, cluster.topology(wanted)).await else { return };
         self.brokers.lock().replace(topology.brokers.into_iter().map(|(id, b)| (id, b.address)).collect());

@@ -1,6 +1,6 @@
 //! Single ACLs of topics, groups and transactional ids, to compare and copy them.
 
-use super::acls::{ALL_OPERATIONS, ALL_USERS, ALLOW, DENY, EVERYWHERE, LITERAL, Pattern, TOPIC, all_of};
+use super::acls::{ALL_OPERATIONS, ALL_USERS, ALLOW, AclPattern, DENY, EVERYWHERE, LITERAL, TOPIC, all_of};
 use super::{WITHIN, fingerprint, text};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::error::ResponseError;
@@ -45,7 +45,7 @@ pub(crate) enum Resource {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Acl {
     pub(crate) principal: String,
-    pub(crate) pattern: Pattern,
+    pub(crate) pattern: AclPattern,
     resource: i8,
     operation: i8,
     permission: i8,
@@ -55,13 +55,14 @@ pub(crate) struct Acl {
 impl Acl {
     /// An ACL that only stores the text of `principal`: it lets a user that does not exist describe `group`.
     pub(crate) fn note(group: &str, principal: String) -> Acl {
-        let (pattern, host) = (Pattern { name: group.to_owned(), kind: LITERAL }, EVERYWHERE.to_owned());
+        let (pattern, host) = (AclPattern { name: group.to_owned(), kind: LITERAL }, EVERYWHERE.to_owned());
         Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
     }
 
-    /// 16 hexadecimal digits that stand for it. They are stored, so they must not change.
+    /// 16 hexadecimal digits that identify the ACL. They are stored, so they must not change.
     pub(crate) fn fingerprint(&self) -> String {
-        let Acl { principal, pattern: Pattern { name, kind }, resource, operation, permission, host } = self;
+        let Acl { principal, pattern: AclPattern { name, kind }, resource, operation, permission, host } =
+            self;
         fingerprint(&format!("{resource} {kind} {operation} {permission} {host} {principal}\n{name}"))
     }
 
@@ -95,7 +96,7 @@ impl Acl {
         self.is_of_topic() && !reads && !denies_all
     }
 
-    /// Whether the other one adds nothing to this one.
+    /// Whether the other ACL adds nothing to this one.
     pub(crate) fn includes(&self, other: &Acl) -> bool {
         (self.resource, self.permission) == (other.resource, other.permission)
             && (self.principal == other.principal || self.is_for_all_users())
@@ -109,7 +110,7 @@ impl Acl {
         self.resource == other.resource && self.pattern.covers(&other.pattern)
     }
 
-    /// Whether this denial takes away a part of the other one, which is a right.
+    /// Whether this deny ACL takes away a part of what the other ACL allows.
     pub(crate) fn limits(&self, right: &Acl) -> bool {
         let everything = [self.operation, right.operation].contains(&ALL_OPERATIONS);
         self.resource == right.resource
@@ -138,7 +139,7 @@ impl fmt::Display for Acl {
 /// Reads all ACLs of topics, groups and transactional ids. None if the cluster has no authorizer.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSet<Acl>>, LinkError> {
     let answer = cluster.any().await?.call(&all_of(ANY_RESOURCE, ANY_OPERATION), WITHIN).await?;
     if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
@@ -150,7 +151,7 @@ pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSe
     for of in
         answer.resources.into_iter().filter(|of| [TOPIC, GROUP, TRANSACTIONAL_ID].contains(&of.resource_type))
     {
-        let pattern = Pattern { name: of.resource_name.to_string(), kind: of.pattern_type };
+        let pattern = AclPattern { name: of.resource_name.to_string(), kind: of.pattern_type };
         found.extend(of.acls.into_iter().map(|acl| Acl {
             principal: acl.principal.to_string(),
             pattern: pattern.clone(),
@@ -166,7 +167,7 @@ pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSe
 /// Deletes exactly these ACLs.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
     if acls.is_empty() {
         return Ok(());
@@ -192,7 +193,7 @@ pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), 
 /// Creates ACLs.
 ///
 /// # Errors
-/// Those of the link; a missing right, which the error names.
+/// A failed connection or request; a missing right, which the error names.
 pub(crate) async fn create_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
     if acls.is_empty() {
         return Ok(());
@@ -227,7 +228,7 @@ pub(crate) mod tests {
         let operation = OPERATIONS.iter().find(|(_, name)| *name == words[0]);
         Acl {
             principal: words[5].to_owned(),
-            pattern: Pattern {
+            pattern: AclPattern {
                 name: name.unwrap_or(words[3]).to_owned(),
                 kind: if name.is_some() { 4 } else { 3 },
             },

@@ -2,7 +2,7 @@
 
 use super::{WITHIN, text};
 use crate::batch::Producer;
-use crate::link::{Cluster, Coordinating, LinkError};
+use crate::link::{Cluster, CoordinatorKind, LinkError};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalId};
 
@@ -10,7 +10,7 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalI
 /// partition refuses batches of earlier epochs. The mirror never begins a transaction.
 ///
 /// # Errors
-/// Those of the link; transient while the coordinator is not ready.
+/// A failed connection or request; transient while the coordinator is not ready.
 pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> Result<Producer, LinkError> {
     ask(cluster, transactional_id, Producer { id: -1, epoch: -1 }).await
 }
@@ -19,7 +19,7 @@ pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> 
 /// (KIP-360), see [`is_superseded`].
 ///
 /// # Errors
-/// Those of the link; transient while the coordinator is not ready.
+/// A failed connection or request; transient while the coordinator is not ready.
 pub(crate) async fn renew_producer(
     cluster: &Cluster,
     transactional_id: &str,
@@ -28,13 +28,13 @@ pub(crate) async fn renew_producer(
     ask(cluster, transactional_id, last).await
 }
 
-/// Whether the coordinator refused because there is a newer producer.
+/// Whether the coordinator refused because there is a producer with a newer epoch.
 pub(crate) fn is_superseded(error: &LinkError) -> bool {
     matches!(error.api(), Some(ResponseError::ProducerFenced | ResponseError::InvalidProducerEpoch))
 }
 
 async fn ask(cluster: &Cluster, transactional_id: &str, last: Producer) -> Result<Producer, LinkError> {
-    let connection = cluster.coordinator(Coordinating::Transaction, transactional_id).await?;
+    let connection = cluster.coordinator(CoordinatorKind::Transaction, transactional_id).await?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(text(transactional_id))))
         .with_transaction_timeout_ms(60_000)
@@ -43,7 +43,7 @@ async fn ask(cluster: &Cluster, transactional_id: &str, last: Producer) -> Resul
     let answer = connection.call(&request, WITHIN).await?;
     let right = format!("Write on transactional id {transactional_id}");
     if let Err(e) = LinkError::check_right(answer.error_code, "asking for a producer id", &right) {
-        cluster.forget_coordinator(Coordinating::Transaction, transactional_id);
+        cluster.forget_coordinator(CoordinatorKind::Transaction, transactional_id);
         return Err(e);
     }
     Ok(Producer { id: answer.producer_id.0, epoch: answer.producer_epoch })

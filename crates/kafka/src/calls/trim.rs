@@ -1,6 +1,6 @@
 //! Deletes records from the beginning of a log.
 
-use super::{Place, WITHIN, by_topic, topic_name};
+use super::{TopicPartition, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, LinkError};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
@@ -8,11 +8,11 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 /// Deletes the records of partitions before an offset of each. All have the same leader.
 ///
 /// # Errors
-/// Those of the link; the broker's refusal, as for a compacted topic.
+/// A failed connection or request; the broker's refusal, as for a compacted topic.
 pub(crate) async fn delete_records(
     cluster: &Cluster,
     leader: i32,
-    before: impl IntoIterator<Item = (Place, i64)>,
+    before: impl IntoIterator<Item = (TopicPartition, i64)>,
 ) -> Result<(), LinkError> {
     let partition = |(index, offset): (i32, i64)| {
         DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset)
@@ -36,7 +36,7 @@ pub(crate) async fn delete_records(
 /// Deletes topics with all their records.
 ///
 /// # Errors
-/// Those of the link; the first refusal.
+/// A failed connection or request; the first refusal.
 pub(crate) async fn delete_topics(cluster: &Cluster, names: &[&str]) -> Result<(), LinkError> {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(names.iter().map(|name| topic_name(name)).collect())

@@ -1,19 +1,19 @@
-//! Makes sure that the active cluster is still the one that was made active, with all that it had.
+//! Makes sure that the active cluster is still the one that was made active, with all its data.
 //!
-//! The problem: a cluster that was formatted again, or restored from a backup, answers like a healthy one. Clients
-//! would write from old offsets on, and the mirror would take the loss for deletions. The idea: a node remembers how
-//! far the cluster had come. Every such change restarts the brokers. So the node keeps a connection to each broker,
-//! and examines one whose connection has ended before a gate or the mirror uses it. The node may restart with the
-//! brokers, so it keeps what it remembers in a file.
+//! The problem: a cluster that was formatted again, or restored from a backup, answers like a healthy one.
+//! Clients would write from old offsets on, and the mirror would take the loss for deletions. The idea: a
+//! node remembers the end offsets of the cluster's logs. Formatting and restoring both restart the brokers.
+//! So the node keeps a connection to each broker, and examines a broker whose connection has ended before a
+//! gate or the mirror uses it. The node may restart with the brokers, so it keeps the offsets in a file.
 
 mod baseline;
 
-pub(crate) use baseline::{Holding, Seen};
+pub(crate) use baseline::{ClusterSample, RequiredData};
 
 use super::cluster::{OPEN, ask};
-use super::{Connection, LinkError, Wanted, dial};
+use super::{Connection, LinkError, TopicSelection, dial};
 use crate::ClusterAccess;
-use crate::calls::{At, ends_at, metadata_end};
+use crate::calls::{OffsetSpec, ends_at, metadata_end};
 use baseline::Baseline;
 use parking_lot::Mutex;
 use primacy_core::view::Reset;
@@ -28,12 +28,12 @@ use std::time::Duration;
 /// How long a client waits for a controller's answer. Brokers serve without a controller too.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
 
-/// A connection to a broker that was examined, and when its last answered question was asked.
-type Examined = Arc<tokio::sync::Mutex<Option<(Connection, Moment)>>>;
+/// A connection to a broker that was examined, and when the last answered request was sent.
+type ExaminedConnection = Arc<tokio::sync::Mutex<Option<(Connection, Moment)>>>;
 
 /// What a node knows of the state of one cluster. Cheap to clone; clones share it.
 #[derive(Clone, Default)]
-pub struct Continuity(Arc<Mutex<Option<Active>>>);
+pub struct Continuity(Arc<Mutex<Option<ActiveClusterState>>>);
 
 /// What the committed state says of the active cluster.
 #[derive(Debug)]
@@ -44,48 +44,49 @@ pub struct ActiveCluster<'a> {
     pub cluster_id: &'a str,
     /// Since when the group is blocked because the cluster has lost its data.
     pub reset_since: Option<WallTime>,
-    /// Where this node remembers how far the cluster had come.
+    /// The file in which this node remembers the end offsets of the cluster's logs.
     pub file: PathBuf,
 }
 
-struct Active {
+struct ActiveClusterState {
     epoch: Epoch,
     baseline: Baseline,
-    brokers: BTreeMap<String, Examined>,
+    brokers: BTreeMap<String, ExaminedConnection>,
     reset_since: Option<WallTime>,
     file: PathBuf,
     /// What was last written to the file.
     saved: String,
 }
 
-impl Active {
+impl ActiveClusterState {
     /// The first line of the file is the epoch.
-    fn open(cluster: ActiveCluster<'_>) -> Active {
+    fn open(cluster: ActiveCluster<'_>) -> ActiveClusterState {
         let ActiveCluster { epoch, cluster_id, file, .. } = cluster;
         let mut baseline = Baseline::new(cluster_id, now());
         let saved = std::fs::read_to_string(&file).unwrap_or_default();
         baseline.recall(saved.strip_prefix(&format!("{epoch}\n")).unwrap_or_default());
-        Active { epoch, baseline, brokers: BTreeMap::new(), reset_since: None, file, saved }
+        ActiveClusterState { epoch, baseline, brokers: BTreeMap::new(), reset_since: None, file, saved }
     }
 }
 
 impl Continuity {
-    /// Says that the cluster is active. None for a standby, which may lose what it likes. Another epoch begins without
-    /// any memory.
+    /// Declares the cluster active. None declares it a standby, whose loss of data is not checked. Another
+    /// epoch starts with an empty baseline.
     pub fn expect(&self, cluster: Option<ActiveCluster<'_>>) {
         let mut known = self.0.lock();
         let reset_since = cluster.as_ref().and_then(|cluster| cluster.reset_since);
         if known.as_ref().map(|known| known.epoch) != cluster.as_ref().map(|cluster| cluster.epoch) {
-            *known = cluster.map(Active::open);
+            *known = cluster.map(ActiveClusterState::open);
         }
-        // The metadata of a restored cluster grows by itself, so a node that starts later might take it for whole.
+        // The metadata log of a restored cluster grows by itself, so a node that starts later might take the
+        // cluster for intact.
         if let Some(active) = known.as_mut().filter(|active| active.reset_since != reset_since) {
             active.reset_since = reset_since;
             active.baseline.doubt(reset_since.is_some());
         }
     }
 
-    /// Set while the active cluster lacks what it had.
+    /// Set while the active cluster lacks data that it had.
     pub fn reset(&self) -> Option<Reset> {
         self.with(|baseline| baseline.reset(now()))?
     }
@@ -94,13 +95,13 @@ impl Continuity {
         self.with(|baseline| baseline.see_id(cluster_id));
     }
 
-    pub(crate) fn see(&self, seen: &Seen<'_>) {
+    pub(crate) fn see(&self, seen: &ClusterSample<'_>) {
         self.with(|baseline| baseline.see(seen, now()));
     }
 
     /// Writes the file if it is outdated. Without a sync: the other nodes remember the same.
     pub(crate) async fn save(&self) {
-        let outdated = |active: &mut Active| {
+        let outdated = |active: &mut ActiveClusterState| {
             let text = format!("{}\n{}", active.epoch, active.baseline.text());
             let is_new = active.saved != text;
             active.saved.clone_from(&text);
@@ -118,8 +119,8 @@ impl Continuity {
         }
     }
 
-    /// Examines a broker now. Returns whether the cluster has lost none of this.
-    pub(crate) async fn has(&self, broker: &Connection, holding: Holding) -> Result<bool, LinkError> {
+    /// Examines a broker now. Returns whether the cluster still has the required data.
+    pub(crate) async fn has(&self, broker: &Connection, holding: RequiredData) -> Result<bool, LinkError> {
         let is_current = self.examine(broker).await?;
         Ok(self.with(|baseline| is_current && baseline.has(holding)).unwrap_or(true))
     }
@@ -136,7 +137,7 @@ impl Continuity {
         if examined.as_ref().is_none_or(|(_, asked_at)| *asked_at <= wanted_at) {
             let (asked_at, former) = (now(), examined.take());
             let connection = match former {
-                Some((same, _)) if ask(&same, Wanted::None, CONTROLLER_WITHIN).await.is_ok() => same,
+                Some((same, _)) if ask(&same, TopicSelection::None, CONTROLLER_WITHIN).await.is_ok() => same,
                 Some(_) | None => {
                     let new = dial::open(address, &access.security, &access.client_id, OPEN).await?;
                     self.examine(&new).await?;
@@ -153,7 +154,8 @@ impl Continuity {
     async fn examine(&self, broker: &Connection) -> Result<bool, LinkError> {
         let asked_at = now();
         let knows_nothing = self.with(|baseline| baseline.is_empty()).unwrap_or(true);
-        let topology = ask(broker, if knows_nothing { Wanted::None } else { Wanted::All }, OPEN).await?;
+        let topology =
+            ask(broker, if knows_nothing { TopicSelection::None } else { TopicSelection::All }, OPEN).await?;
         self.see_id(&topology.cluster_id);
         if knows_nothing {
             return Ok(true);
@@ -162,9 +164,9 @@ impl Continuity {
         let mut places = topology.places(|_, _| true);
         // A bootstrap address may be no broker's own. Then the broker refuses what it does not lead.
         places.retain(|place| own.is_none_or(|(id, _)| topology.leader(&place.0, place.1) == Some(*id)));
-        let ends = ends_at(broker, &topology, places, At::End).await?.into_iter().collect();
+        let ends = ends_at(broker, &topology, places, OffsetSpec::End).await?.into_iter().collect();
         let Ok(metadata_end) = metadata_end(broker, CONTROLLER_WITHIN).await else { return Ok(false) };
-        self.see(&Seen { asked_at, topology: &topology, ends: &ends, metadata_end });
+        self.see(&ClusterSample { asked_at, topology: &topology, ends: &ends, metadata_end });
         Ok(true)
     }
 
@@ -177,7 +179,7 @@ impl ClusterAccess {
     /// Confirms that a connection which was opened to `address` before this call leads to the active cluster.
     ///
     /// # Errors
-    /// [`LinkError::Reset`] if it lacks what it had; those of the link if that is not known.
+    /// [`LinkError::Reset`] if it lacks what it had; a failed request if that is not known.
     pub async fn confirm(&self, address: &str) -> Result<(), LinkError> {
         let Some(continuity) = &self.continuity else { return Ok(()) };
         continuity.confirm(self, address).await

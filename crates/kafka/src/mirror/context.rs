@@ -1,16 +1,16 @@
 //! What the parts of one mirror share.
 
-use super::deletions::DeletionState;
-use super::producers::Producers;
-use super::recent::Recent;
-use super::retention::{self, Repeats};
-use super::translation::Translation;
-use super::writers::Writers;
+use super::fencing::producers::Producers;
+use super::fencing::writers::Writers;
+use super::metadata::deletions::DeletionState;
+use super::metadata::retention::{self, RenewalIntervals};
+use super::plan::own_name;
+use super::prepare::recent::PendingSkips;
+use super::progress::translation::Translation;
 use super::{MirrorPlan, MirrorStatus};
 use crate::batch::Producer;
-use crate::calls::{Place, init_producer, renew_producer};
-use crate::link::{Cluster, Holding, LinkError, Topology};
-use crate::pattern::OWN_PREFIX;
+use crate::calls::{TopicPartition, init_producer, renew_producer};
+use crate::link::{Cluster, LinkError, RequiredData, Topology};
 use crate::rate::RateLimit;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,17 +29,17 @@ pub(super) struct Context {
     /// The producers that records are written with.
     pub(super) producers: Producers,
     /// The partitions that begin at the present end of their source.
-    pub(super) recent: Recent,
+    pub(super) recent: PendingSkips,
     pub(super) status: watch::Sender<MirrorStatus>,
     /// Requests another survey of both clusters.
     pub(super) look: Notify,
     /// Requests the status at once.
     pub(super) publish: Notify,
     /// Where records are, in partitions with gaps.
-    pub(super) translations: Mutex<BTreeMap<Place, SharedTranslation>>,
+    pub(super) translations: Mutex<BTreeMap<TopicPartition, SharedTranslation>>,
     /// Makes the next survey compare the settings of topics too.
     pub(super) compare_settings: AtomicBool,
-    repeats: OnceCell<Repeats>,
+    renewal_intervals: OnceCell<RenewalIntervals>,
     pub(super) deletions: DeletionState,
     /// Locked while rights are copied.
     pub(super) copying_rights: tokio::sync::Mutex<()>,
@@ -52,14 +52,14 @@ pub(super) type SharedTranslation = Arc<Mutex<Translation>>;
 
 /// Both clusters at one moment.
 #[derive(Debug)]
-pub(super) struct Surveyed {
+pub(super) struct Survey {
     pub(super) source: Topology,
     /// Without leaders that may still accept records from an earlier owner.
     pub(super) target: Topology,
     /// The claim to write for which this survey is valid.
     pub(super) turn: Option<u64>,
     /// The partitions whose leader was left out.
-    pub(super) unproven: BTreeSet<Place>,
+    pub(super) unproven: BTreeSet<TopicPartition>,
 }
 
 impl Context {
@@ -77,13 +77,13 @@ impl Context {
             target,
             writers,
             producers: Producers::default(),
-            recent: Recent::default(),
+            recent: PendingSkips::default(),
             status,
             look: Notify::new(),
             publish: Notify::new(),
             translations: Mutex::default(),
             compare_settings: AtomicBool::new(false),
-            repeats: OnceCell::new(),
+            renewal_intervals: OnceCell::new(),
             deletions: DeletionState::default(),
             copying_rights: tokio::sync::Mutex::default(),
             refused_by_limit: Mutex::default(),
@@ -91,7 +91,7 @@ impl Context {
     }
 
     /// Where the records of a partition are, if they are not at their own offsets.
-    pub(super) fn translation(&self, place: &Place) -> Option<SharedTranslation> {
+    pub(super) fn translation(&self, place: &TopicPartition) -> Option<SharedTranslation> {
         self.translations.lock().get(place).cloned()
     }
 
@@ -108,7 +108,8 @@ impl Context {
         Ok(producer)
     }
 
-    /// Does the same, unless a newer owner got an epoch after `last`: see `calls::is_superseded`.
+    /// Like [`Context::new_epoch`], unless a newer owner got an epoch after `last`: see
+    /// `calls::is_superseded`.
     pub(super) async fn new_epoch_after(&self, last: Producer) -> Result<Producer, LinkError> {
         self.may_write()?;
         let producer = renew_producer(&self.target, &self.own_name(), last).await?;
@@ -116,9 +117,9 @@ impl Context {
         Ok(producer)
     }
 
-    /// How often to repeat what the target would forget.
-    pub(super) async fn repeats(&self) -> Result<Repeats, LinkError> {
-        self.repeats.get_or_try_init(|| retention::repeats(&self.target)).await.copied()
+    /// How often to write again what the target would let expire.
+    pub(super) async fn renewal_intervals(&self) -> Result<RenewalIntervals, LinkError> {
+        self.renewal_intervals.get_or_try_init(|| retention::renewal_intervals(&self.target)).await.copied()
     }
 
     /// The number of the current claim to write, if owners make claims.
@@ -132,37 +133,39 @@ impl Context {
         if self.plan.authority.holds() { Ok(()) } else { Err(refused()) }
     }
 
-    /// Whether the source has lost none of this. Ask it between finding that something is absent and deleting that.
-    pub(super) async fn source_has(&self, holding: Holding) -> Result<bool, LinkError> {
+    /// Whether the source still has the required data. Call it after finding that something is absent at the
+    /// source, and before deleting that on the target.
+    pub(super) async fn source_has(&self, holding: RequiredData) -> Result<bool, LinkError> {
         let Some(continuity) = &self.plan.source.continuity else { return Ok(true) };
         continuity.has(&*self.source.any().await?, holding).await
     }
 
-    /// Checks the same and the lease, right before the deletion of an ACL, a quota or a group.
+    /// Checks that the source has lost no metadata, and checks the lease. Call it right before the deletion
+    /// of an ACL, a quota or a group.
     pub(super) async fn may_delete(&self) -> Result<(), LinkError> {
         let doubt =
             || LinkError::Reset("has lost data or has no controller, so nothing is deleted".to_owned());
-        self.source_has(Holding::Metadata).await?.then_some(()).ok_or_else(doubt)?;
+        self.source_has(RequiredData::Metadata).await?.then_some(()).ok_or_else(doubt)?;
         self.may_write()
     }
 
     /// Reports in the status why an operation failed, or removes that report after a success.
-    pub(super) fn tell(&self, doing: &str, error: Option<&LinkError>) {
-        self.tell_words(doing, error.map(|e| format!("{e}; {}", e.remedy())));
+    pub(super) fn report_error(&self, doing: &str, error: Option<&LinkError>) {
+        self.report_problem(doing, error.map(|e| format!("{e}; {}", e.remedy())));
     }
 
-    /// Does the same with a text.
-    pub(super) fn tell_words(&self, doing: &str, told: Option<String>) {
+    /// Reports the problem of an operation in the status, or removes that report.
+    pub(super) fn report_problem(&self, doing: &str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.problems, doing.to_owned(), told));
     }
 
     /// Reports what clients would find changed on the target, or removes that report.
-    pub(super) fn tell_difference(&self, subject: &'static str, told: Option<String>) {
+    pub(super) fn report_difference(&self, subject: &'static str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.differences, subject, told));
     }
 
-    /// Reports what does not move with the clients, or removes that report.
-    pub(super) fn tell_note(&self, subject: &'static str, told: Option<String>) {
+    /// Reports what a switchover does not carry to the target, or removes that report.
+    pub(super) fn report_note(&self, subject: &'static str, told: Option<String>) {
         self.status.send_if_modified(|status| set(&mut status.notes, subject, told));
     }
 
@@ -172,12 +175,7 @@ impl Context {
     }
 }
 
-/// The same for the mirrors of any group.
-pub(super) fn own_name(group: &str) -> String {
-    format!("{OWN_PREFIX}{group}")
-}
-
-/// Names the first few of some things. None if there are none.
+/// Lists the first few items as text. None if there are none.
 pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> Option<String> {
     const NAMED_MAX: usize = 10;
     let mut items = items.into_iter().fuse();

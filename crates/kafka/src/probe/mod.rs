@@ -11,10 +11,10 @@
 mod controller;
 mod rights;
 
-use crate::calls::{At, Place, ends};
-use crate::link::{Cluster, Continuity, Seen, Topology, Wanted};
+use crate::calls::{OffsetSpec, TopicPartition, ends};
+use crate::link::{Cluster, ClusterSample, Continuity, TopicSelection, Topology};
 use crate::{ClusterAccess, LinkError, Patterns};
-use controller::Controller;
+use controller::ControllerState;
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_core::view::ClusterStatus;
@@ -48,9 +48,9 @@ pub struct ClusterProbe {
     partitions_at: Option<Moment>,
     /// Since when the controller has been missing, or most partitions have had no leader that answers.
     unavailable_since: Option<Moment>,
-    /// Whether no controller answered the last question.
+    /// Whether no controller answered the last request.
     lacks_controller: bool,
-    /// Whether a question has failed since the last answer.
+    /// Whether a request has failed since the last answer.
     is_interrupted: bool,
     rights: Vec<String>,
     rights_at: Option<Moment>,
@@ -60,7 +60,7 @@ impl ClusterProbe {
     /// Sends nothing yet. Rights are checked on the topics that `topics` selects, or on none.
     pub fn new(mut access: ClusterAccess, topics: Option<Patterns>) -> ClusterProbe {
         ClusterProbe {
-            // The probe must go on asking a cluster that was reset, and tells what it finds.
+            // The probe must continue to ask a cluster that has lost data, and reports what it finds.
             continuity: access.continuity.take().unwrap_or_default(),
             access,
             topics,
@@ -95,13 +95,13 @@ impl ClusterProbe {
     /// Checks with the cheapest request whether the cluster answers.
     ///
     /// # Errors
-    /// Those of the link.
+    /// The connection or the request fails.
     pub async fn ask(&mut self) -> Result<ClusterAnswer, LinkError> {
         let cluster = match &self.cluster {
             Some(cluster) => cluster.clone(),
             None => self.cluster.insert(Cluster::new(self.access.clone())?).clone(),
         };
-        let (connection, topology) = cluster.greet().await?;
+        let (connection, topology) = cluster.ping().await?;
         self.continuity.see_id(&topology.cluster_id);
         if std::mem::take(&mut self.is_interrupted) {
             self.partitions_at = None;
@@ -138,21 +138,27 @@ impl ClusterProbe {
         }
         let continuity = self.continuity.clone();
         Some(async move {
-            let topology = cluster.topology(Wanted::All).await.ok()?;
+            let topology = cluster.topology(TopicSelection::All).await.ok()?;
             let mut status = partitions(&topology);
             // Kafka's own topics too: a backup may lack only the offsets of groups.
             let mut places = topology.places(|_, _| true);
             let (ends, controller) = tokio::join!(
-                ends(&cluster, &topology, &places, At::End),
+                ends(&cluster, &topology, &places, OffsetSpec::End),
                 controller::find(&cluster, &topology)
             );
             let mut ends = ends.unwrap_or_default();
-            let lacks_controller = controller == Controller::Missing;
-            if let Controller::Present(metadata_end) = controller {
-                continuity.see(&Seen { asked_at: now, topology: &topology, ends: &ends, metadata_end });
+            let lacks_controller = controller == ControllerState::Missing;
+            if let ControllerState::Present(metadata_end) = controller {
+                continuity.see(&ClusterSample {
+                    asked_at: now,
+                    topology: &topology,
+                    ends: &ends,
+                    metadata_end,
+                });
                 continuity.save().await;
             }
-            let is_of_users = |(name, _): &Place| topology.topics.get(&**name).is_some_and(|t| !t.internal);
+            let is_of_users =
+                |(name, _): &TopicPartition| topology.topics.get(&**name).is_some_and(|t| !t.internal);
             places.retain(is_of_users);
             ends.retain(|place, _| is_of_users(place));
             let is_unavailable = lacks_controller || 2 * ends.len() < places.len();

@@ -76,9 +76,9 @@ struct TcpGate {
 impl Entrance {
     /// Whether the clients of the group could not use this gate.
     fn is_unusable(&self, group: &Group) -> bool {
-        let Some((key, wrong)) = self.config.unusable_for(&group.spec.kind) else { return false };
+        let Some(primacy_config::Problem { key, reason, remedy }) = self.config.unusable_for(&group.spec.kind) else { return false };
         self.reported.call_once(|| {
-            let (listen, reason, remedy) = (self.config.listen, wrong.reason, wrong.remedy);
+            let listen = self.config.listen;
             error!(group = %group.spec.name, %listen, "the gate stays closed: {key}: {reason}; {remedy}, and restart this node");
         });
         true
