@@ -1,9 +1,11 @@
 //! Opens a connection and logs in. Each error names what went wrong, so that an operator knows what to do.
 
 use super::record::{Ending, Recording};
+use super::replies;
 use crate::{Access, reply};
 use primacy_core::view::ConnectFailure;
 use primacy_core::{AccessFailure, Address};
+use primacy_resp::{Decoder, Error, Limits};
 use primacy_runtime::{Inbox, Unsent};
 use redis::Value;
 use rustls_pki_types::ServerName;
@@ -274,7 +276,10 @@ pub(super) async fn greet(
             Err(error) => Some(error),
         };
     }
-    let parse = |line| redis::parse_redis_value(line).map_err(|e| DialError::NotRedis(e.to_string()));
+    let parse = |mut line| {
+        let reply = replies::next(&mut Decoder::new(&Limits::REPLIES), &mut line);
+        reply.and_then(|reply| reply.ok_or(Error::Malformed)).map_err(|e| DialError::NotRedis(e.to_string()))
+    };
     let replies = whole_lines(&bytes).take(hello.len()).map(parse).collect::<Result<Vec<Value>, _>>()?;
     let refused = accept_greeting(&replies);
     match ended.or(sent.err()) {

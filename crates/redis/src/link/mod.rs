@@ -10,7 +10,7 @@
 
 mod dial;
 mod record;
-mod replies;
+pub(crate) mod replies;
 mod requests;
 mod session;
 

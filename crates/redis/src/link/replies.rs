@@ -2,55 +2,29 @@
 //!
 //! The parser of the client library costs more than the system calls of a probe (ADR 0051).
 
+use primacy_resp::{self as resp, Decoder, Error};
 use redis::Value;
 
-/// No reply to a command of Primacy is nested deeper.
-const DEPTH_MAX: usize = 16;
-/// A server that sends a longer line does not speak RESP.
-const LINE_BYTES_MAX: usize = 64 << 10;
-
-/// Why bytes give no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoReply {
-    Incomplete,
-    Malformed,
+/// Takes `input` up to the end of the next reply. None if it took all, and the reply continues.
+pub(super) fn next(decoder: &mut Decoder, input: &mut &[u8]) -> Result<Option<Value>, Error> {
+    decoder.value(input)?.map(convert).transpose()
 }
 
-/// The first reply in `bytes`, and its length.
-pub(super) fn first(bytes: &[u8]) -> Result<(Value, usize), NoReply> {
-    let mut rest = bytes;
-    take(&mut rest, DEPTH_MAX).map(|value| (value, bytes.len() - rest.len()))
-}
-
-fn take(rest: &mut &[u8], depth: usize) -> Result<Value, NoReply> {
-    let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
-        return Err(if rest.len() > LINE_BYTES_MAX { NoReply::Malformed } else { NoReply::Incomplete });
-    };
-    let line;
-    (line, *rest) = rest.split_at(end + 1);
-    let [kind, text @ .., b'\r', b'\n'] = line else { return Err(NoReply::Malformed) };
-    match (kind, text) {
-        (b'+', b"OK") => Ok(Value::Okay),
-        (b'+', _) => Ok(Value::SimpleString(String::from_utf8_lossy(text).into_owned())),
-        (b'-', _) => redis::parse_redis_value(line).map_err(|_| NoReply::Malformed),
-        (b':', _) => number(text).map(Value::Int),
-        (b'$' | b'*', b"-1") => Ok(Value::Nil),
-        (b'$', _) => {
-            let (bytes, after) = rest.split_at_checked(number(text)?).ok_or(NoReply::Incomplete)?;
-            let (end, after) = after.split_at_checked(2).ok_or(NoReply::Incomplete)?;
-            *rest = after;
-            if end == b"\r\n" { Ok(Value::BulkString(bytes.to_vec())) } else { Err(NoReply::Malformed) }
+/// The same value in the type of the client library.
+pub(crate) fn convert(value: resp::Value) -> Result<Value, Error> {
+    Ok(match value {
+        resp::Value::Status(text) if text == b"OK" => Value::Okay,
+        resp::Value::Status(text) => Value::SimpleString(String::from_utf8_lossy(&text).into_owned()),
+        // Only the parser of the library makes its errors.
+        resp::Value::Error(text) => {
+            redis::parse_redis_value(&[b"-", &*text, b"\r\n"].concat()).map_err(|_| Error::Malformed)?
         }
-        (b'*', _) if depth > 0 => {
-            let items = (0..number::<usize>(text)?).map(|_| take(rest, depth - 1));
-            items.collect::<Result<_, _>>().map(Value::Array)
-        }
-        _ => Err(NoReply::Malformed),
-    }
-}
-
-fn number<N: std::str::FromStr>(text: &[u8]) -> Result<N, NoReply> {
-    std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(NoReply::Malformed)
+        resp::Value::Number(number) => Value::Int(number),
+        resp::Value::Bulk(bytes) => Value::BulkString(bytes),
+        resp::Value::Nil | resp::Value::NilArray => Value::Nil,
+        resp::Value::Array(items) => Value::Array(items.into_iter().map(convert).collect::<Result<_, _>>()?),
+        resp::Value::Map(_) | resp::Value::Push(_) => return Err(Error::Malformed),
+    })
 }
 
 #[cfg(test)]
@@ -59,6 +33,12 @@ mod tests {
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
+
+    fn first(bytes: &[u8]) -> Result<Option<(Value, usize)>, Error> {
+        let mut rest = bytes;
+        let reply = next(&mut Decoder::new(&resp::Limits::REPLIES), &mut rest)?;
+        Ok(reply.map(|reply| (reply, bytes.len() - rest.len())))
+    }
 
     fn reply() -> impl Strategy<Value = Vec<u8>> {
         let line = "([+](OK|PONG)|-(ERR|NOPERM|LOADING) [a-z ]{1,9}|:-?[0-9]{1,18}|[$*]-1)\r\n";
@@ -74,9 +54,9 @@ mod tests {
         #[test]
         fn a_reply_is_read_as_the_library_reads_it_and_no_part_of_it_is_one(wire in reply(), next in reply()) {
             let expected = (redis::parse_redis_value(&wire).unwrap(), wire.len());
-            prop_assert_eq!(first(&[&wire[..], &next].concat()), Ok(expected));
+            prop_assert_eq!(first(&[&wire[..], &next].concat()), Ok(Some(expected)));
             for cut in 0..wire.len() {
-                prop_assert_eq!(first(&wire[..cut]), Err(NoReply::Incomplete));
+                prop_assert_eq!(first(&wire[..cut]), Ok(None));
             }
         }
     }
@@ -85,8 +65,8 @@ mod tests {
     fn other_bytes_are_malformed() {
         let (deep, long) = ("*1\r\n".repeat(100_000), "+".repeat(100_000));
         for wire in ["HTTP/1.1 400\r\n", "\n", "$1\r\nabc\r\n", "$-7\r\n", ":x\r\n", &deep, &long] {
-            assert_eq!(first(wire.as_bytes()), Err(NoReply::Malformed), "{wire:.20}");
+            assert!(first(wire.as_bytes()).is_err(), "{wire:.20}");
         }
-        assert_eq!(first(b"*18446744073709551615\r\n"), Err(NoReply::Incomplete));
+        assert_eq!(first(b"*18446744073709551615\r\n"), Ok(None));
     }
 }

@@ -3,10 +3,11 @@
 //! The problem: a node probes thousands of servers, and each task that a probe passes costs time. The idea: the
 //! caller writes its request itself. One task for each connection reads, and writes what the socket did not take.
 
-use super::replies::{self, NoReply};
-use bytes::{Buf, Bytes, BytesMut};
+use super::replies;
+use bytes::{Buf, Bytes};
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use primacy_resp::{Decoder, Limits};
 use primacy_runtime::{Stream, Task, spawn};
 use redis::Value;
 use std::collections::VecDeque;
@@ -56,7 +57,7 @@ struct Open {
     waiting: VecDeque<(usize, oneshot::Sender<Vec<Value>>)>,
     /// The replies to the first of them, and the begin of its next reply.
     replies: Vec<Value>,
-    unread: BytesMut,
+    decoder: Decoder,
 }
 
 impl Requests {
@@ -69,7 +70,7 @@ impl Requests {
             is_flushed: true,
             waiting: VecDeque::new(),
             replies: Vec::new(),
-            unread: BytesMut::new(),
+            decoder: Decoder::new(&Limits::REPLIES),
         })));
         let shared = open.clone();
         let reader = spawn(poll_fn(move |cx| {
@@ -127,10 +128,7 @@ impl Open {
         loop {
             let mut buffer = ReadBuf::uninit(&mut room);
             let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
-            if read.is_err()
-                || buffer.filled().is_empty()
-                || self.take_in(buffer.filled()) == NoReply::Malformed
-            {
+            if read.is_err() || buffer.filled().is_empty() || self.take_in(buffer.filled()).is_err() {
                 return Poll::Ready(());
             }
         }
@@ -170,20 +168,9 @@ impl Open {
         }
     }
 
-    /// Answers the callers whose replies are complete. Returns why the rest is no reply.
-    fn take_in(&mut self, arrived: &[u8]) -> NoReply {
-        // An idle connection keeps no buffer.
-        let mut unread = std::mem::take(&mut self.unread);
-        unread.extend_from_slice(arrived);
-        while !unread.is_empty() {
-            let (reply, length) = match replies::first(&unread) {
-                Ok(first) => first,
-                Err(why) => {
-                    self.unread = unread;
-                    return why;
-                }
-            };
-            unread.advance(length);
+    /// Answers the callers whose replies are complete.
+    fn take_in(&mut self, mut arrived: &[u8]) -> Result<(), primacy_resp::Error> {
+        while let Some(reply) = replies::next(&mut self.decoder, &mut arrived)? {
             // A server may say why it closes the connection.
             let Some((commands, _)) = self.waiting.front() else { continue };
             self.replies.push(reply);
@@ -194,7 +181,7 @@ impl Open {
                 let _ = caller.send(std::mem::take(&mut self.replies));
             }
         }
-        NoReply::Incomplete
+        Ok(())
     }
 }
 

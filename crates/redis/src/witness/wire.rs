@@ -2,16 +2,22 @@
 //! each.
 
 use super::socket::Socket;
+use crate::link::replies;
 use bytes::{Buf, BytesMut};
-use futures::future::BoxFuture;
+use primacy_resp::{self as resp, Decoder, Limits};
 use redis::Value;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const LINE_BYTES_MAX: usize = 4 * 1024;
-const BULK_BYTES_MAX: usize = 4 * 1024 * 1024;
-const ITEMS_MAX: usize = 64;
+const LIMITS: Limits = Limits {
+    is_lenient: true,
+    depth_max: 4,
+    items_max: 64,
+    line_bytes_max: 4 << 10,
+    bulk_bytes_max: 4 << 20,
+    ..Limits::REPLIES
+};
 const READ_BYTES: usize = 64 * 1024;
 
 /// A connection, and the bytes that were read ahead.
@@ -46,7 +52,7 @@ impl Wire {
                 if !text.is_empty() {
                     return Ok(text);
                 }
-            } else if self.buffer.len() > LINE_BYTES_MAX {
+            } else if self.buffer.len() > LIMITS.line_bytes_max {
                 return Err(garbled("a line without an end"));
             } else {
                 self.more().await?;
@@ -56,41 +62,17 @@ impl Wire {
 
     /// One reply.
     pub(super) async fn reply(&mut self) -> io::Result<Value> {
-        self.nested(0).await
-    }
-
-    fn nested(&mut self, depth: u8) -> BoxFuture<'_, io::Result<Value>> {
-        Box::pin(async move {
-            let line = self.line().await?;
-            let count = |max: usize| {
-                let n = line.get(1..).and_then(|n| n.parse().ok()).filter(|n| *n <= max);
-                n.ok_or_else(|| garbled(&line))
-            };
-            match line.as_bytes().first() {
-                Some(b'$') => {
-                    let bytes = self.exactly(count(BULK_BYTES_MAX)?).await?;
-                    self.exactly(2).await?;
-                    Ok(Value::BulkString(bytes.to_vec()))
-                }
-                Some(b'*') if depth < 4 => {
-                    let mut items = Vec::new();
-                    for _ in 0..count(ITEMS_MAX)? {
-                        items.push(self.nested(depth + 1).await?);
-                    }
-                    Ok(Value::Array(items))
-                }
-                Some(b'+' | b'-' | b':') => redis::parse_redis_value(format!("{line}\r\n").as_bytes())
-                    .map_err(|e| garbled(&e.to_string())),
-                _ => Err(garbled(&line)),
+        let mut decoder = Decoder::new(&LIMITS);
+        loop {
+            let mut rest = &self.buffer[..];
+            let reply = decoder.value(&mut rest).map_err(|e| garbled(&e.to_string()))?;
+            self.buffer.advance(self.buffer.len() - rest.len());
+            match reply {
+                Some(reply) if has_nil(&reply) => return Err(garbled("nil")),
+                Some(reply) => return replies::convert(reply).map_err(|e| garbled(&e.to_string())),
+                None => self.more().await?,
             }
-        })
-    }
-
-    async fn exactly(&mut self, n: usize) -> io::Result<BytesMut> {
-        while self.buffer.len() < n {
-            self.more().await?;
         }
-        Ok(self.buffer.split_to(n))
     }
 
     /// Discards `n` bytes.
@@ -131,6 +113,12 @@ impl Wire {
     pub(super) fn rest(self) -> BytesMut {
         self.buffer
     }
+}
+
+/// No command of a witness is answered with nil.
+fn has_nil(reply: &resp::Value) -> bool {
+    matches!(reply, resp::Value::Nil | resp::Value::NilArray)
+        || matches!(reply, resp::Value::Array(items) if items.iter().any(has_nil))
 }
 
 fn garbled(what: &str) -> io::Error {
@@ -186,6 +174,7 @@ mod tests {
     fn replies_above_the_limits_are_refused() {
         assert_eq!(replies(&b"+".repeat(1 << 20)).1, io::ErrorKind::InvalidData);
         assert_eq!(replies(b"$99999999999\r\n").1, io::ErrorKind::InvalidData);
+        assert_eq!(replies(b"*1\r\n$-1\r\n").1, io::ErrorKind::InvalidData);
         assert_eq!(replies(b"*65\r\n").1, io::ErrorKind::InvalidData);
         assert_eq!(replies(&b"*1\r\n".repeat(100)).1, io::ErrorKind::InvalidData);
     }

@@ -4,6 +4,7 @@ use super::access::{Caller, Login};
 use super::request;
 use super::{Read, Source, TailServer};
 use bytes::BytesMut;
+use primacy_resp::Decoder;
 use primacy_runtime::{now, timeout};
 use std::io;
 use std::time::Duration;
@@ -94,9 +95,10 @@ async fn greet(
     writer: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<Accepted> {
     let mut buffer = BytesMut::with_capacity(request::BYTES_MAX);
+    let mut decoder = Decoder::new(&request::LIMITS);
     loop {
-        let Some(words) =
-            request::take(&mut buffer).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?
+        let Some(words) = request::take(&mut decoder, &mut buffer)
+            .map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?
         else {
             if reader.read_buf(&mut buffer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
