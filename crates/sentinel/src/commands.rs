@@ -1,6 +1,7 @@
 //! The table of commands, and `COMMAND`.
 
-use crate::resp::Reply;
+use crate::resp;
+use primacy_resp::Value;
 
 /// With the number of their words; a negative one is the least number.
 const COMMANDS: [(&str, i64); 17] = [
@@ -29,21 +30,21 @@ pub(crate) fn arity(command: &str) -> Option<i64> {
 }
 
 /// Answers `COMMAND` with these words.
-pub(crate) fn answer(words: &[&str]) -> Reply {
+pub(crate) fn answer(words: &[&str]) -> Value {
     let subcommand = words.first().map_or_else(|| "info".to_owned(), |word| word.to_lowercase());
     match (subcommand.as_str(), words.get(1..).unwrap_or_default()) {
-        ("count", []) => Reply::count(COMMANDS.len()),
-        ("list", []) => Reply::texts(COMMANDS.map(|(name, _)| name)),
-        ("info", []) => Reply::List(COMMANDS.map(described).to_vec()),
+        ("count", []) => resp::count(COMMANDS.len()),
+        ("list", []) => Value::texts(COMMANDS.map(|(name, _)| name)),
+        ("info", []) => Value::Array(COMMANDS.map(described).to_vec()),
         ("info", names) => {
-            Reply::List(names.iter().map(|name| find(name).map_or(Reply::Nil, described)).collect())
+            Value::Array(names.iter().map(|name| find(name).map_or(Value::Nil, described)).collect())
         }
-        ("docs", _) => Reply::Map(vec![]),
-        ("getkeys" | "getkeysandflags", [_, ..]) => Reply::error("ERR The command has no key arguments"),
+        ("docs", _) => Value::map([]),
+        ("getkeys" | "getkeysandflags", [_, ..]) => Value::error("ERR The command has no key arguments"),
         ("help", []) => {
-            Reply::texts(["COMMAND [COUNT | LIST | INFO [<command> ...]] describes the commands."])
+            Value::texts(["COMMAND [COUNT | LIST | INFO [<command> ...]] describes the commands."])
         }
-        _ => Reply::unknown_subcommand("COMMAND", &subcommand),
+        _ => resp::unknown_subcommand("COMMAND", &subcommand),
     }
 }
 
@@ -52,7 +53,7 @@ fn find(command: &str) -> Option<(&'static str, i64)> {
 }
 
 /// A command without flags and keys.
-fn described((name, arity): (&str, i64)) -> Reply {
-    let (none, zero) = (Reply::List(vec![]), Reply::Number(0));
-    Reply::List(vec![Reply::text(name), Reply::Number(arity), none, zero.clone(), zero.clone(), zero])
+fn described((name, arity): (&str, i64)) -> Value {
+    let (none, zero) = (Value::Array(vec![]), Value::Number(0));
+    Value::Array(vec![Value::text(name), Value::Number(arity), none, zero.clone(), zero.clone(), zero])
 }

@@ -3,10 +3,11 @@
 use crate::commands;
 use crate::events::{Events, News};
 use crate::queries::{Queries, VERSION, instead};
-use crate::resp::{self, Reply};
+use crate::resp;
 use crate::settings::Settings;
 use crate::subscriptions::Subscriptions;
 use crate::{Cluster, Login};
+use primacy_resp::{Decoder, Value};
 use primacy_runtime::{now, timeout, timeout_at};
 use std::io;
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub async fn serve(
         out: Vec::new(),
         is_over: false,
     };
-    let (mut input, opened) = (Vec::new(), now());
+    let (mut decoder, mut input, opened) = (Decoder::new(&resp::LIMITS), Vec::new(), now());
     while !client.is_over {
         let deadline =
             if client.login.is_logged_in() { now().after(SILENCE_MAX) } else { opened.after(LOGIN_WITHIN) };
@@ -62,21 +63,18 @@ pub async fn serve(
                 Err(_) => client.is_over = client.news.is_none() || !client.login.is_logged_in(),
             },
         }
-        let mut used = 0;
+        let mut rest = &input[..];
         while !client.is_over {
-            match resp::request(&input[used..]) {
+            match resp::request(&mut decoder, &mut rest) {
                 Ok(None) => break,
-                Ok(Some((words, length))) => {
-                    used += length;
-                    client.answer(&words.iter().map(String::as_str).collect::<Vec<_>>()).await;
-                }
-                Err(why) => client.end(Reply::error(&format!("ERR Protocol error: {why}"))),
+                Ok(Some(words)) => client.answer(&words.iter().map(String::as_str).collect::<Vec<_>>()).await,
+                Err(why) => client.end(&Value::error(&format!("ERR Protocol error: {why}"))),
             }
             if client.out.len() > UNSENT_BYTES_MAX {
                 send(&mut stream, &mut client.out).await?;
             }
         }
-        input.drain(..used);
+        input.clear();
         send(&mut stream, &mut client.out).await?;
     }
     timeout(WRITE_WITHIN, stream.shutdown()).await.unwrap_or(Ok(()))
@@ -104,11 +102,11 @@ struct Client<'a, C, L> {
 }
 
 impl<C: Cluster, L: Login> Client<'_, C, L> {
-    fn say(&mut self, reply: Reply) {
-        reply.write(self.settings.is_resp3, &mut self.out);
+    fn say(&mut self, reply: &Value) {
+        reply.encode(self.settings.protocol(), &mut self.out);
     }
 
-    fn end(&mut self, reply: Reply) {
+    fn end(&mut self, reply: &Value) {
         self.say(reply);
         self.is_over = true;
     }
@@ -119,7 +117,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
         for (group, messages) in changes.iter() {
             if self.cluster.state(|state| self.login.sees(state, group)) {
                 let replies = messages.iter().flat_map(|message| self.subscriptions.deliver(message));
-                replies.for_each(|reply| reply.write(self.settings.is_resp3, &mut self.out));
+                replies.for_each(|reply| reply.encode(self.settings.protocol(), &mut self.out));
             }
         }
     }
@@ -137,27 +135,27 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
             _ if arity.is_none() => {
                 let words =
                     words.iter().take(3).map(|word| format!("'{word:.40}' ")).collect::<Vec<_>>().concat();
-                Reply::error(&format!("ERR unknown command '{first:.40}', with args beginning with: {words}"))
+                Value::error(&format!("ERR unknown command '{first:.40}', with args beginning with: {words}"))
             }
             _ if arity.is_some_and(|arity| count != arity && !(arity < 0 && count >= -arity)) => {
-                Reply::error(&format!("ERR wrong number of arguments for '{command}' command"))
+                Value::error(&format!("ERR wrong number of arguments for '{command}' command"))
             }
-            ("quit", _) => return self.end(Reply::OK),
-            ("auth", [password]) => self.log_in("default", password).err().unwrap_or(Reply::OK),
-            ("auth", [user, password]) => self.log_in(user, password).err().unwrap_or(Reply::OK),
-            ("auth", _) => Reply::syntax_error(),
+            ("quit", _) => return self.end(&Value::ok()),
+            ("auth", [password]) => self.log_in("default", password).err().unwrap_or(Value::ok()),
+            ("auth", [user, password]) => self.log_in(user, password).err().unwrap_or(Value::ok()),
+            ("auth", _) => resp::syntax_error(),
             ("hello", _) => self.hello(words).unwrap_or_else(|error| error),
-            _ if !self.login.is_logged_in() => Reply::error("NOAUTH Authentication required."),
+            _ if !self.login.is_logged_in() => Value::error("NOAUTH Authentication required."),
             ("subscribe" | "psubscribe", names) => return self.subscribe(is_pattern, names),
             ("unsubscribe" | "punsubscribe", names) => {
-                self.subscriptions.remove(is_pattern, names).into_iter().for_each(|reply| self.say(reply));
+                self.subscriptions.remove(is_pattern, names).into_iter().for_each(|reply| self.say(&reply));
                 return drop(self.news.take_if(|_| self.subscriptions.is_empty()));
             }
-            ("ping", _) if only_listens => Reply::texts(["pong", words.first().copied().unwrap_or_default()]),
-            _ if only_listens => Reply::error(&format!(
+            ("ping", _) if only_listens => Value::texts(["pong", words.first().copied().unwrap_or_default()]),
+            _ if only_listens => Value::error(&format!(
                 "ERR Can't execute '{command}': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed in this context"
             )),
-            ("ping", _) => words.first().map_or(Reply::Status("PONG".into()), |word| Reply::text(*word)),
+            ("ping", _) => words.first().map_or(Value::Status("PONG".into()), |word| Value::text(*word)),
             ("role", _) => queries.role(),
             ("info", sections) => queries.info(sections),
             ("sentinel", [subcommand, words @ ..]) => {
@@ -165,33 +163,33 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
             }
             ("command", _) => commands::answer(words),
             ("client", [subcommand, words @ ..]) => self.settings.answer(&subcommand.to_lowercase(), words),
-            ("config", [get, _, ..]) if get.eq_ignore_ascii_case("get") => Reply::Map(vec![]),
-            ("acl", [word]) if word.eq_ignore_ascii_case("whoami") => Reply::text(&self.settings.user),
+            ("config", [get, _, ..]) if get.eq_ignore_ascii_case("get") => Value::map([]),
+            ("acl", [word]) if word.eq_ignore_ascii_case("whoami") => Value::text(&self.settings.user),
             ("acl" | "config", _) => instead("edit [sentinel] in node.toml, or run: primacy access grant"),
-            ("publish", _) => Reply::error("ERR only the node publishes on this port"),
+            ("publish", _) => Value::error("ERR only the node publishes on this port"),
             ("shutdown", _) => instead("stop the node on its host: systemctl stop primacy"),
-            _ => Reply::syntax_error(),
+            _ => resp::syntax_error(),
         };
         if self.settings.takes_reply() {
-            self.say(reply);
+            self.say(&reply);
         }
     }
 
-    fn log_in(&mut self, user: &str, password: &str) -> Result<(), Reply> {
+    fn log_in(&mut self, user: &str, password: &str) -> Result<(), Value> {
         if self.login.log_in(user, password) {
             user.clone_into(&mut self.settings.user);
             return Ok(());
         }
         self.wrong_logins += 1;
         self.is_over = self.wrong_logins >= WRONG_LOGINS_MAX;
-        Err(Reply::error("WRONGPASS invalid username-password pair or user is disabled."))
+        Err(Value::error("WRONGPASS invalid username-password pair or user is disabled."))
     }
 
-    fn hello(&mut self, words: &[&str]) -> Result<Reply, Reply> {
+    fn hello(&mut self, words: &[&str]) -> Result<Value, Value> {
         let (is_resp3, mut options) = match words {
             [] => (self.settings.is_resp3, words),
             [version @ ("2" | "3"), options @ ..] => (*version == "3", options),
-            _ => return Err(Reply::error("NOPROTO unsupported protocol version")),
+            _ => return Err(Value::error("NOPROTO unsupported protocol version")),
         };
         while !options.is_empty() {
             options = match options {
@@ -202,32 +200,32 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
                     self.settings.name = Some((*name).to_owned());
                     rest
                 }
-                _ => return Err(Reply::syntax_error()),
+                _ => return Err(resp::syntax_error()),
             };
         }
         if !self.login.is_logged_in() {
-            return Err(Reply::error(
+            return Err(Value::error(
                 "NOAUTH HELLO must be called with the client already authenticated, or with the option AUTH",
             ));
         }
         self.settings.is_resp3 = is_resp3;
-        Ok(Reply::Map(vec![
-            ("server", Reply::text("redis")),
-            ("version", Reply::text(VERSION)),
-            ("proto", Reply::Number(2 + i64::from(is_resp3))),
-            ("id", Reply::Number(self.settings.id)),
-            ("mode", Reply::text("sentinel")),
-            ("modules", Reply::List(vec![])),
+        Ok(Value::map([
+            ("server", Value::text("redis")),
+            ("version", Value::text(VERSION)),
+            ("proto", Value::Number(2 + i64::from(is_resp3))),
+            ("id", Value::Number(self.settings.id)),
+            ("mode", Value::text("sentinel")),
+            ("modules", Value::Array(vec![])),
         ]))
     }
 
     fn subscribe(&mut self, is_pattern: bool, names: &[&str]) {
         if let Some(doubt) = self.cluster.doubt() {
-            return self.end(Reply::error(&format!("ERR {doubt}")));
+            return self.end(&Value::error(&format!("ERR {doubt}")));
         }
         for name in names {
             let reply = self.subscriptions.add(is_pattern, name);
-            self.say(reply);
+            self.say(&reply);
         }
         if self.news.is_none() && !self.subscriptions.is_empty() {
             self.news = Some(self.events.0.subscribe());

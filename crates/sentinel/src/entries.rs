@@ -1,9 +1,9 @@
 //! Primaries, replicas and nodes as Sentinel describes them.
 
-use crate::resp::Reply;
 use crate::{Node, Nodes, reversed};
 use primacy_core::view::{MemberRole, MemberStatus, View};
 use primacy_core::{Address, BlockReason, Group, GroupKind, MemberSpec, Moment, NodeId, WallTime};
+use primacy_resp::Value;
 use std::time::Duration;
 
 /// Nodes ask each other once a second, and servers more often.
@@ -74,7 +74,7 @@ impl<'a> Served<'a> {
             && matches!(status.role, MemberRole::Replica { link_up: true, .. })
     }
 
-    pub(crate) fn primary_entry(self, view: &View, at: Moment, nodes: &Nodes) -> Reply {
+    pub(crate) fn primary_entry(self, view: &View, at: Moment, nodes: &Nodes) -> Value {
         let flags = [
             (self.is_down(), "s_down,o_down,"),
             (true, "master"),
@@ -96,7 +96,7 @@ impl<'a> Served<'a> {
 
     /// A standby that answers without its link has old data or none. It is `s_down` too, because most clients read
     /// only the flags.
-    pub(crate) fn replica_entry(self, member: &'a MemberSpec, view: &View, at: Moment) -> Reply {
+    pub(crate) fn replica_entry(self, member: &'a MemberSpec, view: &View, at: Moment) -> Value {
         let offset = self.last_answer(member, view).map_or(0, |(_, status)| status.offset_bytes);
         let (flags, link) = match self.answer(member, view, at) {
             Some(status) if self.follows(status) => ("slave", "ok"),
@@ -116,7 +116,7 @@ impl<'a> Served<'a> {
         entry(fields)
     }
 
-    pub(crate) fn node_entry(self, node: &Node) -> Reply {
+    pub(crate) fn node_entry(self, node: &Node) -> Value {
         let (id, flags) =
             (run_id(node.id), if node.is_down() { "s_down,sentinel,disconnected" } else { "sentinel" });
         let mut fields = self.common(&id, &node.address, &id, flags, node.silence);
@@ -188,6 +188,6 @@ pub(crate) fn run_id(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
 
-fn entry(fields: Fields) -> Reply {
-    Reply::Map(fields.into_iter().map(|(key, value)| (key, Reply::Text(value))).collect())
+fn entry(fields: Fields) -> Value {
+    Value::map(fields.into_iter().map(|(key, value)| (key, Value::text(value))))
 }

@@ -5,17 +5,15 @@
 
 mod notes;
 
-use crate::resp::Reply;
 use crate::reversed;
 use primacy_core::Address;
-use redis_protocol::resp2::decode::decode;
-use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
+use primacy_resp::{Decoder, Limits, Value, command};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Enough for ten thousand groups.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const LIMITS: Limits = Limits { frame_bytes_max: 16 << 20, ..Limits::REPLIES };
 
 /// What a Sentinel knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,15 +145,25 @@ async fn texts(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     words: &[&str],
 ) -> Result<Vec<String>, ImportError> {
-    fn flat(frame: &OwnedFrame) -> Vec<String> {
+    fn flat(frame: &Value) -> Vec<String> {
         match frame {
-            OwnedFrame::Array(items) => items.iter().flat_map(flat).collect(),
-            other => vec![other.to_string().unwrap_or_default()],
+            Value::Array(items) => items.iter().flat_map(flat).collect(),
+            other => vec![text(other).unwrap_or_default()],
         }
     }
     match ask(stream, words).await {
         Err(ImportError::Refused(_)) => Ok(vec![]),
         answer => Ok(flat(&answer?)),
+    }
+}
+
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Status(bytes) | Value::Error(bytes) | Value::Bulk(bytes) => {
+            String::from_utf8(bytes.clone()).ok()
+        }
+        Value::Number(number) => Some(number.to_string()),
+        Value::Nil | Value::NilArray | Value::Array(_) | Value::Map(_) | Value::Push(_) => None,
     }
 }
 
@@ -172,11 +180,11 @@ fn field<T: std::str::FromStr>(fields: &Fields, key: &str) -> Result<T, ImportEr
     fields.get(key).and_then(|text| text.parse().ok()).ok_or(ImportError::Foreign)
 }
 
-fn entries(answer: &OwnedFrame) -> Result<Vec<Fields>, ImportError> {
-    fn items(frame: &OwnedFrame) -> Option<&[OwnedFrame]> {
-        if let OwnedFrame::Array(items) = frame { Some(items) } else { None }
+fn entries(answer: &Value) -> Result<Vec<Fields>, ImportError> {
+    fn items(frame: &Value) -> Option<&[Value]> {
+        if let Value::Array(items) = frame { Some(items) } else { None }
     }
-    let pair = |pair: &[OwnedFrame]| Some((pair.first()?.to_string()?, pair.get(1)?.to_string()?));
+    let pair = |pair: &[Value]| Some((text(pair.first()?)?, text(pair.get(1)?)?));
     let entry = |entry| items(entry)?.chunks(2).map(pair).collect();
     items(answer).and_then(|all| all.iter().map(entry).collect()).ok_or(ImportError::Foreign)
 }
@@ -184,21 +192,17 @@ fn entries(answer: &OwnedFrame) -> Result<Vec<Fields>, ImportError> {
 async fn ask(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     words: &[&str],
-) -> Result<OwnedFrame, ImportError> {
-    let mut bytes = Vec::new();
-    Reply::texts(words.iter().copied()).write(false, &mut bytes);
-    stream.write_all(&bytes).await?;
+) -> Result<Value, ImportError> {
+    stream.write_all(&command(words)).await?;
     stream.flush().await?;
-    bytes.clear();
-    while bytes.len() < ANSWER_BYTES_MAX {
-        bytes.reserve(1 << 16);
-        if stream.read_buf(&mut bytes).await? == 0 {
-            break;
-        }
-        match decode(&bytes).map_err(|_| ImportError::Foreign)? {
-            Some((OwnedFrame::Error(error), _)) => return Err(ImportError::Refused(error)),
-            Some((frame, _)) => return Ok(frame),
-            None => {}
+    let (mut decoder, mut bytes) = (Decoder::new(&LIMITS), Vec::with_capacity(1 << 16));
+    while stream.read_buf(&mut bytes).await? > 0 {
+        match decoder.value(&mut &bytes[..]).map_err(|_| ImportError::Foreign)? {
+            Some(error @ Value::Error(_)) => {
+                return Err(text(&error).map_or(ImportError::Foreign, ImportError::Refused));
+            }
+            Some(answer) => return Ok(answer),
+            None => bytes.clear(),
         }
     }
     Err(ImportError::Foreign)

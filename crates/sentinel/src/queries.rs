@@ -1,9 +1,10 @@
 //! `SENTINEL`, `ROLE` and `INFO`.
 
 use crate::entries::{Served, run_id};
-use crate::resp::Reply;
+use crate::resp;
 use crate::{Cluster, Login, Refused};
 use primacy_core::{Group, GroupKind, GroupName, State};
+use primacy_resp::Value;
 use primacy_runtime::{now, timeout};
 use std::fmt::Write;
 use std::time::Duration;
@@ -30,11 +31,11 @@ pub(crate) struct Queries<'a, C, L> {
 }
 
 impl<C: Cluster, L: Login> Queries<'_, C, L> {
-    pub(crate) async fn sentinel(&self, subcommand: &str, words: &[&str]) -> Reply {
+    pub(crate) async fn sentinel(&self, subcommand: &str, words: &[&str]) -> Value {
         match (subcommand, words) {
-            ("help", []) => Reply::texts(HELP),
-            ("myid", []) => Reply::Text(run_id(self.cluster.nodes().me)),
-            ("pending-scripts", []) => Reply::List(vec![]),
+            ("help", []) => Value::texts(HELP),
+            ("myid", []) => Value::text(run_id(self.cluster.nodes().me)),
+            ("pending-scripts", []) => Value::Array(vec![]),
             ("config", [get, patterns @ ..]) if get.eq_ignore_ascii_case("get") => self.config(patterns),
             ("config", _) => instead("edit [sentinel] in node.toml, and restart the node"),
             ("monitor" | "set", _) => instead("edit groups.toml, and run: primacy apply -f groups.toml"),
@@ -50,12 +51,12 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             ("failover", [name, option]) if option.eq_ignore_ascii_case("coordinated") => {
                 self.switch_over(name).await
             }
-            ("failover", [_, _]) => Reply::error("ERR Unknown failover option specified"),
+            ("failover", [_, _]) => Value::error("ERR Unknown failover option specified"),
             _ => {
                 self.hold(words.first().copied()).await;
                 // An old answer could send a client back to an old primary. An error sends it to the next node.
                 let kind = if subcommand == "ckquorum" { "NOQUORUM" } else { "ERR" };
-                let doubt = self.cluster.doubt().map(|doubt| Reply::error(&format!("{kind} {doubt}")));
+                let doubt = self.cluster.doubt().map(|doubt| Value::error(&format!("{kind} {doubt}")));
                 doubt.unwrap_or_else(|| self.read(subcommand, words))
             }
         }
@@ -91,37 +92,37 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
         state.groups.values().filter(|group| self.login.sees(state, &group.spec.name)).filter_map(Served::of)
     }
 
-    fn read(&self, subcommand: &str, words: &[&str]) -> Reply {
+    fn read(&self, subcommand: &str, words: &[&str]) -> Value {
         let (cluster, at) = (self.cluster, now());
         match (subcommand, words) {
             ("get-master-addr-by-name" | "get-primary-addr-by-name", [name]) => cluster.state(|state| {
                 let address = self.one(state, name).map(|served| served.address(served.primary));
-                address.map_or(Reply::NilList, |address| Reply::texts([address.host.clone(), address.port.to_string()]))
+                address.map_or(Value::NilArray, |address| Value::texts([address.host.clone(), address.port.to_string()]))
             }),
             ("masters" | "primaries", []) => {
                 let nodes = cluster.nodes();
-                cluster.view(at, |state, view| Reply::List(self.all(state).map(|s| s.primary_entry(view, at, &nodes)).collect()))
+                cluster.view(at, |state, view| Value::Array(self.all(state).map(|s| s.primary_entry(view, at, &nodes)).collect()))
             }
             ("master" | "primary", [name]) => {
                 let nodes = cluster.nodes();
                 cluster.view(at, |state, view| self.about(state, name, |served| served.primary_entry(view, at, &nodes)))
             }
             ("replicas" | "slaves", [name]) => cluster.view(at, |state, view| {
-                self.about(state, name, |s| Reply::List(s.standbys().map(|m| s.replica_entry(m, view, at)).collect()))
+                self.about(state, name, |s| Value::Array(s.standbys().map(|m| s.replica_entry(m, view, at)).collect()))
             }),
             ("sentinels", [name]) => {
                 let others = cluster.nodes().others;
-                cluster.state(|state| self.about(state, name, |s| Reply::List(others.iter().map(|node| s.node_entry(node)).collect())))
+                cluster.state(|state| self.about(state, name, |s| Value::Array(others.iter().map(|node| s.node_entry(node)).collect())))
             }
             ("ckquorum", [name]) => {
                 let usable = 1 + cluster.nodes().others.iter().filter(|node| !node.is_down()).count();
                 let text = format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached");
-                cluster.state(|state| self.about(state, name, |_| Reply::Status(text.into())))
+                cluster.state(|state| self.about(state, name, |_| Value::Status(text.into())))
             }
             ("is-master-down-by-addr" | "is-primary-down-by-addr", [host, port, _, _]) => cluster.state(|state| {
                 let is_meant = |s: &Served<'_>| s.address(s.primary).host == *host && s.address(s.primary).port.to_string() == *port;
                 // A node never votes for a Sentinel.
-                Reply::List(vec![Reply::Number(self.all(state).filter(is_meant).any(Served::is_down).into()), Reply::text("*"), Reply::Number(0)])
+                Value::Array(vec![Value::Number(self.all(state).filter(is_meant).any(Served::is_down).into()), Value::text("*"), Value::Number(0)])
             }),
             ("info-cache", names) => cluster.view(at, |state, view| {
                 let of_group = |served: Served<'_>| {
@@ -132,36 +133,36 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
                             "redis_version:{}\r\nrun_id:{}\r\nrole:{role}\r\nmaster_replid:{}\r\nmaster_repl_offset:{}\r\n",
                             s.version, s.run_id, s.replid, s.offset_bytes
                         );
-                        Reply::List(vec![Reply::Number(at.since(seen_at).as_millis() as i64), Reply::Text(info)])
+                        Value::Array(vec![Value::Number(at.since(seen_at).as_millis() as i64), Value::text(info)])
                     });
-                    [Reply::text(served.name()), Reply::List(infos.collect())]
+                    [Value::text(served.name()), Value::Array(infos.collect())]
                 };
-                Reply::List(self.all(state).filter(|s| names.is_empty() || names.contains(&s.name())).flat_map(of_group).collect())
+                Value::Array(self.all(state).filter(|s| names.is_empty() || names.contains(&s.name())).flat_map(of_group).collect())
             }),
-            _ => Reply::unknown_subcommand("SENTINEL", subcommand),
+            _ => resp::unknown_subcommand("SENTINEL", subcommand),
         }
     }
 
-    fn about<'s>(&self, state: &'s State, name: &str, answer: impl FnOnce(Served<'s>) -> Reply) -> Reply {
+    fn about<'s>(&self, state: &'s State, name: &str, answer: impl FnOnce(Served<'s>) -> Value) -> Value {
         self.one(state, name).map_or_else(unknown_group, answer)
     }
 
-    async fn switch_over(&self, name: &str) -> Reply {
+    async fn switch_over(&self, name: &str) -> Value {
         let Some(group) = self.cluster.state(|state| Some(self.one(state, name)?.group.spec.name.clone()))
         else {
             return unknown_group();
         };
-        let Err(Refused { rule, message }) = self.login.switch_over(&group).await else { return Reply::OK };
+        let Err(Refused { rule, message }) = self.login.switch_over(&group).await else { return Value::ok() };
         let kind = match rule.as_str() {
             "transition_in_progress" => "INPROG",
             "candidate" => "NOGOODSLAVE",
             "missing_role" | "no_identity" => "NOPERM",
             _ => "ERR",
         };
-        Reply::error(&format!("{kind} {message}"))
+        Value::error(&format!("{kind} {message}"))
     }
 
-    fn config(&self, patterns: &[&str]) -> Reply {
+    fn config(&self, patterns: &[&str]) -> Value {
         let address = self.cluster.nodes().address;
         let all = [
             ("resolve-hostnames", "yes".to_owned()),
@@ -175,23 +176,22 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             .filter(|text| text.len() < 32)
             .filter_map(|text| glob::Pattern::new(&text).ok())
             .collect();
-        Reply::Map(
+        Value::map(
             all.into_iter()
                 .filter(|(key, _)| patterns.iter().any(|pattern| pattern.matches(key)))
-                .map(|(key, value)| (key, Reply::Text(value)))
-                .collect(),
+                .map(|(key, value)| (key, Value::text(value))),
         )
     }
 
-    pub(crate) fn role(&self) -> Reply {
-        Reply::List(vec![
-            Reply::text("sentinel"),
-            self.cluster.state(|state| Reply::texts(self.all(state).map(Served::name))),
+    pub(crate) fn role(&self) -> Value {
+        Value::Array(vec![
+            Value::text("sentinel"),
+            self.cluster.state(|state| Value::texts(self.all(state).map(Served::name))),
         ])
     }
 
     /// The section `Sentinel` is missing while this node is in doubt.
-    pub(crate) fn info(&self, sections: &[&str]) -> Reply {
+    pub(crate) fn info(&self, sections: &[&str]) -> Value {
         let is_wanted = |section: &str| {
             sections.is_empty()
                 || sections
@@ -223,14 +223,14 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
                 text
             }));
         }
-        Reply::Text(parts.join("\r\n"))
+        Value::text(parts.join("\r\n"))
     }
 }
 
-fn unknown_group() -> Reply {
-    Reply::error("ERR No such master with that name")
+fn unknown_group() -> Value {
+    Value::error("ERR No such master with that name")
 }
 
-pub(crate) fn instead(remedy: &str) -> Reply {
-    Reply::error(&format!("ERR Primacy is not configured through this port; {remedy}"))
+pub(crate) fn instead(remedy: &str) -> Value {
+    Value::error(&format!("ERR Primacy is not configured through this port; {remedy}"))
 }

@@ -3,7 +3,8 @@
 //! Libraries send the same greeting to a Sentinel as to a server, and some do not start if a part is refused. The
 //! port has no keys, so it accepts every setting about keys, and nothing follows from it.
 
-use crate::resp::Reply;
+use crate::resp;
+use primacy_resp::{Protocol, Value};
 
 const HELP: [&str; 3] = [
     "This is Primacy. CLIENT <subcommand> knows only the connection that asks:",
@@ -34,10 +35,14 @@ impl Settings {
         takes
     }
 
+    pub(crate) fn protocol(&self) -> Protocol {
+        if self.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 }
+    }
+
     /// Answers `CLIENT` with these words.
-    pub(crate) fn answer(&mut self, subcommand: &str, words: &[&str]) -> Reply {
+    pub(crate) fn answer(&mut self, subcommand: &str, words: &[&str]) -> Value {
         let has = |option: &str| words.iter().any(|word| word.eq_ignore_ascii_case(option));
-        let redirect = Reply::Number(if self.tracking.is_empty() { -1 } else { 0 });
+        let redirect = Value::Number(if self.tracking.is_empty() { -1 } else { 0 });
         match (subcommand, words) {
             ("setname", [name]) => self.name = Some((*name).to_owned()).filter(|name| !name.is_empty()),
             ("tracking", [_, ..]) if has("on") => {
@@ -48,28 +53,28 @@ impl Settings {
             ("reply", [_]) if has("on") => self.skipped = 0,
             ("reply", [_]) if has("skip") => self.skipped = self.skipped.max(2),
             ("reply", [_]) if has("off") => self.skipped = u64::MAX,
-            ("tracking" | "reply", [_, ..]) => return Reply::syntax_error(),
+            ("tracking" | "reply", [_, ..]) => return resp::syntax_error(),
             ("setinfo", [_, _])
             | ("caching" | "no-evict" | "no-touch", [_])
             | ("capa", [_, ..])
             | ("unpause", []) => {}
-            ("id", []) => return Reply::Number(self.id),
-            ("getname", []) => return self.name.clone().map_or(Reply::Nil, Reply::Text),
+            ("id", []) => return Value::Number(self.id),
+            ("getname", []) => return self.name.clone().map_or(Value::Nil, Value::text),
             ("getredir", []) => return redirect,
             ("trackinginfo", []) => {
                 let flags = if self.tracking.is_empty() { vec!["off"] } else { self.tracking.clone() };
-                let (flags, prefixes) = (Reply::texts(flags), Reply::List(vec![]));
-                return Reply::Map(vec![("flags", flags), ("redirect", redirect), ("prefixes", prefixes)]);
+                let (flags, prefixes) = (Value::texts(flags), Value::Array(vec![]));
+                return Value::map([("flags", flags), ("redirect", redirect), ("prefixes", prefixes)]);
             }
-            ("info", []) | ("list", _) => return Reply::Text(self.line(subcommand)),
-            ("unblock", [_, ..]) => return Reply::Number(0),
+            ("info", []) | ("list", _) => return Value::text(self.line(subcommand)),
+            ("unblock", [_, ..]) => return Value::Number(0),
             ("kill" | "pause", [_, ..]) => {
-                return Reply::error("ERR no client of this port may disturb another");
+                return Value::error("ERR no client of this port may disturb another");
             }
-            ("help", []) => return Reply::texts(HELP),
-            _ => return Reply::unknown_subcommand("CLIENT", subcommand),
+            ("help", []) => return Value::texts(HELP),
+            _ => return resp::unknown_subcommand("CLIENT", subcommand),
         }
-        Reply::OK
+        Value::ok()
     }
 
     fn line(&self, subcommand: &str) -> String {
