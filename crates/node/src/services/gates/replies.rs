@@ -4,9 +4,8 @@
 //! skips values by their lengths. It finds nothing more once the bytes are no RESP, as after `SYNC`.
 
 use primacy_gate::{Findings, ReplyScanner};
+use primacy_resp::Scanner;
 
-/// Of a line, the scanner keeps enough for a redirect to the longest host name.
-const LINE_BYTES_MAX: usize = 300;
 /// Errors of a server that is fenced, or has just become a replica. The client must ask the next primary.
 const REFUSALS: [&[u8]; 4] = [b"-NOREPLICAS ", b"-READONLY ", b"-UNBLOCKED ", b"-EXECABORT "];
 
@@ -33,74 +32,23 @@ pub(super) fn scanner() -> Box<dyn ReplyScanner> {
 
 /// Where in its replies a connection is.
 #[derive(Default)]
-struct Frames {
-    /// The beginning of a line that an earlier read has left open.
-    line: Vec<u8>,
-    /// The bytes that are left of a value, with its line break.
-    value_bytes: usize,
-    /// The frames that are left of the present reply.
-    nested: usize,
-    /// Whether the bytes were no RESP.
-    is_lost: bool,
-}
+struct Frames(Scanner);
 
 impl ReplyScanner for Frames {
     fn scan(&mut self, said: &[u8]) -> Findings {
         let (mut found, mut at) = (Findings::default(), 0);
-        while at < said.len() && !self.is_lost {
-            let rest = &said[at..];
-            if self.value_bytes > 0 {
-                let skipped = self.value_bytes.min(rest.len());
-                self.value_bytes -= skipped;
-                self.is_lost = self.value_bytes == 0 && rest[skipped - 1] != b'\n';
-                at += skipped;
-                continue;
-            }
-            // A line counts from its `\r` on, because some clients need no more than that.
-            let Some(end) = rest.iter().position(|byte| *byte == b'\r') else {
-                self.keep(rest);
-                break;
-            };
-            let mut begun = Vec::new();
-            if !self.line.is_empty() {
-                self.keep(&rest[..end]);
-                begun = std::mem::take(&mut self.line);
-            }
-            let line = if begun.is_empty() { &rest[..end] } else { &begun[..] };
-            // An error inside a reply belongs to a transaction or a script that has run.
-            if self.nested == 0 && line.starts_with(b"-") {
-                found.refusal = found.refusal.or(REFUSALS.iter().any(|r| line.starts_with(r)).then_some(at));
-                found.redirect = found.redirect.or(is_redirect(line).then_some(at));
-            }
-            self.is_lost = self.enter(line).is_none();
-            at += end + 1;
+        // Only whole replies count: an error inside one belongs to a transaction or a script that has run.
+        while let Ok(Some(length)) = self.0.scan(&said[at..], |line| note(&mut found, line, at)) {
+            at += length;
         }
         found
     }
 }
 
-impl Frames {
-    fn keep(&mut self, bytes: &[u8]) {
-        self.line.extend(bytes.iter().take(LINE_BYTES_MAX - self.line.len()));
-    }
-
-    /// Takes the first line of a frame, whose `\n` is still to come. None if it is no RESP.
-    fn enter(&mut self, line: &[u8]) -> Option<()> {
-        let (kind, text) = line.split_first()?;
-        let length = || str::from_utf8(text).ok()?.parse::<u32>().ok().map(|length| length as usize);
-        let (frames, value_bytes) = match kind {
-            b'$' | b'*' if text == b"-1" => (0, 0),
-            b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => (0, 0),
-            b'$' | b'=' | b'!' => (0, length()? + 2),
-            b'*' | b'~' | b'>' => (length()?, 0),
-            b'%' => (2 * length()?, 0),
-            // An attribute, and the frame that it describes.
-            b'|' => (2 * length()? + 1, 0),
-            _ => return None,
-        };
-        self.nested = self.nested.saturating_sub(1).checked_add(frames)?;
-        self.value_bytes = 1 + value_bytes;
-        Some(())
+fn note(found: &mut Findings, line: &[u8], at: usize) {
+    if line.starts_with(b"-") {
+        found.refusal = found.refusal.or(REFUSALS.iter().any(|r| line.starts_with(r)).then_some(at));
+        found.redirect = found.redirect.or(is_redirect(line).then_some(at));
     }
 }
 
@@ -144,7 +92,7 @@ mod tests {
             "+OK\r\n:1\r\n$-1\r\n*-1\r\n*0\r\n$0\r\n\r\n_\r\n${length}\r\n{value}\r\n*2\r\n*1\r\n{REDIRECT}{REFUSAL}\
              %1\r\n+a\r\n{REDIRECT}|1\r\n+a\r\n#t\r\n{REDIRECT}>2\r\n,1.5\r\n={length}\r\n{value}\r\n\
              +{REDIRECT}-REDIRECT to the login page\r\n-ERR {}\r\n",
-            "x".repeat(2 * LINE_BYTES_MAX)
+            "x".repeat(2 * Scanner::LINE_BYTES_MAX)
         )
     }
 
