@@ -2,8 +2,8 @@
 //! answers.
 
 use anyhow::{Context, Result};
-use bytes::BytesMut;
 use primacy_cluster_sim::among_servers;
+use primacy_resp::{Decoder, Limits, Value, command};
 use primacy_runtime::{Stream, Unsent};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::collections::BTreeMap;
@@ -79,7 +79,7 @@ async fn play(addresses: BTreeMap<&'static str, String>) -> Result<String> {
     let mut connections = BTreeMap::new();
     for (name, address) in &addresses {
         let stream = primacy_runtime::connect(address, Duration::from_secs(5), Unsent::Delivered).await?;
-        connections.insert(*name, Connection { stream, input: BytesMut::new() });
+        connections.insert(*name, Connection(stream));
     }
     let (mut told, mut ids) = (String::new(), Vec::new());
     for line in SCRIPT.lines() {
@@ -112,49 +112,36 @@ async fn play(addresses: BTreeMap<&'static str, String>) -> Result<String> {
     Ok(told)
 }
 
-struct Connection {
-    stream: Box<dyn Stream>,
-    input: BytesMut,
-}
+struct Connection(Box<dyn Stream>);
 
 impl Connection {
     async fn ask(&mut self, words: &[&str]) -> Result<String> {
-        let mut command = format!("*{}\r\n", words.len());
-        for word in words {
-            write!(command, "${}\r\n{word}\r\n", word.len())?;
-        }
-        self.stream.write_all(command.as_bytes()).await?;
+        self.0.write_all(&command(words)).await?;
+        let mut decoder = Decoder::new(&Limits::REPLIES);
         loop {
-            if let Some((answer, length)) = answer(&self.input) {
-                drop(self.input.split_to(length));
-                return Ok(answer);
+            let mut input = Vec::with_capacity(4096);
+            anyhow::ensure!(self.0.read_buf(&mut input).await? > 0, "it closed the connection");
+            let mut rest = &input[..];
+            if let Some(answer) = decoder.value(&mut rest)? {
+                anyhow::ensure!(rest.is_empty(), "it sent more than one answer");
+                return Ok(text(&answer));
             }
-            anyhow::ensure!(self.stream.read_buf(&mut self.input).await? > 0, "it closed the connection");
         }
     }
 }
 
-/// The first answer in `input` as text, and its length. For an error only its code.
-fn answer(input: &[u8]) -> Option<(String, usize)> {
-    let end = input.windows(2).position(|bytes| bytes == b"\r\n")?;
-    let (line, mut at) = (String::from_utf8_lossy(&input[..end]).into_owned(), end + 2);
-    let count = || line[1..].parse::<usize>().ok();
-    match (line.as_bytes()[0], count()) {
-        (b'$', Some(length)) => {
-            let text = input.get(at..at + length + 2)?;
-            Some((String::from_utf8_lossy(&text[..length]).into_owned(), at + length + 2))
+/// An answer as text. For an error only its code.
+fn text(answer: &Value) -> String {
+    match answer {
+        Value::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
+        Value::Status(line) => format!("+{}", line.escape_ascii()),
+        Value::Error(line) => {
+            format!("-{}", String::from_utf8_lossy(line).split(' ').next().unwrap_or_default())
         }
-        (b'*', Some(count)) => {
-            let mut items = Vec::new();
-            for _ in 0..count {
-                let (item, length) = answer(&input[at..])?;
-                items.push(item);
-                at += length;
-            }
-            Some((items.join(","), at))
+        Value::Number(_) | Value::Nil | Value::NilArray | Value::Map(_) | Value::Push(_) => {
+            format!("{answer:?}")
         }
-        (b'-', _) => Some((line.split(' ').next().unwrap_or_default().to_owned(), at)),
-        _ => Some((line, at)),
     }
 }
 

@@ -1,9 +1,10 @@
 //! A real Redis behind a gate that holds replies, and the standard commands that must keep working through
 //! it.
 
-use crate::common::resp::{Reply, Resp};
+use crate::common::resp::Resp;
 use crate::common::tracker::Asking;
 use crate::common::{Stand, eventually, held_upstream_to, soon, upstream_to};
+use primacy_resp::Value;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ impl Scene {
         let mut direct = self.direct().await;
         eventually("the replica to attach", async || match call(&mut direct, "ROLE").await {
             // Redis lists only replicas that are online.
-            Reply::Array(role) => matches!(role.get(2), Some(Reply::Array(replicas)) if !replicas.is_empty()),
+            Value::Array(role) => matches!(role.get(2), Some(Value::Array(replicas)) if !replicas.is_empty()),
             other => panic!("{other:?} is no role"),
         })
         .await;
@@ -56,12 +57,12 @@ impl Scene {
     }
 }
 
-async fn call(client: &mut Resp, words: &str) -> Reply {
+async fn call(client: &mut Resp, words: &str) -> Value {
     let words: Vec<&str> = words.split(' ').collect();
     soon("a reply", client.call(&words)).await.unwrap()
 }
 
-async fn reply(client: &mut Resp) -> Reply {
+async fn reply(client: &mut Resp) -> Value {
     soon("a reply", client.reply()).await.unwrap()
 }
 
@@ -73,15 +74,15 @@ async fn a_write_is_acknowledged_once_the_stream_is_durable_up_to_it() {
     client.send(&["SET", "key", "value"]).await.unwrap();
     eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
     let mut direct = scene.direct().await;
-    assert_eq!(call(&mut direct, "GET key").await, Reply::bulk("value"));
+    assert_eq!(call(&mut direct, "GET key").await, Value::text("value"));
     let end = scene.tracker.offset().await;
     assert!(end > 0);
     scene.tracker.covered.send(end - 1);
     assert!(tokio::time::timeout(Duration::from_millis(50), client.reply()).await.is_err());
     scene.tracker.covered.send(end);
-    assert_eq!(reply(&mut client).await, Reply::ok());
+    assert_eq!(reply(&mut client).await, Value::ok());
     // The read adds nothing to the stream, so its offset is durable already.
-    assert_eq!(call(&mut client, "GET key").await, Reply::bulk("value"));
+    assert_eq!(call(&mut client, "GET key").await, Value::text("value"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,8 +93,8 @@ async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
     let covered = scene.tracker.covered.clone();
     let following = tokio::spawn(async move {
         let mut connection = Resp::connect(address).await.unwrap();
-        while let Ok(Reply::Array(role)) = connection.call(&["ROLE"]).await {
-            if let Some(Reply::Number(offset)) = role.last() {
+        while let Ok(Value::Array(role)) = connection.call(&["ROLE"]).await {
+            if let Some(Value::Number(offset)) = role.last() {
                 covered.send(*offset as u64);
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -101,14 +102,14 @@ async fn a_frozen_replica_holds_the_replies_and_a_thawed_one_releases_them() {
     });
     let mut client = scene.client().await;
     for n in 0..50 {
-        assert_eq!(call(&mut client, &format!("SET key {n}")).await, Reply::ok());
+        assert_eq!(call(&mut client, &format!("SET key {n}")).await, Value::ok());
     }
     replica.freeze().unwrap();
     client.send(&["SET", "key", "last"]).await.unwrap();
     eventually("the reply to be held", async || scene.stand.gate.stats().held_bytes == 5).await;
     assert!(tokio::time::timeout(Duration::from_millis(50), client.reply()).await.is_err());
     replica.thaw().unwrap();
-    assert_eq!(reply(&mut client).await, Reply::ok());
+    assert_eq!(reply(&mut client).await, Value::ok());
     following.abort();
 }
 
@@ -129,7 +130,7 @@ async fn held_replies_of_a_killed_primary_are_released_only_if_durable() {
     scene.server.kill().unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(50), uncovered.reply()).await.is_err());
     scene.tracker.covered.send(end);
-    assert_eq!(reply(covered).await, Reply::ok());
+    assert_eq!(reply(covered).await, Value::ok());
     scene.stand.upstream.send(None);
     assert!(soon("the end", uncovered.reply()).await.is_err());
     assert_eq!(scene.stand.gate.stats().received_bytes_total, 5);
@@ -140,26 +141,26 @@ async fn stock_commands(scene: &Scene) {
     let mut client = scene.client().await;
     let mut other = scene.client().await;
 
-    assert_eq!(call(&mut client, "MULTI").await, Reply::ok());
+    assert_eq!(call(&mut client, "MULTI").await, Value::ok());
     for _ in 0..2 {
-        assert_eq!(call(&mut client, "INCR transaction").await, Reply::Simple("QUEUED".to_owned()));
+        assert_eq!(call(&mut client, "INCR transaction").await, Value::Status("QUEUED".into()));
     }
-    assert_eq!(call(&mut client, "EXEC").await, Reply::Array(vec![Reply::Number(1), Reply::Number(2)]));
+    assert_eq!(call(&mut client, "EXEC").await, Value::Array(vec![Value::Number(1), Value::Number(2)]));
 
     let script = "redis.call('SET', KEYS[1], 'from Lua'); return redis.call('GET', KEYS[1])";
     let answer = soon("the script", client.call(&["EVAL", script, "1", "script"])).await.unwrap();
-    assert_eq!(answer, Reply::bulk("from Lua"));
+    assert_eq!(answer, Value::text("from Lua"));
 
     client.send(&["BLPOP", "queue", "0"]).await.unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(30), client.reply()).await.is_err());
-    assert_eq!(call(&mut other, "RPUSH queue item").await, Reply::Number(1));
-    assert_eq!(reply(&mut client).await, Reply::Array(vec![Reply::bulk("queue"), Reply::bulk("item")]));
+    assert_eq!(call(&mut other, "RPUSH queue item").await, Value::Number(1));
+    assert_eq!(reply(&mut client).await, Value::Array(vec![Value::text("queue"), Value::text("item")]));
 
     call(&mut client, "SUBSCRIBE news").await;
     for n in 0..3 {
-        assert_eq!(call(&mut other, &format!("PUBLISH news {n}")).await, Reply::Number(1));
-        let message = [Reply::bulk("message"), Reply::bulk("news"), Reply::bulk(&n.to_string())];
-        assert_eq!(reply(&mut client).await, Reply::Array(message.to_vec()));
+        assert_eq!(call(&mut other, &format!("PUBLISH news {n}")).await, Value::Number(1));
+        let message = [Value::text("message"), Value::text("news"), Value::text(n.to_string())];
+        assert_eq!(reply(&mut client).await, Value::Array(message.to_vec()));
     }
     call(&mut client, "UNSUBSCRIBE news").await;
 
@@ -168,19 +169,19 @@ async fn stock_commands(scene: &Scene) {
         client.send(&["GET", &format!("pipeline:{n}")]).await.unwrap();
     }
     for n in 0..1_000 {
-        assert_eq!(reply(&mut client).await, Reply::ok());
-        assert_eq!(reply(&mut client).await, Reply::bulk(&n.to_string()));
+        assert_eq!(reply(&mut client).await, Value::ok());
+        assert_eq!(reply(&mut client).await, Value::text(n.to_string()));
     }
 
     client.send(&["CLIENT", "REPLY", "OFF"]).await.unwrap();
     client.send(&["SET", "quiet", "yes"]).await.unwrap();
-    assert_eq!(call(&mut client, "CLIENT REPLY ON").await, Reply::ok());
-    assert_eq!(call(&mut client, "GET quiet").await, Reply::bulk("yes"));
+    assert_eq!(call(&mut client, "CLIENT REPLY ON").await, Value::ok());
+    assert_eq!(call(&mut client, "GET quiet").await, Value::text("yes"));
 
     let long = "x".repeat(3 << 20);
     let answer = soon("a long write", client.call(&["SET", "long", &long])).await.unwrap();
-    assert_eq!(answer, Reply::ok());
-    assert_eq!(call(&mut client, "GET long").await, Reply::bulk(&long));
+    assert_eq!(answer, Value::ok());
+    assert_eq!(call(&mut client, "GET long").await, Value::text(&long));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,7 +220,7 @@ async fn concurrent_clients_each_receive_their_own_replies_in_order() {
                     connection.send(&["INCR", &format!("counter:{client}")]).await.unwrap();
                 }
                 for part in 0..4 {
-                    assert_eq!(reply(&mut connection).await, Reply::Number((n - 1) * 4 + part + 1));
+                    assert_eq!(reply(&mut connection).await, Value::Number((n - 1) * 4 + part + 1));
                 }
             }
         })

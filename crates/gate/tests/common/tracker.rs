@@ -1,9 +1,10 @@
 //! Durability trackers: one that a test controls, and one that asks a real Redis.
 
-use super::resp::{Reply, Resp};
+use super::resp::Resp;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_gate::{DurabilityTracker, StreamEnd};
+use primacy_resp::Value;
 use primacy_runtime::watch;
 use std::io;
 use std::net::SocketAddr;
@@ -96,8 +97,8 @@ impl Asking {
 
 async fn ask(connection: &Mutex<Resp>) -> io::Result<u64> {
     match connection.lock().await.call(&["ROLE"]).await? {
-        Reply::Array(role) => match role.get(1) {
-            Some(Reply::Number(offset)) => Ok(*offset as u64),
+        Value::Array(role) => match role.get(1) {
+            Some(Value::Number(offset)) => Ok(*offset as u64),
             other => Err(io::Error::other(format!("{other:?} is no offset"))),
         },
         other => Err(io::Error::other(format!("{other:?} is no role"))),

@@ -1,8 +1,9 @@
 //! Real servers on this machine, reached over plain connections.
 
 use super::{Look, Order, Servers, Written};
+use primacy_resp::{Decoder, Limits, Protocol, Value, command};
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -165,9 +166,7 @@ impl Servers for Real {
 
     fn write(&mut self, at: usize, bytes: usize) -> Written {
         let Some(mut conn) = self.dial(at) else { return Written::NoConnection };
-        let value = "x".repeat(bytes);
-        let command = format!("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n${bytes}\r\n{value}\r\n");
-        conn.get_mut().write_all(command.as_bytes()).unwrap();
+        conn.get_mut().write_all(&command(&["SET", "key", &"x".repeat(bytes)])).unwrap();
         self.writes[at] = Some(conn);
         self.answer(at)
     }
@@ -219,14 +218,17 @@ fn ask_for_all(conn: &mut BufReader<TcpStream>) {
     }
 }
 
-/// Reads one answer: a line, or the bulk string that the line announces. None if no answer arrives.
+/// Reads one answer: a line with its sign, or a bulk string. None if no answer arrives.
 fn reply(conn: &mut BufReader<TcpStream>) -> Option<String> {
-    let mut line = String::new();
-    conn.read_line(&mut line).ok().filter(|n| *n > 0)?;
-    let Some(length) = line.strip_prefix('$') else { return Some(line) };
-    let mut text = vec![0; length.trim_end().parse().unwrap()];
-    conn.read_exact(&mut text).ok()?;
-    String::from_utf8(text).ok()
+    let mut decoder = Decoder::new(&Limits::REPLIES);
+    let value =
+        conn.bytes().map_while(Result::ok).find_map(|byte| decoder.value(&mut &[byte][..]).unwrap())?;
+    if let Value::Bulk(text) = value {
+        return String::from_utf8(text).ok();
+    }
+    let mut line = Vec::new();
+    value.encode(Protocol::Resp2, &mut line);
+    String::from_utf8(line).ok()
 }
 
 struct Info(String);

@@ -1,16 +1,17 @@
 //! The commands that a server runs.
 
-use super::resp::{Reply, take_command};
+use super::resp::take_command;
 use super::{Accepted, Client, MIN_REPLICAS, Server};
 use crate::defect::Defect;
 use bytes::Bytes;
+use primacy_resp::{Protocol, Value};
 
 /// No server ever has this number of replicas, so the value fences it.
 const FENCED: &str = "1000000";
 
 /// The result of a command.
 enum Done {
-    Answer(Reply),
+    Answer(Value),
     /// The server answers later in another way, or never.
     Silent,
     /// The command and all later ones wait for the end of a pause.
@@ -48,7 +49,7 @@ impl Server {
             let done = self.run(id, &words, &whole);
             let Some(client) = self.clients.get_mut(&id) else { return };
             match done {
-                Done::Answer(reply) => reply.write(&mut client.output),
+                Done::Answer(reply) => reply.encode(Protocol::Resp2, &mut client.output),
                 Done::Silent => {}
                 Done::Waits => {
                     client.waits = true;
@@ -80,138 +81,138 @@ impl Server {
         let name = name.to_ascii_uppercase();
         let reply = match (name.as_str(), arguments) {
             ("SET" | "DEL", _) => return self.write(&name, words, whole),
-            ("GET", [_]) => self.data.get(&words[1]).cloned().map_or(Reply::Nil, Reply::Bulk),
-            ("PING", _) => Reply::Line("PONG"),
+            ("GET", [_]) => self.data.get(&words[1]).map_or(Value::Nil, |value| Value::Bulk(value.to_vec())),
+            ("PING", _) => Value::Status("PONG".into()),
             ("AUTH", [user, password]) => self.log_in(id, user, password),
-            ("INFO", [section]) => Reply::text(self.info(section)),
+            ("INFO", [section]) => Value::text(self.info(section)),
             ("CONFIG", [what, rest @ ..]) => self.config(what, rest),
             ("ACL", [what, user, rest @ ..]) => self.acl(what, user, rest),
             ("CLIENT", [what, rest @ ..]) => self.client(id, what, rest),
-            ("PUBSUB", [_, channel]) => Reply::Array(vec![Reply::text(*channel), Reply::Int(0)]),
+            ("PUBSUB", [_, channel]) => Value::Array(vec![Value::text(*channel), Value::Number(0)]),
             // An inspection tests its rights with arguments that a server refuses.
-            ("PUBSUB", [_]) => Reply::Array(vec![]),
+            ("PUBSUB", [_]) => Value::Array(vec![]),
             ("REPLICAOF" | "PSYNC", [_, last]) if *last != "ONE" && last.parse::<i64>().is_err() => {
-                Reply::error(NO_NUMBER)
+                Value::error(NO_NUMBER)
             }
             ("ROLE", []) => self.role(),
             ("REPLICAOF", [host, port]) => {
                 self.replicate_from(host, port);
-                Reply::Ok
+                Value::ok()
             }
             ("REPLCONF", [what, rest @ ..]) => return self.replconf(id, what, rest),
             ("PSYNC", [replid, offset]) => return self.psync(id, replid, offset),
-            _ => Reply::error(format!("ERR unknown command '{name}'")),
+            _ => Value::error(&format!("ERR unknown command '{name}'")),
         };
         Done::Answer(reply)
     }
 
     fn write(&mut self, name: &str, words: &[Bytes], whole: &Bytes) -> Done {
         if self.claims_fenced && words.get(1).is_some_and(|key| key.starts_with(b"primacy:")) {
-            return Done::Answer(Reply::error("NOREPLICAS Not enough good replicas to write."));
+            return Done::Answer(Value::error("NOREPLICAS Not enough good replicas to write."));
         }
         if let Some(refusal) = self.refusal() {
-            return Done::Answer(Reply::error(refusal));
+            return Done::Answer(Value::error(refusal));
         }
         if self.is_paused() {
             return Done::Waits;
         }
-        let [_, key, value @ ..] = words else { return Done::Answer(Reply::error("ERR wrong number")) };
+        let [_, key, value @ ..] = words else { return Done::Answer(Value::error("ERR wrong number")) };
         if name == "DEL" {
             let there = self.data.remove(key).is_some();
             if there {
                 self.feed(whole);
             }
-            return Done::Answer(Reply::Int(u64::from(there)));
+            return Done::Answer(Value::Number(i64::from(there)));
         }
         self.data.insert(key.clone(), value.first().cloned().unwrap_or_default());
         self.feed(whole);
         let (replid, end) = (self.replid.clone(), self.offset);
         self.accepted.push(Accepted { key: key.clone(), replid, end, bytes: whole.len() as u64 });
-        Done::Answer(Reply::Ok)
+        Done::Answer(Value::ok())
     }
 
-    fn log_in(&mut self, id: u64, user: &str, password: &str) -> Reply {
+    fn log_in(&mut self, id: u64, user: &str, password: &str) -> Value {
         if !self.conf.users.get(user).is_some_and(|known| known.admits(password.as_bytes())) {
-            return Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
+            return Value::error("WRONGPASS invalid username-password pair or user is disabled.");
         }
         if let Some(client) = self.clients.get_mut(&id) {
             user.clone_into(&mut client.user);
         }
-        Reply::Ok
+        Value::ok()
     }
 
-    fn config(&mut self, what: &str, rest: &[&str]) -> Reply {
+    fn config(&mut self, what: &str, rest: &[&str]) -> Value {
         match (what, rest) {
             ("GET", [name]) if self.claims_fenced && *name == MIN_REPLICAS => {
-                Reply::Array(vec![Reply::text(*name), Reply::text(FENCED)])
+                Value::Array(vec![Value::text(*name), Value::text(FENCED)])
             }
             ("GET", [pattern]) => {
                 let found = self.conf.matching(pattern).into_iter();
-                Reply::Array(
-                    found.flat_map(|(name, value)| [Reply::text(name), Reply::text(value)]).collect(),
+                Value::Array(
+                    found.flat_map(|(name, value)| [Value::text(name), Value::text(value)]).collect(),
                 )
             }
-            ("SET", [MIN_REPLICAS, value]) if value.parse::<u64>().is_err() => Reply::error(NO_NUMBER),
+            ("SET", [MIN_REPLICAS, value]) if value.parse::<u64>().is_err() => Value::error(NO_NUMBER),
             ("SET", [name, value]) => {
                 if *name == MIN_REPLICAS && self.defect == Some(Defect::FenceMadeUp) {
                     self.claims_fenced = *value == FENCED && self.is_primary();
                     if self.claims_fenced {
-                        return Reply::Ok;
+                        return Value::ok();
                     }
                 }
                 self.conf.settings.insert((*name).to_owned(), (*value).to_owned());
                 self.count_good();
-                Reply::Ok
+                Value::ok()
             }
-            _ => Reply::error("ERR unknown subcommand of CONFIG"),
+            _ => Value::error("ERR unknown subcommand of CONFIG"),
         }
     }
 
-    fn acl(&mut self, what: &str, name: &str, rest: &[&str]) -> Reply {
+    fn acl(&mut self, what: &str, name: &str, rest: &[&str]) -> Value {
         match (what, self.conf.users.get_mut(name), rest) {
-            ("GETUSER", None, _) => Reply::Nil,
+            ("GETUSER", None, _) => Value::Nil,
             ("GETUSER", Some(user), _) => {
-                let flag = Reply::text(if user.on { "on" } else { "off" });
-                Reply::Array(vec![Reply::text("flags"), Reply::Array(vec![flag])])
+                let flag = Value::text(if user.on { "on" } else { "off" });
+                Value::Array(vec![Value::text("flags"), Value::Array(vec![flag])])
             }
             ("SETUSER", Some(user), [rule @ ("on" | "off")]) => {
                 user.on = *rule == "on";
-                Reply::Ok
+                Value::ok()
             }
-            _ => Reply::error("ERR not what a node asks of ACL"),
+            _ => Value::error("ERR not what a node asks of ACL"),
         }
     }
 
-    fn client(&mut self, id: u64, what: &str, rest: &[&str]) -> Reply {
+    fn client(&mut self, id: u64, what: &str, rest: &[&str]) -> Value {
         match (what, rest) {
             ("SETNAME", [name]) => {
                 if let Some(client) = self.clients.get_mut(&id) {
                     (*name).clone_into(&mut client.name);
                 }
-                Reply::Ok
+                Value::ok()
             }
-            ("PAUSE", _) if self.claims_fenced => Reply::Ok,
+            ("PAUSE", _) if self.claims_fenced => Value::ok(),
             ("PAUSE", [ms, "WRITE"]) => {
                 let until_us = self.now_us + ms.parse::<u64>().unwrap_or(0) * 1_000;
                 self.paused_until_us = self.paused_until_us.max(until_us);
-                Reply::Ok
+                Value::ok()
             }
             ("UNPAUSE", []) => {
                 self.end_pause();
-                Reply::Ok
+                Value::ok()
             }
             ("LIST", ["TYPE", kind]) => {
                 let named = |(id, client): (&u64, &Client)| {
                     (client.kind() == *kind).then(|| format!("id={id} name={} flags=N\n", client.name))
                 };
-                Reply::text(self.clients.iter().filter_map(named).collect::<String>())
+                Value::text(self.clients.iter().filter_map(named).collect::<String>())
             }
             ("KILL", filters) => self.kill_clients(id, filters),
-            _ => Reply::error("ERR not what a node asks of CLIENT"),
+            _ => Value::error("ERR not what a node asks of CLIENT"),
         }
     }
 
-    fn kill_clients(&mut self, own: u64, filters: &[&str]) -> Reply {
+    fn kill_clients(&mut self, own: u64, filters: &[&str]) -> Value {
         let fits = |id: u64, client: &Client| {
             filters.chunks_exact(2).all(|filter| match filter {
                 ["ID", wanted] => wanted.parse() == Ok(id),
@@ -225,7 +226,7 @@ impl Server {
         for id in &killed {
             self.close(*id);
         }
-        Reply::Int(killed.len() as u64)
+        Value::Number(i64::try_from(killed.len()).unwrap_or(i64::MAX))
     }
 
     fn replconf(&mut self, id: u64, what: &str, rest: &[&str]) -> Done {
@@ -239,12 +240,12 @@ impl Server {
             ("ip-address", [host]) => (*host).clone_into(&mut client.announced.0),
             _ => {}
         }
-        Done::Answer(Reply::Ok)
+        Done::Answer(Value::ok())
     }
 
     fn psync(&mut self, id: u64, replid: &str, offset: &str) -> Done {
         match self.begin_stream(id, replid, offset.parse().ok()) {
-            Some(refusal) => Done::Answer(Reply::error(refusal)),
+            Some(refusal) => Done::Answer(Value::error(&refusal)),
             None => Done::Silent,
         }
     }

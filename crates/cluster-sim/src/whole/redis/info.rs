@@ -1,9 +1,9 @@
 //! The output of `INFO` and `ROLE`, in the format of Redis 7.0.
 
 use super::boot::Conf;
-use super::resp::Reply;
 use super::{Phase, Server};
 use crate::defect::Defect;
+use primacy_resp::Value;
 use std::fmt::Write;
 
 const NO_ID: &str = "0000000000000000000000000000000000000000";
@@ -21,17 +21,21 @@ impl Server {
     }
 
     /// Of a replica only the first word, because nodes read no more.
-    pub(super) fn role(&self) -> Reply {
+    pub(super) fn role(&self) -> Value {
         if !self.is_primary() {
-            return Reply::Array(vec![Reply::text("slave")]);
+            return Value::Array(vec![Value::text("slave")]);
         }
         let online = self.clients.values().filter_map(|client| client.replica.as_ref()).filter(|r| r.online);
         let replicas = online.map(|r| {
-            Reply::Array(
-                [r.host.clone(), r.port.to_string(), r.acknowledged.to_string()].map(Reply::text).into(),
+            Value::Array(
+                [r.host.clone(), r.port.to_string(), r.acknowledged.to_string()].map(Value::text).into(),
             )
         });
-        Reply::Array(vec![Reply::text("master"), Reply::Int(self.offset), Reply::Array(replicas.collect())])
+        Value::Array(vec![
+            Value::text("master"),
+            Value::Number(self.offset.cast_signed()),
+            Value::Array(replicas.collect()),
+        ])
     }
 
     fn info_server(&self) -> String {

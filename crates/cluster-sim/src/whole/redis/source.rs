@@ -1,7 +1,7 @@
 //! A server as the source of a stream: its backlog, partial and full resyncs, and the count of its replicas.
 
 use super::Server;
-use super::resp::{Reply, take_command};
+use super::resp::{command, take_command};
 use crate::defect::Defect;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
@@ -123,8 +123,7 @@ impl Server {
         let mark = super::hex_id(&mut self.dice);
         let mut copy = BytesMut::from(format!("$EOF:{mark}\r\n").as_bytes());
         for (key, value) in &self.data {
-            Reply::Array(vec![Reply::text("SET"), Reply::Bulk(key.clone()), Reply::Bulk(value.clone())])
-                .write(&mut copy);
+            copy.extend_from_slice(&command(&[b"SET", key, value]));
         }
         copy.extend_from_slice(mark.as_bytes());
         copy.freeze()
