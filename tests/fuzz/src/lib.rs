@@ -9,6 +9,7 @@ mod kafka;
 mod messages;
 mod records;
 mod redis;
+mod resp;
 mod sentinel;
 
 pub use configuration::configuration;
@@ -16,4 +17,5 @@ pub use kafka::{kafka_batch, kafka_gate};
 pub use messages::messages;
 pub use records::records;
 pub use redis::redis;
+pub use resp::resp;
 pub use sentinel::sentinel;

@@ -6,7 +6,7 @@
 mod kafka_inputs;
 
 use primacy_core::{Command, State, WallTime};
-use primacy_fuzz::{configuration, kafka_batch, kafka_gate, messages, records, redis, sentinel};
+use primacy_fuzz::{configuration, kafka_batch, kafka_gate, messages, records, redis, resp, sentinel};
 use primacy_node::config::GroupsFile;
 use primacy_wire::{encode_command, encode_state};
 use proptest::prelude::*;
@@ -81,6 +81,12 @@ proptest! {
     }
 
     #[test]
+    fn damaged_frames_of_resp_are_the_same_in_any_reads(damage in damage()) {
+        let valid = b"*2\r\n$3\r\nGET\r\n$1\r\na\r\n%1\r\n+a\r\n~2\r\n#t\r\n_\r\n|1\r\n:1\r\n,1.5\r\n=5\r\ntxt:a\r\n>1\r\n$-1\r\n";
+        resp(&damaged(&valid.repeat(4), damage));
+    }
+
+    #[test]
     fn damaged_requests_of_sentinel_clients_cause_no_panic(damage in damage()) {
         let valid = b"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\nAUTH a bcde\r\n*2\r\n$8\r\nSENTINEL\r\n$7\r\nMASTERS\r\nINFO all\r\n\
                       PSUBSCRIBE [-+]s*\r\nSENTINEL CONFIG GET *\r\nCOMMAND INFO a\r\nPUNSUBSCRIBE\r\n";
@@ -109,6 +115,7 @@ proptest! {
     fn random_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         messages(&bytes);
         records(&bytes);
+        resp(&bytes);
         configuration(&String::from_utf8_lossy(&bytes));
     }
 }
