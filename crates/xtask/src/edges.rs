@@ -19,29 +19,45 @@ pub(crate) const CHECK: Check = Check {
 /// Each crate, and the crates of this workspace that it may depend on.
 const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
+    ("resp", &[]),
     ("runtime", &["core"]),
     ("wire", &["core"]),
     ("tls", &["core"]),
     ("storage", &["core", "runtime", "wire"]),
     ("consensus", &["core", "runtime", "wire", "storage"]),
-    ("redis", &["core", "runtime"]),
-    ("gate", &["core", "runtime"]),
+    ("redis", &["core", "runtime", "resp"]),
+    ("gate", &["core", "runtime", "resp"]),
     ("kafka", &["core", "runtime"]),
     ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
-    ("sentinel", &["core", "runtime"]),
+    ("sentinel", &["core", "runtime", "resp"]),
     (
         "node",
-        &["core", "runtime", "wire", "tls", "consensus", "redis", "gate", "kafka", "kafka-gate", "sentinel"],
+        &[
+            "core",
+            "runtime",
+            "wire",
+            "tls",
+            "resp",
+            "consensus",
+            "redis",
+            "gate",
+            "kafka",
+            "kafka-gate",
+            "sentinel",
+        ],
     ),
     ("client", &["core", "wire", "tls"]),
     ("testbed", &["core", "client"]),
     ("wan", &["testbed"]),
-    ("sim", &["core"]),
-    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "node", "sim"]),
+    ("sim", &["core", "resp"]),
+    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "node", "sim"]),
     ("cli", &["core", "client", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
-    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "kafka", "kafka-gate", "node"]),
+    (
+        "fuzz",
+        &["core", "runtime", "wire", "storage", "resp", "redis", "sentinel", "kafka", "kafka-gate", "node"],
+    ),
     ("xtask", &[]),
 ];
 
@@ -53,6 +69,7 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
         _ if package == "core" && !dev => matches!(library, "thiserror" | "sha2" | "smol_str"),
         "sled" => package == "storage",
+        "redis-protocol" => package == "resp" && dev,
         "redis" => {
             matches!(package, "redis" | "client" | "testbed" | "bench")
                 || dev && matches!(package, "cli" | "wan")
@@ -152,6 +169,7 @@ mod tests {
             "node: openraft-rt-tokio",
             "node: dev sled",
             "node: redis",
+            "resp: redis-protocol",
             "storage: tonic-types",
             "runtime: dev tonic",
         ];
