@@ -19,25 +19,26 @@ pub(crate) const CHECK: Check = Check {
 /// Each crate, and the crates of this workspace that it may depend on.
 const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
+    ("resp", &[]),
     ("runtime", &["core"]),
     ("wire", &["core"]),
     ("tls", &["core"]),
     ("storage", &["core", "runtime", "wire"]),
     ("consensus", &["core", "runtime", "wire", "storage"]),
-    ("redis", &["core", "runtime"]),
-    ("gate", &["core", "runtime"]),
+    ("redis", &["core", "runtime", "resp"]),
+    ("gate", &["core", "runtime", "resp"]),
     ("kafka", &["core", "runtime"]),
     ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
-    ("sentinel", &["core", "runtime"]),
+    ("sentinel", &["core", "runtime", "resp"]),
     ("config", &["core", "runtime", "tls", "redis", "kafka"]),
     (
         "node",
-        &[
-            "config",
+        &["config", 
             "core",
             "runtime",
             "wire",
             "tls",
+            "resp",
             "consensus",
             "redis",
             "gate",
@@ -49,12 +50,15 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("client", &["core", "wire", "tls"]),
     ("testbed", &["core", "client"]),
     ("wan", &["testbed"]),
-    ("sim", &["core"]),
-    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "redis", "config", "node", "sim"]),
+    ("sim", &["core", "resp"]),
+    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "config", "node", "sim"]),
     ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
-    ("fuzz", &["core", "runtime", "wire", "storage", "redis", "sentinel", "kafka", "kafka-gate", "config"]),
+    (
+        "fuzz",
+        &["core", "runtime", "wire", "storage", "resp", "redis", "sentinel", "kafka", "kafka-gate", "config"],
+    ),
     ("xtask", &[]),
 ];
 
@@ -68,6 +72,7 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
             matches!(library, "thiserror" | "sha2" | "smol_str" | "jiff" | "humantime")
         }
         "sled" => package == "storage",
+        "redis-protocol" => package == "resp" && dev,
         "redis" => {
             matches!(package, "redis" | "client" | "testbed" | "bench")
                 || dev && matches!(package, "cli" | "wan")
@@ -167,6 +172,7 @@ mod tests {
             "node: openraft-rt-tokio",
             "node: dev sled",
             "node: redis",
+            "resp: redis-protocol",
             "storage: tonic-types",
             "runtime: dev tonic",
         ];
