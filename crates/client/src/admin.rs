@@ -3,7 +3,7 @@
 use crate::call::{RetryPolicy, answer};
 use crate::channel::Channel;
 use crate::endpoint::Endpoint;
-use crate::error::Failed;
+use crate::error::AttemptError;
 use crate::pool::Pool;
 use crate::{ClientError, v1};
 use futures::{Stream, StreamExt, stream};
@@ -148,7 +148,7 @@ impl Admin {
             if led(&said) || !before.insert(endpoint.address().to_owned()) {
                 return Ok(said);
             }
-            Err(Failed::Later(format!("{} knows no leader", endpoint.address())))
+            Err(AttemptError::Later(format!("{} knows no leader", endpoint.address())))
         };
         self.pool.call(RetryPolicy::Read, what, ask).await
     }
@@ -199,7 +199,7 @@ impl Admin {
             let mut rest = rest?;
             match rest.message().await.transpose()? {
                 Ok(news) => Some((Ok(news), Some(rest))),
-                Err(status) => Some((Err(Failed::from(status).into()), None)),
+                Err(status) => Some((Err(AttemptError::from(status).into()), None)),
             }
         });
         Ok(stream::iter(first.map(Ok)).chain(rest))

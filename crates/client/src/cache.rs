@@ -27,14 +27,14 @@ const LAST_KNOWN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Cache {
-    kept: Arc<Kept>,
+    kept: Arc<CacheState>,
     pool: Arc<Pool>,
     /// The background watch. It starts with the first lookup.
     feeder: Mutex<Option<AbortHandle>>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CacheState {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     /// When the watch last got a message. None before the first message and after an error.
     heard: Mutex<Option<Instant>>,
@@ -43,7 +43,7 @@ struct Kept {
 /// One group.
 #[derive(Debug)]
 struct Slot {
-    known: watch::Sender<Option<Known>>,
+    known: watch::Sender<Option<CachedPrimary>>,
     /// The revision of the group's last event that the watch delivered.
     newest: AtomicU64,
     /// Held by the one lookup that asks the leader. The value says when the last answered request began.
@@ -51,7 +51,7 @@ struct Slot {
 }
 
 #[derive(Clone, Debug)]
-struct Known {
+struct CachedPrimary {
     primary: v1::Primary,
     /// When this was last known to be true.
     at: Instant,
@@ -62,7 +62,7 @@ struct Known {
 
 impl Cache {
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        let kept = Kept { slots: Mutex::default(), heard: Mutex::default() };
+        let kept = CacheState { slots: Mutex::default(), heard: Mutex::default() };
         Self { kept: Arc::new(kept), pool, feeder: Mutex::default() }
     }
 
@@ -129,8 +129,9 @@ impl Cache {
     /// Returns when the group has an event after `seen`, or after `within`.
     pub(crate) async fn news(&self, seen: &v1::Primary, within: Duration) {
         let mut known = self.kept.slot(&seen.group).known.subscribe();
-        let newer =
-            |now: &Option<Known>| now.as_ref().is_some_and(|now| now.primary.revision > seen.revision);
+        let newer = |now: &Option<CachedPrimary>| {
+            now.as_ref().is_some_and(|now| now.primary.revision > seen.revision)
+        };
         // The caller looks the group up again in both cases.
         let _ = timeout(within, known.wait_for(newer)).await;
     }
@@ -154,7 +155,7 @@ impl Drop for Cache {
     }
 }
 
-async fn feed(kept: Arc<Kept>, mut follow: Follow, pause: Duration) {
+async fn feed(kept: Arc<CacheState>, mut follow: Follow, pause: Duration) {
     loop {
         match follow.step().await {
             Ok(Step::Alive) => {}
@@ -173,7 +174,7 @@ async fn feed(kept: Arc<Kept>, mut follow: Follow, pause: Duration) {
     }
 }
 
-impl Kept {
+impl CacheState {
     fn slot(&self, group: &str) -> Arc<Slot> {
         let mut slots = self.slots.lock();
         Arc::clone(slots.entry(group.to_owned()).or_insert_with(|| {
@@ -222,7 +223,7 @@ impl Kept {
         for (name, slot) in slots {
             slot.newest.fetch_max(list.revision, Ordering::SeqCst);
             let listed = list.groups.iter().find(|g| g.group == name).and_then(|g| g.primary.clone());
-            slot.known.send_replace(listed.map(Known::now));
+            slot.known.send_replace(listed.map(CachedPrimary::now));
         }
     }
 }
@@ -233,7 +234,7 @@ impl Slot {
         self.known.send_if_modified(|known| {
             let current = answer.revision >= self.newest.load(Ordering::SeqCst);
             if current {
-                *known = Some(Known::now(answer.clone()));
+                *known = Some(CachedPrimary::now(answer.clone()));
             }
             current
         })
@@ -253,9 +254,9 @@ impl Slot {
     }
 }
 
-impl Known {
-    fn now(primary: v1::Primary) -> Known {
-        Known { primary, at: Instant::now(), doubted: false }
+impl CachedPrimary {
+    fn now(primary: v1::Primary) -> CachedPrimary {
+        CachedPrimary { primary, at: Instant::now(), doubted: false }
     }
 
     /// Applies an event of this group.

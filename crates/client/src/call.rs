@@ -6,7 +6,7 @@
 
 use crate::ClientError;
 use crate::endpoint::{Attempt, Endpoint};
-use crate::error::Failed;
+use crate::error::AttemptError;
 use crate::pool::Pool;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::StreamExt;
@@ -35,9 +35,9 @@ struct Record {
     /// A request was sent whose outcome is unknown.
     in_doubt: bool,
     /// The last failure that a node answered with.
-    last_answered: Option<Failed>,
+    last_answered: Option<AttemptError>,
     /// The last failure without an answer from a node.
-    last_unanswered: Option<Failed>,
+    last_unanswered: Option<AttemptError>,
     /// Why TLS has failed with a node.
     untrusted: Option<String>,
 }
@@ -52,7 +52,7 @@ impl Pool {
     ) -> Result<T, ClientError>
     where
         F: Fn(Arc<Endpoint>) -> Fut,
-        Fut: Future<Output = Result<T, Failed>>,
+        Fut: Future<Output = Result<T, AttemptError>>,
     {
         let deadline = Instant::now() + self.settings.deadline;
         let mut pauses = ExponentialBuilder::new()
@@ -70,7 +70,7 @@ impl Pool {
             if let Some(why) =
                 record.untrusted.take().filter(|_| record.last_answered.is_none() && !record.in_doubt)
             {
-                return Err(Failed::Untrusted(why).into());
+                return Err(AttemptError::Untrusted(why).into());
             }
             let pause = pauses.next().unwrap_or(self.settings.backoff_max);
             if Instant::now() + pause >= deadline {
@@ -93,7 +93,7 @@ impl Pool {
     ) -> Result<Option<T>, ClientError>
     where
         F: Fn(Arc<Endpoint>) -> Fut,
-        Fut: Future<Output = Result<T, Failed>>,
+        Fut: Future<Output = Result<T, AttemptError>>,
     {
         let mut waiting: VecDeque<Arc<Endpoint>> = self.endpoints().iter().cloned().collect();
         let mut hints_left = waiting.len() + 1;
@@ -136,11 +136,11 @@ impl Pool {
                     return Ok(Some(done));
                 }
                 Attempt::LeftAlone => continue,
-                Attempt::Failed(Failed::Final(error)) => return Err(error),
+                Attempt::Failed(AttemptError::Final(error)) => return Err(error),
                 Attempt::Failed(failed) => failed,
             };
             tracing::debug!(node = endpoint.address(), ?failed, "attempt failed");
-            if let Failed::Elsewhere(Some(hint)) = &failed
+            if let AttemptError::Elsewhere(Some(hint)) = &failed
                 && hints_left > 0
                 && let Some(leader) = self.known(&hint.address)
                 && !Arc::ptr_eq(&leader, &endpoint)
@@ -166,22 +166,22 @@ impl Pool {
         }
         // An answer of one node says more than the silence of another.
         match record.last_answered.or(record.last_unanswered) {
-            Some(Failed::Stale { age_ms, bound_ms }) => ClientError::Stale { age_ms, bound_ms },
-            Some(Failed::Elsewhere(Some(hint))) => ClientError::NoLeader {
+            Some(AttemptError::Stale { age_ms, bound_ms }) => ClientError::Stale { age_ms, bound_ms },
+            Some(AttemptError::Elsewhere(Some(hint))) => ClientError::NoLeader {
                 detail: format!("n{} at {} was named as leader, but refused {what}", hint.id, hint.address),
             },
-            Some(Failed::Elsewhere(None)) => {
+            Some(AttemptError::Elsewhere(None)) => {
                 ClientError::NoLeader { detail: format!("none of {nodes} knows the leader") }
             }
-            Some(Failed::Later(message) | Failed::Unknown(message)) => {
+            Some(AttemptError::Later(message) | AttemptError::Unknown(message)) => {
                 ClientError::NoLeader { detail: message }
             }
-            Some(Failed::Unreached(cause) | Failed::Untrusted(cause) | Failed::Lost(cause)) => {
-                ClientError::Unreachable {
-                    detail: format!("tried {nodes} for {within:?}; the last failed: {cause}"),
-                }
-            }
-            Some(Failed::Final(error)) => error,
+            Some(
+                AttemptError::Unreached(cause) | AttemptError::Untrusted(cause) | AttemptError::Lost(cause),
+            ) => ClientError::Unreachable {
+                detail: format!("tried {nodes} for {within:?}; the last failed: {cause}"),
+            },
+            Some(AttemptError::Final(error)) => error,
             None => ClientError::Unreachable {
                 detail: format!("all of {nodes} failed a moment ago; wait before you try again"),
             },
@@ -191,18 +191,19 @@ impl Pool {
 
 impl Record {
     /// Records a failed attempt. Returns an error when another attempt is not allowed.
-    fn note(&mut self, policy: RetryPolicy, failed: Failed) -> Result<(), ClientError> {
+    fn note(&mut self, policy: RetryPolicy, failed: AttemptError) -> Result<(), ClientError> {
         let (in_doubt, answered) = match &failed {
-            Failed::Lost(_) => (true, false),
-            Failed::Unknown(_) => (true, true),
-            Failed::Unreached(_) => (false, false),
-            Failed::Untrusted(why) => {
+            AttemptError::Lost(_) => (true, false),
+            AttemptError::Unknown(_) => (true, true),
+            AttemptError::Unreached(_) => (false, false),
+            AttemptError::Untrusted(why) => {
                 self.untrusted = Some(why.clone());
                 (false, false)
             }
-            Failed::Final(_) | Failed::Elsewhere(_) | Failed::Stale { .. } | Failed::Later(_) => {
-                (false, true)
-            }
+            AttemptError::Final(_)
+            | AttemptError::Elsewhere(_)
+            | AttemptError::Stale { .. }
+            | AttemptError::Later(_) => (false, true),
         };
         if in_doubt && policy == RetryPolicy::Once {
             return Err(failed.into());
@@ -214,14 +215,17 @@ impl Record {
     }
 }
 
-async fn bounded<T>(within: Duration, attempt: impl Future<Output = Result<T, Failed>>) -> Result<T, Failed> {
+async fn bounded<T>(
+    within: Duration,
+    attempt: impl Future<Output = Result<T, AttemptError>>,
+) -> Result<T, AttemptError> {
     match timeout(within, attempt).await {
         Ok(result) => result,
-        Err(_) => Err(Failed::Lost(format!("no answer within {within:.1?}"))),
+        Err(_) => Err(AttemptError::Lost(format!("no answer within {within:.1?}"))),
     }
 }
 
 /// The answer of a unary call.
-pub(crate) fn answer<T>(result: Result<tonic::Response<T>, Status>) -> Result<T, Failed> {
-    result.map(tonic::Response::into_inner).map_err(Failed::from)
+pub(crate) fn answer<T>(result: Result<tonic::Response<T>, Status>) -> Result<T, AttemptError> {
+    result.map(tonic::Response::into_inner).map_err(AttemptError::from)
 }

@@ -1,7 +1,7 @@
 //! The connection to one node, with TLS and the headers of each request.
 
 use crate::builder::Settings;
-use crate::error::Failed;
+use crate::error::AttemptError;
 use hyper_util::rt::TokioIo;
 use primacy_core::Address;
 use primacy_tls::Protocol;
@@ -55,9 +55,9 @@ impl Interceptor for Headers {
 }
 
 /// A channel that opens with its first request, and again after it broke.
-pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, Failed> {
+pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, AttemptError> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| Failed::Unreached(error.to_string()))?
+        .map_err(|error| AttemptError::Unreached(error.to_string()))?
         .connect_timeout(settings.connect_max)
         .tcp_nodelay(true)
         .tcp_keepalive(Some(KEEPALIVE))
@@ -67,7 +67,7 @@ pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, Failed
     let Some(tls) = settings.tls.clone() else {
         return Ok(InterceptedService::new(endpoint.connect_lazy(), settings.headers.clone()));
     };
-    let address = address.parse::<Address>().map_err(|error| Failed::Unreached(error.to_string()))?;
+    let address = address.parse::<Address>().map_err(|error| AttemptError::Unreached(error.to_string()))?;
     let connector = tower::service_fn(move |_| {
         let (tls, address) = (tls.clone(), address.clone());
         async move {

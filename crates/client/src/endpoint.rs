@@ -2,7 +2,7 @@
 
 use crate::builder::Settings;
 use crate::channel::{self, Channel};
-use crate::error::Failed;
+use crate::error::AttemptError;
 use recloser::{AsyncRecloser, Recloser};
 use std::fmt;
 use std::future::Future;
@@ -22,7 +22,7 @@ pub(crate) struct Endpoint {
 /// An attempt at one node.
 pub(crate) enum Attempt<T> {
     Done(T),
-    Failed(Failed),
+    Failed(AttemptError),
     /// The circuit breaker is open: nothing was sent.
     LeftAlone,
 }
@@ -47,7 +47,7 @@ impl Endpoint {
     }
 
     /// The connection. It opens with the first request, and again after it broke.
-    pub(crate) fn channel(&self) -> Result<Channel, Failed> {
+    pub(crate) fn channel(&self) -> Result<Channel, AttemptError> {
         if let Some(channel) = self.channel.get() {
             return Ok(channel.clone());
         }
@@ -56,8 +56,11 @@ impl Endpoint {
     }
 
     /// Runs `attempt` unless the breaker skips this node, and records the result.
-    pub(crate) async fn attempt<T>(&self, attempt: impl Future<Output = Result<T, Failed>>) -> Attempt<T> {
-        match self.breaker.call_with(Failed::is_node_fault, attempt).await {
+    pub(crate) async fn attempt<T>(
+        &self,
+        attempt: impl Future<Output = Result<T, AttemptError>>,
+    ) -> Attempt<T> {
+        match self.breaker.call_with(AttemptError::is_node_fault, attempt).await {
             Ok(done) => Attempt::Done(done),
             Err(recloser::Error::Inner(failed)) => Attempt::Failed(failed),
             Err(recloser::Error::Rejected) => Attempt::LeftAlone,
@@ -76,7 +79,7 @@ mod tests {
     use super::*;
     use tokio::time::{Instant, sleep};
 
-    async fn attempt(endpoint: &Endpoint, result: Result<(), Failed>) -> &'static str {
+    async fn attempt(endpoint: &Endpoint, result: Result<(), AttemptError>) -> &'static str {
         match endpoint.attempt(async { result }).await {
             Attempt::Done(()) => "done",
             Attempt::Failed(_) => "failed",
@@ -88,8 +91,8 @@ mod tests {
     async fn a_node_is_skipped_for_a_while_after_three_failures_in_a_row() {
         let settings = Settings { open_wait: Duration::from_millis(50), ..Settings::default() };
         let node = Endpoint::new("a:1".to_owned(), &settings);
-        let dead = || Err(Failed::Unreached("refused".to_owned()));
-        let busy = || Err(Failed::Later("no quorum".to_owned()));
+        let dead = || Err(AttemptError::Unreached("refused".to_owned()));
+        let busy = || Err(AttemptError::Later("no quorum".to_owned()));
         for _ in 0..10 {
             assert_eq!(attempt(&node, busy()).await, "failed", "a busy node is not skipped");
         }

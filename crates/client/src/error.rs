@@ -79,7 +79,7 @@ pub enum ClientError {
 
 /// Why one attempt failed, sorted by what the next attempt may do.
 #[derive(Debug)]
-pub(crate) enum Failed {
+pub(crate) enum AttemptError {
     /// No other attempt can succeed.
     Final(ClientError),
     /// The node does not lead. Nothing was done.
@@ -98,22 +98,22 @@ pub(crate) enum Failed {
     Unknown(String),
 }
 
-impl Failed {
+impl AttemptError {
     /// Whether the failure counts against the node, and not only against the request or the moment.
     pub(crate) fn is_node_fault(&self) -> bool {
         match self {
-            Failed::Unreached(_) | Failed::Lost(_) => true,
-            Failed::Final(_)
-            | Failed::Untrusted(_)
-            | Failed::Elsewhere(_)
-            | Failed::Stale { .. }
-            | Failed::Later(_)
-            | Failed::Unknown(_) => false,
+            AttemptError::Unreached(_) | AttemptError::Lost(_) => true,
+            AttemptError::Final(_)
+            | AttemptError::Untrusted(_)
+            | AttemptError::Elsewhere(_)
+            | AttemptError::Stale { .. }
+            | AttemptError::Later(_)
+            | AttemptError::Unknown(_) => false,
         }
     }
 }
 
-impl From<Status> for Failed {
+impl From<Status> for AttemptError {
     fn from(status: Status) -> Self {
         match Refusal::from_status(&status) {
             Some(refusal) => refusal.into(),
@@ -122,19 +122,23 @@ impl From<Status> for Failed {
     }
 }
 
-impl From<Refusal> for Failed {
+impl From<Refusal> for AttemptError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::NotLeader { leader } => Failed::Elsewhere(leader),
-            Refusal::Stale { age_ms, bound_ms } => Failed::Stale { age_ms, bound_ms },
-            Refusal::Unavailable { message } => Failed::Later(message),
-            Refusal::OutcomeUnknown { message } => Failed::Unknown(message),
-            Refusal::Rule { code, message } => Failed::Final(ClientError::Refused { rule: code, message }),
-            Refusal::Invalid { field, reason, remedy } => {
-                Failed::Final(ClientError::Invalid { field, reason, remedy })
+            Refusal::NotLeader { leader } => AttemptError::Elsewhere(leader),
+            Refusal::Stale { age_ms, bound_ms } => AttemptError::Stale { age_ms, bound_ms },
+            Refusal::Unavailable { message } => AttemptError::Later(message),
+            Refusal::OutcomeUnknown { message } => AttemptError::Unknown(message),
+            Refusal::Rule { code, message } => {
+                AttemptError::Final(ClientError::Refused { rule: code, message })
             }
-            Refusal::NotFound { code, message } => Failed::Final(ClientError::NotFound { code, message }),
-            Refusal::Compacted { oldest } => Failed::Final(ClientError::Compacted { oldest }),
+            Refusal::Invalid { field, reason, remedy } => {
+                AttemptError::Final(ClientError::Invalid { field, reason, remedy })
+            }
+            Refusal::NotFound { code, message } => {
+                AttemptError::Final(ClientError::NotFound { code, message })
+            }
+            Refusal::Compacted { oldest } => AttemptError::Final(ClientError::Compacted { oldest }),
         }
     }
 }
@@ -144,29 +148,29 @@ impl From<Refusal> for Failed {
 const NOT_GRPC: &str = "grpc-status header missing";
 
 /// A status that a node sent has no source. A status that the client's own transport made has one.
-fn of_transport(status: Status) -> Failed {
+fn of_transport(status: Status) -> AttemptError {
     if status.code() == Code::Unimplemented && status.message().starts_with(NOT_GRPC) {
         let why = "plain HTTP answers there: is it the `http` port of a node? its gRPC port is that of `listen`, usually 7101";
-        return Failed::Unreached(why.to_owned());
+        return AttemptError::Unreached(why.to_owned());
     }
     if let Some(why) = tls_failure(&root(&status)) {
-        return Failed::Untrusted(why);
+        return AttemptError::Untrusted(why);
     }
     let mut source = std::error::Error::source(&status);
     let mut deepest = None;
     while let Some(cause) = source {
         if cause.is::<ConnectError>() {
-            return Failed::Unreached(root(cause));
+            return AttemptError::Unreached(root(cause));
         }
         deepest = Some(cause.to_string());
         source = cause.source();
     }
     match (deepest, status.code()) {
-        (Some(cause), _) => Failed::Lost(cause),
+        (Some(cause), _) => AttemptError::Lost(cause),
         (None, Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded) => {
-            Failed::Lost(status.message().to_owned())
+            AttemptError::Lost(status.message().to_owned())
         }
-        (None, _) => Failed::Final(ClientError::Other(status)),
+        (None, _) => AttemptError::Final(ClientError::Other(status)),
     }
 }
 
@@ -196,21 +200,21 @@ fn root(error: &dyn std::error::Error) -> String {
 }
 
 /// Converts an error in the middle of a stream, which is not repeated.
-impl From<Failed> for ClientError {
-    fn from(failed: Failed) -> Self {
+impl From<AttemptError> for ClientError {
+    fn from(failed: AttemptError) -> Self {
         match failed {
-            Failed::Final(error) => error,
-            Failed::Elsewhere(Some(hint)) => ClientError::NoLeader {
+            AttemptError::Final(error) => error,
+            AttemptError::Elsewhere(Some(hint)) => ClientError::NoLeader {
                 detail: format!("the node no longer leads, n{} at {} does", hint.id, hint.address),
             },
-            Failed::Elsewhere(None) => {
+            AttemptError::Elsewhere(None) => {
                 ClientError::NoLeader { detail: "the node no longer leads".to_owned() }
             }
-            Failed::Stale { age_ms, bound_ms } => ClientError::Stale { age_ms, bound_ms },
-            Failed::Later(detail) => ClientError::NoLeader { detail },
-            Failed::Unreached(detail) => ClientError::Unreachable { detail },
-            Failed::Untrusted(message) => ClientError::Refused { rule: "tls".to_owned(), message },
-            Failed::Lost(detail) | Failed::Unknown(detail) => {
+            AttemptError::Stale { age_ms, bound_ms } => ClientError::Stale { age_ms, bound_ms },
+            AttemptError::Later(detail) => ClientError::NoLeader { detail },
+            AttemptError::Unreached(detail) => ClientError::Unreachable { detail },
+            AttemptError::Untrusted(message) => ClientError::Refused { rule: "tls".to_owned(), message },
+            AttemptError::Lost(detail) | AttemptError::Unknown(detail) => {
                 ClientError::TimedOut { outcome_unknown: true, detail }
             }
         }

@@ -3,7 +3,7 @@
 
 use crate::call::{RetryPolicy, answer};
 use crate::endpoint::Endpoint;
-use crate::error::Failed;
+use crate::error::AttemptError;
 use crate::pool::Pool;
 use crate::{ClientError, v1};
 use futures::{Stream, stream};
@@ -67,7 +67,7 @@ impl Follow {
             let opening = source.first.is_some();
             let response = match source.next().await {
                 Ok(response) => response,
-                Err(Failed::Final(error)) => return Err(error),
+                Err(AttemptError::Final(error)) => return Err(error),
                 Err(failed) => {
                     tracing::debug!(node = source.endpoint.address(), ?failed, "the watch broke");
                     self.pool.avoid(&source.endpoint);
@@ -138,14 +138,14 @@ impl Follow {
 }
 
 impl Source {
-    async fn next(&mut self) -> Result<v1::WatchResponse, Failed> {
+    async fn next(&mut self) -> Result<v1::WatchResponse, AttemptError> {
         if let Some(first) = self.first.take() {
             return Ok(first);
         }
         match timeout(SILENCE_MAX, self.stream.message()).await {
-            Err(_) => Err(Failed::Lost(format!("silent for {SILENCE_MAX:?}"))),
+            Err(_) => Err(AttemptError::Lost(format!("silent for {SILENCE_MAX:?}"))),
             Ok(Err(status)) => Err(status.into()),
-            Ok(Ok(None)) => Err(Failed::Later("the node ended the watch".to_owned())),
+            Ok(Ok(None)) => Err(AttemptError::Later("the node ended the watch".to_owned())),
             Ok(Ok(Some(response))) => Ok(response),
         }
     }

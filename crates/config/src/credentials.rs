@@ -5,7 +5,7 @@
 pub(super) mod tls;
 
 use super::Problems;
-use super::section::{Findings, Section, Wrong, string};
+use super::section::{Findings, Section, ValueError, string};
 use super::text;
 use primacy_core::GroupName;
 use primacy_redis::Passwords;
@@ -121,7 +121,7 @@ pub(super) fn read_by_group<T: Default>(
             Ok(group) => {
                 access.groups.insert(group, read_one(child));
             }
-            Err(e) => section.wrong(name, Wrong::new(e.reason, "name the section like the group")),
+            Err(e) => section.wrong(name, ValueError::new(e.reason, "name the section like the group")),
         }
     }
     access
@@ -131,19 +131,19 @@ pub(super) fn read_username(section: &Section<'_>) -> Option<String> {
     section.optional("username", username)
 }
 
-pub(super) fn username(v: &Value) -> Result<String, Wrong> {
+pub(super) fn username(v: &Value) -> Result<String, ValueError> {
     let text = string(v, "a user's name", "\"primacy\"")?;
     let plain = !text.is_empty() && !text.contains(char::is_whitespace);
     plain
         .then(|| text.to_owned())
-        .ok_or_else(|| Wrong::new(format!("{text:?} is not a user's name"), "write it without blanks"))
+        .ok_or_else(|| ValueError::new(format!("{text:?} is not a user's name"), "write it without blanks"))
 }
 
 pub(super) fn read_password(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<Secret> {
     section.optional("password_file", |v| password(section, v, base, warned))
 }
 
-fn password(section: &Section<'_>, v: &Value, base: &Path, warned: &Findings) -> Result<Secret, Wrong> {
+fn password(section: &Section<'_>, v: &Value, base: &Path, warned: &Findings) -> Result<Secret, ValueError> {
     let file = file_of(v, base)?;
     let line = text::read_line(&file)?;
     warn_if_open(section, "password_file", &file, warned);
@@ -159,7 +159,10 @@ fn read_passwords(section: &Section<'_>, base: &Path, warned: &Findings) -> [Opt
         Some([first, second]) => Ok([Some(read(first)?), Some(read(second)?)]),
         Some(files) => {
             let reason = format!("it names {} files", files.len());
-            Err(Wrong::new(reason, "name one, or while the password is changed the new one and the old one"))
+            Err(ValueError::new(
+                reason,
+                "name one, or while the password is changed the new one and the old one",
+            ))
         }
     });
     both.unwrap_or_default()
@@ -182,7 +185,7 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
     if given("username") && !given("password_file") {
         section.wrong(
             "password_file",
-            Wrong::new("it is missing, and username is set", "name the file with the user's password"),
+            ValueError::new("it is missing, and username is set", "name the file with the user's password"),
         );
     }
     if given("ca_file") && !given("cert_file") && !given("key_file") {
@@ -193,7 +196,7 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
     for (has, lacks) in pairs.into_iter().filter(|(has, lacks)| given(has) && !given(lacks)) {
         section.wrong(
             lacks,
-            Wrong::new(format!("it is missing, and {has} is set"), "name the file, or remove both keys"),
+            ValueError::new(format!("it is missing, and {has} is set"), "name the file, or remove both keys"),
         );
     }
     let tls = ca.and_then(|roots| {
@@ -208,7 +211,7 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
     Credentials { username, password, second_password, tls }
 }
 
-pub(super) fn file_of(value: &Value, base: &Path) -> Result<PathBuf, Wrong> {
+pub(super) fn file_of(value: &Value, base: &Path) -> Result<PathBuf, ValueError> {
     string(value, "a path", "\"/etc/primacy/redis.password\"").map(|text| base.join(text))
 }
 

@@ -1,9 +1,9 @@
 //! `[[gate]]`: a port that leads to the primary of a group. With `ports` it is a gate for Kafka.
 
+use super::Problem;
 use super::credentials::{file_of, tls, warn_if_open};
 use super::node::socket;
-use super::Problem;
-use super::section::{Findings, Section, Wrong, boolean, integer, parsed, string};
+use super::section::{Findings, Section, ValueError, boolean, integer, parsed, string};
 use super::text;
 use primacy_core::{Address, GroupKind, GroupName};
 use rustls::sign::CertifiedKey;
@@ -117,7 +117,7 @@ fn read_kafka(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<K
     let given = |key: &str| section.names().any(|name| name == key);
     for (has, lacks) in NEEDS.into_iter().filter(|(has, lacks)| given(has) && !given(lacks)) {
         let remedy = format!("add {lacks}, or remove {has}");
-        section.wrong(lacks, Wrong::new(format!("it is missing, and {has} is set"), remedy));
+        section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
     }
     let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
     let pem = |v: &Value| text::read_pem(&file_of(v, base)?);
@@ -141,7 +141,7 @@ fn read_kafka(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<K
 }
 
 /// Reads `"9200-9215"`, or a single port.
-fn ports(value: &Value) -> Result<RangeInclusive<u16>, Wrong> {
+fn ports(value: &Value) -> Result<RangeInclusive<u16>, ValueError> {
     const EXAMPLE: &str = "\"9200-9215\"";
     let text = string(value, "a range of ports", EXAMPLE)?;
     let (first, last) = text.split_once('-').unwrap_or((text, text));
@@ -150,11 +150,11 @@ fn ports(value: &Value) -> Result<RangeInclusive<u16>, Wrong> {
         format!("write FIRST-LAST with a port for each broker and {PORTS_MAX} at most, such as {EXAMPLE}");
     let ports = port(first).zip(port(last)).map(|(first, last)| first..=last);
     let ports = ports.filter(|ports| (1..=PORTS_MAX).contains(&ports.len()));
-    ports.ok_or_else(|| Wrong::new(format!("{text:?} is no such range of ports"), remedy))
+    ports.ok_or_else(|| ValueError::new(format!("{text:?} is no such range of ports"), remedy))
 }
 
 /// Reads a host name or an IP address that clients can connect to.
-fn host(value: &Value) -> Result<String, Wrong> {
+fn host(value: &Value) -> Result<String, ValueError> {
     const EXAMPLE: &str = "\"kafka.east.example\"";
     let text = string(value, "a host", EXAMPLE)?;
     let bare = text.trim_start_matches('[').trim_end_matches(']');
@@ -167,5 +167,5 @@ fn host(value: &Value) -> Result<String, Wrong> {
     );
     is_host
         .then(|| bare.to_owned())
-        .ok_or_else(|| Wrong::new(format!("clients cannot connect to {text:?}"), remedy))
+        .ok_or_else(|| ValueError::new(format!("clients cannot connect to {text:?}"), remedy))
 }

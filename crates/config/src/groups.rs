@@ -3,7 +3,7 @@
 mod kafka;
 
 use super::section::{
-    self, Findings, Section, Wrong, boolean, duration, integer, parsed, plain_address, string, word,
+    self, Findings, Section, ValueError, boolean, duration, integer, parsed, plain_address, string, word,
 };
 use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::check_groups;
@@ -111,16 +111,16 @@ fn read_common(section: &mut Section<'_>, kind: &str, failover: FailoverMode) ->
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
 }
 
-fn rpo(value: &Value, kind: &str) -> Result<primacy_core::Rpo, Wrong> {
+fn rpo(value: &Value, kind: &str) -> Result<primacy_core::Rpo, ValueError> {
     match parsed(value, "a size, a duration or records", "\"0 bytes\"")? {
         primacy_core::Rpo::Records(1..) if kind != kafka::KEY => {
-            Err(Wrong::new("only Kafka counts records", "write a size or a duration, such as \"1s\""))
+            Err(ValueError::new("only Kafka counts records", "write a size or a duration, such as \"1s\""))
         }
         rpo => Ok(rpo),
     }
 }
 
-pub(super) fn names(value: &Value) -> Result<Vec<GroupName>, Wrong> {
+pub(super) fn names(value: &Value) -> Result<Vec<GroupName>, ValueError> {
     let texts = texts(value, "groups", "[\"features\"]")?;
     texts.into_iter().map(|text| parsed(&Value::from(text), "a group's name", "\"features\"")).collect()
 }
@@ -170,7 +170,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
             .optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned)),
         announced: default.announced,
     };
-    let shape = Shape { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
+    let shape = MemberKeys { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
     let members = read_members(&section, &shape, Some(&mut redis.announced));
     section.finish();
     common.into_spec(GroupKind::Redis(redis), members?)
@@ -181,13 +181,13 @@ fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
     let common = read_common(&mut section, "endpoint", FailoverMode::Automatic);
     let probe = |member: &Section<'_>, _: &[Address]| member.optional("probe", probe).unwrap_or(Probe::Tcp);
     let members =
-        read_members(&section, &Shape { example: "east-a", addresses: endpoint_address, probe }, None);
+        read_members(&section, &MemberKeys { example: "east-a", addresses: endpoint_address, probe }, None);
     section.finish();
     common.into_spec(GroupKind::Endpoint, members?)
 }
 
 /// How the members of one kind are configured.
-struct Shape {
+struct MemberKeys {
     /// A member's name, for messages.
     example: &'static str,
     /// Reads the addresses of a member. The first one identifies it.
@@ -195,13 +195,13 @@ struct Shape {
     probe: fn(&Section<'_>, &[Address]) -> Probe,
 }
 
-type Announced = std::collections::BTreeMap<MemberName, Address>;
+type AnnouncedAddresses = std::collections::BTreeMap<MemberName, Address>;
 
 /// All members, or `None` if one cannot be read. With `announced`, members may have the key `announce`.
 fn read_members(
     section: &Section<'_>,
-    shape: &Shape,
-    mut announced: Option<&mut Announced>,
+    shape: &MemberKeys,
+    mut announced: Option<&mut AnnouncedAddresses>,
 ) -> Option<Vec<MemberSpec>> {
     let listed = section.sections("member");
     let expected = listed.len();
@@ -213,8 +213,8 @@ fn read_members(
 fn read_member(
     mut section: Section<'_>,
     group: &str,
-    shape: &Shape,
-    announced: Option<&mut Announced>,
+    shape: &MemberKeys,
+    announced: Option<&mut AnnouncedAddresses>,
 ) -> Option<MemberSpec> {
     let example = format!("{:?}", shape.example);
     let name = section.required("name", &format!("name = {example}"), |v| {
@@ -251,40 +251,40 @@ fn endpoint_address(section: &Section<'_>) -> Option<Vec<Address>> {
 }
 
 /// Reads a list of at least one string.
-pub(super) fn texts<'v>(value: &'v Value, what: &str, example: &str) -> Result<Vec<&'v str>, Wrong> {
+pub(super) fn texts<'v>(value: &'v Value, what: &str, example: &str) -> Result<Vec<&'v str>, ValueError> {
     let remedy = || format!("write a list of {what}, such as {example}");
-    let items = value.as_array().ok_or_else(|| Wrong::new("it is not a list", remedy()))?;
+    let items = value.as_array().ok_or_else(|| ValueError::new("it is not a list", remedy()))?;
     if items.is_empty() {
-        return Err(Wrong::new("it is an empty list", remedy()));
+        return Err(ValueError::new("it is an empty list", remedy()));
     }
     let text = |item: &'v Value| {
-        item.as_str().ok_or_else(|| Wrong::new(format!("{item} is not a string"), remedy()))
+        item.as_str().ok_or_else(|| ValueError::new(format!("{item} is not a string"), remedy()))
     };
     items.iter().map(text).collect()
 }
 
 /// Reads a size such as `"64 MiB"`.
-fn size(value: &Value) -> Result<u64, Wrong> {
+fn size(value: &Value) -> Result<u64, ValueError> {
     const EXAMPLE: &str = "\"64 MiB\"";
     let text = string(value, "a size", EXAMPLE)?;
     match text.parse::<LossBudget>() {
         Ok(LossBudget::Bytes(bytes)) => Ok(bytes),
         Ok(LossBudget::Any) | Err(_) => {
             let remedy = format!("write a number with its unit, such as {EXAMPLE}");
-            Err(Wrong::new(format!("{text:?} is not a size"), remedy))
+            Err(ValueError::new(format!("{text:?} is not a size"), remedy))
         }
     }
 }
 
 /// Reads a probe: `"tcp"`, or `"http:"` with a path.
-fn probe(value: &Value) -> Result<Probe, Wrong> {
+fn probe(value: &Value) -> Result<Probe, ValueError> {
     const KNOWN: &str = "\"tcp\" or \"http:/healthz\"";
     match string(value, "a probe", KNOWN)? {
         "tcp" => Ok(Probe::Tcp),
-        "grpc" => Err(Wrong::new("this version has no gRPC probe", format!("write {KNOWN}"))),
+        "grpc" => Err(ValueError::new("this version has no gRPC probe", format!("write {KNOWN}"))),
         text => match text.strip_prefix("http:") {
             Some(path) => Ok(Probe::Http { path: path.to_owned() }),
-            None => Err(Wrong::new(format!("{text:?} is not known"), format!("write {KNOWN}"))),
+            None => Err(ValueError::new(format!("{text:?} is not known"), format!("write {KNOWN}"))),
         },
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Problem;
 use super::groups::{names, texts};
-use super::section::{Findings, Section, Wrong, duration, integer, parsed, word};
+use super::section::{Findings, Section, ValueError, duration, integer, parsed, word};
 use primacy_core::{GroupName, GroupSpec};
 use rustix::fs::{Access, access};
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ pub(super) fn read_all(root: &Section<'_>, base: &Path, warned: &Findings) -> Ve
         if all[..n].iter().any(|other| other.name == hook.name) {
             root.wrong(
                 "hook",
-                Wrong::new(format!("two have the name {}", hook.name), "give each its own name"),
+                ValueError::new(format!("two have the name {}", hook.name), "give each its own name"),
             );
         }
         if let Some(Problem { key, reason, remedy }) = hook.unusable() {
@@ -107,10 +107,11 @@ fn read(section: Section<'_>, base: &Path) -> Option<Hook> {
 const COMMAND: &str = "[\"/usr/local/bin/move-address\", \"eth0\"]";
 
 /// The path is made absolute, so that `PATH` is never searched.
-fn command(value: &Value, base: &Path) -> Result<(PathBuf, Vec<String>), Wrong> {
+fn command(value: &Value, base: &Path) -> Result<(PathBuf, Vec<String>), ValueError> {
     let words = texts(value, "the program and its arguments", COMMAND)?;
     let is_valid = |program: &&&str| !program.is_empty() && !words.iter().any(|word| word.contains('\0'));
     let program = words.first().filter(is_valid).and_then(|path| std::path::absolute(base.join(path)).ok());
-    let wrong = || Wrong::new("the path is empty, or a word has a null byte", format!("write {COMMAND}"));
+    let wrong =
+        || ValueError::new("the path is empty, or a word has a null byte", format!("write {COMMAND}"));
     Ok((program.ok_or_else(wrong)?, words.iter().skip(1).map(|word| (*word).to_owned()).collect()))
 }

@@ -5,7 +5,7 @@
 use super::credentials::{
     ByGroup, file_of, read_by_group, read_password, read_username, tls, username, warn_if_open,
 };
-use super::section::{Findings, Section, Wrong, boolean, word};
+use super::section::{Findings, Section, ValueError, boolean, word};
 use super::text;
 use primacy_kafka::{Mechanism, Sasl, Security};
 use std::path::Path;
@@ -31,7 +31,7 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Security {
     for (has, lacks) in [("sasl", "username"), ("sasl", "password_file"), ("username", "sasl")] {
         if given(has) && !given(lacks) {
             let remedy = format!("add {lacks}, or remove {has}");
-            section.wrong(lacks, Wrong::new(format!("it is missing, and {has} is set"), remedy));
+            section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
         }
     }
     let sasl = mechanism.zip(username).zip(password).map(|((mechanism, username), password)| Sasl {
@@ -64,13 +64,13 @@ fn read_writers(section: &Section<'_>, own: Option<&Sasl>, base: &Path, warned: 
         if password.is_none() && !child.names().any(|name| name == "password_file") {
             child.wrong(
                 "password_file",
-                Wrong::new("it is missing", "name the file with the user's password"),
+                ValueError::new("it is missing", "name the file with the user's password"),
             );
         }
         let known = own.into_iter().chain(&writers);
         if let Some(twice) = username.as_ref().filter(|name| known.clone().any(|u| u.username == **name)) {
             let reason = format!("{twice} is named twice, and each owner of the mirror needs another user");
-            child.wrong("username", Wrong::new(reason, "name a user that is for nothing else"));
+            child.wrong("username", ValueError::new(reason, "name a user that is for nothing else"));
         } else if let Some(((username, password), own)) = username.zip(password).zip(own) {
             let password = password.expose().to_owned();
             writers.push(Sasl { mechanism: own.mechanism, username, password });
@@ -80,12 +80,15 @@ fn read_writers(section: &Section<'_>, own: Option<&Sasl>, base: &Path, warned: 
     if count == 1 {
         let reason =
             "it is the only one, and the next owner of the mirror must be another user than the last";
-        section.wrong("mirror_user", Wrong::new(reason, "add a second one, better a third, or remove it"));
+        section
+            .wrong("mirror_user", ValueError::new(reason, "add a second one, better a third, or remove it"));
     }
     if count > 0 && !section.names().any(|name| name == "sasl") {
         let reason = "it is set, and sasl is not: brokers would not know who writes";
-        section
-            .wrong("mirror_user", Wrong::new(reason, "add sasl, username and password_file, or remove it"));
+        section.wrong(
+            "mirror_user",
+            ValueError::new(reason, "add sasl, username and password_file, or remove it"),
+        );
     }
     writers
 }
@@ -109,11 +112,13 @@ fn read_tls(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<Arc
     let wanted = |key: &str| given(key) && (key != "tls" || asked == Some(true));
     for (has, lacks) in pairs.into_iter().filter(|(has, lacks)| wanted(has) && !given(lacks)) {
         let remedy = format!("name the PEM file, or remove {has}");
-        section.wrong(lacks, Wrong::new(format!("it is missing, and {has} is set"), remedy));
+        section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
     }
     if asked == Some(false) && given("ca_file") {
-        section
-            .wrong("tls", Wrong::new("it is false, and ca_file is set", "set it to true, or remove ca_file"));
+        section.wrong(
+            "tls",
+            ValueError::new("it is false, and ca_file is set", "set it to true, or remove ca_file"),
+        );
     }
     match tls::client(ca?, chain.zip(key)) {
         Ok(tls) => Some(Arc::new(tls)),

@@ -4,7 +4,7 @@ use super::credentials::{self, RedisAccess};
 use super::gate::{self, GateConfig};
 use super::kafka::{self, KafkaAccess};
 use super::section::{
-    self, Findings, Section, Wrong, duration, integer, parsed, plain_address, string, word,
+    self, Findings, Section, ValueError, duration, integer, parsed, plain_address, string, word,
 };
 use super::sentinel::{self, SentinelSection};
 use super::timings;
@@ -225,7 +225,7 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
     let sentinel = section.optional("sentinel", socket);
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
         let reason = format!("it is missing, and others cannot connect to {listen}");
-        section.wrong("advertise", Wrong::new(reason, "add the address that others reach this node by"));
+        section.wrong("advertise", ValueError::new(reason, "add the address that others reach this node by"));
         section.finish();
         return None;
     }
@@ -295,7 +295,7 @@ fn read_cluster(section: Section<'_>) -> Option<ClusterSection> {
     let listed = section.sections("peer");
     if section.lists_none("peer") {
         let remedy = "list the founding nodes, the same on each: [[cluster.peer]] with id, site and address";
-        section.wrong("peer", Wrong::new("no founding node is named", remedy));
+        section.wrong("peer", ValueError::new("no founding node is named", remedy));
     }
     let expected = listed.len();
     let read = listed.into_iter().enumerate().filter_map(|(n, peer)| Some((n, read_peer(peer)?)));
@@ -376,38 +376,38 @@ fn check_spread(warned: &Findings, cluster: &ClusterSection) {
     }
 }
 
-fn path(value: &Value, base: &Path) -> Result<PathBuf, Wrong> {
+fn path(value: &Value, base: &Path) -> Result<PathBuf, ValueError> {
     let text = string(value, "a path", "\"/var/lib/primacy\"")?;
     if text.is_empty() {
-        return Err(Wrong::new("it is empty", "write a path"));
+        return Err(ValueError::new("it is empty", "write a path"));
     }
     Ok(base.join(text))
 }
 
-pub(super) fn socket(value: &Value) -> Result<SocketAddr, Wrong> {
+pub(super) fn socket(value: &Value) -> Result<SocketAddr, ValueError> {
     const EXAMPLE: &str = "\"0.0.0.0:7101\"";
     let text = string(value, "an address", EXAMPLE)?;
     let remedy = || format!("write IP:PORT, such as {EXAMPLE}");
     let address: SocketAddr = text
         .parse()
-        .map_err(|_| Wrong::new(format!("{text:?} is not an IP address with a port"), remedy()))?;
+        .map_err(|_| ValueError::new(format!("{text:?} is not an IP address with a port"), remedy()))?;
     if address.port() == 0 {
-        return Err(Wrong::new("port 0 is not a fixed port", remedy()));
+        return Err(ValueError::new("port 0 is not a fixed port", remedy()));
     }
     Ok(address)
 }
 
 /// Reads a `HOST:PORT` to which other nodes can connect.
-fn dialled(value: &Value) -> Result<String, Wrong> {
+fn dialled(value: &Value) -> Result<String, ValueError> {
     const REMEDY: &str = "write HOST:PORT, such as \"10.0.0.1:7101\"";
     let text = string(value, "an address", "\"10.0.0.1:7101\"")?;
     if text.contains("://") {
-        return Err(Wrong::new(format!("{text:?} has a scheme"), REMEDY));
+        return Err(ValueError::new(format!("{text:?} has a scheme"), REMEDY));
     }
     let address = plain_address(text, REMEDY)?;
     let ip: Option<std::net::IpAddr> = address.host.parse().ok();
     if ip.is_some_and(|ip| ip.is_unspecified()) {
-        return Err(Wrong::new(format!("other nodes cannot connect to {text}"), REMEDY));
+        return Err(ValueError::new(format!("other nodes cannot connect to {text}"), REMEDY));
     }
     Ok(address.authority())
 }

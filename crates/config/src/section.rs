@@ -23,16 +23,19 @@ pub(super) fn read(path: &Path) -> Result<Table, Problems> {
 }
 
 /// Parses the text of a file. The reason of an error names the line.
-pub(super) fn parse(text: &str) -> Result<Table, Wrong> {
+pub(super) fn parse(text: &str) -> Result<Table, ValueError> {
     text.parse::<Table>().map_err(|e| {
         let before = e.span().and_then(|span| text.get(..span.start)).unwrap_or("");
         let number = before.matches('\n').count() + 1;
         let line = text.lines().nth(number - 1).unwrap_or_default();
         match text::lookalike(line) {
-            Some(Wrong { reason, remedy }) => Wrong::new(format!("line {number}: {reason}"), remedy),
-            None => {
-                Wrong::new(format!("line {number}: {}", e.message().trim().replace('\n', ", ")), NOT_TOML)
+            Some(ValueError { reason, remedy }) => {
+                ValueError::new(format!("line {number}: {reason}"), remedy)
             }
+            None => ValueError::new(
+                format!("line {number}: {}", e.message().trim().replace('\n', ", ")),
+                NOT_TOML,
+            ),
         }
     })
 }
@@ -60,14 +63,14 @@ impl Findings {
 }
 
 /// Why a value is wrong, and its remedy. The key is not part of it.
-pub(crate) struct Wrong {
+pub(crate) struct ValueError {
     pub(crate) reason: String,
     pub(crate) remedy: String,
 }
 
-impl Wrong {
-    pub(super) fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Wrong {
-        Wrong { reason: reason.into(), remedy: remedy.into() }
+impl ValueError {
+    pub(super) fn new(reason: impl Into<String>, remedy: impl Into<String>) -> ValueError {
+        ValueError { reason: reason.into(), remedy: remedy.into() }
     }
 
     /// Converts this into the only problem of a file.
@@ -107,7 +110,7 @@ impl<'a> Section<'a> {
         self.findings
     }
 
-    pub(super) fn wrong(&self, key: &str, wrong: Wrong) {
+    pub(super) fn wrong(&self, key: &str, wrong: ValueError) {
         self.findings.add(self.key(key), wrong.reason, wrong.remedy);
     }
 
@@ -120,7 +123,7 @@ impl<'a> Section<'a> {
     pub(super) fn optional<T>(
         &self,
         key: &'static str,
-        parse: impl FnOnce(&Value) -> Result<T, Wrong>,
+        parse: impl FnOnce(&Value) -> Result<T, ValueError>,
     ) -> Option<T> {
         self.asked.borrow_mut().insert(key);
         match parse(self.table.get(key)?) {
@@ -137,13 +140,13 @@ impl<'a> Section<'a> {
         &self,
         key: &'static str,
         example: &str,
-        parse: impl FnOnce(&Value) -> Result<T, Wrong>,
+        parse: impl FnOnce(&Value) -> Result<T, ValueError>,
     ) -> Option<T> {
         if self.table.contains_key(key) {
             return self.optional(key, parse);
         }
         self.asked.borrow_mut().insert(key);
-        self.wrong(key, Wrong::new("it is missing", format!("add a line such as {example}")));
+        self.wrong(key, ValueError::new("it is missing", format!("add a line such as {example}")));
         None
     }
 
@@ -159,7 +162,7 @@ impl<'a> Section<'a> {
             Value::Table(table) => Some(Section::new(self.key(key), table, self.findings)),
             other => {
                 let header = format!("write it as a table: [{}]", self.key(key));
-                self.wrong(key, Wrong::new(format!("it is {}, not a table", kind(other)), header));
+                self.wrong(key, ValueError::new(format!("it is {}, not a table", kind(other)), header));
                 None
             }
         }
@@ -173,7 +176,10 @@ impl<'a> Section<'a> {
             None => return Vec::new(),
             Some(Value::Array(items)) => items,
             Some(other) => {
-                self.wrong(key, Wrong::new(format!("it is {}, not a list of tables", kind(other)), header()));
+                self.wrong(
+                    key,
+                    ValueError::new(format!("it is {}, not a list of tables", kind(other)), header()),
+                );
                 return Vec::new();
             }
         };
@@ -204,7 +210,7 @@ impl<'a> Section<'a> {
                 let known: Vec<&str> = asked.iter().copied().collect();
                 format!("remove it; known here: {}", known.join(", "))
             };
-            self.wrong(key, Wrong::new("there is no such key", remedy));
+            self.wrong(key, ValueError::new("there is no such key", remedy));
         }
     }
 }
@@ -243,15 +249,18 @@ fn kind(value: &Value) -> &'static str {
 }
 
 /// Reads a string. `example` is a valid one.
-pub(super) fn string<'v>(value: &'v Value, what: &str, example: &str) -> Result<&'v str, Wrong> {
+pub(super) fn string<'v>(value: &'v Value, what: &str, example: &str) -> Result<&'v str, ValueError> {
     let text = value.as_str();
     text.ok_or_else(|| {
-        Wrong::new(format!("it is {}, not {what}", kind(value)), format!("write it in quotes: {example}"))
+        ValueError::new(
+            format!("it is {}, not {what}", kind(value)),
+            format!("write it in quotes: {example}"),
+        )
     })
 }
 
 /// Reads a string and parses it.
-pub(super) fn parsed<T: std::str::FromStr>(value: &Value, what: &str, example: &str) -> Result<T, Wrong>
+pub(super) fn parsed<T: std::str::FromStr>(value: &Value, what: &str, example: &str) -> Result<T, ValueError>
 where
     T::Err: std::fmt::Display,
 {
@@ -260,54 +269,59 @@ where
         // The errors of core's types have their remedy behind the first semicolon.
         let message = e.to_string();
         match message.split_once("; ") {
-            Some((reason, remedy)) => Wrong::new(reason, remedy),
-            None => Wrong::new(message, format!("write {what} such as {example}")),
+            Some((reason, remedy)) => ValueError::new(reason, remedy),
+            None => ValueError::new(message, format!("write {what} such as {example}")),
         }
     })
 }
 
 /// Parses an address whose error must not suggest TLS.
-pub(super) fn plain_address(text: &str, remedy: &str) -> Result<Address, Wrong> {
-    text.parse()
-        .map_err(|e: AddressError| Wrong::new(format!("{text:?} is not an address: {}", e.reason), remedy))
+pub(super) fn plain_address(text: &str, remedy: &str) -> Result<Address, ValueError> {
+    text.parse().map_err(|e: AddressError| {
+        ValueError::new(format!("{text:?} is not an address: {}", e.reason), remedy)
+    })
 }
 
 /// Reads a whole number within a range.
-pub(super) fn integer(value: &Value, min: u64, max: u64) -> Result<u64, Wrong> {
+pub(super) fn integer(value: &Value, min: u64, max: u64) -> Result<u64, ValueError> {
     let remedy = || format!("write a whole number from {min} to {max}, without quotes");
     let number = value
         .as_integer()
-        .ok_or_else(|| Wrong::new(format!("it is {}, not a whole number", kind(value)), remedy()))?;
+        .ok_or_else(|| ValueError::new(format!("it is {}, not a whole number", kind(value)), remedy()))?;
     let fits = u64::try_from(number).ok().filter(|n| (min..=max).contains(n));
-    fits.ok_or_else(|| Wrong::new(format!("{number} is out of range"), remedy()))
+    fits.ok_or_else(|| ValueError::new(format!("{number} is out of range"), remedy()))
 }
 
 /// Reads `true` or `false`.
-pub(super) fn boolean(value: &Value) -> Result<bool, Wrong> {
+pub(super) fn boolean(value: &Value) -> Result<bool, ValueError> {
     let wrong = || {
-        Wrong::new(format!("it is {}, not true or false", kind(value)), "write true or false, without quotes")
+        ValueError::new(
+            format!("it is {}, not true or false", kind(value)),
+            "write true or false, without quotes",
+        )
     };
     value.as_bool().ok_or_else(wrong)
 }
 
 /// Reads one of the given words.
-pub(super) fn word<T: Copy>(value: &Value, words: &[(&str, T)]) -> Result<T, Wrong> {
+pub(super) fn word<T: Copy>(value: &Value, words: &[(&str, T)]) -> Result<T, ValueError> {
     let listed: Vec<String> = words.iter().map(|(word, _)| format!("{word:?}")).collect();
     let text = string(value, "a word", &listed.join(" or "))?;
     let found = words.iter().find(|(word, _)| *word == text).map(|(_, meaning)| *meaning);
-    found
-        .ok_or_else(|| Wrong::new(format!("{text:?} is not known"), format!("write {}", listed.join(" or "))))
+    found.ok_or_else(|| {
+        ValueError::new(format!("{text:?} is not known"), format!("write {}", listed.join(" or ")))
+    })
 }
 
 const DURATION_MAX: Duration = Duration::from_hours(24);
 
 /// Reads a duration with its unit, above zero and at most a day.
-pub(super) fn duration(value: &Value, example: &str) -> Result<Duration, Wrong> {
+pub(super) fn duration(value: &Value, example: &str) -> Result<Duration, ValueError> {
     let text = string(value, "a duration", example)?;
     duration_of(text.trim(), example)
 }
 
-pub(super) fn duration_of(text: &str, example: &str) -> Result<Duration, Wrong> {
+pub(super) fn duration_of(text: &str, example: &str) -> Result<Duration, ValueError> {
     duration_up_to(text, example, (DURATION_MAX, "a day"))
 }
 
@@ -316,16 +330,16 @@ pub(super) fn duration_up_to(
     text: &str,
     example: &str,
     (max, max_words): (Duration, &str),
-) -> Result<Duration, Wrong> {
+) -> Result<Duration, ValueError> {
     let remedy = |what| format!("write {what}, such as {example}");
     let parsed = humantime::parse_duration(text).map_err(|e| {
-        Wrong::new(format!("{text:?} is not a duration: {e}"), remedy("a number with its unit"))
+        ValueError::new(format!("{text:?} is not a duration: {e}"), remedy("a number with its unit"))
     })?;
     if parsed.is_zero() {
-        return Err(Wrong::new("it is zero", remedy("a longer time")));
+        return Err(ValueError::new("it is zero", remedy("a longer time")));
     }
     if parsed > max {
-        return Err(Wrong::new(format!("{text} is longer than {max_words}"), remedy("a shorter time")));
+        return Err(ValueError::new(format!("{text} is longer than {max_words}"), remedy("a shorter time")));
     }
     Ok(parsed)
 }

@@ -2,7 +2,7 @@
 
 use super::credentials::{Secret, read_password, read_username};
 use super::node::NodeSection;
-use super::section::{Findings, Section, Wrong, boolean, duration, plain_address, string};
+use super::section::{Findings, Section, ValueError, boolean, duration, plain_address, string};
 use super::tls::{TlsMode, TlsSection};
 use primacy_core::Address;
 use std::path::Path;
@@ -42,11 +42,13 @@ pub(super) fn read(
         section.optional("tls", boolean).unwrap_or(tls.is_some_and(|tls| tls.mode == TlsMode::Require));
     let stale_max = section.optional("stale_max", |v| duration(v, "\"3s\"")).unwrap_or(STALE_MAX);
     if username.is_some() && !section.names().any(|key| key == "password_file") {
-        section.wrong("username", Wrong::new("a user needs a password", "add password_file"));
+        section.wrong("username", ValueError::new("a user needs a password", "add password_file"));
     }
     if needs_tls && tls.is_none() {
-        section
-            .wrong("tls", Wrong::new("this node has no certificate", "add the section [tls], or correct it"));
+        section.wrong(
+            "tls",
+            ValueError::new("this node has no certificate", "add the section [tls], or correct it"),
+        );
     }
     if is_given && node.is_some_and(|node| node.sentinel.is_none()) {
         section.findings().add(
@@ -69,6 +71,6 @@ pub(super) fn read(
 }
 
 /// Reads an address that clients are told.
-pub(super) fn announced(value: &Value) -> Result<Address, Wrong> {
+pub(super) fn announced(value: &Value) -> Result<Address, ValueError> {
     plain_address(string(value, "an address", "\"redis.east.example:6379\"")?, "write HOST:PORT")
 }

@@ -1,7 +1,7 @@
 //! The sections of `groups.toml` that belong to no group.
 
 use super::groups::texts;
-use super::section::{Section, Wrong, parsed, string, word};
+use super::section::{Section, ValueError, parsed, string, word};
 use primacy_core::run::Window;
 use primacy_core::{AccessRole, DrillPlan, Grant, GroupPattern, Identity};
 use toml::Value;
@@ -28,8 +28,9 @@ fn read_drill(section: Section<'_>) -> Option<DrillPlan> {
         let time = humantime::parse_duration(text)
             .ok()
             .filter(|time| (1..=3_660 * 86_400).contains(&time.as_secs()));
-        let wrong =
-            || Wrong::new(format!("{text:?} is no duration from 1s to 3660d"), "write one such as \"30d\"");
+        let wrong = || {
+            ValueError::new(format!("{text:?} is no duration from 1s to 3660d"), "write one such as \"30d\"")
+        };
         time.map(|time| time.as_millis() as u64).ok_or_else(wrong)
     };
     let groups = section.required("groups", "groups = [\"*\"]", patterns);
@@ -59,7 +60,7 @@ fn read_grant(section: Section<'_>) -> Option<Vec<Grant>> {
     Some(groups.into_iter().map(|groups| Grant { identity: identity.clone(), role, groups }).collect())
 }
 
-fn patterns(value: &Value) -> Result<Vec<GroupPattern>, Wrong> {
+fn patterns(value: &Value) -> Result<Vec<GroupPattern>, ValueError> {
     let texts = texts(value, "patterns", "[\"features\", \"shop-*\"]")?;
     texts.into_iter().map(|text| parsed(&Value::from(text), "a pattern", "\"shop-*\"")).collect()
 }

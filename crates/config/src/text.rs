@@ -5,37 +5,37 @@
 //! unhelpful error. The idea: all configuration, passwords and certificates are read here. The result is
 //! either the text that the operator sees, or a refusal that names the cause.
 
-use super::section::Wrong;
+use super::section::ValueError;
 use std::path::Path;
 
 const SAVE_AS_UTF8: &str = "save the file as UTF-8";
 
 /// Reads the text of a file. Messages call the file `name`.
-pub(super) fn read(file: &Path, name: &str) -> Result<String, Wrong> {
+pub(super) fn read(file: &Path, name: &str) -> Result<String, ValueError> {
     decode(&read_bytes(file, name)?, name)
 }
 
-fn read_bytes(file: &Path, name: &str) -> Result<Vec<u8>, Wrong> {
+fn read_bytes(file: &Path, name: &str) -> Result<Vec<u8>, ValueError> {
     std::fs::read(file).map_err(|e| {
         let remedy = "name a file that exists and that this user may read";
-        Wrong::new(format!("{name} cannot be read: {e}"), remedy)
+        ValueError::new(format!("{name} cannot be read: {e}"), remedy)
     })
 }
 
 /// Reads a file with one line: a password. Blanks around it are ignored.
-pub(super) fn read_line(file: &Path) -> Result<String, Wrong> {
+pub(super) fn read_line(file: &Path) -> Result<String, ValueError> {
     let name = file.display().to_string();
     let text = read(file, &name)?;
     let line = text.trim();
     if line.is_empty() {
-        return Err(Wrong::new(format!("{name} is empty"), "write the password into the file"));
+        return Err(ValueError::new(format!("{name} is empty"), "write the password into the file"));
     }
     if line.contains(['\n', '\r']) {
         let reason = format!("{name} has more than one line");
-        return Err(Wrong::new(reason, "write the password alone into the file"));
+        return Err(ValueError::new(reason, "write the password alone into the file"));
     }
     match line.chars().find(|c| is_invisible(*c)) {
-        Some(c) => Err(Wrong::new(
+        Some(c) => Err(ValueError::new(
             format!("{name} has an invisible character, {}", code(c)),
             "write it anew, by `openssl rand -hex 32` for instance, or delete that character",
         )),
@@ -44,7 +44,7 @@ pub(super) fn read_line(file: &Path) -> Result<String, Wrong> {
 }
 
 /// Reads a PEM file. The text around its blocks may have any encoding.
-pub(super) fn read_pem(file: &Path) -> Result<Vec<u8>, Wrong> {
+pub(super) fn read_pem(file: &Path) -> Result<Vec<u8>, ValueError> {
     let name = file.display().to_string();
     let bytes = read_bytes(file, &name)?;
     if is_marked(&bytes) { decode(&bytes, &name).map(String::into_bytes) } else { Ok(bytes) }
@@ -55,38 +55,38 @@ fn is_marked(bytes: &[u8]) -> bool {
     [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(mark))
 }
 
-fn decode(bytes: &[u8], name: &str) -> Result<String, Wrong> {
+fn decode(bytes: &[u8], name: &str) -> Result<String, ValueError> {
     let text = match bytes {
         [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes, name)?,
         [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes, name)?,
         [0xef, 0xbb, 0xbf, text @ ..] | text => utf8(text, name)?,
     };
     if text.contains('\0') {
-        return Err(Wrong::new(format!("{name} is not UTF-8, but UTF-16 or no text"), SAVE_AS_UTF8));
+        return Err(ValueError::new(format!("{name} is not UTF-8, but UTF-16 or no text"), SAVE_AS_UTF8));
     }
     // Some editors end each line with a carriage return alone.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-fn utf8(text: &[u8], name: &str) -> Result<String, Wrong> {
+fn utf8(text: &[u8], name: &str) -> Result<String, ValueError> {
     std::str::from_utf8(text).map(str::to_owned).map_err(|e| {
         let line = text[..e.valid_up_to()].split(|byte| *byte == b'\n').count();
         let reason = format!("{name} has a character in line {line} that is not UTF-8, but perhaps Latin-1");
-        Wrong::new(reason, SAVE_AS_UTF8)
+        ValueError::new(reason, SAVE_AS_UTF8)
     })
 }
 
-fn utf16(text: &[u8], unit: fn([u8; 2]) -> u16, name: &str) -> Result<String, Wrong> {
+fn utf16(text: &[u8], unit: fn([u8; 2]) -> u16, name: &str) -> Result<String, ValueError> {
     let (units, rest) = text.as_chunks::<2>();
     let text = String::from_utf16(&units.iter().map(|bytes| unit(*bytes)).collect::<Vec<_>>());
     let damaged =
-        || Wrong::new(format!("{name} begins as UTF-16 and goes on in another encoding"), SAVE_AS_UTF8);
+        || ValueError::new(format!("{name} begins as UTF-16 and goes on in another encoding"), SAVE_AS_UTF8);
     text.ok().filter(|_| rest.is_empty()).ok_or_else(damaged)
 }
 
 /// The first character outside quotes that resembles a character of TOML but has no meaning there, with its
 /// remedy.
-pub(super) fn lookalike(line: &str) -> Option<Wrong> {
+pub(super) fn lookalike(line: &str) -> Option<ValueError> {
     let mut quote = None;
     for c in line.chars() {
         match (quote, c) {
@@ -100,18 +100,21 @@ pub(super) fn lookalike(line: &str) -> Option<Wrong> {
     None
 }
 
-fn stray(c: char) -> Wrong {
+fn stray(c: char) -> ValueError {
     let code = code(c);
     if c.is_whitespace() {
-        return Wrong::new(format!("the space before or after a word is {code}"), "type an ordinary space");
+        return ValueError::new(
+            format!("the space before or after a word is {code}"),
+            "type an ordinary space",
+        );
     }
     if is_invisible(c) {
-        return Wrong::new(
+        return ValueError::new(
             format!("it has an invisible character, {code}"),
             "delete it, or type the line anew",
         );
     }
-    Wrong::new(
+    ValueError::new(
         format!("{c} ({code}) means nothing here"),
         "type the ordinary character: text stands in straight quotes, as in site = \"east\"",
     )

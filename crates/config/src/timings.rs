@@ -1,6 +1,6 @@
 //! The timings of a cluster: a profile, overrides for each value, and the conditions that make leases safe.
 
-use super::section::{Section, Wrong, duration, duration_of, string, word};
+use super::section::{Section, ValueError, duration, duration_of, string, word};
 use primacy_core::view::SafetyTimes;
 use primacy_core::{Profile, Timings};
 use std::time::Duration;
@@ -47,16 +47,19 @@ pub(super) fn read(cluster: &Section<'_>) -> (Profile, Timings) {
 }
 
 /// Reads a range such as `"300ms..600ms"`.
-fn election(value: &Value) -> Result<(Duration, Duration), Wrong> {
+fn election(value: &Value) -> Result<(Duration, Duration), ValueError> {
     const EXAMPLE: &str = "\"300ms..600ms\"";
     let text = string(value, "a range of durations", EXAMPLE)?;
     let (min, max) = text.split_once("..").ok_or_else(|| {
-        Wrong::new(format!("{text:?} is not a range"), format!("write the least and the most: {EXAMPLE}"))
+        ValueError::new(
+            format!("{text:?} is not a range"),
+            format!("write the least and the most: {EXAMPLE}"),
+        )
     })?;
     let (min, max) = (duration_of(min.trim(), "\"300ms\"")?, duration_of(max.trim(), "\"600ms\"")?);
     if min >= max {
         let reason = format!("{} is not below {}", show(min), show(max));
-        return Err(Wrong::new(
+        return Err(ValueError::new(
             reason,
             format!("write the least first, and leave room for chance: {EXAMPLE}"),
         ));
@@ -76,7 +79,7 @@ fn check(cluster: &Section<'_>, t: &Timings) {
         );
         let remedy =
             "lower heartbeat or raise election, so that a follower misses three heartbeats before it acts";
-        cluster.wrong("heartbeat", Wrong::new(reason, remedy));
+        cluster.wrong("heartbeat", ValueError::new(reason, remedy));
     }
     let renewals = t.lease_renew * 3;
     if renewals > t.lease_ttl {
@@ -88,7 +91,7 @@ fn check(cluster: &Section<'_>, t: &Timings) {
         );
         cluster.wrong(
             "lease_renew",
-            Wrong::new(reason, "lower lease_renew or raise lease_ttl, so that two renewals may fail"),
+            ValueError::new(reason, "lower lease_renew or raise lease_ttl, so that two renewals may fail"),
         );
     }
     let handover = t.lease_renew + t.election_max * 2 + t.rtt;
@@ -102,7 +105,7 @@ fn check(cluster: &Section<'_>, t: &Timings) {
             show(handover)
         );
         let remedy = "raise lease_ttl or lower election, so that the loss of the leader's site stops no healthy primary";
-        cluster.wrong("lease_ttl", Wrong::new(reason, remedy));
+        cluster.wrong("lease_ttl", ValueError::new(reason, remedy));
     }
 }
 

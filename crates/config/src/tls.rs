@@ -1,7 +1,7 @@
 //! `[tls]`: the certificates with which nodes and their clients prove who they are.
 
 use super::credentials::{file_of, warn_if_open};
-use super::section::{Findings, Section, Wrong, string, word};
+use super::section::{Findings, Section, ValueError, string, word};
 use super::{Problem, text};
 use primacy_core::NodeId;
 use primacy_runtime::wall;
@@ -52,7 +52,7 @@ impl TlsFiles {
     /// The first file that cannot be read.
     pub fn read(&self) -> Result<Pems, Unusable> {
         let read = |key, file: &PathBuf| {
-            text::read_pem(file).map_err(|Wrong { reason, remedy }| Unusable { key, reason, remedy })
+            text::read_pem(file).map_err(|ValueError { reason, remedy }| Unusable { key, reason, remedy })
         };
         let own = self.own.as_ref().map(|(cert, key)| Ok((read("cert_file", cert)?, read("key_file", key)?)));
         let crl = self.crl.as_ref().map(|file| read("crl_file", file));
@@ -85,7 +85,7 @@ pub(super) fn names(section: &Section<'_>, cluster: &str) -> Option<NodeNames> {
     let template = |text: &str| {
         let remedy = format!("write a host name with {{id}} in it, such as {EXAMPLE}");
         NodeNames::new(text)
-            .ok_or_else(|| Wrong::new(format!("{text:?} gives no host name for each node"), remedy))
+            .ok_or_else(|| ValueError::new(format!("{text:?} gives no host name for each node"), remedy))
     };
     let given = section.optional("node_name", |v| template(string(v, "a host name", EXAMPLE)?));
     if section.names().any(|key| key == "node_name") {
@@ -115,7 +115,7 @@ pub(super) fn read(
         let (files, names) = (TlsFiles { ca: ca?, own: Some((cert?, key.clone()?)), crl }, names?);
         let node = own?.0;
         let present = files.read().and_then(|pems| of_node(&pems, node, &names));
-        let present = present.map_err(|e| section.wrong(e.key, Wrong::new(e.reason, e.remedy))).ok()?;
+        let present = present.map_err(|e| section.wrong(e.key, ValueError::new(e.reason, e.remedy))).ok()?;
         warn_if_open(&section, "key_file", &key?, warned);
         if present.ends_at().since(wall()) < RENEW_BEFORE {
             let reason = format!("it ends on {}, or its authority does", present.ends_at());

@@ -1,7 +1,7 @@
 //! `[[webhook]]`: where the leader sends alerts.
 
 use super::credentials::{Secret, file_of, warn_if_open};
-use super::section::{Findings, Section, Wrong, duration, parsed, string, word};
+use super::section::{Findings, Section, ValueError, duration, parsed, string, word};
 use super::text;
 use hyper::Uri;
 use primacy_core::GroupName;
@@ -39,7 +39,7 @@ pub(super) fn read_all(root: &Section<'_>, base: &Path, warned: &Findings) -> Ve
     {
         root.wrong(
             "webhook",
-            Wrong::new(format!("two have the name {}", twice.name), "give each its own name"),
+            ValueError::new(format!("two have the name {}", twice.name), "give each its own name"),
         );
     }
     all
@@ -56,7 +56,10 @@ fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Option<Webhook>
         };
         let url = string(v, "a URL", EXAMPLE)?.parse().ok().filter(is_usable);
         url.ok_or_else(|| {
-            Wrong::new("it is no http or https URL without a user", format!("write one such as {EXAMPLE}"))
+            ValueError::new(
+                "it is no http or https URL without a user",
+                format!("write one such as {EXAMPLE}"),
+            )
         })
     });
     let is_alertmanager =
@@ -83,13 +86,13 @@ fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Option<Webhook>
     })
 }
 
-fn client(ca_file: &Path) -> Result<Arc<ClientConfig>, Wrong> {
+fn client(ca_file: &Path) -> Result<Arc<ClientConfig>, ValueError> {
     let (pem, mut roots) = (text::read_pem(ca_file)?, RootCertStore::empty());
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
     let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let builder = builder.with_safe_default_protocol_versions().ok().filter(|_| !roots.is_empty());
     let wrong = || {
-        Wrong::new(
+        ValueError::new(
             format!("{} has no certificate", ca_file.display()),
             "name the authority of the receiver, as PEM",
         )

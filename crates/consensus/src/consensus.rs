@@ -5,12 +5,12 @@ use crate::leadership::LeadershipView;
 use crate::machine::{Machine, Replica};
 use crate::membership::{Membership, change};
 use crate::network::Network;
-use crate::propose::Committed;
+use crate::propose::CommitResult;
 use crate::reads::{self, Reads};
 use crate::service::{MESSAGE_BYTES_MAX, RaftService, Service};
 use crate::{
-    ChangeError, Config, Grpc, Halted, LeaderHint, Link, Peer, Plain, ProposeError, ReadError, StartError,
-    Transport,
+    ChangeError, Config, Grpc, HaltReason, LeaderHint, Link, Peer, Plain, ProposeError, ReadError,
+    StartError, Transport,
 };
 use crate::{founding, leadership, promise, succession, upkeep};
 use openraft::Raft;
@@ -143,7 +143,7 @@ impl Consensus {
     }
 
     /// Why this node stopped taking part; none while it takes part. The process should end when this is set.
-    pub fn halted(&self) -> watch::Receiver<Option<Halted>> {
+    pub fn halted(&self) -> watch::Receiver<Option<HaltReason>> {
         self.0.core.halted()
     }
 
@@ -157,7 +157,7 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`]. The command may be committed only after [`ProposeError::OutcomeUnknown`].
-    pub async fn propose(&self, command: Command, within: Duration) -> Result<Committed, ProposeError> {
+    pub async fn propose(&self, command: Command, within: Duration) -> Result<CommitResult, ProposeError> {
         self.0.core.propose(Proposal::from(command), within).await
     }
 

@@ -5,7 +5,7 @@ use crate::confirmed::Confirmations;
 use crate::echo::{FollowerAnswer, FollowerClock};
 use crate::machine::{Machine, Replica};
 use crate::transport::IdleConnection;
-use crate::{Config, Halted, LeaderHint, Link, Peer, Transport};
+use crate::{Config, HaltReason, LeaderHint, Link, Peer, Transport};
 use openraft::Raft;
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -142,7 +142,7 @@ pub(crate) struct Core {
     open: AtomicBool,
     /// Until when a leader may rely on a promise that this node gave before its restart. None for a new node.
     pub(crate) promised_until: Option<Moment>,
-    halted: watch::Sender<Option<Halted>>,
+    halted: watch::Sender<Option<HaltReason>>,
     /// What is missing to found the cluster, as of the last round of questions.
     waits_for: Mutex<Option<String>>,
     /// The term whose leadership this node is transferring. Its lease no longer counts in that term.
@@ -204,16 +204,16 @@ impl Core {
         if self.is_open() { None } else { lacking() }
     }
 
-    pub(crate) fn halted(&self) -> watch::Receiver<Option<Halted>> {
+    pub(crate) fn halted(&self) -> watch::Receiver<Option<HaltReason>> {
         self.halted.subscribe()
     }
 
-    pub(crate) fn halt_reason(&self) -> Option<Halted> {
+    pub(crate) fn halt_reason(&self) -> Option<HaltReason> {
         self.halted.borrow().clone()
     }
 
     /// Stops taking part, for good.
-    pub(crate) fn halt(&self, why: Halted) {
+    pub(crate) fn halt(&self, why: HaltReason) {
         self.open.store(false, Ordering::Release);
         self.halted.send_if_modified(|held| {
             let first = held.is_none();

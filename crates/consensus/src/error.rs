@@ -30,7 +30,7 @@ pub enum StartError {
     },
     /// The cluster has registered another data directory for this node.
     #[error(transparent)]
-    Halted(#[from] Halted),
+    Halted(#[from] HaltReason),
     /// openraft did not start.
     #[error("consensus cannot start: {reason}")]
     Fatal {
@@ -41,7 +41,7 @@ pub enum StartError {
 
 /// Why a running node stopped taking part. It answers no more requests; the process should end.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Halted {
+pub enum HaltReason {
     /// The data directory was emptied or exchanged, so this node has forgotten its votes.
     #[error("the cluster registered another data directory for node {node}; join under a new id")]
     KnownElsewhere {

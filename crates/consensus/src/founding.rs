@@ -8,7 +8,7 @@
 //! node's data directory. If the request names another directory, this one was emptied.
 
 use crate::context::{Core, Identity};
-use crate::{Halted, Peer};
+use crate::{HaltReason, Peer};
 use futures::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
 use primacy_core::NodeId;
@@ -102,9 +102,9 @@ impl Identity {
 
     /// Asks the founding nodes once before an empty node starts, so that a node with an emptied data
     /// directory fails at its start.
-    pub(crate) async fn refuse_emptied(&self) -> Result<(), Halted> {
+    pub(crate) async fn refuse_emptied(&self) -> Result<(), HaltReason> {
         match self.ask_founders().await {
-            FoundingStatus::Emptied => Err(Halted::KnownElsewhere { node: self.node() }),
+            FoundingStatus::Emptied => Err(HaltReason::KnownElsewhere { node: self.node() }),
             FoundingStatus::NoCluster
             | FoundingStatus::ClusterExists
             | FoundingStatus::Unclear { .. }
@@ -121,7 +121,7 @@ pub(crate) async fn settle(core: Arc<Core>) {
         let finding = core.identity.ask_founders().await;
         core.waits_for(lacking(&core, &finding));
         match finding {
-            FoundingStatus::Emptied => return core.halt(Halted::KnownElsewhere { node: core.node() }),
+            FoundingStatus::Emptied => return core.halt(HaltReason::KnownElsewhere { node: core.node() }),
             FoundingStatus::NoCluster => return found(&core).await,
             FoundingStatus::ClusterExists
             | FoundingStatus::Unclear { .. }
@@ -173,7 +173,7 @@ async fn found(core: &Core) {
         Ok(()) => tracing::info!(node = %core.node(), "founds the cluster"),
         // A leader has contacted this node in the meantime.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-        Err(error) => return core.halt(Halted::Fatal { reason: error.to_string() }),
+        Err(error) => return core.halt(HaltReason::Fatal { reason: error.to_string() }),
     }
     core.open();
 }

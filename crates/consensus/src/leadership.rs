@@ -1,7 +1,7 @@
 //! Publishes the present leader to the rest of the node.
 
 use crate::context::{Core, leader_in};
-use crate::{Halted, LeaderHint};
+use crate::{HaltReason, LeaderHint};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -51,7 +51,7 @@ pub(crate) async fn publish(core: Arc<Core>, views: watch::Sender<LeadershipView
         Ok(()) => "it ended".to_owned(),
         Err(fatal) => fatal.to_string(),
     });
-    core.halt(Halted::Fatal { reason });
+    core.halt(HaltReason::Fatal { reason });
 }
 
 fn log_change(core: &Core, before: &LeadershipView, now: &LeadershipView) {

@@ -39,10 +39,10 @@ mod upkeep;
 
 pub use config::{Config, Peer, Timings};
 pub use consensus::Consensus;
-pub use error::{ChangeError, Halted, LeaderHint, ProposeError, ReadError, StartError};
+pub use error::{ChangeError, HaltReason, LeaderHint, ProposeError, ReadError, StartError};
 pub use leadership::LeadershipView;
 pub use membership::{Member, Membership};
-pub use propose::Committed;
+pub use propose::CommitResult;
 pub use service::{ProvenNode, RaftService};
 pub use transport::{
     Dial, Grpc, IdleConnection, Link, Plain, Replies, Reply, Requests, Transport, connector,

@@ -19,7 +19,7 @@ const RETRY_MAX: Duration = Duration::from_millis(50);
 
 /// The result of a command that is committed and applied on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct CommitResult {
     /// A read at this revision or a later one sees what the command did. The unchanged revision when nothing
     /// changed.
     pub revision: Revision,
@@ -40,7 +40,7 @@ impl Core {
         &self,
         proposal: Proposal,
         within: Duration,
-    ) -> Result<Committed, ProposeError> {
+    ) -> Result<CommitResult, ProposeError> {
         let deadline = primacy_runtime::now().after(within);
         let term = self.metrics(|m| self.leads(m)).ok_or_else(|| self.not_leader())?;
         let mut pause = RETRY_FIRST;
@@ -48,7 +48,7 @@ impl Core {
             match self.attempt(proposal.clone(), term, deadline).await {
                 Attempt::Applied(applied) => {
                     let events = applied.outcome?;
-                    return Ok(Committed { revision: applied.revision, events });
+                    return Ok(CommitResult { revision: applied.revision, events });
                 }
                 Attempt::Failed(error) => return Err(error),
                 Attempt::NoLease => {

@@ -21,13 +21,13 @@ pub use condition::{Condition, DataMark, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use growth::Growth;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
-pub use mirror::{Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport};
+pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, OrphanExport};
 pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use rate::StreamRate;
 pub use reports::{GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use turns::{TURN_COVERED, Turns};
-pub use unlinked::Unlinked;
+pub use unlinked::UnlinkedStandby;
 
 use crate::{
     AccessFailure, ActionKey, Group, GroupName, Lineage, MemberName, Moment, NodeId, SiteName, State, Term,
@@ -226,7 +226,7 @@ pub struct View {
     /// How the stream of a group's primary grew until its last answer.
     pub growth: BTreeMap<GroupName, Growth>,
     /// The standbys that have no link to a source.
-    pub unlinked: BTreeMap<(GroupName, MemberName), Unlinked>,
+    pub unlinked: BTreeMap<(GroupName, MemberName), UnlinkedStandby>,
     /// How long the event loop of a group's primary takes for a turn.
     pub turns: BTreeMap<GroupName, Turns>,
     /// The actions that run now.

@@ -4,7 +4,7 @@ use crate::common;
 use crate::common::RedisKeys;
 use primacy_core::apply::check_groups;
 use primacy_core::{
-    BlockReason, Blocked, Command, Durability, Event, FailoverMode, FencePolicy, GroupKind, GroupName,
+    Block, BlockReason, Command, Durability, Event, FailoverMode, FencePolicy, GroupKind, GroupName,
     GroupSpec, Lineage, MemberName, MemberSpec, MirrorSpec, Phase, Position, Probe, Rejected, SiteName,
     StartTransition, State, WallTime,
 };
@@ -156,7 +156,7 @@ fn kafka_groups_need_brokers_and_topics() {
             g.kind = GroupKind::Kafka(primacy_core::KafkaSpec {
                 durability: Durability::Site,
                 mirror: g.mirror().unwrap().clone(),
-            })
+            });
         },
         "kafka.events.durability",
         "does not hold the answers",
@@ -295,7 +295,7 @@ fn a_member_that_keeps_the_first_primary_fenced_can_be_replaced() {
     assert!(refusal(&later, std::slice::from_ref(&other)).contains("TransitionInProgress"));
     let reason = BlockReason::FenceUnproven { member: redis().members[1].name.clone() };
     let group = later.groups.get_mut(&redis().name).unwrap();
-    group.blocked = Some(Blocked { reason, since: WallTime(0) });
+    group.blocked = Some(Block { reason, since: WallTime(0) });
     assert_eq!(check_groups(&later, &[other], false), Ok(()));
 
     // The first member has replaced this one. The fence is proven for the server at the old address.

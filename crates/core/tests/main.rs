@@ -1,9 +1,9 @@
 //! The rules.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod admin;
 mod common;
 mod configuration;
-mod oversight;
 mod placement;
 mod properties;
 mod rules;

@@ -4,7 +4,7 @@ use crate::common;
 use primacy_core::placement::{STAYS, better_leader};
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
 use primacy_core::{
-    BlockReason, Blocked, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, MemberName, MemberSpec,
+    Block, BlockReason, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, MemberName, MemberSpec,
     Moment, NodeId, Position, Primary, Probe, Revision, SiteName, State, WallTime,
 };
 use std::collections::VecDeque;
@@ -248,11 +248,11 @@ fn a_leader_stays_while_a_group_is_in_trouble() -> Result {
     assert_eq!(better_leader(&state, &view, late), None, "the primary is silent");
     let group = state.groups.get_mut(&name).ok_or("it was just added")?;
     let no_candidate = BlockReason::NoCandidate { detail: "north loads its data".to_owned() };
-    group.blocked = Some(Blocked { reason: no_candidate, since: WallTime(0) });
+    group.blocked = Some(Block { reason: no_candidate, since: WallTime(0) });
     assert_eq!(better_leader(&state, &view, late), None, "north may be ready soon");
     let group = state.groups.get_mut(&name).ok_or("it was just added")?;
     let by_hand = BlockReason::ManualFailover { member: MemberName::new("east")? };
-    group.blocked = Some(Blocked { reason: by_hand, since: WallTime(0) });
+    group.blocked = Some(Block { reason: by_hand, since: WallTime(0) });
     assert_eq!(better_leader(&state, &view, late), Some(NodeId(2)), "the group waits for an operator");
     Ok(())
 }

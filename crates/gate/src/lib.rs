@@ -30,4 +30,4 @@ pub use connection::keep_alive;
 pub use gate::{Gate, GateOptions};
 pub use scanner::{Findings, NewScanner, ReplyScanner};
 pub use stats::{ConnectionSlot, Counters, GateStats, add};
-pub use upstream::{DurabilityTracker, EVERYTHING, Passing, StreamEnd, Upstream};
+pub use upstream::{DurabilityTracker, EVERYTHING, RelayMode, StreamEnd, Upstream};

@@ -3,7 +3,7 @@
 use crate::held_replies::HeldReplies;
 use crate::scanner::{NewScanner, Scanner};
 use crate::stats::{Counters, add};
-use crate::upstream::{Passing, Upstream};
+use crate::upstream::{RelayMode, Upstream};
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{Address, Epoch, Moment};
 use primacy_runtime::{Task, now, spawn};
@@ -39,11 +39,11 @@ pub(crate) enum Stage {
 }
 
 impl Stage {
-    fn of(passing: Passing) -> Stage {
+    fn of(passing: RelayMode) -> Stage {
         match passing {
-            Passing::All => Stage::Serving,
-            Passing::Replies => Stage::Draining,
-            Passing::HeldReplies => Stage::Closing,
+            RelayMode::All => Stage::Serving,
+            RelayMode::Replies => Stage::Draining,
+            RelayMode::HeldReplies => Stage::Closing,
         }
     }
 }
@@ -153,7 +153,7 @@ impl UpstreamSession {
     pub(crate) fn continues(&self, upstream: &Upstream) -> bool {
         let goes_on = match self.stage() {
             Stage::Serving | Stage::Draining => true,
-            Stage::Finishing | Stage::Closing => upstream.passing == Passing::HeldReplies,
+            Stage::Finishing | Stage::Closing => upstream.passing == RelayMode::HeldReplies,
         };
         goes_on
             && !self.ended.load(Ordering::SeqCst)

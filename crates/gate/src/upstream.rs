@@ -32,19 +32,19 @@ pub struct Upstream {
     /// every connection. Another tracker decides at once about the replies that are already held.
     pub hold: Option<Arc<dyn DurabilityTracker>>,
     /// What passes. Everything, if `hold` is `None`.
-    pub passing: Passing,
+    pub passing: RelayMode,
     /// Finds the replies that must not pass; `None`: there are no such replies.
     pub scanner: Option<NewScanner>,
 }
 
 /// What passes through a gate that holds replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Passing {
+pub enum RelayMode {
     /// Requests and replies.
     #[default]
     All,
     /// Replies alone, once they are durable: the target is being replaced. The gate reads no request and
-    /// accepts no new connection. [`Passing::All`] resumes every connection. The upstream of the next target
+    /// accepts no new connection. [`RelayMode::All`] resumes every connection. The upstream of the next target
     /// ends each of them after its last reply.
     Replies,
     /// Only replies that are held already, once they are durable: the target is lost. A connection without
@@ -181,7 +181,7 @@ impl UpstreamController {
                     self.present().session = None;
                     self.retire(session, upstream.as_ref());
                 }
-                if let Some(upstream) = upstream.filter(|upstream| upstream.passing == Passing::All) {
+                if let Some(upstream) = upstream.filter(|upstream| upstream.passing == RelayMode::All) {
                     self.open(upstream);
                 }
             }

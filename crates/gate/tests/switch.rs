@@ -6,7 +6,7 @@ use crate::common::{
     TestGate, WordScanner, eventually, held_upstream_to, in_time, read_to_the_end, server, soon,
 };
 use primacy_core::Epoch;
-use primacy_gate::{EVERYTHING, Passing, StreamEnd, Upstream};
+use primacy_gate::{EVERYTHING, RelayMode, StreamEnd, Upstream};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ impl SwitchFixture {
         SwitchFixture { fixture, upstream, tracker, questions, client, target }
     }
 
-    fn turn_to(&self, passing: Passing) {
+    fn turn_to(&self, passing: RelayMode) {
         self.fixture.upstream.send(Some(Upstream { passing, ..self.upstream.clone() }));
     }
 
@@ -69,7 +69,7 @@ async fn during_a_switchover_replies_pass_and_requests_do_not() {
     let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"popped").await.unwrap();
     scene.answer(Ok(StreamEnd::At(100))).await;
-    scene.turn_to(Passing::Replies);
+    scene.turn_to(RelayMode::Replies);
     eventually("the gate to be shut", async || scene.fixture.gate.is_closed()).await;
     scene.client.write_all(b"next request").await.unwrap();
     scene.tracker.cover_up_to(100);
@@ -89,12 +89,12 @@ async fn during_a_switchover_replies_pass_and_requests_do_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_switchover_keeps_every_connection() {
     let mut scene = SwitchFixture::new().await;
-    scene.turn_to(Passing::Replies);
+    scene.turn_to(RelayMode::Replies);
     eventually("the gate to be shut", async || scene.fixture.gate.is_closed()).await;
     scene.client.write_all(b"request").await.unwrap();
     scene.target.write_all(b"reply").await.unwrap();
     scene.answer(Err(io::Error::other("it says nothing while it is fenced"))).await;
-    scene.turn_to(Passing::All);
+    scene.turn_to(RelayMode::All);
     let mut request = [0; 7];
     soon("the request", scene.target.read_exact(&mut request)).await.unwrap();
     scene.answer(Ok(StreamEnd::At(0))).await;
@@ -107,7 +107,7 @@ async fn a_refusal_of_a_fenced_target_ends_the_connection_and_is_not_relayed() {
     let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"done refused").await.unwrap();
     scene.holds(12).await;
-    scene.turn_to(Passing::Replies);
+    scene.turn_to(RelayMode::Replies);
     scene.holds(5).await;
     scene.tracker.cover_up_to(EVERYTHING);
     scene.replace().await;
@@ -124,7 +124,7 @@ async fn a_redirect_is_not_relayed_while_the_gate_serves_nor_among_the_last_repl
     let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"popped ").await.unwrap();
     scene.holds(7).await;
-    scene.turn_to(Passing::Replies);
+    scene.turn_to(RelayMode::Replies);
     scene.tracker.cover_up_to(EVERYTHING);
     scene.replace().await;
     scene.client_hears(b"popped ").await;
@@ -141,7 +141,7 @@ async fn held_replies_of_a_lost_target_pass_if_the_next_primary_has_their_writes
     scene.holds(11).await;
     drop(scene.target);
     scene.questions.recv().await.unwrap().send(Err(io::Error::other("it is gone"))).unwrap();
-    scene.fixture.upstream.send(Some(Upstream { passing: Passing::HeldReplies, ..scene.upstream.clone() }));
+    scene.fixture.upstream.send(Some(Upstream { passing: RelayMode::HeldReplies, ..scene.upstream.clone() }));
     scene.tracker.cover_up_to(100);
     assert_eq!(read_to_the_end(&mut scene.client).await, b"kept");
 }
@@ -151,7 +151,7 @@ async fn held_replies_are_dropped_if_the_next_primary_lacks_their_writes() {
     let mut scene = SwitchFixture::new().await;
     scene.target.write_all(b"lost").await.unwrap();
     scene.answer(Ok(StreamEnd::At(100))).await;
-    scene.turn_to(Passing::HeldReplies);
+    scene.turn_to(RelayMode::HeldReplies);
     scene.tracker.cover_up_to(99);
     scene.replace().await;
     assert_eq!(read_to_the_end(&mut scene.client).await, b"");
@@ -160,7 +160,7 @@ async fn held_replies_are_dropped_if_the_next_primary_lacks_their_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_without_held_replies_ends_at_once_when_the_target_is_lost() {
     let mut scene = SwitchFixture::new().await;
-    scene.turn_to(Passing::HeldReplies);
+    scene.turn_to(RelayMode::HeldReplies);
     assert_eq!(read_to_the_end(&mut scene.client).await, b"");
 }
 
@@ -171,7 +171,7 @@ async fn held_replies_are_dropped_when_the_lease_ends() {
     scene.answer(Ok(StreamEnd::At(100))).await;
     let until = Some(in_time(Duration::from_millis(50)));
     scene.fixture.upstream.send(Some(Upstream {
-        passing: Passing::Replies,
+        passing: RelayMode::Replies,
         until,
         ..scene.upstream.clone()
     }));

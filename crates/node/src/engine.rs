@@ -12,7 +12,7 @@ use crate::observe::{
     ActiveClusters, ClusterView, Neighbours, News, Observer, ProbeRequests, report_to_leader,
 };
 use crate::peers::Peers;
-use crate::site::{Gates, Parts, SiteServices};
+use crate::site::{Gates, SiteDependencies, SiteServices};
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_config::{LeaderPlacement, NodeConfig};
 use primacy_consensus::{Config, Consensus, Peer, Timings};
@@ -21,7 +21,6 @@ use primacy_redis::{ActionExecutor, Links, TailServer};
 use primacy_runtime::{Cancelled, Task, spawn, watch};
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tonic::service::Routes;
 
 /// The number of log entries between two snapshots.
@@ -87,7 +86,7 @@ impl Engine {
         let access = config.clone();
         let links = Links::new(move |group| access_for(&access.redis, group));
         let (stop, stopping) = watch::channel(false);
-        let services = SiteServices::new(Parts {
+        let services = SiteServices::new(SiteDependencies {
             me,
             config: config.clone(),
             consensus: consensus.clone(),

@@ -3,7 +3,7 @@
 //! Every primary goes on serving when a node stops. First the node transfers leadership, so that another one
 //! continues to plan. Then its streams end, then its services, then consensus.
 
-use crate::api::For;
+use crate::api::Audience;
 use crate::dial::Dialer;
 use crate::engine::{Engine, consensus_config};
 use crate::lead::stray_writers;
@@ -51,7 +51,7 @@ pub enum StartError {
 pub enum RunError {
     /// The node no longer takes part in the cluster.
     #[error(transparent)]
-    Halted(#[from] primacy_consensus::Halted),
+    Halted(#[from] primacy_consensus::HaltReason),
     /// A service ended.
     #[error("the {service} service ended: {reason}")]
     Service {
@@ -128,10 +128,10 @@ impl Node {
             let serving = api::serve_http(api.clone(), http, stopped(stopping.clone()));
             services.push(("HTTP", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
         }
-        for (whom, listener) in [(For::Nodes, Some(grpc)), (For::Clients, directory)] {
+        for (audience, listener) in [(Audience::Nodes, Some(grpc)), (Audience::Clients, directory)] {
             let Some(listener) = listener else { continue };
             let until = stopped(stopping.clone());
-            let serving = api::serve_grpc(api.clone(), whom, listener, health_service.clone(), until);
+            let serving = api::serve_grpc(api.clone(), audience, listener, health_service.clone(), until);
             services.push(("gRPC", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
         }
         let me = config.node.id;

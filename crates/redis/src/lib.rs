@@ -35,7 +35,7 @@ mod users;
 mod witness;
 
 pub use access::{Access, Passwords};
-pub use actions::{ActionError, ActionExecutor, Reached};
+pub use actions::{ActionError, ActionExecutor, MemberReach};
 pub use boot::faults::BootFault;
 pub use conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use inspect::{InspectError, Inspection, inspect};
@@ -44,5 +44,5 @@ pub use offset::StreamOffset;
 pub use pace::Writes;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use witness::{
-    Offered, Read, Tail, TailAccess, TailGap, TailServer, Witness, WitnessOptions, WitnessStatus,
+    Read, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

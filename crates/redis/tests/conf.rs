@@ -9,7 +9,7 @@ use primacy_core::tuning::Resources;
 use primacy_core::view::BootFence;
 use primacy_core::{
     ActionKind, Address, FailoverMode, GroupKind, GroupSpec, MaxLoss, MemberSpec, Outcome, Position, Probe,
-    Promoted, SiteName,
+    PromotionResult, SiteName,
 };
 use primacy_redis::{
     Access, ActionExecutor, ConfSecrets, Links, TailAccess, backup_user, inspect, redis_conf,
@@ -103,7 +103,7 @@ async fn the_control_user_has_the_rights_for_a_switchover() {
     let executor = ActionExecutor::new(links);
     let follow = |s: &RedisServer, evict| ActionKind::Follow { primary: address(s), evict };
     let promoted = perform(&executor, a, promote(None)).await.unwrap();
-    let Outcome::Promoted(Promoted { lineage, .. }) = promoted else { panic!("{promoted:?}") };
+    let Outcome::Promoted(PromotionResult { lineage, .. }) = promoted else { panic!("{promoted:?}") };
     perform(&executor, a, OPEN).await.unwrap();
     perform(&executor, b, follow(a, false)).await.unwrap();
     linked(b).await;
@@ -224,7 +224,8 @@ async fn a_primary_is_never_pointed_at_a_tail() {
     let Group { servers, access, _dir, .. } = start().await;
     let [a, b] = &servers[..] else { unreachable!() };
     let executor = ActionExecutor::new(Links::new(move |_| access.clone()));
-    let Outcome::Promoted(Promoted { lineage, .. }) = perform(&executor, a, promote(None)).await.unwrap()
+    let Outcome::Promoted(PromotionResult { lineage, .. }) =
+        perform(&executor, a, promote(None)).await.unwrap()
     else {
         unreachable!()
     };

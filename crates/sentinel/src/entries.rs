@@ -11,7 +11,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(3);
 
 /// A Redis group that has a primary.
 #[derive(Clone, Copy)]
-pub(crate) struct Served<'a> {
+pub(crate) struct SentinelGroup<'a> {
     pub(crate) group: &'a Group,
     pub(crate) primary: &'a MemberSpec,
     pub(crate) epoch: u64,
@@ -20,10 +20,10 @@ pub(crate) struct Served<'a> {
 
 type Fields = Vec<(&'static str, String)>;
 
-impl<'a> Served<'a> {
-    pub(crate) fn of(group: &'a Group) -> Option<Served<'a>> {
+impl<'a> SentinelGroup<'a> {
+    pub(crate) fn of(group: &'a Group) -> Option<SentinelGroup<'a>> {
         let primary = group.primary.as_ref().filter(|_| group.spec.is_redis())?;
-        Some(Served {
+        Some(SentinelGroup {
             group,
             primary: group.spec.member(&primary.member)?,
             epoch: primary.epoch.0,

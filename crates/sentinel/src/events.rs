@@ -3,7 +3,7 @@
 //! The problem: a client that hears an event asks at once, and some wait for seconds if the answer is not final. The idea:
 //! say nothing during a transition. When the new primary accepts writes, publish all events of a failover together.
 
-use crate::entries::{Served, run_id};
+use crate::entries::{SentinelGroup, run_id};
 use crate::{Cluster, Nodes};
 use primacy_core::{Address, GroupName};
 use primacy_runtime::{interval, now};
@@ -42,7 +42,7 @@ impl Events {
     /// Publishes the changes of a cluster until that stops.
     pub async fn publish(&self, cluster: &impl Cluster) {
         let (mut revisions, mut ticks) = (cluster.revisions(), interval(LOOK_EVERY));
-        let mut told: BTreeMap<GroupName, Told> = BTreeMap::new();
+        let mut told: BTreeMap<GroupName, PublishedState> = BTreeMap::new();
         loop {
             let is_tick = tokio::select! {
                 biased;
@@ -56,7 +56,7 @@ impl Events {
                 for served in state
                     .groups
                     .values()
-                    .filter_map(Served::of)
+                    .filter_map(SentinelGroup::of)
                     .filter(|served| !served.is_switching() || served.is_down())
                 {
                     let name = &served.group.spec.name;
@@ -70,9 +70,11 @@ impl Events {
                 let nodes = cluster.nodes();
                 cluster.state(|state| {
                     for (name, messages) in &mut changes {
-                        let Some(served) = state.groups.get(name).and_then(Served::of) else { continue };
+                        let Some(served) = state.groups.get(name).and_then(SentinelGroup::of) else {
+                            continue;
+                        };
                         if !served.is_switching() || served.is_down() {
-                            *messages = Told::catch_up(&mut told, served, &nodes);
+                            *messages = PublishedState::catch_up(&mut told, served, &nodes);
                         }
                     }
                 });
@@ -93,20 +95,23 @@ impl Events {
 }
 
 /// The events of standbys that have become usable or unusable.
-fn standbys(cluster: &impl Cluster, told: &mut BTreeMap<GroupName, Told>) -> Vec<(GroupName, Vec<Message>)> {
+fn standbys(
+    cluster: &impl Cluster,
+    told: &mut BTreeMap<GroupName, PublishedState>,
+) -> Vec<(GroupName, Vec<Message>)> {
     let at = now();
     let usable: Vec<(GroupName, BTreeSet<Address>)> = cluster.view(at, |state, view| {
-        let is_calm = |served: &Served<'_>| {
+        let is_calm = |served: &SentinelGroup<'_>| {
             !served.is_switching()
                 && told.get(&served.group.spec.name).is_some_and(|told| !told.is_behind(*served))
         };
-        let of_group = |served: Served<'_>| {
+        let of_group = |served: SentinelGroup<'_>| {
             (
                 served.group.spec.name.clone(),
                 served.usable(view, at).map(|m| served.address(m).clone()).collect(),
             )
         };
-        state.groups.values().filter_map(Served::of).filter(is_calm).map(of_group).collect()
+        state.groups.values().filter_map(SentinelGroup::of).filter(is_calm).map(of_group).collect()
     });
     let change = |(name, usable): (GroupName, BTreeSet<Address>)| {
         let told = told.get_mut(&name)?;
@@ -120,7 +125,7 @@ fn standbys(cluster: &impl Cluster, told: &mut BTreeMap<GroupName, Told>) -> Vec
 }
 
 /// What subscribers know of a group.
-struct Told {
+struct PublishedState {
     /// The name that they ask for.
     name: String,
     address: Address,
@@ -129,17 +134,22 @@ struct Told {
     usable: BTreeSet<Address>,
 }
 
-impl Told {
-    fn is_behind(&self, served: Served<'_>) -> bool {
+impl PublishedState {
+    fn is_behind(&self, served: SentinelGroup<'_>) -> bool {
         (&*self.name, &self.address, self.epoch, self.is_down)
             != (served.name(), served.address(served.primary), served.epoch, served.is_down())
     }
 
-    fn catch_up(all: &mut BTreeMap<GroupName, Told>, served: Served<'_>, nodes: &Nodes) -> Vec<Message> {
+    fn catch_up(
+        all: &mut BTreeMap<GroupName, PublishedState>,
+        served: SentinelGroup<'_>,
+        nodes: &Nodes,
+    ) -> Vec<Message> {
         let (name, address) = (served.name().to_owned(), served.address(served.primary).clone());
         let usable = served.standbys().map(|member| served.address(member).clone()).collect();
-        let mut next = Told { name, address, epoch: served.epoch, is_down: served.is_down(), usable };
-        let down = |told: &Told| {
+        let mut next =
+            PublishedState { name, address, epoch: served.epoch, is_down: served.is_down(), usable };
+        let down = |told: &PublishedState| {
             let primary = told.primary();
             vec![("+sdown", primary.clone()), ("+odown", format!("{primary} #quorum {0}/{0}", nodes.quorum))]
         };
@@ -169,7 +179,7 @@ impl Told {
         messages
     }
 
-    fn switch_to(&self, next: &Told, nodes: &Nodes) -> Vec<Message> {
+    fn switch_to(&self, next: &PublishedState, nodes: &Nodes) -> Vec<Message> {
         let (old, chosen) =
             (|channel| (channel, self.primary()), |channel| (channel, self.replica(&next.address)));
         vec![

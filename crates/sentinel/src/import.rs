@@ -23,14 +23,14 @@ pub struct Sentinel {
     /// The path of its sentinel.conf, on its host.
     pub config_file: PathBuf,
     /// Its groups, by name.
-    pub groups: Vec<Watched>,
+    pub groups: Vec<MonitoredGroup>,
     /// What becomes of its own settings. No note has a password.
     pub notes: Vec<String>,
 }
 
 /// A group that Sentinel watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
+pub struct MonitoredGroup {
     /// The name that clients ask for.
     pub name: String,
     /// How long a silent primary is waited for.
@@ -91,7 +91,7 @@ pub async fn read(
             [&primary].into_iter().chain(&replicas).map(server).collect::<Result<Vec<_>, _>>()?;
         servers[1..].sort_by_key(|server| (server.is_down, server.address.clone()));
         servers[0].priority = servers.iter().map(|server| server.priority).max().unwrap_or_default();
-        let mut group = Watched {
+        let mut group = MonitoredGroup {
             down_after_ms: field(&primary, "down-after-milliseconds")?,
             reconfig_script: primary.get("client-reconfig-script").cloned(),
             notes: notes::of_group(&primary),
@@ -122,7 +122,7 @@ pub async fn read(
     Ok(Sentinel { id, config_file: about("config_file:").into(), groups, notes })
 }
 
-impl Watched {
+impl MonitoredGroup {
     /// Adds a replica that Sentinel does not list, unless it is known.
     fn add_hidden(&mut self, address: Address, is_down: bool) {
         if self.servers.iter().all(|server| server.address != address) {

@@ -53,12 +53,12 @@ pub trait Login: Send + Sync {
     fn sees(&self, state: &State, group: &GroupName) -> bool;
 
     /// Starts a switchover in its name.
-    fn switch_over(&self, group: &GroupName) -> impl Future<Output = Result<(), Refused>> + Send;
+    fn switch_over(&self, group: &GroupName) -> impl Future<Output = Result<(), SwitchoverRefusal>> + Send;
 }
 
 /// Why a switchover does not start.
 #[derive(Debug)]
-pub struct Refused {
+pub struct SwitchoverRefusal {
     /// The name of the rule; empty for another cause.
     pub rule: String,
     /// The reason and the remedy.

@@ -1,8 +1,8 @@
 //! `SENTINEL`, `ROLE` and `INFO`.
 
-use crate::entries::{Served, run_id};
+use crate::entries::{SentinelGroup, run_id};
 use crate::resp;
-use crate::{Cluster, Login, Refused};
+use crate::{Cluster, Login, SwitchoverRefusal};
 use primacy_core::{Group, GroupName, State};
 use primacy_resp::Value;
 use primacy_runtime::{now, timeout};
@@ -65,7 +65,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
     /// Waits a moment while the group, or any group, is between two primaries.
     async fn hold(&self, name: Option<&str>) {
         let is_switching = |state: &State| {
-            let switches = |served: Served<'_>| served.is_switching() && !served.is_down();
+            let switches = |served: SentinelGroup<'_>| served.is_switching() && !served.is_down();
             name.map_or_else(
                 || self.all(state).any(switches),
                 |name| self.one(state, name).is_some_and(switches),
@@ -80,15 +80,19 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
         }
     }
 
-    fn one<'s>(&self, state: &'s State, name: &str) -> Option<Served<'s>> {
+    fn one<'s>(&self, state: &'s State, name: &str) -> Option<SentinelGroup<'s>> {
         let is_meant = |group: &&Group| group.spec.is_redis() && group.spec.sentinel_name() == name;
         let of_that_name = GroupName::new(name).ok().and_then(|name| state.groups.get(&name));
         let group = of_that_name.into_iter().chain(state.groups.values()).find(is_meant)?;
-        Served::of(group).filter(|_| self.login.sees(state, &group.spec.name))
+        SentinelGroup::of(group).filter(|_| self.login.sees(state, &group.spec.name))
     }
 
-    fn all<'s>(&self, state: &'s State) -> impl Iterator<Item = Served<'s>> {
-        state.groups.values().filter(|group| self.login.sees(state, &group.spec.name)).filter_map(Served::of)
+    fn all<'s>(&self, state: &'s State) -> impl Iterator<Item = SentinelGroup<'s>> {
+        state
+            .groups
+            .values()
+            .filter(|group| self.login.sees(state, &group.spec.name))
+            .filter_map(SentinelGroup::of)
     }
 
     fn read(&self, subcommand: &str, words: &[&str]) -> Value {
@@ -119,12 +123,12 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
                 cluster.state(|state| self.about(state, name, |_| Value::Status(text.into())))
             }
             ("is-master-down-by-addr" | "is-primary-down-by-addr", [host, port, _, _]) => cluster.state(|state| {
-                let is_meant = |s: &Served<'_>| s.address(s.primary).host == *host && s.address(s.primary).port.to_string() == *port;
+                let is_meant = |s: &SentinelGroup<'_>| s.address(s.primary).host == *host && s.address(s.primary).port.to_string() == *port;
                 // A node never votes for a Sentinel.
-                Value::Array(vec![Value::Number(self.all(state).filter(is_meant).any(Served::is_down).into()), Value::text("*"), Value::Number(0)])
+                Value::Array(vec![Value::Number(self.all(state).filter(is_meant).any(SentinelGroup::is_down).into()), Value::text("*"), Value::Number(0)])
             }),
             ("info-cache", names) => cluster.view(at, |state, view| {
-                let of_group = |served: Served<'_>| {
+                let of_group = |served: SentinelGroup<'_>| {
                     let members = [served.primary].into_iter().chain(served.standbys());
                     let infos = members.filter_map(|m| view.freshest(&served.group.spec.name, &m.name)).map(|(seen_at, s)| {
                         let role = if matches!(s.role, primacy_core::view::MemberRole::Primary { .. }) { "master" } else { "slave" };
@@ -142,7 +146,12 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
         }
     }
 
-    fn about<'s>(&self, state: &'s State, name: &str, answer: impl FnOnce(Served<'s>) -> Value) -> Value {
+    fn about<'s>(
+        &self,
+        state: &'s State,
+        name: &str,
+        answer: impl FnOnce(SentinelGroup<'s>) -> Value,
+    ) -> Value {
         self.one(state, name).map_or_else(unknown_group, answer)
     }
 
@@ -151,7 +160,9 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
         else {
             return unknown_group();
         };
-        let Err(Refused { rule, message }) = self.login.switch_over(&group).await else { return Value::ok() };
+        let Err(SwitchoverRefusal { rule, message }) = self.login.switch_over(&group).await else {
+            return Value::ok();
+        };
         let kind = match rule.as_str() {
             "transition_in_progress" => "INPROG",
             "candidate" => "NOGOODSLAVE",
@@ -185,7 +196,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
     pub(crate) fn role(&self) -> Value {
         Value::Array(vec![
             Value::text("sentinel"),
-            self.cluster.state(|state| Value::texts(self.all(state).map(Served::name))),
+            self.cluster.state(|state| Value::texts(self.all(state).map(SentinelGroup::name))),
         ])
     }
 

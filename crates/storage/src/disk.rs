@@ -108,7 +108,7 @@ pub struct Found {
 }
 
 /// A disk that is not a directory, and its content.
-pub struct Mounted {
+pub struct MountedDisk {
     /// Stores the log.
     pub disk: Box<dyn Disk>,
     /// Reads entries that are no longer in memory.
@@ -125,8 +125,8 @@ pub struct Mounted {
 ///
 /// # Errors
 /// Those of the disk.
-pub fn open_on(mounted: Mounted) -> Result<Store, StorageError> {
-    let Mounted { disk, reader, snapshots, found, store_id } = mounted;
+pub fn open_on(mounted: MountedDisk) -> Result<Store, StorageError> {
+    let MountedDisk { disk, reader, snapshots, found, store_id } = mounted;
     let (snapshots, snapshot) = SnapshotStore::on(snapshots)?;
     let fresh = found.vote.is_none() && found.last.is_none() && snapshot.is_none();
     Ok(Store { log: LogStore::start_on(disk, reader, found), snapshots, store_id, fresh })

@@ -26,7 +26,7 @@ mod segments;
 mod snapshot;
 mod type_config;
 
-pub use disk::{Disk, DiskReader, Found, Mounted, SnapshotDisk, Wait, open_on};
+pub use disk::{Disk, DiskReader, Found, MountedDisk, SnapshotDisk, Wait, open_on};
 pub use error::StorageError;
 pub use log::{LogReader, LogStore};
 pub use open::{Store, open};

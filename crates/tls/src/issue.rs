@@ -34,7 +34,7 @@ pub enum IssueError {
 }
 
 /// A new certificate and its key, in PEM.
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate: String,
     /// The key.
@@ -53,13 +53,13 @@ pub struct Authority {
 
 impl Authority {
     /// Creates the certificate and the key of a new authority.
-    pub fn create(now: WallTime, valid: Duration) -> Result<Issued, IssueError> {
+    pub fn create(now: WallTime, valid: Duration) -> Result<IssuedCertificate, IssueError> {
         // Two authorities must differ in their names, so that both can be trusted during a change.
         let name = format!("Primacy CA {}", &secret()?[..8]);
         let (mut params, key) = (params(&name, &[], now, now.after(valid))?, KeyPair::generate()?);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        Ok(Issued {
+        Ok(IssuedCertificate {
             certificate: params.self_signed(&key)?.pem(),
             key: key.serialize_pem(),
             ends_at: now.after(valid),
@@ -91,7 +91,7 @@ impl Authority {
         hosts: &[String],
         now: WallTime,
         valid: Duration,
-    ) -> Result<Issued, IssueError> {
+    ) -> Result<IssuedCertificate, IssueError> {
         if self.ends_at <= now {
             return Err(IssueError::Other("the authority has expired"));
         }
@@ -101,7 +101,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.extended_key_usages.extend(hosts.first().map(|_| ExtendedKeyUsagePurpose::ServerAuth));
-        Ok(Issued {
+        Ok(IssuedCertificate {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: key.serialize_pem(),
             ends_at,

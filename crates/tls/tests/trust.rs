@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use primacy_core::{NodeId, WallTime};
-use primacy_tls::issue::{Authority, Issued};
+use primacy_tls::issue::{Authority, IssuedCertificate};
 use primacy_tls::{NodeNames, Pems, Protocol, Tls, TrustedStream};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::time::{Duration, UNIX_EPOCH};
@@ -19,7 +19,7 @@ fn names() -> NodeNames {
 }
 
 struct Pki {
-    root: Issued,
+    root: IssuedCertificate,
     authority: Authority,
 }
 
@@ -29,16 +29,16 @@ impl Pki {
         Pki { authority: Authority::open(&root.certificate, &root.key).unwrap(), root }
     }
 
-    fn node(&self, id: u64) -> Issued {
+    fn node(&self, id: u64) -> IssuedCertificate {
         self.authority.issue("a node", &[names().of(NodeId(id))], now(), DAY).unwrap()
     }
 
-    fn pems(&self, own: &Issued) -> Pems {
+    fn pems(&self, own: &IssuedCertificate) -> Pems {
         let own = Some((own.certificate.clone().into(), own.key.clone().into()));
         Pems { ca: self.root.certificate.clone().into(), own, crl: None }
     }
 
-    fn tls(&self, own: &Issued) -> Tls {
+    fn tls(&self, own: &IssuedCertificate) -> Tls {
         Tls::new(&self.pems(own), now()).unwrap()
     }
 }
@@ -106,7 +106,7 @@ async fn a_renewal_keeps_a_connection_and_a_revocation_ends_it() {
 #[test]
 fn a_file_that_does_not_fit_is_named() {
     let pki = Pki::new();
-    let check = |own: &Issued, at| {
+    let check = |own: &IssuedCertificate, at| {
         Tls::new(&pki.pems(own), at)
             .and_then(|tls| tls.check_node(NodeId(1), &names(), at))
             .map_err(|e| e.to_string())
@@ -116,8 +116,12 @@ fn a_file_that_does_not_fit_is_named() {
         (pki.node(1), now().before(DAY), "cert_file: the certificate \"a node\" is valid only from"),
         (pki.node(2), now(), "cert_file: it is the certificate of node:2"),
         (Pki::new().node(1), now(), "cert_file: no authority in ca_file"),
-        (Issued { key: pki.node(1).key, ..pki.node(1) }, now(), "key_file: it does not work"),
-        (Issued { certificate: "text".into(), ..pki.node(1) }, now(), "cert_file: it holds no PEM"),
+        (IssuedCertificate { key: pki.node(1).key, ..pki.node(1) }, now(), "key_file: it does not work"),
+        (
+            IssuedCertificate { certificate: "text".into(), ..pki.node(1) },
+            now(),
+            "cert_file: it holds no PEM",
+        ),
     ] {
         let error = check(&own, at).unwrap_err();
         assert!(error.starts_with(why), "{error}");

@@ -5,8 +5,8 @@ use crate::convert::{chosen, mirror, parsed};
 use crate::v1::server_status::{self, Cluster, Partitions};
 use crate::{WireError, v1};
 use primacy_core::view::{
-    ClusterStatus, Exported, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport,
-    MirrorWork, PartitionList, Reset,
+    ClusterStatus, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork,
+    OrphanExport, PartitionList, Reset,
 };
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
 use std::time::Duration;
@@ -102,15 +102,15 @@ impl From<v1::MirrorItem> for MirrorItem {
     }
 }
 
-impl From<&Exported> for v1::MirrorExport {
-    fn from(e: &Exported) -> Self {
-        let Exported { records, bytes, diverged_topics, anew_records, .. } = *e;
+impl From<&OrphanExport> for v1::MirrorExport {
+    fn from(e: &OrphanExport) -> Self {
+        let OrphanExport { records, bytes, diverged_topics, anew_records, .. } = *e;
         let partitions = e.partitions.iter().map(Into::into).collect();
         Self { records, bytes, partitions, diverged_topics, anew_records, incomplete: e.is_incomplete }
     }
 }
 
-impl From<v1::MirrorExport> for Exported {
+impl From<v1::MirrorExport> for OrphanExport {
     fn from(e: v1::MirrorExport) -> Self {
         let v1::MirrorExport { records, bytes, partitions, diverged_topics, anew_records, incomplete } = e;
         let partitions = partitions.into_iter().map(Into::into).collect();
@@ -275,7 +275,12 @@ mod tests {
             backlog_ms: 11,
             missing_rights: Some("Write on topic orders".into()),
             ending: Some(MirrorEnding { epoch: Epoch(9), failure: Some("why".into()) }),
-            exported: Some(Exported { records: 4, bytes: 400, anew_records: 7, ..Exported::default() }),
+            exported: Some(OrphanExport {
+                records: 4,
+                bytes: 400,
+                anew_records: 7,
+                ..OrphanExport::default()
+            }),
             left_out_records: 3,
             trouble: None,
             writes_as: Some("primacy-mirror-2".into()),

@@ -234,7 +234,7 @@ impl From<&Rejected> for Refusal {
             | Rejected::WrongPhase { .. }
             | Rejected::Paused { .. }
             | Rejected::AlreadyPrimary { .. }
-            | Rejected::Oversight { .. }
+            | Rejected::Admin { .. }
             | Rejected::NeverPromoted { .. } => Refusal::Rule { code, message },
         }
     }

@@ -3,7 +3,7 @@
 
 use crate::convert::{parsed, required};
 use crate::{WireError, v1};
-use primacy_core::{MemberName, NodeId, Promoted, Promotion};
+use primacy_core::{MemberName, NodeId, Promotion, PromotionResult};
 use std::time::Duration;
 
 /// Makes the message that asks a node to promote the candidate at the end of the tail.
@@ -30,7 +30,7 @@ pub fn promotion_from(promotion: v1::RescuePromotion) -> Result<Promotion, WireE
 }
 
 /// Makes the message with the result of the promotion.
-pub fn promoted_to(promoted: &Promoted, took: Duration) -> v1::RescuedPromotion {
+pub fn promoted_to(promoted: &PromotionResult, took: Duration) -> v1::RescuedPromotion {
     v1::RescuedPromotion {
         lineage: Some((&promoted.lineage).into()),
         refused: promoted.refused.iter().map(ToString::to_string).collect(),
@@ -40,10 +40,10 @@ pub fn promoted_to(promoted: &Promoted, took: Duration) -> v1::RescuedPromotion 
 
 /// # Errors
 /// Names the field that is impossible.
-pub fn promoted_from(promoted: v1::RescuedPromotion) -> Result<(Promoted, Duration), WireError> {
+pub fn promoted_from(promoted: v1::RescuedPromotion) -> Result<(PromotionResult, Duration), WireError> {
     let lineage = required(promoted.lineage, "lineage")?;
     let refused = members(&promoted.refused, "refused")?;
-    Ok((Promoted { lineage, refused }, Duration::from_micros(promoted.us)))
+    Ok((PromotionResult { lineage, refused }, Duration::from_micros(promoted.us)))
 }
 
 fn members(names: &[String], field: &str) -> Result<Vec<MemberName>, WireError> {
@@ -74,7 +74,7 @@ mod tests {
 
         let start = Position { replid: "b".repeat(40), offset_bytes: 7 };
         let lineage = Lineage { run_id: "c".repeat(40), start, previous: Some("a".repeat(40)) };
-        let promoted = Promoted { lineage, refused: vec![member("east-a")] };
+        let promoted = PromotionResult { lineage, refused: vec![member("east-a")] };
         let sent = promoted_to(&promoted, Duration::from_micros(400));
         assert_eq!(promoted_from(sent.clone()).unwrap(), (promoted, Duration::from_micros(400)));
         let wild = v1::RescuedPromotion { lineage: None, ..sent };

@@ -33,7 +33,8 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("config", &["core", "runtime", "tls", "redis", "kafka"]),
     (
         "node",
-        &["config", 
+        &[
+            "config",
             "core",
             "runtime",
             "wire",
@@ -51,7 +52,10 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("testbed", &["core", "client"]),
     ("wan", &["testbed"]),
     ("sim", &["core", "resp"]),
-    ("cluster-sim", &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "config", "node", "sim"]),
+    (
+        "cluster-sim",
+        &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "config", "node", "sim"],
+    ),
     ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),

@@ -32,7 +32,7 @@ fn forgotten(files: &[TextFile], programs: &[&Path]) -> Vec<String> {
         programs.contains(&file.path.as_path())
             || mains.any(|main| main.text.lines().any(|line| line == module))
     };
-    let is_in_tests = |file: &TextFile| file.path.starts_with("crates") && file.path.iter().count() == 4;
+    let is_in_tests = |file: &TextFile| file.path.iter().count() == 4;
     let tests = files.iter().filter(|file| file.is_rust() && is_in_tests(file));
     let tests = tests.filter(|file| file.path.parent().is_some_and(|parent| parent.ends_with("tests")));
     tests

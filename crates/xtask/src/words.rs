@@ -24,12 +24,9 @@ pub(crate) const CHECK: Check = Check {
 const ROLES: [&str; 2] = [concat!("mas", "ter"), concat!("sla", "ve")];
 
 /// Where the words of the Redis protocol are allowed.
-const REDIS_SPOKEN: [&str; 9] = [
+const REDIS_SPOKEN: [&str; 6] = [
     "crates/redis",
     "crates/sentinel",
-    "crates/sim/src/conformance",
-    "crates/cluster-sim/src/whole/redis",
-    "crates/cluster-sim/tests/redis_model.rs",
     "crates/testbed",
     "crates/client/tests",
     "crates/gate/tests",

@@ -3,7 +3,7 @@
 use primacy_core::view::View;
 use primacy_core::{Address, GroupName, Moment, NodeId, Revision, State};
 use primacy_runtime::watch;
-use primacy_sentinel::{Cluster, Events, Login, Nodes, Refused};
+use primacy_sentinel::{Cluster, Events, Login, Nodes, SwitchoverRefusal};
 
 /// A node without groups that serves every caller.
 struct Empty;
@@ -44,7 +44,7 @@ impl Login for Empty {
         true
     }
 
-    fn switch_over(&self, _: &GroupName) -> impl Future<Output = Result<(), Refused>> {
+    fn switch_over(&self, _: &GroupName) -> impl Future<Output = Result<(), SwitchoverRefusal>> {
         std::future::ready(Ok(()))
     }
 }

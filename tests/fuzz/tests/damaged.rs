@@ -8,7 +8,6 @@ mod kafka_inputs;
 use primacy_config::GroupsFile;
 use primacy_core::{Command, State, WallTime};
 use primacy_fuzz::{configuration, kafka_batch, kafka_gate, messages, records, redis, resp, sentinel};
-use primacy_config::GroupsFile;
 use primacy_wire::{encode_command, encode_state};
 use proptest::prelude::*;
 use proptest::sample::Index;

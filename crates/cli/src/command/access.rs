@@ -36,7 +36,7 @@ enum Role {
 }
 
 #[derive(Debug, Args)]
-struct Granted {
+struct RoleArgs {
     /// The role
     #[arg(value_name = "ROLE")]
     role: Role,
@@ -57,7 +57,7 @@ pub(crate) struct GrantArgs {
     identity: Identity,
 
     #[command(flatten)]
-    granted: Granted,
+    granted: RoleArgs,
 }
 
 /// Takes roles away; a token ends with its last role
@@ -89,7 +89,7 @@ pub(crate) struct TokenArgs {
     name: String,
 
     #[command(flatten)]
-    granted: Granted,
+    granted: RoleArgs,
 
     /// How long it is valid
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "90d")]
@@ -147,7 +147,7 @@ pub(crate) async fn run(command: AccessCommand, ask: &Ask) -> Result<(), Failure
     ChangedReport { changes: answer.lines, token: None }.show(ask.screen)
 }
 
-impl Granted {
+impl RoleArgs {
     fn to(&self, identity: &Identity) -> Vec<v1::Grant> {
         let grant = |groups: &GroupPattern| v1::Grant {
             identity: identity.to_string(),

@@ -7,7 +7,7 @@ use crate::show::access::CertificateReport;
 use clap::{Args, Subcommand};
 use primacy_config::NodeConfig;
 use primacy_core::{Address, Identity, WallTime};
-use primacy_tls::issue::{Authority, IssueError, Issued};
+use primacy_tls::issue::{Authority, IssueError, IssuedCertificate};
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -109,9 +109,9 @@ pub(crate) fn run(command: CertCommand, screen: Screen) -> Result<(), Failure> {
 }
 
 /// What was written, and what to do next.
-type Made = Result<(CertificateReport, String), Failure>;
+type CertResult = Result<(CertificateReport, String), Failure>;
 
-fn create_ca(args: &CreateCaArgs, now: WallTime) -> Made {
+fn create_ca(args: &CreateCaArgs, now: WallTime) -> CertResult {
     let dir = &args.place.dir;
     if let Some(file) = ["ca.key", "ca.crt"].map(|name| dir.join(name)).iter().find(|file| file.exists()) {
         let message =
@@ -126,7 +126,7 @@ fn create_ca(args: &CreateCaArgs, now: WallTime) -> Made {
     Ok((report, "Next, for each node: primacy cert create-node -c node.toml".to_owned()))
 }
 
-fn create_node(args: CreateNodeArgs, now: WallTime) -> Made {
+fn create_node(args: CreateNodeArgs, now: WallTime) -> CertResult {
     let (node, names) =
         NodeConfig::load_names(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
     let advertised = node.advertise.parse::<Address>().map(|address| address.host).into_iter();
@@ -150,7 +150,7 @@ fn create_node(args: CreateNodeArgs, now: WallTime) -> Made {
     Ok((args.place.save(&stem, &issued, hosts)?, next))
 }
 
-fn create_client(args: &CreateClientArgs, now: WallTime) -> Made {
+fn create_client(args: &CreateClientArgs, now: WallTime) -> CertResult {
     let Identity::Client(name) = &args.name else {
         return Err(Failure::usage(format!("{} is the name of a token or a node", args.name))
             .remedy("choose another name"));
@@ -170,7 +170,7 @@ fn create_client(args: &CreateClientArgs, now: WallTime) -> Made {
     Ok((report, next))
 }
 
-fn revoke(args: &RevokeArgs, now: WallTime) -> Made {
+fn revoke(args: &RevokeArgs, now: WallTime) -> CertResult {
     let (authority, file) = (args.place.authority()?, args.place.dir.join("ca.crl"));
     let before = file.exists().then(|| read(&file)).transpose()?;
     let list = authority.revoke(before.as_deref(), Some(&read(&args.file)?), now)?;
@@ -189,7 +189,12 @@ impl Place {
         Ok(Authority::open(&read("ca.crt")?, &read("ca.key")?)?)
     }
 
-    fn save(&self, stem: &str, issued: &Issued, names: Vec<String>) -> Result<CertificateReport, Failure> {
+    fn save(
+        &self,
+        stem: &str,
+        issued: &IssuedCertificate,
+        names: Vec<String>,
+    ) -> Result<CertificateReport, Failure> {
         let key = write(&self.dir.join(format!("{stem}.key")), &issued.key, 0o600)?;
         let certificate = write(&self.dir.join(format!("{stem}.crt")), &issued.certificate, 0o644)?;
         Ok(CertificateReport { files: vec![certificate, key], names, ends_at: Some(Stamp(issued.ends_at.0)) })

@@ -1,5 +1,5 @@
-use super::transition::{Wanted, follow};
-use super::{Ask, Asked, failure_of, requested_by};
+use super::transition::{TransitionRequest, follow};
+use super::{Ask, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1;
@@ -25,11 +25,11 @@ pub(crate) struct FailbackArgs {
     dry_run: bool,
 
     #[command(flatten)]
-    asked: Asked,
+    asked: ReasonArgs,
 }
 
 pub(crate) async fn run(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
-    let wanted = Wanted { verb: "failback", group: &args.group, dry_run: args.dry_run };
+    let wanted = TransitionRequest { verb: "failback", group: &args.group, dry_run: args.dry_run };
     let request = v1::SwitchoverRequest {
         group: args.group.clone(),
         to: None,

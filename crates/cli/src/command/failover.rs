@@ -1,5 +1,5 @@
-use super::transition::{Wanted, follow};
-use super::{Ask, Asked, Emergency, failure_of, requested_by};
+use super::transition::{TransitionRequest, follow};
+use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1;
@@ -35,14 +35,14 @@ pub(crate) struct FailoverArgs {
     dry_run: bool,
 
     #[command(flatten)]
-    asked: Asked,
+    asked: ReasonArgs,
 
     #[command(flatten)]
     emergency: Emergency,
 }
 
 pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
-    let wanted = Wanted { verb: "failover", group: &args.group, dry_run: args.dry_run };
+    let wanted = TransitionRequest { verb: "failover", group: &args.group, dry_run: args.dry_run };
     let request = v1::FailoverRequest {
         group: args.group.clone(),
         to: args.to,

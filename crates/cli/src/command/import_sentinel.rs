@@ -8,7 +8,7 @@ use crate::show::printable;
 use clap::Args;
 use primacy_config::{NodeConfig, Secret};
 use primacy_core::{Address, GroupName, SiteName, WallTime};
-use primacy_sentinel::import::{self, ImportError, Sentinel, Watched};
+use primacy_sentinel::import::{self, ImportError, MonitoredGroup, Sentinel};
 use primacy_tls::{Protocol, Tls};
 use sites::Sites;
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,10 +160,10 @@ fn add_file(sentinel: &mut Sentinel, copy: Option<&Path>) -> Result<(), Failure>
 }
 
 /// A name for each group that Primacy takes and no other group has.
-fn names(groups: &[Watched]) -> Vec<String> {
+fn names(groups: &[MonitoredGroup]) -> Vec<String> {
     let is_usable = |name: &str| GroupName::new(name).is_ok();
     let mut taken: BTreeSet<String> = groups.iter().map(|group| group.name.clone()).collect();
-    let name = |group: &Watched| {
+    let name = |group: &MonitoredGroup| {
         if is_usable(&group.name) {
             return group.name.clone();
         }
@@ -178,7 +178,7 @@ fn names(groups: &[Watched]) -> Vec<String> {
 }
 
 /// The lines for node.toml that run the programs which Sentinel runs after a failover.
-fn hooks(groups: &[Watched], names: &[String]) -> Vec<String> {
+fn hooks(groups: &[MonitoredGroup], names: &[String]) -> Vec<String> {
     let mut scripts = BTreeMap::<&str, Vec<String>>::new();
     for (group, name) in groups.iter().zip(names) {
         if let Some(script) = &group.reconfig_script {
@@ -200,7 +200,7 @@ fn hooks(groups: &[Watched], names: &[String]) -> Vec<String> {
     (1..).zip(scripts).flat_map(lines).collect()
 }
 
-fn toml(group: &Watched, name: &str, sites: &mut Sites, tls: bool) -> String {
+fn toml(group: &MonitoredGroup, name: &str, sites: &mut Sites, tls: bool) -> String {
     let mut lines = vec![String::new(), "[[redis]]".to_owned(), format!("name       = \"{name}\"")];
     lines.extend((name != group.name).then(|| format!("sentinel_name = {}", string(&group.name))));
     lines.push(format!("down_after = \"{}ms\"", group.down_after_ms.min(DOWN_AFTER_MS_MAX)));

@@ -47,7 +47,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The reason of a request.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Asked {
+pub(crate) struct ReasonArgs {
     /// The reason, recorded with the request
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,

@@ -1,5 +1,5 @@
 use super::status::fetch;
-use super::{Ask, Asked, failure_of, requested_by};
+use super::{Ask, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
 use crate::show::cluster::DoneReport;
 use clap::Args;
@@ -19,7 +19,7 @@ pub(crate) struct PauseArgs {
     group: String,
 
     #[command(flatten)]
-    asked: Asked,
+    asked: ReasonArgs,
 }
 
 pub(crate) async fn run(args: PauseArgs, ask: &Ask) -> Result<(), Failure> {

@@ -1,6 +1,6 @@
 //! `drill`, `evacuate` and `return`: the leader carries them out, and these commands watch.
 
-use super::{Ask, Asked, Emergency, failure_of, requested_by};
+use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by};
 use crate::exit::{Exit, Failure};
 use crate::show::run::RunReport;
 use clap::{Args, ValueEnum};
@@ -29,7 +29,7 @@ pub(crate) struct DrillArgs {
     rehearse: bool,
 
     #[command(flatten)]
-    asked: Asked,
+    asked: ReasonArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -43,7 +43,7 @@ enum OnFailure {
 }
 
 #[derive(Debug, Args)]
-struct Manner {
+struct SiteArgs {
     /// The site
     #[arg(value_name = "SITE")]
     site: String,
@@ -61,7 +61,7 @@ struct Manner {
     on_failure: OnFailure,
 
     #[command(flatten)]
-    asked: Asked,
+    asked: ReasonArgs,
 }
 
 /// Moves every primary away from a site
@@ -75,7 +75,7 @@ struct Manner {
   primacy evacuate east --ungraceful     the site is lost already")]
 pub(crate) struct EvacuateArgs {
     #[command(flatten)]
-    manner: Manner,
+    manner: SiteArgs,
 
     /// Where no switchover is possible, fail over and accept the loss
     #[arg(long)]
@@ -96,12 +96,12 @@ pub(crate) struct EvacuateArgs {
   primacy return east")]
 pub(crate) struct ReturnArgs {
     #[command(flatten)]
-    manner: Manner,
+    manner: SiteArgs,
 }
 
-impl Manner {
+impl SiteArgs {
     fn request(self, kind: RunKind) -> v1::StartRunRequest {
-        let Manner { site, dry_run, at_once, on_failure, asked } = self;
+        let SiteArgs { site, dry_run, at_once, on_failure, asked } = self;
         let (kind, on_failure) = (kind.into(), on_failure as i32);
         v1::StartRunRequest {
             kind,

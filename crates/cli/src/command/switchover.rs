@@ -1,5 +1,5 @@
-use super::transition::{Wanted, follow};
-use super::{Ask, Asked, failure_of, requested_by};
+use super::transition::{TransitionRequest, follow};
+use super::{Ask, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1::{self, Consistency};
@@ -41,7 +41,7 @@ pub(crate) struct SwitchoverArgs {
     dry_run: bool,
 
     #[command(flatten)]
-    asked: Asked,
+    asked: ReasonArgs,
 }
 
 pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
@@ -58,7 +58,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
             return Ok(());
         }
     }
-    let wanted = Wanted { verb: "switchover", group: &args.group, dry_run: args.dry_run };
+    let wanted = TransitionRequest { verb: "switchover", group: &args.group, dry_run: args.dry_run };
     let request = v1::SwitchoverRequest {
         group: args.group.clone(),
         to: args.to,

@@ -11,7 +11,7 @@ use std::pin::pin;
 use tokio::time::{Instant, timeout_at};
 
 /// What the operator asked for.
-pub(super) struct Wanted<'a> {
+pub(super) struct TransitionRequest<'a> {
     /// The name of the command for messages, such as `switchover`.
     pub(super) verb: &'static str,
     pub(super) group: &'a str,
@@ -20,7 +20,7 @@ pub(super) struct Wanted<'a> {
 
 /// Prints the progress until the transition has ended.
 pub(super) async fn follow(
-    wanted: &Wanted<'_>,
+    wanted: &TransitionRequest<'_>,
     news: impl Stream<Item = Result<TransitionProgress, ClientError>>,
     ask: &Ask,
 ) -> Result<(), Failure> {
@@ -62,7 +62,7 @@ pub(super) async fn follow(
 
 /// Prints the checks. The first one that fails is the reason of the refusal.
 fn checked(
-    wanted: &Wanted<'_>,
+    wanted: &TransitionRequest<'_>,
     checks: primacy_wire::v1::Checks,
     ask: &Ask,
 ) -> Result<Option<Failure>, Failure> {
@@ -97,7 +97,11 @@ fn passed(phase: PhaseReport, ask: &Ask) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn ended(wanted: &Wanted<'_>, transition: TransitionReport, ask: &Ask) -> Result<(), Failure> {
+async fn ended(
+    wanted: &TransitionRequest<'_>,
+    transition: TransitionReport,
+    ask: &Ask,
+) -> Result<(), Failure> {
     let rolled_back = transition.outcome == "rolled_back";
     let failure = transition.failure.clone().unwrap_or_else(|| "no reason was recorded".to_owned());
     if ask.screen.json() {
@@ -118,7 +122,7 @@ async fn ended(wanted: &Wanted<'_>, transition: TransitionReport, ask: &Ask) -> 
 
 /// `--timeout` has passed, but the new primary is open, and that is final. Some members do not follow it yet.
 /// They do when a dead member counts as gone, and in a paused group when the group is resumed.
-fn unsettled(wanted: &Wanted<'_>, transition: &Transition, ask: &Ask) -> Result<(), Failure> {
+fn unsettled(wanted: &TransitionRequest<'_>, transition: &Transition, ask: &Ask) -> Result<(), Failure> {
     if !ask.screen.json() {
         ask.screen.line(&format!(
             "{group} is served by {}, epoch {}. Not every member follows yet: primacy status {group}",
@@ -130,7 +134,7 @@ fn unsettled(wanted: &Wanted<'_>, transition: &Transition, ask: &Ask) -> Result<
     Ok(())
 }
 
-fn unknown(wanted: &Wanted<'_>, why: &str) -> Failure {
+fn unknown(wanted: &TransitionRequest<'_>, why: &str) -> Failure {
     Failure::new(Exit::Unknown, format!("{} of {}: {why}", wanted.verb, wanted.group))
         .remedy(format!("primacy history {} --last 1 tells how it ended", wanted.group))
 }
@@ -156,7 +160,7 @@ mod tests {
             login: super::super::ask::Login::default(),
         };
         let news = stream::iter(news.into_iter().map(|news| Ok(TransitionProgress { news: Some(news) })));
-        let wanted = Wanted { verb: "switchover", group: "features", dry_run };
+        let wanted = TransitionRequest { verb: "switchover", group: "features", dry_run };
         if stays_open {
             follow(&wanted, news.chain(stream::pending()), &ask).await
         } else {

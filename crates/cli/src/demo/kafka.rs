@@ -28,7 +28,7 @@ const CALM: Duration = Duration::from_secs(4);
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The deployment and its clients. Dropping it stops everything.
-struct Story {
+struct Demo {
     timeline: Timeline,
     applications: Vec<Application>,
     deployment: KafkaDeployment,
@@ -36,18 +36,18 @@ struct Story {
 }
 
 /// Runs the whole demo.
-pub(super) async fn tell(timeline: &Timeline) -> Result<KafkaDemoReport> {
-    let mut story = Story::start(timeline).await?;
-    story.kill_mirror().await?;
-    story.switch("switchover to west", "west").await?;
-    story.switch("failback", "east").await?;
-    story.kill_active().await?;
-    story.switch("failback", "east").await?;
-    story.finish().await
+pub(super) async fn run(timeline: &Timeline) -> Result<KafkaDemoReport> {
+    let mut demo = Demo::start(timeline).await?;
+    demo.kill_mirror().await?;
+    demo.switch("switchover to west", "west").await?;
+    demo.switch("failback", "east").await?;
+    demo.kill_active().await?;
+    demo.switch("failback", "east").await?;
+    demo.finish().await
 }
 
-impl Story {
-    async fn start(timeline: &Timeline) -> Result<Story> {
+impl Demo {
+    async fn start(timeline: &Timeline) -> Result<Demo> {
         timeline.say("starting two Kafka clusters, east and west, and three nodes with a gate each");
         let binary = std::env::current_exe().context("cannot find out where this program is")?;
         let mut options = KafkaDeploymentOptions::new(binary)?;
@@ -57,15 +57,15 @@ impl Story {
         let (gates, dir) = (deployment.gates(&[1, 2])?, deployment.dir.path());
         let start = |library| Application::start(library, dir, (&gates, TOPIC), RECORDS_PER_SECOND / 2);
         let applications = LIBRARIES.into_iter().map(start).collect::<Result<_>>()?;
-        let story = Story { timeline: timeline.clone(), applications, deployment, acts: Vec::new() };
-        story.clients_go_on().await?;
-        story.live("west", |_| true).await?;
-        story.timeline.say(&format!(
+        let demo = Demo { timeline: timeline.clone(), applications, deployment, acts: Vec::new() };
+        demo.clients_go_on().await?;
+        demo.live("west", |_| true).await?;
+        demo.timeline.say(&format!(
             "east is active and mirrored to west; through the gates a Java and a Python application write {} \
              records a second, and each reads them all",
             count(RECORDS_PER_SECOND.into())
         ));
-        Ok(story)
+        Ok(demo)
     }
 
     async fn kill_mirror(&mut self) -> Result<()> {

@@ -9,7 +9,7 @@
 
 mod kafka;
 mod locate;
-mod story;
+mod redis;
 mod timeline;
 mod verdict;
 
@@ -24,10 +24,10 @@ pub(crate) async fn run(screen: Screen) -> Result<(), Failure> {
     check_redis().await?;
     let interrupted = interrupted()?;
     let timeline = Timeline::new(screen);
-    // Dropping the story ends every process and removes every file that it started, even if it is
+    // Dropping the demo ends every process and removes every file that it started, even if it is
     // interrupted.
     let rows = tokio::select! {
-        told = story::tell(&timeline) => told,
+        told = self::redis::run(&timeline) => told,
         () = interrupted => return Err(Failure::failed("interrupted: everything that was started has ended")),
     };
     timeline.end();
@@ -52,7 +52,7 @@ pub(crate) async fn run_kafka(screen: Screen) -> Result<(), Failure> {
     let interrupted = interrupted()?;
     let timeline = Timeline::new(screen);
     let report = tokio::select! {
-        told = kafka::tell(&timeline) => told,
+        told = kafka::run(&timeline) => told,
         () = interrupted => return Err(Failure::failed("interrupted: everything that was started has ended")),
     };
     timeline.end();

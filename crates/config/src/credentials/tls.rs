@@ -1,6 +1,6 @@
 //! Converts PEM files into the TLS settings for `rediss://` members and for Kafka brokers.
 
-use super::super::section::Wrong;
+use super::super::section::ValueError;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -11,36 +11,39 @@ use std::sync::Arc;
 
 type Chain = Vec<CertificateDer<'static>>;
 /// A certificate and its key.
-type Shown = (Chain, PrivateKeyDer<'static>);
+type CertificateAndKey = (Chain, PrivateKeyDer<'static>);
 
-pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore, Wrong> {
+pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore, ValueError> {
     let mut roots = RootCertStore::empty();
     for certificate in chain(pem)? {
         roots
             .add(certificate)
-            .map_err(|e| Wrong::new(format!("a certificate in it is not usable: {e}"), NAME_ONE))?;
+            .map_err(|e| ValueError::new(format!("a certificate in it is not usable: {e}"), NAME_ONE))?;
     }
     Ok(roots)
 }
 
 const NAME_ONE: &str = "name a PEM file with -----BEGIN CERTIFICATE-----";
 
-pub(crate) fn chain(pem: &[u8]) -> Result<Chain, Wrong> {
+pub(crate) fn chain(pem: &[u8]) -> Result<Chain, ValueError> {
     let read: Result<Chain, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let chain = read.map_err(|e| Wrong::new(format!("it is no valid PEM file: {e}"), NAME_ONE))?;
+    let chain = read.map_err(|e| ValueError::new(format!("it is no valid PEM file: {e}"), NAME_ONE))?;
     if chain.is_empty() {
-        return Err(Wrong::new("it holds no PEM certificate", NAME_ONE));
+        return Err(ValueError::new("it holds no PEM certificate", NAME_ONE));
     }
     Ok(chain)
 }
 
-pub(crate) fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, Wrong> {
+pub(crate) fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, ValueError> {
     PrivateKeyDer::from_pem_slice(pem).map_err(|_| {
-        Wrong::new("it holds no PEM private key", "name a PEM file with -----BEGIN PRIVATE KEY-----")
+        ValueError::new("it holds no PEM private key", "name a PEM file with -----BEGIN PRIVATE KEY-----")
     })
 }
 
-pub(crate) fn client(roots: RootCertStore, shown: Option<Shown>) -> Result<ClientConfig, Wrong> {
+pub(crate) fn client(
+    roots: RootCertStore,
+    shown: Option<CertificateAndKey>,
+) -> Result<ClientConfig, ValueError> {
     let builder = ClientConfig::builder_with_provider(provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(wrong)?;
     let builder = builder.with_root_certificates(roots);
@@ -53,14 +56,14 @@ pub(crate) fn client(roots: RootCertStore, shown: Option<Shown>) -> Result<Clien
 /// Presents the same certificate to clients. With `needs_certificate`, clients must present one, too.
 pub(crate) fn server(
     roots: &RootCertStore,
-    (chain, key): &Shown,
+    (chain, key): &CertificateAndKey,
     needs_certificate: bool,
-) -> Result<ServerConfig, Wrong> {
+) -> Result<ServerConfig, ValueError> {
     let builder = ServerConfig::builder_with_provider(provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(wrong)?;
     let builder = if needs_certificate {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), provider());
-        let unusable = |e| Wrong::new(format!("the authority does not work: {e}"), NAME_ONE);
+        let unusable = |e| ValueError::new(format!("the authority does not work: {e}"), NAME_ONE);
         builder.with_client_cert_verifier(verifier.build().map_err(unusable)?)
     } else {
         builder.with_no_client_auth()
@@ -68,7 +71,7 @@ pub(crate) fn server(
     builder.with_single_cert(chain.clone(), key.clone_key()).map_err(wrong)
 }
 
-pub(crate) fn certified((chain, key): Shown) -> Result<CertifiedKey, Wrong> {
+pub(crate) fn certified((chain, key): CertificateAndKey) -> Result<CertifiedKey, ValueError> {
     CertifiedKey::from_der(chain, key, &provider()).map_err(wrong)
 }
 
@@ -77,6 +80,6 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
-fn wrong(error: rustls::Error) -> Wrong {
-    Wrong::new(format!("certificate and key do not work: {error}"), "give a pair that belongs together")
+fn wrong(error: rustls::Error) -> ValueError {
+    ValueError::new(format!("certificate and key do not work: {error}"), "give a pair that belongs together")
 }

@@ -1,7 +1,7 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
 
-use super::{Shape, read_common, read_members, texts};
-use crate::section::{Section, Wrong, duration_up_to, parsed, string, word};
+use super::{MemberKeys, read_common, read_members, texts};
+use crate::section::{Section, ValueError, duration_up_to, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, GapPolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget,
     LossBudget, MirrorEngine, MirrorSpec, Probe, Rejoin,
@@ -26,7 +26,7 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
     let mirror = read_mirror(&section, common.failover);
     let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
-    let members = read_members(&section, &Shape { example: "east", addresses: bootstrap, probe }, None);
+    let members = read_members(&section, &MemberKeys { example: "east", addresses: bootstrap, probe }, None);
     section.finish();
     common.into_spec(GroupKind::Kafka(KafkaSpec { durability, mirror: mirror? }), members?)
 }
@@ -84,29 +84,29 @@ fn bootstrap(section: &Section<'_>) -> Option<Vec<Address>> {
 }
 
 /// Reads the address of a broker, which has no scheme: the node's own file configures TLS.
-fn broker(text: &str) -> Result<Address, Wrong> {
+fn broker(text: &str) -> Result<Address, ValueError> {
     const REMEDY: &str = "write HOST:PORT, and TLS as [kafka.NAME] in node.toml";
     if text.contains("://") {
-        return Err(Wrong::new(format!("{text} is no address of a broker"), REMEDY));
+        return Err(ValueError::new(format!("{text} is no address of a broker"), REMEDY));
     }
     let read = parsed::<Address>(&Value::from(text), "an address", "\"10.0.0.1:9092\"");
-    read.map_err(|wrong| Wrong::new(wrong.reason, REMEDY))
+    read.map_err(|wrong| ValueError::new(wrong.reason, REMEDY))
 }
 
 /// Reads regular expressions. Each must match a whole name.
-fn patterns(value: &Value) -> Result<Vec<String>, Wrong> {
+fn patterns(value: &Value) -> Result<Vec<String>, ValueError> {
     let texts = texts(value, "patterns", "[\"orders\", \"clicks-.*\"]")?;
     for text in &texts {
         Patterns::new([text]).map_err(|e| {
             let remedy = "write a regular expression that stands for whole names, such as \"clicks-.*\"";
-            Wrong::new(e.to_string(), remedy)
+            ValueError::new(e.to_string(), remedy)
         })?;
     }
     Ok(texts.into_iter().map(str::to_owned).collect())
 }
 
 /// Reads a rate such as `"50 MiB/s"`.
-fn rate(value: &Value) -> Result<u64, Wrong> {
+fn rate(value: &Value) -> Result<u64, ValueError> {
     const EXAMPLE: &str = "\"50 MiB/s\"";
     let text = string(value, "a rate", EXAMPLE)?;
     let size = text.trim().strip_suffix("/s").and_then(|size| size.trim().parse::<LossBudget>().ok());
@@ -114,7 +114,7 @@ fn rate(value: &Value) -> Result<u64, Wrong> {
         Some(LossBudget::Bytes(bytes)) => Ok(bytes),
         Some(LossBudget::Any) | None => {
             let remedy = format!("write a size with its unit a second, such as {EXAMPLE}");
-            Err(Wrong::new(format!("{text:?} is not a rate"), remedy))
+            Err(ValueError::new(format!("{text:?} is not a rate"), remedy))
         }
     }
 }

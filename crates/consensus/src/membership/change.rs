@@ -5,7 +5,7 @@
 
 use crate::config::CAUGHT_UP_ENTRIES;
 use crate::context::Core;
-use crate::{ChangeError, Halted, Peer, ProposeError};
+use crate::{ChangeError, HaltReason, Peer, ProposeError};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
@@ -194,7 +194,9 @@ impl Core {
         }
         match store {
             Some(known) if known == answer.store_id => Ok(()),
-            Some(_) => Err(refused("known_elsewhere", Halted::KnownElsewhere { node: node.id }.to_string())),
+            Some(_) => {
+                Err(refused("known_elsewhere", HaltReason::KnownElsewhere { node: node.id }.to_string()))
+            }
             None => self.register(node.id, answer.store_id).await.map_err(|error| match error {
                 ProposeError::NotLeader { leader } => ChangeError::NotLeader { leader },
                 ProposeError::OutcomeUnknown { reason } => ChangeError::OutcomeUnknown { reason },

@@ -10,7 +10,7 @@ mod snapshot;
 
 pub use grpc::{ProvenNode, RaftService};
 
-use crate::Halted;
+use crate::HaltReason;
 use crate::codec;
 use crate::context::Core;
 use crate::transport::{Link, Replies, Reply, Requests};
@@ -74,12 +74,12 @@ impl Service {
         }
         let header = header.cloned().unwrap_or_default();
         if self.core.replica().store_of(from).is_some_and(|known| known != header.from_store_id) {
-            return Err(Status::failed_precondition(Halted::KnownElsewhere { node: from }.to_string()));
+            return Err(Status::failed_precondition(HaltReason::KnownElsewhere { node: from }.to_string()));
         }
         if header.to_store_id == self.core.identity.store_id {
             self.core.open();
         } else if header.to_store_id != 0 {
-            let why = Halted::KnownElsewhere { node: self.core.node() };
+            let why = HaltReason::KnownElsewhere { node: self.core.node() };
             self.core.halt(why.clone());
             return Err(Status::failed_precondition(why.to_string()));
         }

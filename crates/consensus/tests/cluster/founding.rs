@@ -1,7 +1,7 @@
 //! The nodes found one cluster in any order of their start. A node with an emptied data directory is refused.
 
 use crate::support::{ClusterSetup, all_hold, eventually, leader, propose, registered, within};
-use primacy_consensus::{Halted, StartError};
+use primacy_consensus::{HaltReason, StartError};
 use primacy_core::NodeId;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,7 +54,7 @@ async fn a_node_with_an_emptied_directory_does_not_start() {
     let refused = within("refusal", site.try_start(site.config(3))).await;
     match refused {
         Err(StartError::Halted(halted)) => {
-            assert_eq!(halted, Halted::KnownElsewhere { node: NodeId(3) });
+            assert_eq!(halted, HaltReason::KnownElsewhere { node: NodeId(3) });
             assert_eq!(
                 halted.to_string(),
                 "the cluster registered another data directory for node 3; join under a new id"
@@ -76,7 +76,7 @@ async fn a_node_with_an_emptied_directory_halts_when_the_others_return() {
     let emptied = site.start(3).await;
     let one = site.start(1).await;
     // Node 3 has forgotten its vote. If it voted now, it and node 1 would be a majority.
-    assert_eq!(within("halt", emptied.halted()).await, Halted::KnownElsewhere { node: NodeId(3) });
+    assert_eq!(within("halt", emptied.halted()).await, HaltReason::KnownElsewhere { node: NodeId(3) });
     assert!(!one.leads());
     let two = site.start(2).await;
     leader(&[one, two]).await;

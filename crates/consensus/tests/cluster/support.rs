@@ -1,6 +1,6 @@
 //! Nodes for tests. Each runs in its own runtime: ending the runtime ends the node as a kill would.
 
-use primacy_consensus::{Config, Consensus, Grpc, Halted, Peer, StartError, Timings, Transport};
+use primacy_consensus::{Config, Consensus, Grpc, HaltReason, Peer, StartError, Timings, Transport};
 use primacy_core::{Command, NodeId, SiteName, State, Term, WallTime};
 use primacy_wire::v1;
 use std::future::Future;
@@ -98,7 +98,7 @@ impl Node {
         self.consensus.read(marks)
     }
 
-    pub(crate) async fn halted(&self) -> Halted {
+    pub(crate) async fn halted(&self) -> HaltReason {
         let mut halted = self.consensus.halted();
         tokio::time::timeout(SOON, halted.wait_for(Option::is_some)).await.expect("halts").unwrap();
         halted.borrow().clone().unwrap()

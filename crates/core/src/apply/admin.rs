@@ -1,12 +1,12 @@
 //! The audit trail, the settings and the approvals. They have no events: watchers need not know them.
 
 use super::{Rejected, State};
-use crate::{Approval, AuditTrail, Event, Journal, Oversight, Settings, WallTime};
+use crate::{AdminCommand, Approval, AuditTrail, Event, Journal, Settings, WallTime};
 use std::collections::BTreeMap;
 
 /// The part of the state that versions before 0.3.0 do not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Overseen {
+pub struct AdminState {
     /// When every node knew this part. It is empty before.
     pub since: Option<WallTime>,
     /// The settings.
@@ -19,14 +19,14 @@ pub struct Overseen {
     pub journal: Journal,
 }
 
-impl Overseen {
+impl AdminState {
     /// So many requests of one identity may wait at once.
     pub const APPROVALS_MAX: usize = 10;
 
     /// Refuses settings that are out of date, or that leave the cluster without an admin.
     ///
     /// # Errors
-    /// [`Rejected::Oversight`].
+    /// [`Rejected::Admin`].
     pub fn check_settings(&self, next: &Settings) -> Result<(), Rejected> {
         if next.version != self.settings.version + 1 {
             return Err(refused(
@@ -44,50 +44,50 @@ impl Overseen {
     }
 }
 
-pub(super) fn apply(state: &mut State, index: u64, oversight: &Oversight) -> Result<Vec<Event>, Rejected> {
-    let overseen = &mut state.overseen;
-    match oversight {
-        Oversight::Begin { at } => drop(overseen.since.get_or_insert(*at)),
-        Oversight::Audit { act, ends, effect } => {
-            if ends.as_ref().is_some_and(|id| !overseen.approvals.contains_key(id)) {
+pub(super) fn apply(state: &mut State, index: u64, command: &AdminCommand) -> Result<Vec<Event>, Rejected> {
+    let admin = &mut state.admin;
+    match command {
+        AdminCommand::Begin { at } => drop(admin.since.get_or_insert(*at)),
+        AdminCommand::Audit { act, ends, effect } => {
+            if ends.as_ref().is_some_and(|id| !admin.approvals.contains_key(id)) {
                 return Err(refused(
                     "approval_ended",
                     "the request waits no longer; `primacy approve` lists those that do",
                 ));
             }
             let events = effect.as_ref().map_or(Ok(vec![]), |effect| state.apply(index, effect))?;
-            let Overseen { audit, settings, approvals, .. } = &mut state.overseen;
+            let AdminState { audit, settings, approvals, .. } = &mut state.admin;
             approvals.retain(|id, _| Some(id) != ends.as_ref());
             audit.append(act.clone(), settings.retention);
             return Ok(events);
         }
-        Oversight::ChangeSettings(next) => {
-            overseen.check_settings(next)?;
-            overseen.settings = next.clone();
+        AdminCommand::ChangeSettings(next) => {
+            admin.check_settings(next)?;
+            admin.settings = next.clone();
         }
-        Oversight::Write(change) => {
-            if !overseen.journal.apply(change) {
+        AdminCommand::Write(change) => {
+            if !admin.journal.apply(change) {
                 return Err(refused("journal_changed", "another leader has written meanwhile; try again"));
             }
         }
-        Oversight::AwaitApproval { approval, at } => {
-            let own = overseen
+        AdminCommand::AwaitApproval { approval, at } => {
+            let own = admin
                 .approvals
                 .values()
                 .filter(|a| a.requested_by == approval.requested_by && a.ends_at > *at);
-            if own.count() >= Overseen::APPROVALS_MAX {
+            if own.count() >= AdminState::APPROVALS_MAX {
                 return Err(refused(
                     "too_many_requests",
                     "ten requests of yours wait; end one: primacy approve ID --reject",
                 ));
             }
-            overseen.approvals.retain(|_, waiting| waiting.ends_at > *at);
-            overseen.approvals.insert(approval.id.clone(), approval.clone());
+            admin.approvals.retain(|_, waiting| waiting.ends_at > *at);
+            admin.approvals.insert(approval.id.clone(), approval.clone());
         }
     }
     Ok(vec![])
 }
 
 fn refused(code: &'static str, message: &str) -> Rejected {
-    Rejected::Oversight { code, message: message.to_owned() }
+    Rejected::Admin { code, message: message.to_owned() }
 }

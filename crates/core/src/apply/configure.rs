@@ -12,7 +12,7 @@ mod sentinel_name;
 
 use super::{Rejected, State};
 use crate::{
-    Address, BlockReason, Blocked, Event, Group, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec,
+    Address, Block, BlockReason, Event, Group, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec,
     Phase, Revision,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -146,7 +146,7 @@ fn of_member(spec: &GroupSpec, member: &MemberSpec, key: &str) -> String {
 /// Whether the promoted primary may be waiting for a member that is gone for good. Then only another
 /// configuration ends the wait.
 fn waits_for_members(group: &Group) -> bool {
-    let unproven = |b: &Blocked| matches!(b.reason, BlockReason::FenceUnproven { .. });
+    let unproven = |b: &Block| matches!(b.reason, BlockReason::FenceUnproven { .. });
     let waits = group.was_never_open() || group.blocked.as_ref().is_some_and(unproven);
     waits && group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect)
 }

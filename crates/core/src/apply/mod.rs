@@ -11,12 +11,12 @@ mod invariants;
 mod rejected;
 mod transition;
 
-pub use admin::Overseen;
+pub use admin::AdminState;
 pub use configure::check as check_groups;
 pub use rejected::Rejected;
 
 use crate::{
-    BlockReason, Blocked, Command, Epoch, Estimate, Event, EventBatch, Group, GroupName, NodeId, Pause,
+    Block, BlockReason, Command, Epoch, Estimate, Event, EventBatch, Group, GroupName, NodeId, Pause,
     Revision, Term, WallTime,
 };
 use std::collections::{BTreeMap, VecDeque};
@@ -61,7 +61,7 @@ pub struct State {
     /// Events up to and including this revision are deleted.
     pub compacted: Revision,
     /// Who may do what, and who did what.
-    pub overseen: Overseen,
+    pub admin: AdminState,
 }
 
 impl State {
@@ -126,7 +126,8 @@ impl State {
                 (fence::appoint_witness(self, revision, group, *epoch, *node)?, *at)
             }
             Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, at } => {
-                let orphaned = transition::Orphaned { member, bytes: *bytes, records: *records, partitions };
+                let orphaned =
+                    transition::OrphanedData { member, bytes: *bytes, records: *records, partitions };
                 (transition::record_orphaned(self, revision, group, *epoch, orphaned)?, *at)
             }
             Command::AppointCopyNode { group, epoch, node, degraded, at } => {
@@ -152,7 +153,7 @@ impl State {
                 (self.block(revision, group, *epoch, reason, *at)?, *at)
             }
             Command::Unblock { group, at } => (self.unblock(revision, group)?, *at),
-            Command::Oversee(oversight) => return admin::apply(self, index, oversight),
+            Command::Admin(command) => return admin::apply(self, index, command),
         };
         if cfg!(debug_assertions) {
             events.iter().filter_map(|event| self.groups.get(event.group()?)).for_each(invariants::check);
@@ -261,7 +262,7 @@ impl State {
         if group.blocked.as_ref().is_some_and(|b| b.reason == *reason) {
             return Ok(vec![]);
         }
-        group.blocked = Some(Blocked { reason: reason.clone(), since: at });
+        group.blocked = Some(Block { reason: reason.clone(), since: at });
         group.revision = revision;
         Ok(vec![Event::GroupBlocked { group: name.clone(), reason: reason.clone() }])
     }

@@ -93,7 +93,7 @@ pub enum Rejected {
     },
     /// A rule about the settings or the approvals refuses it.
     #[error("{message}")]
-    Oversight {
+    Admin {
         /// The rule's name.
         code: &'static str,
         /// Why, and what to do.
@@ -115,7 +115,7 @@ impl Rejected {
             Rejected::AlreadyPrimary { .. } => "already_primary",
             Rejected::NeverPromoted { .. } => "never_promoted",
             Rejected::InvalidGroup { .. } => "invalid_group",
-            Rejected::Oversight { code, .. } => code,
+            Rejected::Admin { code, .. } => code,
         }
     }
 }

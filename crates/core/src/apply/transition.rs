@@ -37,7 +37,7 @@ pub(super) struct Promotion<'a> {
 
 /// What only an old primary had.
 #[derive(Clone, Copy)]
-pub(super) struct Orphaned<'a> {
+pub(super) struct OrphanedData<'a> {
     pub(super) member: &'a MemberName,
     pub(super) bytes: u64,
     pub(super) records: Option<u64>,
@@ -380,7 +380,7 @@ pub(super) fn record_orphaned(
     revision: Revision,
     name: &GroupName,
     epoch: Epoch,
-    Orphaned { member, bytes, records, partitions }: Orphaned<'_>,
+    OrphanedData { member, bytes, records, partitions }: OrphanedData<'_>,
 ) -> Result<Vec<Event>, Rejected> {
     let group = state.group_mut(name)?;
     let found = group.epoch_last();

@@ -4,12 +4,12 @@
 //! candidate answers.
 
 use super::common::{moves, nodes_report, reachable, target};
-use super::{Checked, Checklist, Request, no_transition};
+use super::{CheckResults, Checklist, Request, no_transition};
 use crate::detect;
 use crate::plan::{Context, Origin, start_endpoint};
 use crate::{MemberName, MemberSpec, NodeId, Primary, lease};
 
-pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Checked {
+pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> CheckResults {
     let mut list = Checklist::default();
     let chosen = switchover_to(&mut list, c, primary, request);
     let origin = origin(request, true);
@@ -33,7 +33,7 @@ pub(super) fn switchover_to<'a>(
     Some(chosen)
 }
 
-pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> Checked {
+pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> CheckResults {
     let mut list = Checklist::default();
     let chosen = failover_to(&mut list, c, primary, request);
     let origin = origin(request, false);

@@ -4,7 +4,7 @@
 
 use super::common::amount;
 use super::endpoint::{failover_to, origin, switchover_to};
-use super::{Checked, Checklist, Refusal, Request};
+use super::{CheckResults, Checklist, Refusal, Request};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
 use crate::view::{MirrorItem, MirrorMode, MirrorReport};
@@ -13,7 +13,11 @@ use crate::{Estimate, Loss, MemberName, MirrorEngine, Primary, Rejoin, StartTran
 /// The largest lag at the start of a switchover. The mirror must catch up while the gates are closed.
 const LAG_MAX_MS: u64 = 500;
 
-pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Result<Checked, Refusal> {
+pub(super) fn switchover(
+    c: &Context<'_>,
+    primary: &Primary,
+    request: &Request,
+) -> Result<CheckResults, Refusal> {
     behind_gates(c)?;
     let mut list = Checklist::default();
     let chosen = switchover_to(&mut list, c, primary, request);
@@ -35,7 +39,7 @@ pub(super) fn failover(
     c: &Context<'_>,
     primary: Option<&Primary>,
     request: &Request,
-) -> Result<Checked, Refusal> {
+) -> Result<CheckResults, Refusal> {
     let name = &c.group.spec.name;
     let Some(primary) = primary else {
         let message = format!("group {name} has no active cluster yet; `primacy status {name}` says why");

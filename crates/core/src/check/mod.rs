@@ -59,7 +59,7 @@ pub struct Request {
 
 /// The checks and their result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Checked {
+pub struct CheckResults {
     /// All of them, passed or not.
     pub checks: Vec<Check>,
     /// The intent of the transition, or the first rule that refuses it.
@@ -76,7 +76,7 @@ pub fn switchover(
     request: &Request,
     now: Moment,
     wall: WallTime,
-) -> Result<Checked, Refusal> {
+) -> Result<CheckResults, Refusal> {
     let (group, primary) = group_and_primary(state, request)?;
     let Some(primary) = primary else {
         let message = format!("group {0} has no primary yet; `primacy status {0}` says why", request.group);
@@ -100,7 +100,7 @@ pub fn failover(
     request: &Request,
     now: Moment,
     wall: WallTime,
-) -> Result<Checked, Refusal> {
+) -> Result<CheckResults, Refusal> {
     let (group, primary) = group_and_primary(state, request)?;
     let c = context(group, view, now, wall);
     match group.spec.kind {
@@ -127,13 +127,13 @@ impl Checklist {
         self.checks.push(Check { name, passed, detail });
     }
 
-    fn finish(self, start: impl FnOnce() -> Option<StartTransition>) -> Checked {
+    fn finish(self, start: impl FnOnce() -> Option<StartTransition>) -> CheckResults {
         let refusal = Refusal { code: "candidate", message: "no member can be promoted".to_owned() };
         let start = match self.refusal {
             Some(refusal) => Err(refusal),
             None => start().ok_or(refusal),
         };
-        Checked { checks: self.checks, start }
+        CheckResults { checks: self.checks, start }
     }
 }
 

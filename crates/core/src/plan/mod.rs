@@ -108,7 +108,9 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
     };
     let context = Context { group, view, now, wall, waits: RefCell::default() };
     let steps = context.steps();
-    steps.iter().for_each(|step| invariants::check(&context, step));
+    for step in &steps {
+        invariants::check(&context, step);
+    }
     let rule = steps.first().map_or("steady", |s| s.rule);
     let is_idle = steps.is_empty() && idle::is_idle(&context);
     let wake_at = Some(if is_idle { now.after(idle::PLAN_EVERY) } else { context.wake_at() });

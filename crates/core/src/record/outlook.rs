@@ -133,7 +133,7 @@ impl Outlook {
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
         let late = forecasts.iter().filter_map(|forecast| late(forecast, spec.policy.rto_ms?));
         let lossy = above_rpo(group, at_risk).or_else(|| never_lossless(group));
-        let drills = state.overseen.journal.progress.drills.get(&spec.name);
+        let drills = state.admin.journal.progress.drills.get(&spec.name);
         let announced = drills.and_then(|drills| AnnouncedDrill::of(state, &spec.name, drills));
         Some(Outlook {
             problems: late.chain(lossy).collect(),

@@ -115,7 +115,7 @@ impl GroupMemory {
             return;
         }
         self.rests_until = Moment(0);
-        let journal = &state.overseen.journal;
+        let journal = &state.admin.journal;
         for t in group.history.iter().filter(|t| t.started_at > journal.dropped_until) {
             let key = Journal::key_of_epoch(t.epoch);
             let (objectives, at_risk_ms) =

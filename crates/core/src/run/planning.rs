@@ -4,8 +4,8 @@ use crate::check::{self, Refusal, Request, forecast};
 use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
-    Cause, Evacuated, Group, MemberName, MemberSpec, OnFailure, Run, RunCheck, RunKind, RunRequest, RunStep,
-    StartTransition,
+    Cause, EvacuatedGroup, Group, MemberName, MemberSpec, OnFailure, Run, RunCheck, RunKind, RunRequest,
+    RunStep, StartTransition,
 };
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -132,13 +132,13 @@ impl Planner<'_> {
 
     fn return_to_site(&self) -> StepsAndChecks {
         let state = self.facts.state;
-        let way_back = |evacuated: &Evacuated| {
+        let way_back = |evacuated: &EvacuatedGroup| {
             let group = state.groups.get(&evacuated.group)?;
             let to = evacuated.member.as_ref().and_then(|member| group.spec.member(member));
             (group.primary_member()?.site.as_str() != evacuated.site)
                 .then_some((group, to.map(|to| &to.name)))
         };
-        let evacuated = state.overseen.journal.progress.evacuated.iter();
+        let evacuated = state.admin.journal.progress.evacuated.iter();
         self.ordered(evacuated.filter(|one| one.site == self.request.subject).filter_map(way_back).collect())
     }
 

@@ -9,8 +9,8 @@ use super::planning::{standbys_outside, transition};
 use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
-    Draft, Epoch, Evacuated, GroupKind, GroupName, MemberSpec, Moment, OnFailure, Run, RunKind, RunRequest,
-    RunStep, StartTransition, StepState, TransitionOutcome,
+    Draft, Epoch, EvacuatedGroup, GroupKind, GroupName, MemberSpec, Moment, OnFailure, Run, RunKind,
+    RunRequest, RunStep, StartTransition, StepState, TransitionOutcome,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -157,7 +157,7 @@ fn roll_back(steps: &mut Vec<RunStep>) {
 }
 
 /// Keeps track of what a return must bring back.
-fn note_move(request: &RunRequest, step: &RunStep, evacuated: &mut Vec<Evacuated>) {
+fn note_move(request: &RunRequest, step: &RunStep, evacuated: &mut Vec<EvacuatedGroup>) {
     let leaves_site = match request.kind {
         RunKind::Drill => return,
         RunKind::Evacuation => !step.undoes,
@@ -165,7 +165,7 @@ fn note_move(request: &RunRequest, step: &RunStep, evacuated: &mut Vec<Evacuated
     };
     evacuated.retain(|one| one.group != step.group || one.site != request.subject);
     if leaves_site {
-        evacuated.push(Evacuated {
+        evacuated.push(EvacuatedGroup {
             group: step.group.clone(),
             site: request.subject.clone(),
             member: step.from.clone(),

@@ -12,12 +12,7 @@ const GRACE: Duration = Duration::from_hours(1);
 const REPEAT_AFTER: Duration = Duration::from_hours(20);
 
 fn plan<'a>(state: &'a State, group: &GroupName) -> Option<&'a DrillPlan> {
-    state
-        .overseen
-        .settings
-        .drills
-        .iter()
-        .find(|plan| plan.groups.iter().any(|pattern| pattern.matches(group)))
+    state.admin.settings.drills.iter().find(|plan| plan.groups.iter().any(|pattern| pattern.matches(group)))
 }
 
 /// A group that never had a drill is due at once.
@@ -76,7 +71,7 @@ mod tests {
         let at = |day: u64, hour: u64| WallTime((day * 24 + hour) * 3_600_000_000);
         let (mut state, group, day) = (State::default(), "g".parse().unwrap(), 86_400_000);
         let window = Some("Sun 03:00-05:00 UTC".to_owned());
-        state.overseen.settings.drills.push(DrillPlan {
+        state.admin.settings.drills.push(DrillPlan {
             groups: vec![GroupPattern::all()],
             every_ms: 30 * day,
             notice_ms: day,

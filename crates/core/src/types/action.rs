@@ -125,7 +125,7 @@ pub struct Promotion {
 
 /// A member that has become the primary and is still fenced.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Promoted {
+pub struct PromotionResult {
     /// The lineage that began.
     pub lineage: Lineage,
     /// The members that it refuses as replicas, read back.
@@ -194,7 +194,7 @@ pub enum Outcome {
     /// It accepts writes again.
     Lifted,
     /// It is the primary, and fenced.
-    Promoted(Promoted),
+    Promoted(PromotionResult),
     /// It is detached from its former primary.
     Detached,
     /// The signal that kills its process was sent.
@@ -210,7 +210,7 @@ pub enum Outcome {
         complete: bool,
         /// The result of the promotion in `then`, and how long it took; none if the tail was incomplete or
         /// the promotion failed.
-        promoted: Option<(Promoted, Duration)>,
+        promoted: Option<(PromotionResult, Duration)>,
     },
     /// The fence quorum is set as requested, read back.
     FenceSet {

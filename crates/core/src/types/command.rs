@@ -296,12 +296,12 @@ pub enum Command {
         at: WallTime,
     },
     /// A command that versions before 0.3.0 do not know. It changes no group by itself.
-    Oversee(Box<Oversight>),
+    Admin(Box<AdminCommand>),
 }
 
-/// The commands by which the cluster keeps track of who does what.
+/// The commands for settings, approvals, the audit trail and the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Oversight {
+pub enum AdminCommand {
     /// Every node knows these commands. This is the first of them.
     Begin {
         /// When it was proposed.
@@ -329,8 +329,8 @@ pub enum Oversight {
     },
 }
 
-impl From<Oversight> for Command {
-    fn from(oversight: Oversight) -> Command {
-        Command::Oversee(Box::new(oversight))
+impl From<AdminCommand> for Command {
+    fn from(command: AdminCommand) -> Command {
+        Command::Admin(Box::new(command))
     }
 }

@@ -272,7 +272,7 @@ impl fmt::Display for BlockReason {
 
 /// A reason, and since when it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Blocked {
+pub struct Block {
     /// The reason.
     pub reason: BlockReason,
     /// When the leader first found it so.
@@ -341,7 +341,7 @@ pub struct Group {
     /// Set while the group is paused.
     pub paused: Option<Pause>,
     /// Set while the group needs an operator.
-    pub blocked: Option<Blocked>,
+    pub blocked: Option<Block>,
     /// Finished transitions, oldest first, at most [`Group::HISTORY_MAX`].
     pub history: VecDeque<Transition>,
     /// The revision of its last change.
@@ -411,7 +411,7 @@ impl Group {
     /// Whether the running transition has stopped because it would lose more than the budget. An operator may
     /// then start another one that accepts the loss.
     pub fn waits_for_consent(&self) -> bool {
-        let over = |b: &Blocked| matches!(b.reason, BlockReason::LossOverBudget { .. });
+        let over = |b: &Block| matches!(b.reason, BlockReason::LossOverBudget { .. });
         let halts = |t: &Transition| matches!(t.phase, Phase::Fence | Phase::Rescue | Phase::Promote);
         self.transition.as_ref().is_some_and(halts) && self.blocked.as_ref().is_some_and(over)
     }
@@ -419,7 +419,7 @@ impl Group {
     /// The running transition. While it waits for consent, it has the loss that the operator would accept.
     pub fn transition_as_it_stands(&self) -> Option<Transition> {
         let mut transition = self.transition.clone()?;
-        if let Some(Blocked { reason: BlockReason::LossOverBudget { loss, .. }, .. }) = &self.blocked
+        if let Some(Block { reason: BlockReason::LossOverBudget { loss, .. }, .. }) = &self.blocked
             && self.waits_for_consent()
         {
             (transition.lost, transition.lost_time) = (*loss, None);

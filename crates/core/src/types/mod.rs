@@ -25,20 +25,20 @@ mod timings;
 mod transition;
 
 pub use access::{AccessRole, Grant, GroupPattern, GroupPatternError, Identity, IdentityError, Scope, Token};
-pub use action::{Action, ActionKey, ActionKind, Outcome, Promoted, Promotion};
+pub use action::{Action, ActionKey, ActionKind, Outcome, Promotion, PromotionResult};
 pub use address::{Address, AddressError};
 pub use audit::{Act, ActOutcome, Approval, AuditEntry, AuditTrail, Retention};
-pub use command::{Command, Oversight, StartTransition};
+pub use command::{AdminCommand, Command, StartTransition};
 pub use event::{Event, EventBatch};
 pub use fence::FenceQuorum;
 pub use group::{
-    BlockReason, Blocked, FailoverMode, Group, GroupSpec, GroupState, MemberSpec, Pause, Primary, Probe,
+    Block, BlockReason, FailoverMode, Group, GroupSpec, GroupState, MemberSpec, Pause, Primary, Probe,
     RepliesOn, StandbyLag,
 };
 pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
 pub use journal::{
-    Alert, Draft, DrillTimes, Evacuated, Journal, JournalChange, JournalRecord, Period, PeriodKind, Progress,
-    Record,
+    Alert, Draft, DrillTimes, EvacuatedGroup, Journal, JournalChange, JournalRecord, Period, PeriodKind,
+    Progress, Record,
 };
 pub use kind::{
     Durability, Entrance, FencePolicy, GapPolicy, GroupKind, KafkaSpec, LagBudget, LagBudgetError,

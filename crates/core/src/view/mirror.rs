@@ -77,7 +77,7 @@ pub struct MirrorEnding {
 
 /// What a standby had from an earlier active cluster, and the present one lacks. It is saved in files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Exported {
+pub struct OrphanExport {
     /// The number of records.
     pub records: u64,
     /// Their size in the files.
@@ -132,7 +132,7 @@ pub struct MirrorReport {
     /// Set once it has stopped for a transition.
     pub ending: Option<MirrorEnding>,
     /// Set once every partition of the standby is compared with the active cluster, after a change of that.
-    pub exported: Option<Exported>,
+    pub exported: Option<OrphanExport>,
     /// Old records that the active cluster still has, and that `rejoin = "recent"` has left out.
     pub left_out_records: u64,
     /// The Kafka user as which it writes, if brokers refuse the writes of earlier owners by their users; else

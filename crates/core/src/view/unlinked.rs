@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// A standby without a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unlinked {
+pub struct UnlinkedStandby {
     since: Moment,
     /// If this changes, the standby had a link between two answers.
     offset_bytes: u64,
@@ -19,7 +19,7 @@ impl View {
             self.unlinked.remove(key);
         } else if self.unlinked.get(key).is_none_or(|known| known.offset_bytes != status.offset_bytes) {
             let since = seen.at.after(Duration::from_micros(status.rtt_us));
-            self.unlinked.insert(key.clone(), Unlinked { since, offset_bytes: status.offset_bytes });
+            self.unlinked.insert(key.clone(), UnlinkedStandby { since, offset_bytes: status.offset_bytes });
         }
     }
 

@@ -4,7 +4,7 @@ use crate::common::RedisKeys;
 use crate::rules::scene::{NOW, Scene, ago, member, reads_to, redis, replica_of};
 use primacy_core::check::{blocks_under_load, lost_host};
 use primacy_core::view::{Observation, Reach};
-use primacy_core::{Blocked, Cause, Command, Loss, LossTime, MaxLoss, Moment, NodeId, Phase};
+use primacy_core::{Block, Cause, Command, Loss, LossTime, MaxLoss, Moment, NodeId, Phase};
 use std::time::Duration;
 
 const START: [&str; 1] = ["start east -> north (silence)"];
@@ -205,7 +205,7 @@ fn a_block_names_the_budget_that_holds_now() {
     let mut scene = host_lost(steady(100_000), 300);
     scene.group.spec.keys().max_loss = MaxLoss::Bytes(1_024);
     let Command::Block { reason, at, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
-    scene.group.blocked = Some(Blocked { reason, since: at });
+    scene.group.blocked = Some(Block { reason, since: at });
     assert!(scene.steps().is_empty());
     scene.group.spec.keys().max_loss = MaxLoss::Bytes(2_048);
     assert!(scene.steps()[0].ends_with("(budget 2 KiB)"), "{:?}", scene.steps());

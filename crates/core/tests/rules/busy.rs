@@ -7,7 +7,7 @@ use primacy_core::check::{Request, failover};
 use primacy_core::detect::{Health, expired, verdict};
 use primacy_core::view::{BusyReport, LinkEnd, Observation, Reach};
 use primacy_core::{
-    BlockReason, Blocked, Cause, FencePolicy, Hindrance, MaxLoss, NodeId, Phase, TransitionOutcome,
+    Block, BlockReason, Cause, FencePolicy, Hindrance, MaxLoss, NodeId, Phase, TransitionOutcome,
 };
 
 const NOTHING: [&str; 0] = [];
@@ -51,7 +51,7 @@ fn the_reason_is_committed_once() {
     let mut scene = busy_for(12_000);
     let reason =
         BlockReason::PrimaryHindered { member: member("east"), hindrance: Hindrance::Busy { ms: 10_000 } };
-    scene.group.blocked = Some(Blocked { reason, since: WALL });
+    scene.group.blocked = Some(Block { reason, since: WALL });
     assert_eq!(scene.steps(), NOTHING);
     scene.answers("east", NOW, |_| {});
     assert_eq!(scene.steps()[0], "unblock");

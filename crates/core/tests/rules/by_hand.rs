@@ -3,10 +3,10 @@
 use crate::common;
 use crate::common::RedisKeys;
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, of, redis, replica_of};
-use primacy_core::check::{Checked, Request, failover, switchover};
+use primacy_core::check::{CheckResults, Request, failover, switchover};
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
 use primacy_core::{
-    BlockReason, Blocked, Cause, FencePolicy, GroupKind, Loss, LossBudget, Phase, WriteObstacle,
+    Block, BlockReason, Cause, FencePolicy, GroupKind, Loss, LossBudget, Phase, WriteObstacle,
 };
 
 impl Scene {
@@ -24,17 +24,17 @@ impl Scene {
         }
     }
 
-    pub(crate) fn failover(&self, to: Option<&str>, allow_data_loss: bool) -> Checked {
+    pub(crate) fn failover(&self, to: Option<&str>, allow_data_loss: bool) -> CheckResults {
         failover(&self.state(), &self.view, &self.request(to, allow_data_loss), NOW, WALL).unwrap()
     }
 
-    pub(crate) fn switchover(&self, to: &str) -> Checked {
+    pub(crate) fn switchover(&self, to: &str) -> CheckResults {
         switchover(&self.state(), &self.view, &self.request(Some(to), false), NOW, WALL).unwrap()
     }
 }
 
 /// The candidate, or the reason for the refusal.
-fn outcome(checked: Checked) -> String {
+fn outcome(checked: CheckResults) -> String {
     checked.start.map_or_else(|refusal| refusal.message, |start| format!("to {}", start.to))
 }
 
@@ -136,7 +136,7 @@ fn a_failover_is_refused_while_a_member_was_never_fenced() {
     scene.group.history.extend(first);
     scene.in_phase(Phase::Rescue, Cause::Death);
     let reason = BlockReason::LossOverBudget { loss: Loss::Unknown, budget: LossBudget::Bytes(0) };
-    scene.group.blocked = Some(Blocked { reason, since: WALL });
+    scene.group.blocked = Some(Block { reason, since: WALL });
     assert_eq!(outcome(scene.failover(Some("north"), true)), "to north");
 }
 

@@ -5,7 +5,7 @@ use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, redis};
 use primacy_core::plan::{StepKind, plan};
 use primacy_core::view::SafetyTimes;
 use primacy_core::{
-    BlockReason, Blocked, Cause, Command, Durability, Epoch, Event, FenceQuorum, Group, Lineage, Loss,
+    Block, BlockReason, Cause, Command, Durability, Epoch, Event, FenceQuorum, Group, Lineage, Loss,
     LossBudget, Moment, NodeId, Phase, Position, Rejected, RepliesOn, StartTransition, State, Term, lease,
 };
 
@@ -130,7 +130,7 @@ fn a_failover_by_an_operator_replaces_a_transition_that_waits_for_consent() {
         let mut scene = redis();
         scene.in_phase(Phase::Rescue, Cause::Death);
         let reason = BlockReason::LossOverBudget { loss: Loss::Unknown, budget: LossBudget::Bytes(0) };
-        scene.group.blocked = waits.then_some(Blocked { reason, since: WALL });
+        scene.group.blocked = waits.then_some(Block { reason, since: WALL });
         let from = Some((member("east"), EPOCH));
         let first = StartTransition::first(scene.name(), member("west"), None, WALL);
         let start = StartTransition { from, cause, planned, proof: None, ..first };

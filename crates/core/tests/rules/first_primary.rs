@@ -2,7 +2,7 @@
 
 use crate::rules::scene::{NOW, Scene, ago, redis, replica_of};
 use primacy_core::view::{MemberRole, MemberStatus};
-use primacy_core::{BlockReason, Blocked, WallTime, WriteObstacle};
+use primacy_core::{Block, BlockReason, WallTime, WriteObstacle};
 
 /// Servers that have just booted: they follow no primary and have no data. `west` is preferred.
 fn new_group() -> Scene {
@@ -84,7 +84,7 @@ fn an_operator_is_told_if_a_member_does_not_answer() {
     scene.view.leading_since = ago(3_000);
     assert_eq!(scene.steps(), [missing]);
     let reason = BlockReason::NoFirstPrimary { detail: "north, west cannot be reached".to_owned() };
-    scene.group.blocked = Some(Blocked { reason, since: WallTime(0) });
+    scene.group.blocked = Some(Block { reason, since: WallTime(0) });
     assert!(scene.steps().is_empty(), "an operator is told once");
 }
 

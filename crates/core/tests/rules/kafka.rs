@@ -2,10 +2,10 @@
 
 use crate::common;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
-use primacy_core::check::{Checked, switchover};
+use primacy_core::check::{CheckResults, switchover};
 use primacy_core::view::{
-    ConnectFailure, Exported, GateReport, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode,
-    MirrorReport, Reach, Reset,
+    ConnectFailure, GateReport, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode, MirrorReport,
+    OrphanExport, Reach, Reset,
 };
 use primacy_core::{
     Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine, MirrorSpec, NodeId,
@@ -64,7 +64,7 @@ impl Scene {
     }
 }
 
-fn refusal(checked: Checked) -> &'static str {
+fn refusal(checked: CheckResults) -> &'static str {
     checked.start.map_or_else(|refusal| refusal.code, |_| "none")
 }
 
@@ -274,8 +274,12 @@ fn the_count_of_an_export_replaces_an_estimate_once() {
         (scene.primary().member, scene.primary().epoch) = (member("north"), NEXT);
         let partitions =
             vec![OrphanedPartition { topic: "orders".into(), partition: 2, offset: 9, records: 4 }];
-        let exported =
-            Some(Exported { records: 4, bytes: 400, partitions: partitions.clone(), ..Exported::default() });
+        let exported = Some(OrphanExport {
+            records: 4,
+            bytes: 400,
+            partitions: partitions.clone(),
+            ..OrphanExport::default()
+        });
         let report = MirrorReport { exported, ..MirrorReport::nothing(NOW, NEXT) };
         scene.view.mirrors.insert((scene.name(), member("east")), [(NodeId(1), report)].into());
         let mut state = scene.state();

@@ -5,7 +5,7 @@ use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
 use primacy_core::lease::{NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at};
 use primacy_core::view::GateReport;
 use primacy_core::{
-    BlockReason, Blocked, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName, WallTime,
+    Block, BlockReason, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName, WallTime,
 };
 
 /// The length of a lease, with its margin.
@@ -36,7 +36,7 @@ fn a_lease_on_the_next_primary_may_come_until_its_promotion() {
 
     scene.in_phase(Phase::Fence, Cause::Death);
     let reason = BlockReason::NoCandidate { detail: String::new() };
-    scene.group.blocked = Some(Blocked { reason, since: WallTime(0) });
+    scene.group.blocked = Some(Block { reason, since: WallTime(0) });
     assert!(!may_come(&scene.group, NEXT), "an operator may take long");
 }
 

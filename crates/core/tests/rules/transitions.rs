@@ -5,7 +5,7 @@ use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis,
 use primacy_core::plan::{Step, StepKind};
 use primacy_core::view::{AttachedReplica, FENCED_MIN_REPLICAS, Failure, LinkEnd, MemberRole, MemberStatus};
 use primacy_core::{
-    ActionKind, BlockReason, Blocked, Cause, Command, Epoch, FencePolicy, Loss, LossBudget, MaxLoss, NodeId,
+    ActionKind, Block, BlockReason, Cause, Command, Epoch, FencePolicy, Loss, LossBudget, MaxLoss, NodeId,
     Pause, Phase, Position, Proof, TransitionOutcome, WallTime,
 };
 use std::time::Duration;
@@ -60,7 +60,7 @@ fn the_first_primary_opens_when_every_other_member_was_seen_fenced() {
     scene.group.paused = Some(Pause { by: "ann".to_owned(), reason: None, at: WALL });
     assert_eq!(scene.steps(), [waits], "an operator is told all the same");
     scene.group.paused = None;
-    scene.group.blocked = Some(Blocked { reason: not_seen_shut(), since: WALL });
+    scene.group.blocked = Some(Block { reason: not_seen_shut(), since: WALL });
     assert!(scene.steps().is_empty());
     scene.answers("west", NOW, |_| {});
     assert_eq!(scene.steps(), ["unblock"]);
@@ -92,7 +92,7 @@ fn the_next_primary_waits_for_a_member_that_was_never_fenced() {
     scene.group.transition = None;
     scene.answers("north", NOW, |s| s.min_replicas = FENCED_MIN_REPLICAS);
     assert_eq!(scene.steps(), [waits]);
-    scene.group.blocked = Some(Blocked { reason: not_seen_shut(), since: WALL });
+    scene.group.blocked = Some(Block { reason: not_seen_shut(), since: WALL });
     assert!(scene.steps().is_empty());
     scene.answers("west", NOW, |_| {});
     scene.group.blocked = None;
@@ -258,7 +258,7 @@ fn a_member_that_only_lacks_replicas_is_not_fenced() {
     assert_eq!(scene.steps(), ["follow west"], "before the first primary none was");
     scene.answers("west", ago(600), short);
     scene.silent("west", ago(600));
-    scene.group.blocked = Some(Blocked { reason: not_seen_shut(), since: WALL });
+    scene.group.blocked = Some(Block { reason: not_seen_shut(), since: WALL });
     assert!(scene.steps().is_empty());
 }
 
@@ -416,7 +416,7 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     let over = "block: failover would lose up to 4020 bytes (budget 1000 bytes)";
     assert_eq!(scene.steps(), [over]);
     let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(4_020), budget: LossBudget::Bytes(1_000) };
-    scene.group.blocked = Some(Blocked { reason, since: WallTime(0) });
+    scene.group.blocked = Some(Block { reason, since: WallTime(0) });
     scene.rescue_failed(5_000);
     assert_eq!(
         scene.steps(),

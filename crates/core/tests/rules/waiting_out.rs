@@ -11,8 +11,8 @@ use primacy_core::view::{
     AttachedReplica, MemberRole, MemberStatus, Observation, Reach, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    Action, ActionKind, BlockReason, Blocked, Cause, Epoch, FencePolicy, Finding, GroupName, Loss,
-    LossBudget, MaxLoss, Moment, NodeId, Phase, Proof, WallTime,
+    Action, ActionKind, Block, BlockReason, Cause, Epoch, FencePolicy, Finding, GroupName, Loss, LossBudget,
+    MaxLoss, Moment, NodeId, Phase, Proof, WallTime,
 };
 use std::time::Duration;
 
@@ -318,7 +318,7 @@ fn a_slow_candidate_is_given_up_if_the_transition_waits_only_for_it() {
     assert!(scene.in_it_for(20_000).is_empty(), "the last lease was over just now");
     let mut scene = slow();
     let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(9), budget: LossBudget::Bytes(1) };
-    scene.group.blocked = Some(Blocked { reason, since: WALL });
+    scene.group.blocked = Some(Block { reason, since: WALL });
     assert!(scene.in_it_for(20_000).is_empty(), "it waited for an operator");
 }
 

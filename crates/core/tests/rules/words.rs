@@ -49,7 +49,7 @@ pub(crate) fn propose(command: &Command) -> String {
         Command::ConfirmRescue { note, lost, .. } => format!("rescue passed: {note}, {lost}"),
         Command::Block { reason, .. } => format!("block: {reason}"),
         Command::Unblock { .. } => "unblock".to_owned(),
-        Command::Oversee(_) => "oversee".to_owned(),
+        Command::Admin(_) => "oversee".to_owned(),
         Command::RollBack { failure, .. } => format!("roll back: {failure}"),
         Command::ConfirmRollBack { .. } => "rolled back".to_owned(),
         Command::Settle { note, .. } => format!("settle: {note}"),

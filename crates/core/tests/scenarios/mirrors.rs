@@ -1,7 +1,7 @@
 //! The mirrors between the clusters of a Kafka group. The offset of a cluster is its number of records.
 
 use crate::scenarios::world::{World, group};
-use primacy_core::view::{Exported, MirrorEnding, MirrorMode, MirrorReport};
+use primacy_core::view::{MirrorEnding, MirrorMode, MirrorReport, OrphanExport};
 use primacy_core::{Group, MemberSpec, Phase, Term, lease};
 
 impl World {
@@ -36,7 +36,7 @@ impl World {
             let uncounted = g.replacement_of(&standby.name).is_some_and(|t| t.orphaned_bytes.is_none());
             let own = target.offset.saturating_sub(source.second_offset);
             report.exported =
-                uncounted.then(|| Exported { records: own, bytes: own * 100, ..Exported::default() });
+                uncounted.then(|| OrphanExport { records: own, bytes: own * 100, ..OrphanExport::default() });
             if !uncounted && !target.stuck {
                 target.offset = source.offset;
             }

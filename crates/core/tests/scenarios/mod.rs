@@ -5,6 +5,7 @@
 mod copy_node;
 mod gates;
 mod mirrors;
+mod runs;
 mod script;
 mod server;
 mod words;

@@ -3,8 +3,9 @@
 use crate::common;
 use crate::common::RedisKeys;
 use crate::scenarios::server::Server;
-use crate::scenarios::world::{World, group};
-use primacy_core::check::{self, Checked, Request};
+use crate::scenarios::world::{GROUP, World, group};
+use primacy_core::RunKind;
+use primacy_core::check::{self, CheckResults, Request};
 use primacy_core::view::View;
 use primacy_core::{
     Cause, Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupState, MemberName, MemberSpec,
@@ -74,6 +75,12 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
             &Command::Pause { group: group(), by: "ops".into(), reason: None, at: world.wall() },
         ),
         "resume" => propose(world, &Command::Resume { group: group(), by: "ops".into(), at: world.wall() }),
+        "drill" => world.request_run(RunKind::Drill, GROUP, args),
+        "evacuate" => world.request_run(RunKind::Evacuation, args[0], args),
+        "return" => world.request_run(RunKind::Return, args[0], args),
+        "schedule" => world.schedule_drills(humantime(args[0]), humantime(args[1])),
+        "record" => world.runs.is_recorded = true,
+        "clock-ahead" => world.runs.clock_ahead_us += humantime(args[0]).as_micros() as u64,
         "status" => status(world),
         "copies" => world.say_copies(),
         "starve" => drop(world.starved.insert(NodeId(number(args[0].trim_start_matches('n'))))),
@@ -205,7 +212,7 @@ fn operator(world: &mut World, verb: &str, args: &[&str]) {
     } else {
         check::switchover(&world.state, &world.view, &request, now, wall)
     };
-    let Checked { checks, start } = match checked {
+    let CheckResults { checks, start } = match checked {
         Ok(checked) => checked,
         Err(refusal) => return world.say(format!("    refused ({}): {refusal}", refusal.code)),
     };

@@ -1,8 +1,24 @@
 //! A model of a Redis server, as far as the rules see it.
 
-use primacy_core::Address;
+use primacy_core::view::LinkEnd;
 use primacy_core::view::{AttachedReplica, BootFence, ClusterStatus, Condition, MemberRole, MemberStatus};
+use primacy_core::{Address, Epoch, Moment, NodeId};
 use std::collections::BTreeSet;
+
+/// A witness connection.
+#[derive(Clone)]
+pub struct Witness {
+    pub node: NodeId,
+    pub of: (Epoch, String),
+    /// When its lease ends.
+    pub until: Moment,
+    pub attached: bool,
+    pub ended: Option<LinkEnd>,
+    pub start: u64,
+    pub end: u64,
+    pub replid: String,
+    pub heard_at: Moment,
+}
 
 #[derive(Clone, Debug)]
 pub struct Server {

@@ -2,14 +2,15 @@
 
 use crate::scenarios::copy_node::Copy;
 use crate::scenarios::gates::Gate;
-use crate::scenarios::server::Server;
+use crate::scenarios::runs::Runs;
+use crate::scenarios::server::{Server, Witness};
 use primacy_core::plan::{StepKind, conclude, plan};
 use primacy_core::view::{
     ConnectFailure, Failure, LinkEnd, Observation, Reach, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
     Action, ActionKind, Address, Command, Epoch, GroupName, Lineage, MemberName, Moment, NodeId, Outcome,
-    Position, Promoted, Promotion, Rejected, SiteName, State, Term, WallTime, lease,
+    Position, Promotion, PromotionResult, Rejected, SiteName, State, Term, WallTime, lease,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,22 +48,8 @@ pub struct World {
     pub copies: BTreeMap<NodeId, Copy>,
     /// Nodes to which the witness does not send the stream.
     pub starved: BTreeSet<NodeId>,
+    pub runs: Runs,
     histories: u32,
-}
-
-/// A witness connection.
-#[derive(Clone)]
-pub struct Witness {
-    pub node: NodeId,
-    pub of: (Epoch, String),
-    /// When its lease ends.
-    pub until: Moment,
-    pub attached: bool,
-    pub ended: Option<LinkEnd>,
-    pub start: u64,
-    pub end: u64,
-    pub replid: String,
-    pub heard_at: Moment,
 }
 
 pub fn group() -> GroupName {
@@ -91,12 +78,13 @@ impl World {
             gates: BTreeMap::new(),
             copies: BTreeMap::new(),
             starved: BTreeSet::new(),
+            runs: Runs::default(),
             histories: 0,
         }
     }
 
     pub fn wall(&self) -> WallTime {
-        WallTime(1_700_000_000_000_000 + self.now.0)
+        WallTime(1_700_000_000_000_000 + self.now.0 + self.runs.clock_ahead_us)
     }
 
     pub fn say(&mut self, text: impl Into<String>) {
@@ -145,6 +133,7 @@ impl World {
             self.guard();
             self.hold();
             self.settle();
+            self.advance_run();
         }
     }
 
@@ -417,7 +406,7 @@ impl World {
         }
     }
 
-    fn promote(&mut self, name: &str, asked: &Promotion) -> Result<Promoted, String> {
+    fn promote(&mut self, name: &str, asked: &Promotion) -> Result<PromotionResult, String> {
         let Promotion { expected, run_id, refuse, .. } = asked;
         let server = self.servers.get_mut(name).unwrap();
         if run_id.as_ref().is_some_and(|chosen| *chosen != server.run_id(name)) {
@@ -437,7 +426,7 @@ impl World {
         let start = Position { replid: server.replid.clone(), offset_bytes: server.offset };
         let lineage = Lineage { run_id: server.run_id(name), start, previous: server.replid2.clone() };
         server.refuses = refuse.iter().map(ToString::to_string).collect();
-        Ok(Promoted { lineage, refused: refuse.clone() })
+        Ok(PromotionResult { lineage, refused: refuse.clone() })
     }
 
     /// The candidate reads the tail from the witness, or a copy of it. Returns where the tail ends, how many
@@ -594,6 +583,7 @@ impl World {
             ..View::default()
         };
         self.view.copy_node_since.insert(group(), since);
+        self.runs.forget();
         self.observe();
         self.settle();
     }

@@ -6,7 +6,7 @@ pub mod resp;
 pub mod tracker;
 
 use primacy_core::{Address, Epoch, Moment};
-use primacy_gate::{DurabilityTracker, Findings, Gate, GateOptions, Passing, ReplyScanner, Upstream};
+use primacy_gate::{DurabilityTracker, Findings, Gate, GateOptions, RelayMode, ReplyScanner, Upstream};
 use primacy_runtime::{now, watch};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub fn address_of(target: SocketAddr) -> Address {
 }
 
 pub fn upstream_to(target: SocketAddr) -> Upstream {
-    let (target, passing) = (address_of(target), Passing::All);
+    let (target, passing) = (address_of(target), RelayMode::All);
     Upstream { epoch: Epoch(7), target, until: None, hold: None, passing, scanner: None }
 }
 

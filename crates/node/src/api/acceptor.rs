@@ -77,13 +77,13 @@ struct Rules {
 }
 
 /// A listener that accepts only as many connections as its limits permit.
-pub(crate) struct Guests {
+pub(crate) struct ConnectionAcceptor {
     listener: TcpListener,
     rules: Arc<Rules>,
-    greeting: FuturesUnordered<Task<Option<Guest>>>,
+    handshaking: FuturesUnordered<Task<Option<ClientConnection>>>,
 }
 
-impl Guests {
+impl ConnectionAcceptor {
     /// `port` is the label in the metrics.
     pub(crate) fn new(
         listener: TcpListener,
@@ -97,16 +97,16 @@ impl Guests {
             (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
         let computing = tokio::sync::Mutex::default();
         let rules = Arc::new(Rules { port, silence, protocol, tls, hosts, slots, handshakes, computing });
-        Self { listener, rules, greeting: FuturesUnordered::new() }
+        Self { listener, rules, handshaking: FuturesUnordered::new() }
     }
 
     /// The next connection that is ready for its protocol.
-    pub(crate) async fn next(&mut self) -> Guest {
+    pub(crate) async fn next(&mut self) -> ClientConnection {
         loop {
             let accepted = tokio::select! {
                 biased;
-                Some(greeted) = self.greeting.next() => match greeted {
-                    Ok(Some(guest)) => return guest,
+                Some(ready) = self.handshaking.next() => match ready {
+                    Ok(Some(connection)) => return connection,
                     Ok(None) | Err(_) => continue,
                 },
                 accepted = self.listener.accept() => accepted,
@@ -117,7 +117,9 @@ impl Guests {
                     // An IPv4 caller of an IPv6 socket has a mapped address.
                     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
                     match rules.slots.take(address.ip(), rules.hosts.contains(address.ip())) {
-                        Some(slot) => self.greeting.push(spawn(greet(rules.clone(), stream, address, slot))),
+                        Some(slot) => {
+                            self.handshaking.push(spawn(handshake(rules.clone(), stream, address, slot)));
+                        }
                         None => rules.count_refusal(),
                     }
                 }
@@ -142,23 +144,35 @@ impl Rules {
     }
 }
 
-async fn greet(rules: Arc<Rules>, stream: TcpStream, address: SocketAddr, slot: Slot) -> Option<Guest> {
+async fn handshake(
+    rules: Arc<Rules>,
+    stream: TcpStream,
+    address: SocketAddr,
+    slot: Slot,
+) -> Option<ClientConnection> {
     // Small messages must not wait. If the option cannot be set, they only take longer.
     let _ = stream.set_nodelay(true);
     // Without these, a silent peer that is gone keeps its slot until the next write.
     let _ =
         sockopt::set_socket_keepalive(&stream, true).and(sockopt::set_tcp_keepidle(&stream, KEEPALIVE_AFTER));
     let (Silence::BeforePreface(limit) | Silence::AtFirst(limit) | Silence::Between(limit)) = rules.silence;
-    let guest = |stream: Box<dyn Stream>, is_tls, certified| {
+    let connection = |stream: Box<dyn Stream>, is_tls, certified| {
         let origin = Arc::new(Origin { address, is_tls, certified, refusals: AtomicU32::new(0) });
         let patience = Some(Box::pin(sleep(limit)));
-        Some(Guest { stream, origin, silence: rules.silence, patience, read_bytes: 0, _slot: slot })
+        Some(ClientConnection {
+            stream,
+            origin,
+            silence: rules.silence,
+            patience,
+            read_bytes: 0,
+            _slot: slot,
+        })
     };
-    let Some(tls) = &rules.tls else { return guest(Box::new(stream), false, None) };
+    let Some(tls) = &rules.tls else { return connection(Box::new(stream), false, None) };
     let mut first = [0];
     timeout(limit, stream.peek(&mut first)).await.ok()?.ok()?;
     if first != [HANDSHAKE] {
-        return guest(Box::new(stream), false, None);
+        return connection(Box::new(stream), false, None);
     }
     let is_node = rules.hosts.contains(address.ip());
     if !is_node && !rules.handshakes.lock().admits(address.ip(), now()) {
@@ -172,17 +186,17 @@ async fn greet(rules: Arc<Rules>, stream: TcpStream, address: SocketAddr, slot: 
     let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
     let certified = secured.peer().and_then(|peer| Some((peer.identity(&tls.names)?, peer.ends_at)));
-    guest(Box::new(secured), true, certified)
+    connection(Box::new(secured), true, certified)
 }
 
-impl axum::serve::Listener for Guests {
-    type Io = Guest;
+impl axum::serve::Listener for ConnectionAcceptor {
+    type Io = ClientConnection;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Guest, SocketAddr) {
-        let guest = self.next().await;
-        let address = guest.origin.address;
-        (guest, address)
+    async fn accept(&mut self) -> (ClientConnection, SocketAddr) {
+        let connection = self.next().await;
+        let address = connection.origin.address;
+        (connection, address)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -191,7 +205,7 @@ impl axum::serve::Listener for Guests {
 }
 
 /// An accepted connection.
-pub(crate) struct Guest {
+pub(crate) struct ClientConnection {
     stream: Box<dyn Stream>,
     pub(crate) origin: Arc<Origin>,
     silence: Silence,
@@ -201,7 +215,7 @@ pub(crate) struct Guest {
     _slot: Slot,
 }
 
-impl Guest {
+impl ClientConnection {
     fn heard(&mut self, bytes: usize) {
         self.read_bytes = self.read_bytes.saturating_add(bytes);
         match self.silence {
@@ -212,7 +226,7 @@ impl Guest {
     }
 }
 
-impl tonic::transport::server::Connected for Guest {
+impl tonic::transport::server::Connected for ClientConnection {
     type ConnectInfo = Arc<Origin>;
 
     fn connect_info(&self) -> Arc<Origin> {
@@ -220,7 +234,7 @@ impl tonic::transport::server::Connected for Guest {
     }
 }
 
-impl AsyncRead for Guest {
+impl AsyncRead for ClientConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -244,7 +258,7 @@ impl AsyncRead for Guest {
     }
 }
 
-impl AsyncWrite for Guest {
+impl AsyncWrite for ClientConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -278,7 +292,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(30);
 
-    async fn guests(all: u32, one: u32, silence: Silence) -> (Guests, SocketAddr) {
+    async fn acceptor(all: u32, one: u32, silence: Silence) -> (ConnectionAcceptor, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let rules = Rules {
@@ -291,7 +305,10 @@ mod tests {
             handshakes: Mutex::new(Rate::new(limits::HANDSHAKES)),
             computing: tokio::sync::Mutex::default(),
         };
-        (Guests { listener, rules: Arc::new(rules), greeting: FuturesUnordered::new() }, address)
+        (
+            ConnectionAcceptor { listener, rules: Arc::new(rules), handshaking: FuturesUnordered::new() },
+            address,
+        )
     }
 
     /// Whether the other side closes the connection instead of being silent.
@@ -301,31 +318,31 @@ mod tests {
 
     #[tokio::test]
     async fn connections_beyond_the_limit_of_an_address_are_refused_until_one_closes() {
-        let (mut guests, address) = guests(9, 2, Silence::BeforePreface(LONG)).await;
+        let (mut acceptor, address) = acceptor(9, 2, Silence::BeforePreface(LONG)).await;
         let _first = TcpStream::connect(address).await.unwrap();
         let _second = TcpStream::connect(address).await.unwrap();
-        let held = guests.next().await;
-        let _also = guests.next().await;
+        let held = acceptor.next().await;
+        let _also = acceptor.next().await;
         let mut third = TcpStream::connect(address).await.unwrap();
         tokio::select! {
-            _ = guests.next() => panic!("a third was let in"),
+            _ = acceptor.next() => panic!("a third was let in"),
             closed = is_closed(&mut third) => assert!(closed),
         }
         drop(held);
         let _fourth = TcpStream::connect(address).await.unwrap();
-        guests.next().await;
+        acceptor.next().await;
     }
 
     #[tokio::test]
     async fn a_silent_connection_is_closed() {
         let limit = Duration::from_millis(20);
         for silence in [Silence::BeforePreface(limit), Silence::Between(limit)] {
-            let (mut guests, address) = guests(1, 1, silence).await;
+            let (mut acceptor, address) = acceptor(1, 1, silence).await;
             let mut stream = TcpStream::connect(address).await.unwrap();
-            let mut guest = guests.next().await;
-            let error = guest.read_u8().await.unwrap_err();
+            let mut connection = acceptor.next().await;
+            let error = connection.read_u8().await.unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-            drop(guest);
+            drop(connection);
             assert!(is_closed(&mut stream).await);
         }
     }
@@ -337,12 +354,12 @@ mod tests {
         for (silence, sent, lives) in
             [(before, 24, true), (before, 23, false), (Silence::Between(limit), 24, false)]
         {
-            let (mut guests, address) = guests(1, 1, silence).await;
+            let (mut acceptor, address) = acceptor(1, 1, silence).await;
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(&vec![0; sent]).await.unwrap();
-            let mut guest = guests.next().await;
-            guest.read_exact(&mut vec![0; sent]).await.unwrap();
-            let again = tokio::time::timeout(limit * 4, guest.read_u8()).await;
+            let mut connection = acceptor.next().await;
+            connection.read_exact(&mut vec![0; sent]).await.unwrap();
+            let again = tokio::time::timeout(limit * 4, connection.read_u8()).await;
             assert_eq!(again.is_err(), lives, "{silence:?}: {again:?}");
         }
     }

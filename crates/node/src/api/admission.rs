@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use metrics::counter;
 use primacy_consensus::ProvenNode;
-use primacy_core::{AccessRole, Identity, NodeId, Scope};
+use primacy_core::{AccessRole, Identity, Scope};
 use primacy_runtime::timeout;
 use primacy_wire::Refusal;
 use primacy_wire::refusal::MISSING_ROLE;

@@ -1,19 +1,19 @@
 //! Converts the replicated state into messages of the API.
 
 use primacy_core::view::View;
-use primacy_core::{BlockReason, Group, GroupKind, GroupName, GroupState, Moment, Revision};
+use primacy_core::{BlockReason, Group, GroupName, GroupState, Moment, Revision};
 use primacy_core::{detect, hindered, plan};
 use primacy_wire::v1;
 
 /// The consistency of an answer, and its age.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Fresh {
+pub(crate) struct Freshness {
     pub(crate) consistency: v1::Consistency,
     pub(crate) age_ms: u64,
 }
 
 /// A group's primary.
-pub(crate) fn primary(group: &Group, revision: Revision, fresh: Fresh) -> v1::Primary {
+pub(crate) fn primary(group: &Group, revision: Revision, fresh: Freshness) -> v1::Primary {
     let primary = group.primary.as_ref();
     let member = primary.and_then(|p| group.spec.member(&p.member));
     v1::Primary {
@@ -35,7 +35,7 @@ pub(crate) fn primary(group: &Group, revision: Revision, fresh: Fresh) -> v1::Pr
 pub(crate) fn summary(
     group: &Group,
     revision: Revision,
-    fresh: Fresh,
+    fresh: Freshness,
     seen: Option<(&View, Moment)>,
 ) -> v1::GroupSummary {
     let ready = seen.map(|(view, at)| {

@@ -50,7 +50,7 @@ impl Caller {
     }
 
     pub(super) fn may(&self, state: &State, role: AccessRole, scope: Scope<'_>) -> bool {
-        self.identity.as_ref().is_none_or(|identity| state.overseen.settings.permits(identity, role, scope))
+        self.identity.as_ref().is_none_or(|identity| state.admin.settings.permits(identity, role, scope))
     }
 
     /// Whether it may read about a group.

@@ -1,6 +1,6 @@
 //! `primacy.v1.Directory`: names the primary, with the consistency that the client asked for.
 
-use super::answer::{self, Fresh};
+use super::answer::{self, Freshness};
 use super::caller::Caller;
 use super::router::{Route, UNARY_WITHIN};
 use super::{Api, refuse, watch};
@@ -16,7 +16,7 @@ pub(crate) struct DirectoryService(pub(crate) Arc<Api>);
 
 /// Where a read is answered.
 enum Read {
-    Here(Fresh),
+    Here(Freshness),
     Leader(crate::peers::Channel),
 }
 
@@ -29,25 +29,27 @@ impl Api {
                 Route::Here => {
                     let within = refuse::deadline(metadata, UNARY_WITHIN);
                     self.consensus.linearizable(within).await.map_err(refuse::read)?;
-                    Ok(Read::Here(Fresh { consistency, age_ms: 0 }))
+                    Ok(Read::Here(Freshness { consistency, age_ms: 0 }))
                 }
             },
             v1::Consistency::Lease => match self.router.route(metadata)? {
                 Route::Leader(channel) => Ok(Read::Leader(channel)),
                 Route::Here => {
                     self.consensus.lease().await.map_err(refuse::read)?;
-                    Ok(Read::Here(Fresh { consistency, age_ms: 0 }))
+                    Ok(Read::Here(Freshness { consistency, age_ms: 0 }))
                 }
             },
         }
     }
 
     /// The age of the local copy, if that is within the bound.
-    pub(crate) fn local(&self) -> Result<Fresh, Refusal> {
+    pub(crate) fn local(&self) -> Result<Freshness, Refusal> {
         let bound_ms = self.config.cluster.stale_max.as_millis() as u64;
         let age_ms = self.consensus.staleness().map(|age| age.as_millis() as u64);
         match age_ms {
-            Some(age_ms) if age_ms <= bound_ms => Ok(Fresh { consistency: v1::Consistency::Local, age_ms }),
+            Some(age_ms) if age_ms <= bound_ms => {
+                Ok(Freshness { consistency: v1::Consistency::Local, age_ms })
+            }
             Some(age_ms) => Err(Refusal::Stale { age_ms, bound_ms }),
             None => {
                 let message = "this node has not been in touch with a leader since it started".to_owned();
@@ -56,14 +58,14 @@ impl Api {
         }
     }
 
-    pub(crate) fn primary_of(&self, group: &GroupName, fresh: Fresh) -> Result<v1::Primary, Refusal> {
+    pub(crate) fn primary_of(&self, group: &GroupName, fresh: Freshness) -> Result<v1::Primary, Refusal> {
         self.consensus
             .read(|state| state.groups.get(group).map(|g| answer::primary(g, state.revision, fresh)))
             .ok_or_else(|| refuse::unknown_group(group))
     }
 
     /// All groups, with their standbys as this node sees them.
-    pub(crate) fn summaries(&self, fresh: Fresh, at: Moment) -> v1::ListGroupsResponse {
+    pub(crate) fn summaries(&self, fresh: Freshness, at: Moment) -> v1::ListGroupsResponse {
         self.with_view(at, |view| {
             self.consensus.read(|state| {
                 let one = |group| answer::summary(group, state.revision, fresh, Some((view, at)));

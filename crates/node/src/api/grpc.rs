@@ -1,7 +1,7 @@
 //! All gRPC services on one port, and the read-only ones on another.
 
 use super::Api;
-use super::acceptor::{Guests, Silence};
+use super::acceptor::{ConnectionAcceptor, Silence};
 use super::admin::{AccessService, AdminService};
 use super::admission;
 use super::directory::DirectoryService;
@@ -36,7 +36,7 @@ const KEEP_ALIVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The users of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum For {
+pub(crate) enum Audience {
     /// Nodes and operators.
     Nodes,
     /// Clients that ask for the address of a primary.
@@ -64,7 +64,7 @@ fn directory(api: &Arc<Api>) -> DirectoryServer<DirectoryService> {
 /// Serves until `stop` is done and the current requests have ended.
 pub(crate) async fn serve<H: Health>(
     api: Arc<Api>,
-    whom: For,
+    audience: Audience,
     listener: TcpListener,
     health: HealthServer<H>,
     stop: impl Future<Output = ()> + Send,
@@ -72,9 +72,9 @@ pub(crate) async fn serve<H: Health>(
     let reflection = Builder::configure()
         .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-    let (routes, reflection) = match whom {
-        For::Nodes => (routes(&api), reflection),
-        For::Clients => {
+    let (routes, reflection) = match audience {
+        Audience::Nodes => (routes(&api), reflection),
+        Audience::Clients => {
             let served = [DIRECTORY, tonic_health::pb::health_server::SERVICE_NAME];
             let reflection = served.into_iter().fold(reflection, Builder::with_service_name);
             (Routes::new(directory(&api)), reflection)
@@ -93,11 +93,16 @@ pub(crate) async fn serve<H: Health>(
             router
         }
     };
-    let guests =
-        Guests::new(listener, &api, "grpc", Protocol::Grpc, Silence::BeforePreface(FIRST_WORD_WITHIN));
-    let incoming = futures::stream::unfold(guests, |mut guests| async move {
-        let guest = guests.next().await;
-        Some((Ok::<_, Infallible>(guest), guests))
+    let acceptor = ConnectionAcceptor::new(
+        listener,
+        &api,
+        "grpc",
+        Protocol::Grpc,
+        Silence::BeforePreface(FIRST_WORD_WITHIN),
+    );
+    let incoming = futures::stream::unfold(acceptor, |mut acceptor| async move {
+        let connection = acceptor.next().await;
+        Some((Ok::<_, Infallible>(connection), acceptor))
     });
     router.serve_with_incoming_shutdown(incoming, stop).await
 }

@@ -6,13 +6,12 @@ use super::trail::Trail;
 use metrics::counter;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
-use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope, State};
+use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope};
 use primacy_runtime::wall;
 use primacy_wire::Refusal;
-use primacy_wire::refusal::{EMERGENCY, MISSING_ROLE, NO_IDENTITY};
+use primacy_wire::refusal::{MISSING_ROLE, NO_IDENTITY};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 
 /// Checks identities and roles.
 pub(super) struct Guard {
@@ -53,8 +52,7 @@ impl Guard {
                 Err(stranger(origin, "a token counts only over TLS; this one is exposed: revoke it"))
             }
             (Some(secret), _) => {
-                let known =
-                    self.consensus.read(|state| state.overseen.settings.token_of(secret.trim(), wall()));
+                let known = self.consensus.read(|state| state.admin.settings.token_of(secret.trim(), wall()));
                 known.map(Some).ok_or_else(|| {
                     stranger(origin, "the token is unknown, revoked or has ended; ask an admin for a new one")
                 })

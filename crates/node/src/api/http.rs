@@ -2,7 +2,7 @@
 //! state and include its age, which stays within the configured bound.
 
 use super::Api;
-use super::acceptor::{Guests, Origin, Silence};
+use super::acceptor::{ConnectionAcceptor, Origin, Silence};
 use super::answer;
 use super::caller::{Caller, bearer};
 use super::refusals;
@@ -17,7 +17,7 @@ use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use metrics::gauge;
 use primacy_core::detect::{self, Health};
-use primacy_core::{AccessRole, BlockReason, Blocked, Group, GroupName, GroupState, Hindrance, Scope};
+use primacy_core::{AccessRole, Block, BlockReason, Group, GroupName, GroupState, Hindrance, Scope};
 use primacy_runtime::now;
 use primacy_tls::Protocol;
 use primacy_wire::Refusal;
@@ -51,8 +51,9 @@ pub(crate) async fn serve(
         .route("/v1/status", get(status))
         .layer(from_fn_with_state(api.clone(), admit))
         .with_state(api.clone());
-    let guests = Guests::new(listener, &api, "http", Protocol::Other, Silence::Between(SILENCE_MAX));
-    axum::serve(guests, router.into_make_service_with_connect_info::<Connection>())
+    let acceptor =
+        ConnectionAcceptor::new(listener, &api, "http", Protocol::Other, Silence::Between(SILENCE_MAX));
+    axum::serve(acceptor, router.into_make_service_with_connect_info::<Connection>())
         .with_graceful_shutdown(stop)
         .await
 }
@@ -61,8 +62,8 @@ pub(crate) async fn serve(
 #[derive(Clone)]
 struct Connection(Arc<Origin>);
 
-impl Connected<IncomingStream<'_, Guests>> for Connection {
-    fn connect_info(stream: IncomingStream<'_, Guests>) -> Connection {
+impl Connected<IncomingStream<'_, ConnectionAcceptor>> for Connection {
+    fn connect_info(stream: IncomingStream<'_, ConnectionAcceptor>) -> Connection {
         Connection(stream.io().origin.clone())
     }
 }
@@ -107,7 +108,7 @@ async fn admit(
 
 /// `?member=` asks about one member, as a load balancer does for each of its servers.
 #[derive(Deserialize)]
-struct Asked {
+struct MemberQuery {
     member: Option<String>,
 }
 
@@ -133,7 +134,7 @@ fn refuse(code: StatusCode, reason: impl Into<String>) -> Response {
 
 /// 200 if the group has a primary that should accept writes, and with `member`, if that member is the
 /// primary; else 503.
-async fn primary(State(api): Node, Path(group): Path<String>, Query(asked): Query<Asked>) -> Response {
+async fn primary(State(api): Node, Path(group): Path<String>, Query(query): Query<MemberQuery>) -> Response {
     let group = match GroupName::new(group) {
         Ok(group) => group,
         Err(error) => return refuse(StatusCode::BAD_REQUEST, error.to_string()),
@@ -149,7 +150,7 @@ async fn primary(State(api): Node, Path(group): Path<String>, Query(asked): Quer
     let Some((primary, open)) = found else {
         return refuse(StatusCode::NOT_FOUND, format!("there is no group {group}"));
     };
-    let meant = asked.member.is_none_or(|member| primary.member.as_ref() == Some(&member));
+    let meant = query.member.is_none_or(|member| primary.member.as_ref() == Some(&member));
     let code = if open && meant { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(body(primary))).into_response()
 }
@@ -159,7 +160,7 @@ async fn primary(State(api): Node, Path(group): Path<String>, Query(asked): Quer
 /// more.
 fn open(group: &Group) -> bool {
     let has_primary = group.primary.is_some();
-    let answers = |blocked: &Blocked| match &blocked.reason {
+    let answers = |blocked: &Block| match &blocked.reason {
         BlockReason::PrimaryHindered { hindrance, .. } => match hindrance {
             Hindrance::RefusesWrites(_) | Hindrance::RefusesNodes(_) => true,
             Hindrance::Busy { .. } => false,
@@ -195,7 +196,7 @@ fn body(p: v1::Primary) -> PrimaryBody {
 }
 
 /// 200 if a standby follows with its link up, and with `member`, if that member does; else 503.
-async fn standby(State(api): Node, Path(group): Path<String>, Query(asked): Query<Asked>) -> Response {
+async fn standby(State(api): Node, Path(group): Path<String>, Query(query): Query<MemberQuery>) -> Response {
     let group = match GroupName::new(group) {
         Ok(group) => group,
         Err(error) => return refuse(StatusCode::BAD_REQUEST, error.to_string()),
@@ -217,7 +218,7 @@ async fn standby(State(api): Node, Path(group): Path<String>, Query(asked): Quer
     let Some(ready) = ready else {
         return refuse(StatusCode::NOT_FOUND, format!("there is no group {group}"));
     };
-    let meant = match &asked.member {
+    let meant = match &query.member {
         Some(member) => ready.contains(member),
         None => !ready.is_empty(),
     };

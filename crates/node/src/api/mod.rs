@@ -25,7 +25,7 @@ mod trail;
 mod versions;
 mod watch;
 
-pub(crate) use grpc::{For, routes, serve as serve_grpc};
+pub(crate) use grpc::{Audience, routes, serve as serve_grpc};
 pub(crate) use health::run as follow_health;
 pub(crate) use http::serve as serve_http;
 pub(crate) use sentinel::serve as serve_sentinel;

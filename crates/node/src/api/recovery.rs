@@ -5,7 +5,7 @@ use super::router::{UNARY_WITHIN, at_leader};
 use super::trail::{Operation, Requester};
 use super::{Api, refuse};
 use futures::StreamExt;
-use primacy_core::{AccessRole, GroupKind, GroupName, MemberSpec, State};
+use primacy_core::{AccessRole, GroupName, MemberSpec, State};
 use primacy_core::{Journal, Period, PeriodKind, Record, RunKind, RunRequest, approval, run};
 use primacy_runtime::{now, wall};
 use primacy_wire::Refusal;
@@ -49,7 +49,7 @@ impl Recovery for RecoveryService {
         at_leader!(self, request, RecoveryClient::get_run, async |message: v1::GetRunRequest, metadata| {
             self.0.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
             let run = self.0.consensus.read(|state| {
-                let journal = &state.overseen.journal;
+                let journal = &state.admin.journal;
                 let record = match journal.progress.run.as_ref().filter(|run| run.id == message.id) {
                     Some(run) => v1::RecoveryRecord { run: Some(run.into()), ..Default::default() },
                     None => v1::RecoveryRecord::decode(
@@ -85,7 +85,7 @@ impl Api {
         self.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
         self.versions.require_audit(UNARY_WITHIN).await?;
         let (mut page, progress) = self.consensus.read(|state| {
-            let journal = &state.overseen.journal;
+            let journal = &state.admin.journal;
             let mut page = v1::RecordsResponse {
                 now_us: wall().0,
                 dropped_until_us: journal.dropped_until.0,

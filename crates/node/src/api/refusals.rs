@@ -3,7 +3,7 @@
 use super::Api;
 use crate::telemetry::Gauges;
 use parking_lot::Mutex;
-use primacy_core::{GroupKind, hindered};
+use primacy_core::hindered;
 use primacy_runtime::now;
 use std::sync::LazyLock;
 

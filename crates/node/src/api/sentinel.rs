@@ -1,7 +1,7 @@
 //! The listener for clients of Redis Sentinel: what this node tells them, and who may ask.
 
 use super::Api;
-use super::acceptor::{Guest, Guests, Origin, Silence};
+use super::acceptor::{ClientConnection, ConnectionAcceptor, Origin, Silence};
 use super::admin::AdminService;
 use super::caller::Caller;
 use crate::observe::voters;
@@ -12,7 +12,7 @@ use primacy_config::SentinelSection;
 use primacy_core::view::View;
 use primacy_core::{AccessRole, GroupName, Moment, Revision, Scope, State, Token};
 use primacy_runtime::{spawn, timeout, watch};
-use primacy_sentinel::{Cluster, Events, Login, Nodes, Refused};
+use primacy_sentinel::{Cluster, Events, Login, Nodes, SwitchoverRefusal};
 use primacy_tls::Protocol;
 use primacy_wire::v1::admin_server::Admin;
 use primacy_wire::v1::transition_progress::News;
@@ -35,15 +35,20 @@ struct Listener {
 
 /// Serves until it is dropped.
 pub(crate) async fn serve(api: Arc<Api>, config: SentinelSection, listener: TcpListener) {
-    let mut guests =
-        Guests::new(listener, &api, "sentinel", Protocol::Other, Silence::AtFirst(FIRST_BYTE_WITHIN));
+    let mut acceptor = ConnectionAcceptor::new(
+        listener,
+        &api,
+        "sentinel",
+        Protocol::Other,
+        Silence::AtFirst(FIRST_BYTE_WITHIN),
+    );
     let listener = Arc::new(Listener { api, config, events: Events::default() });
     let accept = async {
         let mut clients = FuturesUnordered::new();
         for id in 1.. {
             gauge!("primacy_sentinel_clients").set(clients.len() as f64);
             tokio::select! {
-                guest = guests.next() => clients.push(spawn(attend(listener.clone(), guest, id))),
+                connection = acceptor.next() => clients.push(spawn(serve_client(listener.clone(), connection, id))),
                 Some(_) = clients.next() => {}
             }
         }
@@ -51,13 +56,14 @@ pub(crate) async fn serve(api: Arc<Api>, config: SentinelSection, listener: TcpL
     tokio::join!(accept, listener.events.publish(&*listener));
 }
 
-async fn attend(listener: Arc<Listener>, mut guest: Guest, id: i64) {
-    let origin = guest.origin.clone();
+async fn serve_client(listener: Arc<Listener>, mut connection: ClientConnection, id: i64) {
+    let origin = connection.origin.clone();
     let served = if listener.config.needs_tls && !origin.is_tls {
-        guest.write_all(b"-ERR this port needs TLS; `tls = false` under [sentinel] in node.toml permits plain connections\r\n").await
+        connection.write_all(b"-ERR this port needs TLS; `tls = false` under [sentinel] in node.toml permits plain connections\r\n").await
     } else {
-        let visitor = Visitor { listener: &listener, origin: &origin, token: None, knows_password: false };
-        primacy_sentinel::serve(guest, id, &*listener, visitor, &listener.events).await
+        let session =
+            SentinelSession { listener: &listener, origin: &origin, token: None, knows_password: false };
+        primacy_sentinel::serve(connection, id, &*listener, session, &listener.events).await
     };
     if let Err(error) = served {
         tracing::debug!(client = %origin.address, %error, "a connection of a Sentinel client ended");
@@ -90,14 +96,14 @@ impl Cluster for Listener {
 }
 
 /// The password of `[sentinel]` reads every group. A certificate, or a token in the place of the password, has its roles.
-struct Visitor<'a> {
+struct SentinelSession<'a> {
     listener: &'a Listener,
     origin: &'a Origin,
     token: Option<String>,
     knows_password: bool,
 }
 
-impl Visitor<'_> {
+impl SentinelSession<'_> {
     fn caller(&self) -> Caller {
         let token = self.token.as_deref();
         Caller {
@@ -113,11 +119,11 @@ impl Visitor<'_> {
 
     fn has_role(&self, state: &State, scope: Scope<'_>) -> bool {
         let proven = match &self.token {
-            Some(token) => state.overseen.settings.token_of(token, primacy_runtime::wall()),
+            Some(token) => state.admin.settings.token_of(token, primacy_runtime::wall()),
             // Without a token this reads no state.
             None => self.caller().identity,
         };
-        proven.is_some_and(|identity| state.overseen.settings.permits(&identity, AccessRole::Viewer, scope))
+        proven.is_some_and(|identity| state.admin.settings.permits(&identity, AccessRole::Viewer, scope))
     }
 
     async fn start(&self, group: &GroupName) -> Result<(), Status> {
@@ -148,7 +154,7 @@ fn unknown_outcome() -> Status {
     Status::unknown("`primacy history` shows whether the switchover has started")
 }
 
-impl Login for Visitor<'_> {
+impl Login for SentinelSession<'_> {
     fn log_in(&mut self, user: &str, password: &str) -> bool {
         let Listener { api, config, .. } = self.listener;
         // The time to compare hashes tells nothing about the password.
@@ -171,7 +177,7 @@ impl Login for Visitor<'_> {
         self.reads_all() || self.has_role(state, Scope::Group(group))
     }
 
-    async fn switch_over(&self, group: &GroupName) -> Result<(), Refused> {
+    async fn switch_over(&self, group: &GroupName) -> Result<(), SwitchoverRefusal> {
         let started =
             timeout(STARTED_WITHIN, self.start(group)).await.unwrap_or_else(|_| Err(unknown_outcome()));
         started.map_err(|status| {
@@ -180,7 +186,7 @@ impl Login for Visitor<'_> {
             } else {
                 String::new()
             };
-            Refused { rule, message: status.message().to_owned() }
+            SwitchoverRefusal { rule, message: status.message().to_owned() }
         })
     }
 }

@@ -5,7 +5,7 @@ use super::caller::Caller;
 use super::router::Route;
 use super::{Api, refuse};
 use crate::observe::LeaseAsk;
-use crate::site::{self, Asked, TailError};
+use crate::site::{self, RescueRequest, TailError};
 use futures::{StreamExt, stream};
 use primacy_consensus::ProvenNode;
 use primacy_core::lease;
@@ -255,7 +255,7 @@ impl Site for SiteService {
         }
         let tail_node =
             Some(request.holder_address).filter(|_| NodeId(request.holder_node) != self.0.config.node.id);
-        let asked = Asked { of, then: then.as_ref(), leads: false };
+        let asked = RescueRequest { of, then: then.as_ref(), leads: false };
         let rescued =
             self.0.services.rescue(&action, &asked, tail_node, within).await.map_err(|e| status(&e))?;
         Ok(Response::new(v1::RescueResponse {

@@ -9,8 +9,8 @@ use super::router::{Route, Router, UNARY_WITHIN};
 use super::versions::Versions;
 use metrics::counter;
 use parking_lot::Mutex;
-use primacy_consensus::{Committed, Consensus};
-use primacy_core::{AccessRole, Act, ActOutcome, Command, GroupName, Identity, Oversight, Scope};
+use primacy_consensus::{CommitResult, Consensus};
+use primacy_core::{AccessRole, Act, ActOutcome, AdminCommand, Command, GroupName, Identity, Scope};
 use primacy_runtime::{sleep, timeout, wall};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{Refusal, v1};
@@ -100,7 +100,7 @@ impl Trail {
         requester: &Requester,
         operation: &Operation,
         command: Command,
-    ) -> Result<Committed, Refusal> {
+    ) -> Result<CommitResult, Refusal> {
         if self.versions.begin_audit(requester.within).await.is_ok() {
             return self.audit(requester, operation, ActOutcome::Done, Some(command)).await;
         }
@@ -114,10 +114,10 @@ impl Trail {
         operation: &Operation,
         outcome: ActOutcome,
         effect: Option<Command>,
-    ) -> Result<Committed, Refusal> {
+    ) -> Result<CommitResult, Refusal> {
         let (act, ends) =
             (requester.act(operation, outcome), requester.approved.as_ref().map(|(id, _)| id.clone()));
-        let command = Oversight::Audit { act, ends, effect: effect.map(Box::new) }.into();
+        let command = AdminCommand::Audit { act, ends, effect: effect.map(Box::new) }.into();
         let committed = self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
         if let Some(reason) = &operation.emergency {
             counter!("primacy_emergencies_total").increment(1);
@@ -134,7 +134,7 @@ impl Trail {
 
     /// The entry that rejects a waiting request.
     pub(crate) fn rejection(requester: &Requester, operation: &Operation, id: &str) -> Command {
-        Oversight::Audit {
+        AdminCommand::Audit {
             act: requester.act(operation, ActOutcome::Done),
             ends: Some(id.to_owned()),
             effect: None,
@@ -182,7 +182,7 @@ impl Trail {
         match self.router.route(&MetadataMap::new()) {
             Ok(Route::Here) if self.versions.begin_audit(UNARY_WITHIN).await.is_err() => true,
             Ok(Route::Here) => {
-                let command = Oversight::Audit { act: act.clone(), ends: None, effect: None }.into();
+                let command = AdminCommand::Audit { act: act.clone(), ends: None, effect: None }.into();
                 self.consensus.propose(command, UNARY_WITHIN).await.is_ok()
             }
             Ok(Route::Leader(channel)) => {

@@ -9,8 +9,8 @@ use crate::observe::{ClusterView, Neighbours};
 use primacy_config::Problem;
 use primacy_consensus::Consensus;
 use primacy_core::{
-    Entrance, FailoverMode, GapPolicy, GroupKind, GroupName, GroupSpec, MirrorSpec, NodeId, Oversight,
-    Policy, Rejoin, check,
+    AdminCommand, Entrance, FailoverMode, GapPolicy, GroupName, GroupSpec, MirrorSpec, NodeId, Policy,
+    Rejoin, check,
 };
 use primacy_core::{LagBudget, MaxLoss};
 use primacy_runtime::{now, sleep, wall};
@@ -38,7 +38,7 @@ pub(super) struct Versions {
 impl Versions {
     /// Begins the audit trail if it has not begun. Refuses unless every node has reported a version that knows it.
     pub(crate) async fn begin_audit(&self, within: Duration) -> Result<(), Refusal> {
-        if self.consensus.read(|state| state.overseen.since.is_some()) {
+        if self.consensus.read(|state| state.admin.since.is_some()) {
             return Ok(());
         }
         if let Some(node) = self.old_node(&WITHOUT_AUDIT, true) {
@@ -48,7 +48,7 @@ impl Versions {
             return Err(Refusal::rule("old_node", message));
         }
         self.consensus
-            .propose(Oversight::Begin { at: wall() }.into(), within)
+            .propose(AdminCommand::Begin { at: wall() }.into(), within)
             .await
             .map(drop)
             .map_err(refuse::propose)
@@ -174,7 +174,7 @@ impl Versions {
 
     /// Refuses a transition of a Kafka group while a node is known to be too old for it.
     pub(super) fn check_transition(&self, group: &GroupName) -> Result<(), check::Refusal> {
-        let is_kafka = self.is_committed_as(group, |spec| spec.is_kafka());
+        let is_kafka = self.is_committed_as(group, primacy_core::GroupSpec::is_kafka);
         let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, false).filter(|_| is_kafka) else {
             return Ok(());
         };

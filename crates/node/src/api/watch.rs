@@ -94,7 +94,7 @@ struct Watcher {
 }
 
 /// The reader is gone, or was sent its last answer.
-struct Over;
+struct StreamEnd;
 
 impl Watcher {
     async fn run(mut self) {
@@ -111,13 +111,13 @@ impl Watcher {
                 _ = stopping.changed() => self.refuse(Refusal::Unavailable { message: "this node is stopping".to_owned() }).await,
                 changed = revisions.changed() => match changed {
                     Ok(()) => self.send_new().await,
-                    Err(_) => Err(Over),
+                    Err(_) => Err(StreamEnd),
                 },
                 () = progress.tick() => match self.send_new().await {
                     Ok(()) => self.send_progress().await,
                     over => over,
                 },
-                () = self.sink.closed() => Err(Over),
+                () = self.sink.closed() => Err(StreamEnd),
             };
             if over.is_err() {
                 return;
@@ -126,7 +126,7 @@ impl Watcher {
     }
 
     /// Sends the events that were committed since the last call.
-    async fn send_new(&mut self) -> Result<(), Over> {
+    async fn send_new(&mut self) -> Result<(), StreamEnd> {
         loop {
             let read = self.api.consensus.read(|state| {
                 let batches = state.events_after(self.last)?;
@@ -164,7 +164,7 @@ impl Watcher {
         (!response.events.is_empty()).then_some(response)
     }
 
-    async fn send_progress(&mut self) -> Result<(), Over> {
+    async fn send_progress(&mut self) -> Result<(), StreamEnd> {
         if let Err(refusal) = self.api.guard.permit(&self.caller, AccessRole::Viewer, Scope::Some, "watch") {
             return self.refuse(refusal).await;
         }
@@ -182,15 +182,15 @@ impl Watcher {
         v1::WatchResponse { revision: self.last.0, at_us: 0, events: vec![], progress: true }
     }
 
-    async fn refuse(&mut self, refusal: Refusal) -> Result<(), Over> {
+    async fn refuse(&mut self, refusal: Refusal) -> Result<(), StreamEnd> {
         self.send(Err(refusal.into())).await?;
-        Err(Over)
+        Err(StreamEnd)
     }
 
-    async fn send(&mut self, answer: Answer) -> Result<(), Over> {
+    async fn send(&mut self, answer: Answer) -> Result<(), StreamEnd> {
         match timeout(READER_WITHIN, self.sink.send(answer)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Over),
+            Ok(Err(_)) | Err(_) => Err(StreamEnd),
         }
     }
 }

@@ -20,7 +20,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 const FENCE_SLACK: Duration = Duration::from_millis(250);
 
 /// An action that ended.
-pub(super) struct Done {
+pub(super) struct ActionResult {
     pub(super) action: Action,
     pub(super) started: WallTime,
     pub(super) took: Duration,
@@ -30,7 +30,7 @@ pub(super) struct Done {
 /// The actions of one leadership. Dropping it aborts them.
 #[derive(Default)]
 pub(super) struct Actions {
-    running: FuturesUnordered<BoxFuture<'static, Done>>,
+    running: FuturesUnordered<BoxFuture<'static, ActionResult>>,
 }
 
 impl Actions {
@@ -77,12 +77,12 @@ impl Actions {
         self.running.push(Box::pin(async move {
             let panicked = |e: Cancelled| Err(ActionError { message: e.to_string(), permanent: false });
             let result = performed.await.unwrap_or_else(panicked);
-            Done { action: asked, started, took: now().since(began), result }
+            ActionResult { action: asked, started, took: now().since(began), result }
         }));
     }
 
     /// The next action that ends. Never returns while none runs.
-    pub(super) async fn next(&mut self) -> Done {
+    pub(super) async fn next(&mut self) -> ActionResult {
         match self.running.next().await {
             Some(done) => done,
             None => std::future::pending().await,

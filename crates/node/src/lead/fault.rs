@@ -30,7 +30,7 @@ pub(crate) fn command_word(command: &Command) -> &'static str {
         Command::Resume { .. } => "resume",
         Command::Block { .. } => "block",
         Command::Unblock { .. } => "unblock",
-        Command::Oversee(_) => "oversee",
+        Command::Admin(_) => "oversee",
     }
 }
 

@@ -3,7 +3,7 @@
 //! Each group is planned separately, when it is due. The first proposal of a plan delays its further steps
 //! until it is committed. Actions of different groups run at the same time. Nothing waits for a timer tick.
 
-use super::actions::{self, Actions, Done};
+use super::actions::{self, ActionResult, Actions};
 use super::backlog::Backlog;
 use super::event_log::EventLog;
 use super::fault::{self, Place, command_word};
@@ -16,10 +16,10 @@ use crate::timers::Timers;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use metrics::{counter, gauge, histogram};
-use primacy_consensus::{Committed, Consensus, ProposeError};
+use primacy_consensus::{CommitResult, Consensus, ProposeError};
 use primacy_core::plan::{self, Plan, Step, StepKind};
 use primacy_core::view::GroupKey;
-use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, SiteName, Term};
+use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, Term};
 use primacy_redis::ActionExecutor;
 use primacy_runtime::{now, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,10 +92,10 @@ impl Lead {
 }
 
 /// Commands that were proposed together, and the result of each.
-struct Proposed {
+struct ProposalResults {
     /// `None`: the commands concern the whole cluster.
     group: Option<GroupName>,
-    each: Vec<(&'static str, Duration, Result<Committed, ProposeError>)>,
+    each: Vec<(&'static str, Duration, Result<CommitResult, ProposeError>)>,
 }
 
 /// One leadership.
@@ -103,7 +103,7 @@ struct Round<'a> {
     lead: &'a Lead,
     term: Term,
     actions: Actions,
-    proposals: FuturesUnordered<BoxFuture<'static, Proposed>>,
+    proposals: FuturesUnordered<BoxFuture<'static, ProposalResults>>,
     /// The pending proposals of each group: those of its plan, and those that report finished actions.
     proposing: BTreeMap<GroupName, usize>,
     assuming: bool,
@@ -364,11 +364,11 @@ impl<'a> Round<'a> {
             *self.proposing.entry(group.clone()).or_default() += 1;
         }
         let all = join_all(commands.into_iter().map(one));
-        self.proposals.push(Box::pin(async move { Proposed { group, each: all.await } }));
+        self.proposals.push(Box::pin(async move { ProposalResults { group, each: all.await } }));
     }
 
-    fn on_proposed(&mut self, proposed: Proposed) {
-        let Proposed { group, each } = proposed;
+    fn on_proposed(&mut self, proposed: ProposalResults) {
+        let ProposalResults { group, each } = proposed;
         if let Some(group) = &group {
             if let Some(count) = self.proposing.remove(group).filter(|count| *count > 1) {
                 self.proposing.insert(group.clone(), count - 1);
@@ -388,7 +388,7 @@ impl<'a> Round<'a> {
         group: Option<&GroupName>,
         word: &'static str,
         took: Duration,
-        result: Result<Committed, ProposeError>,
+        result: Result<CommitResult, ProposeError>,
     ) {
         let about = group.map_or("cluster", GroupName::as_str);
         let label = match result {
@@ -431,8 +431,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn on_done(&mut self, done: Done) {
-        let Done { action, started, took, result } = done;
+    fn on_done(&mut self, done: ActionResult) {
+        let ActionResult { action, started, took, result } = done;
         let (key, word, at) = (action.key(), action.kind.word(), now());
         let span = self.log.span(&action.group, action.epoch);
         let (group, member) = (&action.group, &action.member);

@@ -6,11 +6,10 @@ use futures::future::join_all;
 use metrics::counter;
 use primacy_consensus::Consensus;
 use primacy_core::stray_writers::{MISLED_MAX, StrayWriters};
-use primacy_core::{Epoch, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, State};
+use primacy_core::{Epoch, Group, GroupName, MemberName, MemberSpec, Moment, State};
 use primacy_redis::Links;
 use primacy_runtime::{interval, now, wall};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tracing::info;
 

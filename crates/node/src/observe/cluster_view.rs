@@ -43,23 +43,23 @@ pub(crate) struct LeaseAsk {
 
 /// Leases that a node gets.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Granted {
+pub(crate) struct LeaseGrants {
     pub(crate) leases: Vec<LeaseAsk>,
     /// How long the leases last from the moment of the request.
     pub(crate) ttl: Duration,
 }
 
 /// One member as one node saw it.
-pub(crate) type Seen = (GroupName, MemberName, Observation);
+pub(crate) type MemberObservation = (GroupName, MemberName, Observation);
 
 /// Lends the committed state. It is locked after the view, never before.
-pub(crate) trait Committed {
+pub(crate) trait StateReader {
     /// Calls `f` once.
-    fn lend(&self, f: &mut dyn FnMut(&State));
+    fn read_state(&self, f: &mut dyn FnMut(&State));
 }
 
-impl Committed for Consensus {
-    fn lend(&self, f: &mut dyn FnMut(&State)) {
+impl StateReader for Consensus {
+    fn read_state(&self, f: &mut dyn FnMut(&State)) {
         self.read(|state| f(state));
     }
 }
@@ -198,12 +198,12 @@ impl ClusterView {
         to: NodeId,
         asks: &[LeaseAsk],
         now: Moment,
-        committed: &dyn Committed,
-    ) -> Option<Granted> {
+        committed: &dyn StateReader,
+    ) -> Option<LeaseGrants> {
         let mut view_state = self.lock();
         let leader_state = view_state.leader_state.as_mut()?;
-        let mut granted = Granted::default();
-        committed.lend(&mut |state| {
+        let mut granted = LeaseGrants::default();
+        committed.read_state(&mut |state| {
             granted.ttl = lease::ttl(state, &leader_state.view);
             for ask in asks {
                 let Some(group) = state.groups.get(&ask.group) else { continue };
@@ -243,7 +243,7 @@ impl ClusterView {
     pub(crate) fn see(
         &self,
         now: Moment,
-        committed: &dyn Committed,
+        committed: &dyn StateReader,
         (group, member, observation): (&GroupName, &MemberName, &Observation),
     ) -> bool {
         let mut view_state = self.lock();
@@ -305,7 +305,7 @@ impl ClusterView {
         &self,
         nodes: BTreeMap<NodeId, SiteName>,
         now: Moment,
-        committed: &dyn Committed,
+        committed: &dyn StateReader,
     ) -> View {
         let mut leader_state = LeaderState::new(self.me, Term::default(), now, self.times);
         leader_state.view.nodes = nodes;
@@ -315,7 +315,7 @@ impl ClusterView {
     }
 
     /// This node begins to lead.
-    pub(crate) fn begin_leading(&self, term: Term, now: Moment, committed: &dyn Committed) {
+    pub(crate) fn begin_leading(&self, term: Term, now: Moment, committed: &dyn StateReader) {
         let mut leader_state = LeaderState::new(self.me, term, now, self.times);
         let mut view_state = self.lock();
         leader_state.take_in_view_state(self.me, committed, &view_state);
@@ -334,8 +334,8 @@ impl ClusterView {
         &self,
         from: NodeId,
         now: Moment,
-        committed: &dyn Committed,
-        seen: Vec<Seen>,
+        committed: &dyn StateReader,
+        seen: Vec<MemberObservation>,
         witnesses: Vec<(GroupName, WitnessReport)>,
     ) -> bool {
         let mut view_state = self.lock();
@@ -362,9 +362,9 @@ impl ClusterView {
     }
 
     /// Follows the committed state: changed groups become due, removed ones are forgotten.
-    pub(crate) fn follow(&self, now: Moment, committed: &dyn Committed) {
+    pub(crate) fn follow(&self, now: Moment, committed: &dyn StateReader) {
         if let Some(leader_state) = self.lock().leader_state.as_mut() {
-            committed.lend(&mut |state| leader_state.follow(state, now));
+            committed.read_state(&mut |state| leader_state.follow(state, now));
         }
     }
 

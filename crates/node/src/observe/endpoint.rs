@@ -3,7 +3,7 @@
 //! Each probe has a connection of its own, and only one probe runs at a time. A service that was restarted
 //! must not be probed over a connection to the previous process. Only the status of an HTTP answer is read.
 
-use super::looking::{Failure, GIVE_UP, Looking, Teller};
+use super::probe_task::{Failure, GIVE_UP, ProbeTask, Teller};
 use primacy_core::view::{ConnectFailure, MemberStatus};
 use primacy_core::{Address, GroupName, MemberName, Probe};
 use primacy_redis::Sighting;
@@ -22,10 +22,10 @@ pub(super) fn watch(
     address: Address,
     probe: Probe,
     sink: mpsc::Sender<Sighting>,
-) -> Looking {
+) -> ProbeTask {
     let ask_now = Arc::new(Notify::new());
     let eye = Eye { address, probe, teller: Teller::new(names, sink) };
-    Looking::new(ask_now.clone(), spawn(eye.run(ask_now)))
+    ProbeTask::new(ask_now.clone(), spawn(eye.run(ask_now)))
 }
 
 struct Eye {

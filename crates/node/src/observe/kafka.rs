@@ -3,7 +3,7 @@
 //! One question at a time goes over one connection, which stays open. When a broker does not answer, the
 //! prober tries another one before the cluster counts as silent.
 
-use super::looking::{Failure, Looking, Teller};
+use super::probe_task::{Failure, ProbeTask, Teller};
 use futures::future::OptionFuture;
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus};
 use primacy_core::{GroupName, MemberName};
@@ -27,11 +27,11 @@ pub(super) fn watch(
     access: ClusterAccess,
     topics: watch::Receiver<Vec<String>>,
     sink: mpsc::Sender<Sighting>,
-) -> Looking {
+) -> ProbeTask {
     let ask_now = Arc::new(Notify::new());
     let probe = ClusterProbe::new(access, Patterns::new(&*topics.borrow()).ok());
     let eye = Eye { probe, topics, teller: Teller::new(names, sink) };
-    Looking::new(ask_now.clone(), spawn(eye.run(ask_now)))
+    ProbeTask::new(ask_now.clone(), spawn(eye.run(ask_now)))
 }
 
 struct Eye {

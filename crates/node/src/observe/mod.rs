@@ -13,20 +13,20 @@ mod active_clusters;
 mod cluster_view;
 mod endpoint;
 mod kafka;
-mod looking;
 mod neighbours;
 mod pace;
+mod probe_task;
 pub(crate) mod probe_threads;
 mod recheck;
 mod report;
 mod stale_replicas;
-mod watched;
+mod watched_group;
 
 pub(crate) use report::run as report_to_leader;
 
 use crate::changes::Changes;
 pub(crate) use active_clusters::ActiveClusters;
-pub(crate) use cluster_view::{ClusterView, Granted, LeaseAsk, learners, voters};
+pub(crate) use cluster_view::{ClusterView, LeaseAsk, LeaseGrants, learners, voters};
 pub(crate) use neighbours::{Neighbours, NodeHosts};
 use parking_lot::Mutex;
 use primacy_config::KafkaAccess;
@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
-use watched::Watched;
+use watched_group::WatchedGroup;
 
 /// Sightings that wait to be taken in. Without room, a prober replaces its own sighting.
 const SIGHTINGS_MAX: usize = 1_024;
@@ -87,7 +87,7 @@ impl ProbeRequests {
 pub(crate) struct News(Notify);
 
 impl News {
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify(&self) {
         self.0.notify_one();
     }
 
@@ -99,7 +99,7 @@ impl News {
 /// The probers of all groups.
 #[derive(Default)]
 struct Groups {
-    all: BTreeMap<GroupName, Watched>,
+    all: BTreeMap<GroupName, WatchedGroup>,
     /// The groups that were not idle at the last look.
     active: BTreeSet<GroupName>,
     /// Whether the leader lets observations count during a pause.
@@ -183,7 +183,7 @@ impl Observer {
                     groups.all.entry(name.clone()).or_default().follow(self, group, sink, at)
                 } else {
                     groups.rechecks.forget(&name);
-                    groups.all.remove(&name).map(Watched::end).unwrap_or_default()
+                    groups.all.remove(&name).map(WatchedGroup::end).unwrap_or_default()
                 };
                 groups.note_event(&name, at);
                 ended.extend(members.into_iter().map(|member| (name.clone(), member)));
@@ -201,7 +201,7 @@ impl Observer {
         let Some((address, observation)) = watched.complete(sighting) else { return };
         let is_news = self.cluster_view.see(now(), &self.consensus, (&group, &member, &observation));
         if is_news {
-            self.news.tell();
+            self.news.notify();
             groups.rechecks.note(&group, &member, address, &observation);
             if link_ended(&observation.reach) {
                 watched.probe_now(|other| *other != member);

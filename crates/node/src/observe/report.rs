@@ -44,9 +44,9 @@ pub(crate) async fn run(
         if let Some(channel) = peers.channel(&address) {
             let reporter = Reporter { me, cluster_view: &cluster_view, news: &news };
             match reporter.stream(SiteClient::new(channel), &address, &mut leadership).await {
-                Ended::AnotherLeader => continue,
-                Ended::ByLeader => {}
-                Ended::Stopped => return,
+                ReportEnd::AnotherLeader => continue,
+                ReportEnd::ByLeader => {}
+                ReportEnd::Stopped => return,
             }
         }
         // A leader that refuses or cannot be reached is tried again soon. A change of leader ends the wait.
@@ -62,7 +62,7 @@ fn leader_to_report_to(view: &LeadershipView) -> Option<String> {
     view.leader.as_ref().filter(|_| !view.leading).map(|leader| leader.address.clone())
 }
 
-enum Ended {
+enum ReportEnd {
     AnotherLeader,
     ByLeader,
     /// Consensus has stopped on this node.
@@ -81,7 +81,7 @@ impl Reporter<'_> {
         mut client: SiteClient<crate::peers::Channel>,
         address: &str,
         leadership: &mut watch::Receiver<LeadershipView>,
-    ) -> Ended {
+    ) -> ReportEnd {
         let (batches, outgoing) = mpsc::channel(BATCHES_MAX);
         let call = client.report(ReceiverStream::new(outgoing));
         let mut times = tokio::select! {
@@ -110,7 +110,7 @@ impl Reporter<'_> {
                         }
                         false
                     }
-                    Ok(None) => return Ended::ByLeader,
+                    Ok(None) => return ReportEnd::ByLeader,
                     Err(status) => return refused(address, &status),
                 },
                 () = self.news.heard() => false,
@@ -123,13 +123,17 @@ impl Reporter<'_> {
     }
 
     /// Returns when another node leads, or when there is no leader.
-    async fn leads_no_more(&self, address: &str, leadership: &mut watch::Receiver<LeadershipView>) -> Ended {
+    async fn leads_no_more(
+        &self,
+        address: &str,
+        leadership: &mut watch::Receiver<LeadershipView>,
+    ) -> ReportEnd {
         loop {
             if leadership.changed().await.is_err() {
-                return Ended::Stopped;
+                return ReportEnd::Stopped;
             }
             if leader_to_report_to(&leadership.borrow()).is_none_or(|a| a != address) {
-                return Ended::AnotherLeader;
+                return ReportEnd::AnotherLeader;
             }
         }
     }
@@ -182,7 +186,7 @@ impl LeaderTime {
     }
 }
 
-fn refused(leader: &str, status: &tonic::Status) -> Ended {
+fn refused(leader: &str, status: &tonic::Status) -> ReportEnd {
     tracing::debug!(leader, error = status.message(), "reports to the leader ended");
-    Ended::ByLeader
+    ReportEnd::ByLeader
 }

@@ -7,7 +7,7 @@ use super::Observer;
 use primacy_core::detect::CURRENT_WITHIN;
 use primacy_core::stale_replicas::{SILENT_MAX, StaleReplicas};
 use primacy_core::view::{Observation, Reach};
-use primacy_core::{FencePolicy, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, SiteName};
+use primacy_core::{Group, GroupName, MemberName, MemberSpec, Moment, SiteName};
 use primacy_redis::Links;
 use primacy_runtime::spawn;
 use std::time::Duration;

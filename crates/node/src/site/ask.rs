@@ -1,7 +1,7 @@
 //! Work that the leader delegates to the node at a member's site.
 
 use super::SiteServices;
-use super::tails::{Asked, Rescued};
+use super::tails::{RescueRequest, RescueResult};
 use crate::peers::Channel;
 use primacy_core::{Action, ActionKind, NodeId, Outcome, Position, SiteName};
 use primacy_redis::ActionError;
@@ -34,13 +34,13 @@ impl SiteServices {
         }
         // The other node may have taken long, and there may be another leader by now.
         let rescued = if self.consensus.has_authority() {
-            let asked = Asked { of: *of, then: then.as_ref(), leads: true };
+            let asked = RescueRequest { of: *of, then: then.as_ref(), leads: true };
             let tail_node = self.address_of(*tail_node).filter(|_| *tail_node != self.me);
             self.rescue(action, &asked, tail_node, within).await.map_err(|e| e.to_string())
         } else {
             Err(LEADS_NO_MORE.to_owned())
         };
-        rescued.map(Rescued::outcome).map_err(|why| {
+        rescued.map(RescueResult::outcome).map_err(|why| {
             failures.push(format!("n{}: {why}", self.me));
             failed(action, &failures.join("; "))
         })
@@ -77,7 +77,12 @@ impl SiteServices {
         Err(failed(action, &why))
     }
 
-    async fn ask_rescue(&self, action: &Action, node: NodeId, within: Duration) -> Result<Rescued, String> {
+    async fn ask_rescue(
+        &self,
+        action: &Action,
+        node: NodeId,
+        within: Duration,
+    ) -> Result<RescueResult, String> {
         let ActionKind::RecoverTail { tail_node, of, then, .. } = &action.kind else {
             return Err("the action is not a rescue".to_owned());
         };
@@ -102,7 +107,7 @@ impl SiteServices {
         let rescued = answer.map_err(|status| status.message().to_owned())?.into_inner();
         let end = Position { replid: rescued.replid, offset_bytes: rescued.end_bytes };
         let promoted = rescued.promoted.map(rescue::promoted_from).transpose().map_err(|e| e.to_string())?;
-        Ok(Rescued { end, fetched_bytes: rescued.fetched_bytes, complete: rescued.complete, promoted })
+        Ok(RescueResult { end, fetched_bytes: rescued.fetched_bytes, complete: rescued.complete, promoted })
     }
 
     async fn ask_kill(

@@ -9,22 +9,22 @@ use primacy_redis::Tail;
 use primacy_runtime::watch;
 
 /// The durable offset, which never falls.
-pub(super) struct Covered {
+pub(super) struct DurableOffset {
     to: watch::Sender<u64>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<Waiters>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Waiters {
     /// The last offset that a reply waited for.
     wanted: u64,
     /// The followed tail, while that is a tail of this node.
     tail: Option<Tail>,
 }
 
-impl Covered {
+impl DurableOffset {
     pub(super) fn new() -> Self {
-        Covered { to: watch::channel(0).0, waiting: Mutex::default() }
+        DurableOffset { to: watch::channel(0).0, waiting: Mutex::default() }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
@@ -54,7 +54,7 @@ impl Covered {
     /// Follows a tail of this node until it is sealed. Another tail may go on from there.
     pub(super) async fn follow(&self, tail: Tail) {
         let mut progress = tail.progress();
-        let _until_it_ends = Followed::begin(self, &tail);
+        let _until_it_ends = Registration::begin(self, &tail);
         loop {
             let ended = tail.sealed();
             self.raise(*progress.borrow_and_update());
@@ -64,26 +64,26 @@ impl Covered {
         }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, Waiters> {
         self.waiting.lock()
     }
 }
 
 /// Registers a tail, so that it is told which offset replies wait for. Dropping this unregisters it.
-struct Followed<'a>(&'a Covered);
+struct Registration<'a>(&'a DurableOffset);
 
-impl<'a> Followed<'a> {
-    fn begin(covered: &'a Covered, tail: &Tail) -> Self {
+impl<'a> Registration<'a> {
+    fn begin(covered: &'a DurableOffset, tail: &Tail) -> Self {
         let mut waiting = covered.waiting();
         waiting.tail = Some(tail.clone());
         let wanted = waiting.wanted;
         drop(waiting);
         tail.want(wanted);
-        Followed(covered)
+        Registration(covered)
     }
 }
 
-impl Drop for Followed<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.0.waiting().tail = None;
     }
@@ -96,7 +96,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_tail_is_followed_until_it_is_sealed() {
-        let (covered, tail) = (Covered::new(), Tail::new("h".to_owned(), 0, 1 << 20));
+        let (covered, tail) = (DurableOffset::new(), Tail::new("h".to_owned(), 0, 1 << 20));
         let feed = async {
             tail.append(0, b"abc").unwrap();
             let mut known = covered.subscribe();

@@ -7,8 +7,8 @@
 //! on beside this.
 
 use super::SiteServices;
-use super::leases::{AGAIN_AFTER, Want, read, request};
-use crate::observe::{Granted, LeaseAsk};
+use super::leases::{AGAIN_AFTER, LeaseNeed, read, request};
+use crate::observe::{LeaseAsk, LeaseGrants};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -27,7 +27,7 @@ const EARLY_SLACK: Duration = Duration::from_millis(500);
 /// The early requests: one for each set of transitions that became known since the last request.
 #[derive(Default)]
 pub(super) struct EarlyLeaseRequests {
-    wanted: BTreeMap<GroupName, Want>,
+    wanted: BTreeMap<GroupName, LeaseNeed>,
     asked: BTreeMap<GroupName, Epoch>,
     under_way: FuturesUnordered<BoxFuture<'static, EarlyLease>>,
     again_at: Moment,
@@ -37,12 +37,12 @@ pub(super) struct EarlyLeaseRequests {
 pub(super) struct EarlyLease {
     asks: Vec<LeaseAsk>,
     asked_at: Moment,
-    granted: Granted,
+    granted: LeaseGrants,
 }
 
 impl EarlyLeaseRequests {
     /// Sets the leases that this node will need for a group.
-    pub(super) fn want(&mut self, group: &GroupName, want: Option<Want>) {
+    pub(super) fn want(&mut self, group: &GroupName, want: Option<LeaseNeed>) {
         match want {
             Some(want) => self.wanted.insert(group.clone(), want),
             None => self.wanted.remove(group),
@@ -51,7 +51,7 @@ impl EarlyLeaseRequests {
 
     /// Requests the leases that were not requested yet. Returns when refused ones are due again.
     pub(super) fn plan(&mut self, services: &SiteServices, at: Moment) -> Option<Moment> {
-        let is_new = |(group, want): &(&GroupName, &Want)| self.asked.get(*group) != Some(&want.epoch);
+        let is_new = |(group, want): &(&GroupName, &LeaseNeed)| self.asked.get(*group) != Some(&want.epoch);
         let asks: Vec<LeaseAsk> = self
             .wanted
             .iter()

@@ -14,18 +14,16 @@ mod copy;
 mod kafka;
 mod replies;
 
-use super::covered::Covered;
+use super::covered::DurableOffset;
 use super::{Intent, SiteServices, intent};
 use copy::Source;
 use futures::future::{BoxFuture, try_join_all};
 use metrics::{counter, gauge};
 use parking_lot::{Mutex, MutexGuard};
 use primacy_config::{GateConfig, NodeConfig};
-use primacy_core::{
-    Durability, Epoch, Group, GroupKind, GroupName, Moment, Phase, Proof, RepliesOn, Transition,
-};
+use primacy_core::{Epoch, Group, GroupName, Moment, Phase, Proof, RepliesOn, Transition};
 use primacy_gate::{
-    DurabilityTracker, EVERYTHING, Gate, GateOptions, GateStats, NewScanner, Passing, StreamEnd, Upstream,
+    DurabilityTracker, EVERYTHING, Gate, GateOptions, GateStats, NewScanner, RelayMode, StreamEnd, Upstream,
 };
 use primacy_kafka_gate::KafkaGate;
 use primacy_redis::StreamOffset;
@@ -53,7 +51,7 @@ const SWITCH_MAX: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub(crate) struct Gates {
     entrances: BTreeMap<GroupName, Vec<Entrance>>,
-    followed: Mutex<BTreeMap<GroupName, Followed>>,
+    followed: Mutex<BTreeMap<GroupName, ReplyWait>>,
 }
 
 struct Entrance {
@@ -76,7 +74,11 @@ struct TcpGate {
 impl Entrance {
     /// Whether the clients of the group could not use this gate.
     fn is_unusable(&self, group: &Group) -> bool {
-        let Some(primacy_config::Problem { key, reason, remedy }) = self.config.unusable_for(&group.spec.kind) else { return false };
+        let Some(primacy_config::Problem { key, reason, remedy }) =
+            self.config.unusable_for(&group.spec.kind)
+        else {
+            return false;
+        };
         self.reported.call_once(|| {
             let listen = self.config.listen;
             error!(group = %group.spec.name, %listen, "the gate stays closed: {key}: {reason}; {remedy}, and restart this node");
@@ -130,11 +132,11 @@ impl TcpGate {
     }
 
     /// Lets nothing but held replies pass where the gate holds replies, and cuts the other connections.
-    fn lead_away(&self, passing: Passing, at: Moment) {
+    fn lead_away(&self, passing: RelayMode, at: Moment) {
         let led = self.upstream.borrow().clone().filter(|upstream| upstream.hold.is_some());
         let leaving = led.map(|upstream| {
             let latest = at.after(SWITCH_MAX);
-            let until = if upstream.passing == Passing::All {
+            let until = if upstream.passing == RelayMode::All {
                 upstream.until.min(Some(latest))
             } else {
                 upstream.until
@@ -149,17 +151,17 @@ impl TcpGate {
 enum Destination {
     To(Upstream),
     /// Away from the old primary, which another member replaces. Held replies may still pass.
-    Away(Passing),
+    Away(RelayMode),
     Nowhere,
 }
 
 /// What the replies of a group wait for. When it changes, the new tracker takes over the held replies.
-struct Followed {
+struct ReplyWait {
     epoch: Epoch,
     on: RepliesOn,
     since: Moment,
     tracker: Arc<dyn DurabilityTracker>,
-    covered: Arc<Covered>,
+    covered: Arc<DurableOffset>,
     /// The replication id of the history that the offsets belong to.
     replid: String,
     /// `None` once the primary is lost. From then on the next primary's history decides which replies are
@@ -167,7 +169,7 @@ struct Followed {
     following: Option<Task<()>>,
 }
 
-impl Followed {
+impl ReplyWait {
     /// Marks as durable what the next primary has, if it continues the same history.
     fn hand_over(&self, group: &Group) {
         let Some(primary) = group.primary.as_ref().filter(|p| p.epoch != self.epoch) else { return };
@@ -273,10 +275,10 @@ impl Gates {
         let held = group.spec.holds_replies();
         match intent(group) {
             Intent::None => {}
-            Intent::Planned if held => return Destination::Away(Passing::Replies),
+            Intent::Planned if held => return Destination::Away(RelayMode::Replies),
             Intent::Unplanned if held => {
                 self.stop_following(name);
-                return Destination::Away(Passing::HeldReplies);
+                return Destination::Away(RelayMode::HeldReplies);
             }
             Intent::Planned | Intent::Unplanned => return Destination::Nowhere,
         }
@@ -286,7 +288,7 @@ impl Gates {
             if held && group.replies_on() != RepliesOn::NoNode {
                 self.tracker(services, name, group, at);
             }
-            return Destination::Away(if t.planned { Passing::Replies } else { Passing::HeldReplies });
+            return Destination::Away(if t.planned { RelayMode::Replies } else { RelayMode::HeldReplies });
         }
         self.upstream(services, name, group, held, at).map_or(Destination::Nowhere, Destination::To)
     }
@@ -310,7 +312,7 @@ impl Gates {
         let (epoch, target) = (primary.epoch, target.address.clone());
         let is_readable = group.spec.is_redis() && !target.tls;
         let scanner = is_readable.then_some(replies::scanner as NewScanner);
-        Some(Upstream { epoch, target, until, hold, passing: Passing::All, scanner })
+        Some(Upstream { epoch, target, until, hold, passing: RelayMode::All, scanner })
     }
 
     /// Once another primary has taken over, decides which replies of the old one are durable.
@@ -327,7 +329,7 @@ impl Gates {
         }
     }
 
-    fn followed(&self) -> MutexGuard<'_, BTreeMap<GroupName, Followed>> {
+    fn followed(&self) -> MutexGuard<'_, BTreeMap<GroupName, ReplyWait>> {
         self.followed.lock()
     }
 
@@ -344,13 +346,13 @@ impl Gates {
         let member = group.spec.member(&primary.member)?;
         let (epoch, on) = (primary.epoch, group.replies_on());
         let mut followed = self.followed();
-        let is_same = |f: &&Followed| (f.epoch, f.on) == (epoch, on) && f.following.is_some();
+        let is_same = |f: &&ReplyWait| (f.epoch, f.on) == (epoch, on) && f.following.is_some();
         if let Some(known) = followed.get(name).filter(is_same) {
             let waiting = known.on == RepliesOn::NoNode && at.since(known.since) >= RepliesOn::NO_NODE_MAX;
             return (!waiting).then(|| known.tracker.clone());
         }
-        let covered = Arc::new(Covered::new());
-        let tracker = Held {
+        let covered = Arc::new(DurableOffset::new());
+        let tracker = ReplyTracker {
             offset: StreamOffset::new(
                 &services.links,
                 name,
@@ -365,7 +367,7 @@ impl Gates {
         let following = Some(spawn(source.follow(covered.clone())));
         let tracker: Arc<dyn DurabilityTracker> = Arc::new(tracker);
         let replid = primary.lineage.start.replid.clone();
-        let known = Followed { epoch, on, since: at, tracker: tracker.clone(), covered, replid, following };
+        let known = ReplyWait { epoch, on, since: at, tracker: tracker.clone(), covered, replid, following };
         followed.insert(name.clone(), known);
         Some(tracker)
     }
@@ -387,13 +389,13 @@ fn same(a: Option<&Upstream>, b: Option<&Upstream>) -> bool {
 }
 
 /// Holds replies until another node has the stream that carries their writes.
-struct Held {
+struct ReplyTracker {
     offset: StreamOffset,
     /// Api with the task that follows the copy: it outlives that task for as long as a gate uses it.
-    covered: Arc<Covered>,
+    covered: Arc<DurableOffset>,
 }
 
-impl DurabilityTracker for Held {
+impl DurabilityTracker for ReplyTracker {
     fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
         let offset = self.offset.clone();
         Box::pin(async move {

@@ -8,7 +8,7 @@
 //! last is tried first, and the next one as soon as one fails or is slow.
 
 use super::SiteServices;
-use crate::observe::{Granted, LeaseAsk};
+use crate::observe::{LeaseAsk, LeaseGrants};
 use crate::peers::Channel;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -51,7 +51,7 @@ struct Lease {
 
 /// The leases that a node needs for a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Want {
+pub(super) struct LeaseNeed {
     pub(super) epoch: Epoch,
     pub(super) witness: bool,
     /// Whether the node's gates release replies once the witness at the primary's site has their writes.
@@ -60,7 +60,7 @@ pub(super) struct Want {
     pub(super) mirrors: Vec<MemberName>,
 }
 
-impl Want {
+impl LeaseNeed {
     pub(super) fn ask(&self, group: &GroupName, leases: &Leases) -> LeaseAsk {
         LeaseAsk {
             group: group.clone(),
@@ -138,7 +138,7 @@ impl Leases {
 
     /// Takes in leases that were requested at `asked_at` and hold from then on. Returns them without the right
     /// to be the witness where this node has closed its witness since the request.
-    pub(super) fn take_in(&self, asked_at: Moment, granted: Granted) -> Vec<LeaseAsk> {
+    pub(super) fn take_in(&self, asked_at: Moment, granted: LeaseGrants) -> Vec<LeaseAsk> {
         let (until, mut leases) = (asked_at.after(granted.ttl), granted.leases);
         for grant in &mut leases {
             grant.witness &= asked_at > self.closed_before(&grant.group);
@@ -180,13 +180,13 @@ impl Leases {
 /// The answer to a request for leases.
 pub(super) struct Answer {
     asked_at: Moment,
-    granted: Option<Granted>,
-    way: Option<Way>,
+    granted: Option<LeaseGrants>,
+    way: Option<RequestRoute>,
 }
 
 /// The path by which an answer came from another node.
 #[derive(Clone, Copy)]
-struct Way {
+struct RequestRoute {
     by: NodeId,
     /// The leader at that time, as far as this node knew.
     leader: Option<NodeId>,
@@ -194,8 +194,8 @@ struct Way {
 
 /// The requests for leases, one at a time: for all groups each `lease_renew`, and in between for those that lack one.
 #[derive(Default)]
-pub(super) struct Asking {
-    wanted: BTreeMap<GroupName, Want>,
+pub(super) struct LeaseRequests {
+    wanted: BTreeMap<GroupName, LeaseNeed>,
     /// The groups that no request has named since their wish changed.
     new: BTreeSet<GroupName>,
     /// The groups of the last request that have no lease from it: all of them while it is under way.
@@ -204,13 +204,13 @@ pub(super) struct Asking {
     /// When all leases are due again.
     renew_at: Moment,
     /// The path of the last answer.
-    way: Option<Way>,
+    way: Option<RequestRoute>,
     under_way: Option<BoxFuture<'static, Answer>>,
 }
 
-impl Asking {
+impl LeaseRequests {
     /// Sets the leases that this node needs for a group.
-    pub(super) fn want(&mut self, group: &GroupName, want: Option<Want>) {
+    pub(super) fn want(&mut self, group: &GroupName, want: Option<LeaseNeed>) {
         let Some(want) = want else {
             self.wanted.remove(group);
             self.new.remove(group);
@@ -263,7 +263,7 @@ impl Asking {
         let asked = self.lacking.clone();
         for grant in services.leases.take_in(answer.asked_at, answer.granted.unwrap_or_default()) {
             // A refused mirror lease is no reason to hurry: another node runs that mirror.
-            let is_enough = |want: &Want| grant.epoch == want.epoch && (grant.witness || !want.witness);
+            let is_enough = |want: &LeaseNeed| grant.epoch == want.epoch && (grant.witness || !want.witness);
             if self.wanted.get(&grant.group).is_some_and(is_enough) {
                 self.lacking.remove(&grant.group);
             }
@@ -288,7 +288,7 @@ pub(super) fn request(me: NodeId, asks: &[LeaseAsk], wait: Duration) -> v1::Rene
 fn ask(
     services: &SiteServices,
     asks: Vec<LeaseAsk>,
-    last: Option<Way>,
+    last: Option<RequestRoute>,
     asked_at: Moment,
 ) -> BoxFuture<'static, Answer> {
     let within = services.config.cluster.timings.lease_renew;
@@ -305,14 +305,19 @@ fn ask(
     Box::pin(async move {
         let request = request(me, &asks, Duration::ZERO);
         let answered = timeout(within, first_answer(ways, &request, within)).await.ok().flatten();
-        let (way, granted) = answered.map(|(by, response)| (Way { by, leader }, read(response))).unzip();
+        let (way, granted) =
+            answered.map(|(by, response)| (RequestRoute { by, leader }, read(response))).unzip();
         Answer { asked_at, granted, way }
     })
 }
 
 /// The paths to the leader: the leader itself and the other nodes, which may reach it. The node that answered
 /// last comes first.
-fn ways(services: &SiteServices, leader: Option<NodeId>, last: Option<Way>) -> Vec<(NodeId, Channel)> {
+fn ways(
+    services: &SiteServices,
+    leader: Option<NodeId>,
+    last: Option<RequestRoute>,
+) -> Vec<(NodeId, Channel)> {
     let membership = services.consensus.membership();
     let others = membership.nodes.iter().filter(|(id, _)| **id != services.me);
     let mut ways: Vec<_> =
@@ -350,7 +355,7 @@ async fn first_answer(
 }
 
 /// The granted leases. All of them last for the shortest time in the answer.
-pub(super) fn read(response: v1::RenewResponse) -> Granted {
+pub(super) fn read(response: v1::RenewResponse) -> LeaseGrants {
     let ttl_us = response.grants.iter().map(|grant| grant.ttl_us).min().unwrap_or_default();
     let leases = response.grants.into_iter().filter_map(|grant| {
         let group = GroupName::new(grant.group).ok()?;
@@ -359,5 +364,5 @@ pub(super) fn read(response: v1::RenewResponse) -> Granted {
         let (witness, on_witness) = (grant.witness, false);
         Some(LeaseAsk { group, epoch, witness, on_witness, closed_before, mirrors })
     });
-    Granted { leases: leases.collect(), ttl: Duration::from_micros(ttl_us) }
+    LeaseGrants { leases: leases.collect(), ttl: Duration::from_micros(ttl_us) }
 }

@@ -16,13 +16,13 @@ use super::{Intent, SiteServices, intent};
 use crate::credentials::cluster_access;
 use crate::exports;
 use crate::telemetry::Gauges;
-use external::Watched;
+use external::ExternalMonitor;
 use figures::report_of;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
-    Address, Entrance, Epoch, GapPolicy, Group, GroupKind, GroupName, LagBudget, MemberName, MirrorEngine,
-    MirrorSpec, Moment, Transition,
+    Address, Entrance, Epoch, GapPolicy, Group, GroupName, LagBudget, MemberName, MirrorEngine, MirrorSpec,
+    Moment, Transition,
 };
 use primacy_kafka::external::ExternalPlan;
 use primacy_kafka::{
@@ -43,7 +43,7 @@ type Key = (GroupName, MemberName);
 /// The mirrors that this node runs.
 #[derive(Default)]
 pub(super) struct Mirrors {
-    running: Mutex<BTreeMap<Key, Running>>,
+    running: Mutex<BTreeMap<Key, RunningMirror>>,
     /// One limit for all mirrors of a group, so that they share the rate fairly.
     limits: Mutex<BTreeMap<GroupName, (u64, RateLimit)>>,
     gauges: Mutex<Gauges>,
@@ -84,7 +84,7 @@ impl Until {
     }
 }
 
-struct Running {
+struct RunningMirror {
     job: Job,
     handle: Handle,
     /// Whether the history has what only the target had: see [`Exports::is_counted`].
@@ -105,7 +105,7 @@ struct Handle {
 }
 
 /// What the committed state asks of the mirror into one member.
-struct Wanted {
+struct MirrorTarget {
     job: Job,
     /// The transition away from the source. No mirror starts during it.
     transition: Option<Transition>,
@@ -118,7 +118,7 @@ struct Wanted {
 #[derive(Clone)]
 enum Work {
     Ours(Arc<Mirror>),
-    Others(Arc<Watched>),
+    Others(Arc<ExternalMonitor>),
 }
 
 impl Work {
@@ -151,7 +151,7 @@ impl SiteServices {
                 };
                 mirrored_to(group).into_iter().filter_map(of_member).collect::<Vec<_>>()
             };
-            state.groups.values().flat_map(of).collect::<BTreeMap<Key, Wanted>>()
+            state.groups.values().flat_map(of).collect::<BTreeMap<Key, MirrorTarget>>()
         });
         let delays = wanted.iter().map(|((group, _), wanted)| (group, wanted.job.spec.delete_after_ms));
         self.mirrors.deleted.sweep(&self.config.node.data_dir, delays, at);
@@ -166,12 +166,12 @@ impl SiteServices {
                 info!(group = %key.0, member = %key.1, epoch = mirror.job.epoch.0, "the mirror on this node stops");
                 // The mirror checks its lease before each write, so it writes nothing more.
                 mirror.handle.until.set(Moment(0));
-                self.tell_mirror(key, mirror.handle.report(at));
+                self.report_mirror(key, mirror.handle.report(at));
             }
             goes_on
         });
         self.cluster_view.keep_mirrors(|group, member| wanted.contains_key(&(group.clone(), member.clone())));
-        for (key, Wanted { job, transition, is_counted, continuity }) in wanted {
+        for (key, MirrorTarget { job, transition, is_counted, continuity }) in wanted {
             let Some(until) = self.leases.mirror(&key.0, &key.1, job.epoch, at) else { continue };
             if let Some(mirror) = running.get_mut(&key) {
                 mirror.is_counted.store(is_counted, Ordering::Release);
@@ -187,7 +187,7 @@ impl SiteServices {
             }
             if let Some(trouble) = self.wrong_cluster(&key, &job) {
                 let idle = MirrorReport::nothing(at, job.epoch);
-                self.tell_mirror(&key, MirrorReport { trouble: Some(trouble), ..idle });
+                self.report_mirror(&key, MirrorReport { trouble: Some(trouble), ..idle });
                 continue;
             }
             if let Some(mirror) = self.start_mirror(&key, job, until, is_counted, continuity) {
@@ -231,7 +231,7 @@ impl SiteServices {
         until: Moment,
         is_counted: bool,
         continuity: Continuity,
-    ) -> Option<Running> {
+    ) -> Option<RunningMirror> {
         let (group, member) = key;
         let (until, is_counted) = (Until::new(until), Arc::new(AtomicBool::new(is_counted)));
         let mut source = cluster_access(&self.config.kafka, group, &job.source);
@@ -240,7 +240,7 @@ impl SiteServices {
             MirrorEngine::Builtin => {
                 Work::Ours(self.start_ours(key, &job, source, &until, is_counted.clone())?)
             }
-            MirrorEngine::External => Work::Others(Watched::start(ExternalPlan {
+            MirrorEngine::External => Work::Others(ExternalMonitor::start(ExternalPlan {
                 source,
                 target: cluster_access(&self.config.kafka, group, &job.target),
                 topics: patterns(key, &job.spec.topics)?,
@@ -249,8 +249,8 @@ impl SiteServices {
             })),
         };
         let handle = Handle { epoch: job.epoch, until, work, ended: Arc::default() };
-        let teller = spawn(tell(Arc::downgrade(self), key.clone(), handle.clone()));
-        Some(Running { job, handle, is_counted, ending: None, _teller: teller })
+        let teller = spawn(forward_reports(Arc::downgrade(self), key.clone(), handle.clone()));
+        Some(RunningMirror { job, handle, is_counted, ending: None, _teller: teller })
     }
 
     fn start_ours(
@@ -293,9 +293,9 @@ impl SiteServices {
         Some(Arc::new(Mirror::start(plan)))
     }
 
-    fn tell_mirror(&self, (group, member): &Key, report: MirrorReport) {
+    fn report_mirror(&self, (group, member): &Key, report: MirrorReport) {
         if self.cluster_view.note_mirror(group, member, report) {
-            self.news.tell();
+            self.news.notify();
         }
     }
 }
@@ -325,14 +325,14 @@ impl Mirrors {
         limit
     }
 
-    fn running(&self) -> MutexGuard<'_, BTreeMap<Key, Running>> {
+    fn running(&self) -> MutexGuard<'_, BTreeMap<Key, RunningMirror>> {
         self.running.lock()
     }
 }
 
-impl Running {
+impl RunningMirror {
     /// Whether it is the wanted mirror. One that was stopped for a transition starts anew after a rollback.
-    fn is(&self, wanted: &Wanted) -> bool {
+    fn is(&self, wanted: &MirrorTarget) -> bool {
         let under_way = wanted.transition.as_ref().map(|t| t.epoch);
         self.job == wanted.job && self.ending.as_ref().is_none_or(|(epoch, _)| Some(*epoch) == under_way)
     }
@@ -346,7 +346,7 @@ pub(super) fn mirrored_to(group: &Group) -> Vec<MemberName> {
     standbys.map(|m| m.name.clone()).collect()
 }
 
-fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option<Wanted> {
+fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option<MirrorTarget> {
     let primary = group.primary.as_ref()?;
     let replaced = group.replacement_of(member);
     let is_first = group.promotion().is_some_and(|t| t.from.is_none());
@@ -364,7 +364,7 @@ fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option
     let transition = group.transition.clone().filter(|_| intent(group) != Intent::None);
     let is_counted = replaced.is_none_or(|t| t.orphaned_bytes.is_some());
     let continuity = services.cluster_view.kafka.follow(group, &primary.member);
-    Some(Wanted { job, transition, is_counted, continuity })
+    Some(MirrorTarget { job, transition, is_counted, continuity })
 }
 
 fn patterns((group, member): &Key, texts: &[String]) -> Option<Patterns> {
@@ -378,10 +378,10 @@ fn patterns((group, member): &Key, texts: &[String]) -> Option<Patterns> {
 }
 
 /// Reports the state of a mirror to the leader, until the mirror stops.
-async fn tell(services: Weak<SiteServices>, key: Key, handle: Handle) {
+async fn forward_reports(services: Weak<SiteServices>, key: Key, handle: Handle) {
     loop {
         let Some(services) = services.upgrade() else { return };
-        services.tell_mirror(&key, handle.report(now()));
+        services.report_mirror(&key, handle.report(now()));
         drop(services);
         sleep(FIGURES_EVERY).await;
     }

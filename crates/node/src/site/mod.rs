@@ -26,7 +26,7 @@ mod witness_session;
 
 pub(crate) use gates::Gates;
 pub(crate) use remote_copy::watch_remote_copy;
-pub(crate) use tails::{Asked, TailError, send};
+pub(crate) use tails::{RescueRequest, TailError, send};
 
 use crate::changes::Changes;
 use crate::observe::ClusterView;
@@ -34,7 +34,7 @@ use crate::observe::{News, until};
 use crate::peers::Peers;
 use crate::telemetry::Gauges;
 use crate::timers::Timers;
-use leases::{Leases, Want};
+use leases::{LeaseNeed, Leases};
 use metrics::counter;
 use mirrors::Mirrors;
 use orphans::Orphan;
@@ -43,7 +43,7 @@ use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::lease;
 use primacy_core::view::GateReport;
-use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupKind, GroupName, Moment, NodeId, RepliesOn};
+use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupName, Moment, NodeId, RepliesOn};
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
 use primacy_runtime::{now, spawn, wall, watch};
 use remote_copy::RemoteCopy;
@@ -86,7 +86,7 @@ pub(crate) struct SiteServices {
 }
 
 /// What the site services are built from.
-pub(crate) struct Parts {
+pub(crate) struct SiteDependencies {
     pub(crate) me: NodeId,
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) consensus: Consensus,
@@ -99,8 +99,9 @@ pub(crate) struct Parts {
 }
 
 impl SiteServices {
-    pub(crate) fn new(parts: Parts) -> Arc<SiteServices> {
-        let Parts { me, config, consensus, links, cluster_view, news, peers, announce, gates } = parts;
+    pub(crate) fn new(parts: SiteDependencies) -> Arc<SiteServices> {
+        let SiteDependencies { me, config, consensus, links, cluster_view, news, peers, announce, gates } =
+            parts;
         let (changed, _) = watch::channel(0);
         links.show_store(consensus.store_id());
         Arc::new(SiteServices {
@@ -129,7 +130,7 @@ impl SiteServices {
     /// has news.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut revisions = self.consensus.revision_watch();
-        let mut asking = leases::Asking::default();
+        let mut asking = leases::LeaseRequests::default();
         let mut early = early_leases::EarlyLeaseRequests::default();
         let (mut changes, mut timers, mut due) = (Changes::default(), Timers::default(), BTreeSet::new());
         loop {
@@ -163,12 +164,12 @@ impl SiteServices {
     }
 
     /// The leases that this node needs: as witness, for its gates, and for the mirrors that it could run.
-    fn wanted(&self, group: &Group) -> Option<Want> {
+    fn wanted(&self, group: &Group) -> Option<LeaseNeed> {
         let (primary, has_gate) = (group.primary.as_ref()?, self.gates.has(&group.spec.name));
         let witness = primary.witness == Some(self.me) && group.spec.is_redis();
         let on_witness = has_gate && group.replies_on() == RepliesOn::Witness;
         let mirrors = mirrors::mirrored_to(group);
-        (witness || !mirrors.is_empty() || has_gate).then_some(Want {
+        (witness || !mirrors.is_empty() || has_gate).then_some(LeaseNeed {
             epoch: primary.epoch,
             witness,
             on_witness,
@@ -177,12 +178,17 @@ impl SiteServices {
     }
 
     /// The leases that this node will need once the transition under way has made its primary.
-    fn wanted_early(&self, group: &Group) -> Option<Want> {
+    fn wanted_early(&self, group: &Group) -> Option<LeaseNeed> {
         let t = group.transition.as_ref().filter(|t| lease::may_come(group, t.epoch))?;
         let beside = group.spec.member(&t.to).is_some_and(|to| to.site == self.config.node.site);
         let (witness, has_gate) = (beside && group.spec.is_redis(), self.gates.has(&group.spec.name));
         let on_witness = has_gate && group.spec.durability() != Durability::Site;
-        (witness || has_gate).then_some(Want { epoch: t.epoch, witness, on_witness, mirrors: Vec::new() })
+        (witness || has_gate).then_some(LeaseNeed {
+            epoch: t.epoch,
+            witness,
+            on_witness,
+            mirrors: Vec::new(),
+        })
     }
 
     /// Makes the witnesses, copies, gates and mirrors of the `due` groups match the state and the leases. Sets the
@@ -216,7 +222,7 @@ impl SiteServices {
                 self.cluster_view.forget_remote_copy(name);
             }
             if let Some((Some(copy), ..)) = &found {
-                self.tell_remote_copy(name, copy);
+                self.report_remote_copy(name, copy);
             }
             drop((witness_sessions, remote_copies));
             let Some((_, epoch, leads)) = found else {
@@ -226,11 +232,11 @@ impl SiteServices {
                 continue;
             };
             let is_told = self.gates.has(name) || changed.contains(name);
-            let again = (is_told && self.tell_gates(name, epoch, leads, at)).then(|| at.after(CLOSING));
+            let again = (is_told && self.notify_gates(name, epoch, leads, at)).then(|| at.after(CLOSING));
             timers.set(name, self.leases.next_end(name, at).into_iter().chain(again).min());
         }
         if has_other_tail {
-            self.tell_followers();
+            self.notify_followers();
         }
         if has_mirrors {
             self.reconcile_mirrors(now());
@@ -238,16 +244,16 @@ impl SiteServices {
     }
 
     /// Tells followers that there may be another tail.
-    fn tell_followers(&self) {
+    fn notify_followers(&self) {
         self.changed.send_modify(|n| *n += 1);
     }
 
     /// Tells the leader the last epoch of a group, and whether its gates are open. Returns whether they are
     /// still closing.
-    fn tell_gates(&self, name: &GroupName, epoch: Epoch, leads: bool, at: Moment) -> bool {
+    fn notify_gates(&self, name: &GroupName, epoch: Epoch, leads: bool, at: Moment) -> bool {
         let open = leads || self.gates.are_open(name);
         if self.cluster_view.note_gates(name, &GateReport { at, epoch, open }) {
-            self.news.tell();
+            self.news.notify();
         }
         open && !leads
     }
@@ -385,9 +391,9 @@ impl SiteServices {
     }
 
     /// Reports the state of a witness to the leader.
-    fn tell(&self, group: &GroupName, report: &primacy_core::view::WitnessReport) {
+    fn report_witness(&self, group: &GroupName, report: &primacy_core::view::WitnessReport) {
         if self.cluster_view.note_witness(now(), group, report) {
-            self.news.tell();
+            self.news.notify();
             self.told.lock().insert(group.clone());
             self.wake.notify_one();
         }

@@ -10,7 +10,7 @@
 //!
 //! The remote copy must not count as a witness: it does not keep the primary open.
 
-use super::tails::{SIGN_OF_LIFE_EVERY, Sealed};
+use super::tails::{SIGN_OF_LIFE_EVERY, SealedTail};
 use super::{Intent, SiteServices, intent};
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::view::RemoteCopyReport;
@@ -189,12 +189,12 @@ impl SiteServices {
         group: &GroupName,
         epoch: Epoch,
         of: Epoch,
-    ) -> Option<(Sealed, Tail)> {
+    ) -> Option<(SealedTail, Tail)> {
         let mut remote_copies = self.remote_copies();
         let remote_copy = remote_copies.get_mut(group).filter(|h| h.epoch == of)?;
         let tail = remote_copy.seal(epoch)?;
-        self.tell_remote_copy(group, &remote_copy.report(now()));
-        let sealed = Sealed {
+        self.report_remote_copy(group, &remote_copy.report(now()));
+        let sealed = SealedTail {
             replid: tail.replid(),
             start_bytes: tail.start(),
             end_bytes: tail.end(),
@@ -216,9 +216,9 @@ impl SiteServices {
         self.remote_copies.lock()
     }
 
-    pub(super) fn tell_remote_copy(&self, group: &GroupName, report: &RemoteCopyReport) {
+    pub(super) fn report_remote_copy(&self, group: &GroupName, report: &RemoteCopyReport) {
         if self.cluster_view.note_remote_copy(group, report) {
-            self.news.tell();
+            self.news.notify();
         }
     }
 
@@ -365,7 +365,7 @@ impl Follower {
     /// Acknowledges what replies may rely on, and reports to the leader.
     async fn judge(&self) {
         let mut told_at = Moment::default();
-        let mut judged = Judged::default();
+        let mut judged = CopyCheck::default();
         loop {
             let Some(services) = self.services.upgrade() else { return };
             let (tail, at) = (self.copy.tail(), now());
@@ -379,7 +379,7 @@ impl Follower {
             let fed = at.since(*self.copy.fed_at.lock()) < SILENT_AFTER;
             if self.copy.set_covers(covers && fed, at) || at.since(told_at) >= TOLD_EVERY {
                 told_at = at;
-                services.tell_remote_copy(&self.group, &self.copy.report(self.epoch, at));
+                services.report_remote_copy(&self.group, &self.copy.report(self.epoch, at));
             }
             drop(services);
             match tail {
@@ -394,10 +394,10 @@ impl Follower {
         }
     }
 
-    fn look(&self, services: &SiteServices, at: Moment) -> Judged {
-        let Some(stream) = self.stream(services) else { return Judged { at, ..Judged::default() } };
+    fn look(&self, services: &SiteServices, at: Moment) -> CopyCheck {
+        let Some(stream) = self.stream(services) else { return CopyCheck { at, ..CopyCheck::default() } };
         let reach = self.reach(services, &stream).filter(|_| stream.relied_on);
-        Judged { at, replid: stream.replid, reach }
+        CopyCheck { at, replid: stream.replid, reach }
     }
 }
 
@@ -410,14 +410,14 @@ struct From {
 
 /// The result of one check of state and candidates.
 #[derive(Default)]
-struct Judged {
+struct CopyCheck {
     at: Moment,
     replid: String,
     /// How far the furthest candidate reaches, while replies rely on this node.
     reach: Option<u64>,
 }
 
-impl Judged {
+impl CopyCheck {
     fn covers(&self, tail: &Tail) -> bool {
         let joins = self.reach.is_some_and(|reach| reach >= tail.start());
         joins && !tail.sealed() && tail.replid() == self.replid

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use primacy_core::view::LinkEnd;
 use primacy_core::{
-    Action, Address, Epoch, GroupName, Moment, Outcome, Position, Promoted, Promotion, Revision,
+    Action, Address, Epoch, GroupName, Moment, Outcome, Position, Promotion, PromotionResult, Revision,
 };
 use primacy_redis::{ActionExecutor, Read, Tail, TailAccess};
 use primacy_runtime::{Task, now, spawn, timeout};
@@ -21,7 +21,7 @@ use tonic::codegen::Bytes;
 
 /// A tail that no longer grows.
 #[derive(Clone, Debug)]
-pub(crate) struct Sealed {
+pub(crate) struct SealedTail {
     pub(crate) replid: String,
     pub(crate) start_bytes: u64,
     pub(crate) end_bytes: u64,
@@ -31,16 +31,16 @@ pub(crate) struct Sealed {
 
 /// What the candidate has read of the tail.
 #[derive(Clone, Debug)]
-pub(crate) struct Rescued {
+pub(crate) struct RescueResult {
     pub(crate) end: Position,
     pub(crate) fetched_bytes: u64,
     pub(crate) complete: bool,
-    pub(crate) promoted: Option<(Promoted, Duration)>,
+    pub(crate) promoted: Option<(PromotionResult, Duration)>,
 }
 
-impl Rescued {
+impl RescueResult {
     pub(crate) fn outcome(self) -> Outcome {
-        let Rescued { end, fetched_bytes, complete, promoted } = self;
+        let RescueResult { end, fetched_bytes, complete, promoted } = self;
         Outcome::TailRecovered { end, fetched_bytes, complete, promoted }
     }
 }
@@ -80,10 +80,10 @@ impl SiteServices {
         epoch: Epoch,
         of: Epoch,
         reach: &Position,
-    ) -> Result<(Sealed, Tail), TailError> {
+    ) -> Result<(SealedTail, Tail), TailError> {
         let own = self.seal_witness_session(group, epoch, of);
         let copy = self.seal_remote_copy(group, epoch, of);
-        let worth = |(sealed, _): &(Sealed, Tail)| {
+        let worth = |(sealed, _): &(SealedTail, Tail)| {
             let joins = sealed.replid == reach.replid && sealed.start_bytes <= reach.offset_bytes;
             (joins, sealed.end_bytes)
         };
@@ -91,13 +91,13 @@ impl SiteServices {
         best.ok_or_else(|| TailError::Unknown { group: group.clone(), epoch: of })
     }
 
-    fn seal_witness_session(&self, group: &GroupName, epoch: Epoch, of: Epoch) -> Option<(Sealed, Tail)> {
+    fn seal_witness_session(&self, group: &GroupName, epoch: Epoch, of: Epoch) -> Option<(SealedTail, Tail)> {
         let mut witness_sessions = self.witness_sessions();
         let witness_session =
             witness_sessions.get_mut(group).filter(|witness_session| witness_session.epoch == of)?;
         let before = witness_session.status();
         let status = witness_session.seal(epoch);
-        let sealed = Sealed {
+        let sealed = SealedTail {
             replid: status.replid?,
             start_bytes: status.start_bytes,
             end_bytes: status.end_bytes,
@@ -135,10 +135,10 @@ impl SiteServices {
     pub(crate) async fn rescue(
         self: &Arc<Self>,
         action: &Action,
-        asked: &Asked<'_>,
+        asked: &RescueRequest<'_>,
         copy_node: Option<String>,
         within: Duration,
-    ) -> Result<Rescued, TailError> {
+    ) -> Result<RescueResult, TailError> {
         let deadline = now().after(within);
         let executor = self.executor(asked.leads);
         let reached = executor.reach(action, within).await.map_err(|e| TailError::Candidate(e.message))?;
@@ -186,7 +186,7 @@ impl SiteServices {
             Some(promotion) => promote(&executor, action, promotion, deadline).await,
             None => None,
         };
-        Ok(Rescued { end, fetched_bytes, complete: sealed.complete, promoted })
+        Ok(RescueResult { end, fetched_bytes, complete: sealed.complete, promoted })
     }
 
     /// Performs actions on candidates, only until this node knows that their transition is over. A leader
@@ -247,7 +247,7 @@ impl SiteServices {
         let Some(Part::Sealed(sealed)) = first.and_then(|first| first.part) else {
             return Err(failed(format!("{address} did not send the end of its tail")));
         };
-        let sealed = Sealed {
+        let sealed = SealedTail {
             replid: sealed.replid,
             start_bytes: sealed.start_bytes,
             end_bytes: sealed.end_bytes,
@@ -261,12 +261,12 @@ impl SiteServices {
                 Err(status) => Some(Err(status)),
             }
         });
-        Ok(Source { sealed, kept: Kept::There { address: address.to_owned(), chunks: chunks.boxed() } })
+        Ok(Source { sealed, kept: TailSource::There { address: address.to_owned(), chunks: chunks.boxed() } })
     }
 }
 
 /// What a rescue should do, whichever node performs it.
-pub(crate) struct Asked<'a> {
+pub(crate) struct RescueRequest<'a> {
     /// The epoch whose stream the tail is of.
     pub(crate) of: Epoch,
     /// The promotion that follows once the whole tail is read.
@@ -277,17 +277,17 @@ pub(crate) struct Asked<'a> {
 
 /// A sealed tail and where its bytes are.
 struct Source {
-    sealed: Sealed,
-    kept: Kept,
+    sealed: SealedTail,
+    kept: TailSource,
 }
 
-enum Kept {
+enum TailSource {
     Here(Tail),
     There { address: String, chunks: Chunks },
 }
 
 /// Fetches a tail from another node. Dropping the task ends it.
-type Fetching = Task<Result<(), String>>;
+type FetchTask = Task<Result<(), String>>;
 type Chunks = BoxStream<'static, Result<v1::TailChunk, tonic::Status>>;
 
 impl Source {
@@ -298,17 +298,17 @@ impl Source {
         reach: &Position,
     ) -> Result<Self, TailError> {
         let (sealed, tail) = services.seal(&action.group, action.epoch, of, reach)?;
-        Ok(Self { sealed, kept: Kept::Here(tail) })
+        Ok(Self { sealed, kept: TailSource::Here(tail) })
     }
 }
 
-impl Kept {
+impl TailSource {
     /// The tail to offer to the candidate. A tail that another node keeps is copied, and the candidate can
     /// read the copy while it grows, as long as the returned task is alive.
-    fn tail(self, from: &Position, bytes: u64) -> (Tail, Option<Fetching>) {
+    fn tail(self, from: &Position, bytes: u64) -> (Tail, Option<FetchTask>) {
         let (address, mut chunks) = match self {
-            Kept::Here(tail) => return (tail, None),
-            Kept::There { address, chunks } => (address, chunks),
+            TailSource::Here(tail) => return (tail, None),
+            TailSource::There { address, chunks } => (address, chunks),
         };
         let tail = Tail::new(from.replid.clone(), from.offset_bytes, bytes.max(1));
         let (copy, end) = (tail.clone(), from.offset_bytes + bytes);
@@ -325,7 +325,7 @@ impl Kept {
 }
 
 /// Why the fetch failed. Never returns if it succeeded, or if nothing is fetched.
-async fn failure(fetching: Option<Fetching>) -> String {
+async fn failure(fetching: Option<FetchTask>) -> String {
     if let Some(fetching) = fetching {
         match fetching.await {
             Ok(Ok(())) => {}
@@ -342,7 +342,7 @@ async fn promote(
     action: &Action,
     promotion: &Promotion,
     deadline: Moment,
-) -> Option<(Promoted, Duration)> {
+) -> Option<(PromotionResult, Duration)> {
     let began = now();
     match executor.promote(action, promotion, deadline.since(began)).await {
         Ok(promoted) => Some((promoted, now().since(began))),

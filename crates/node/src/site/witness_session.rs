@@ -35,7 +35,7 @@ impl WitnessSession {
     ) -> WitnessSession {
         let (group, member) = (options.group.clone(), options.member.clone());
         let witness = Arc::new(Witness::attach(links, options));
-        let teller = spawn(tell(services, group, epoch, witness.clone()));
+        let teller = spawn(forward_reports(services, group, epoch, witness.clone()));
         WitnessSession { epoch, member, sealed_for: None, witness, ended: false, _teller: teller }
     }
 
@@ -87,7 +87,12 @@ impl Drop for WitnessSession {
     }
 }
 
-async fn tell(services: Weak<SiteServices>, group: GroupName, epoch: Epoch, witness: Arc<Witness>) {
+async fn forward_reports(
+    services: Weak<SiteServices>,
+    group: GroupName,
+    epoch: Epoch,
+    witness: Arc<Witness>,
+) {
     let mut changes = witness.changes();
     let mut heard = (0, now());
     let mut attached = false;
@@ -97,9 +102,9 @@ async fn tell(services: Weak<SiteServices>, group: GroupName, epoch: Epoch, witn
             heard = (status.end_bytes, now());
         }
         let Some(services) = services.upgrade() else { return };
-        services.tell(&group, &report(epoch, &status, heard.1, &services.leases));
+        services.report_witness(&group, &report(epoch, &status, heard.1, &services.leases));
         if status.attached && !attached {
-            services.tell_followers();
+            services.notify_followers();
         }
         attached = status.attached;
         let every = if attached && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };

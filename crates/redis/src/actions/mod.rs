@@ -35,11 +35,11 @@ mod read_tail;
 mod settings;
 mod tune;
 
-pub use read_tail::Reached;
+pub use read_tail::MemberReach;
 
 use crate::link::{AskError, DialError, Link, Session};
 use crate::{Links, reply};
-use primacy_core::{Action, ActionKind, Address, MemberName, Moment, Outcome, Promoted, Promotion};
+use primacy_core::{Action, ActionKind, Address, MemberName, Moment, Outcome, Promotion, PromotionResult};
 use primacy_runtime::now;
 use redis::{Pipeline, Value};
 pub(crate) use settings::PROBE_KEY;
@@ -142,7 +142,7 @@ impl ActionExecutor {
         action: &Action,
         promotion: &Promotion,
         within: Duration,
-    ) -> Result<Promoted, ActionError> {
+    ) -> Result<PromotionResult, ActionError> {
         let attempt = self.attempt(action, within);
         promote::perform(&attempt, promotion).await.map_err(|fault| attempt.report(fault))
     }

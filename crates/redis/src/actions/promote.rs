@@ -16,12 +16,12 @@ use super::{Attempt, Fault, applications, quorum};
 use crate::info::Replication;
 use crate::link::{Resync, Session};
 use primacy_core::view::FENCED_MIN_REPLICAS;
-use primacy_core::{Lineage, Position, Promoted, Promotion};
+use primacy_core::{Lineage, Position, Promotion, PromotionResult};
 use std::time::Duration;
 
 const SETTLE_PAUSE: Duration = Duration::from_millis(1);
 
-pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Result<Promoted, Fault> {
+pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Result<PromotionResult, Fault> {
     let Promotion { admit, refuse, .. } = promotion;
     let expected = promotion.expected.as_deref();
     let session = attempt.session().await?;
@@ -68,7 +68,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
         replication = verified(&answers, expected)?;
     }
     let lineage = lineage(run_id, replication, previous.as_deref().or(expected));
-    Ok(Promoted { lineage, refused })
+    Ok(PromotionResult { lineage, refused })
 }
 
 /// The questions whose answers [`verified`] checks.

@@ -18,7 +18,7 @@ impl ActionExecutor {
     ///
     /// # Errors
     /// When it does not answer, or is a primary that was not promoted from another history.
-    pub async fn reach(&self, action: &Action, within: Duration) -> Result<Reached, ActionError> {
+    pub async fn reach(&self, action: &Action, within: Duration) -> Result<MemberReach, ActionError> {
         let attempt = self.attempt(action, within);
         reach(&attempt).await.map_err(|fault| attempt.report(fault))
     }
@@ -41,14 +41,14 @@ impl ActionExecutor {
 
 /// How far a member's data reaches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reached {
+pub struct MemberReach {
     /// The history, and the offset in it.
     pub position: Position,
     /// Whether the member was promoted at that offset. It must not read a tail then.
     pub promoted: bool,
 }
 
-impl Reached {
+impl MemberReach {
     fn of_replica(self) -> Result<Position, Fault> {
         if self.promoted {
             return Err(Fault::passing("it was promoted meanwhile", "nothing: the leader decides anew"));
@@ -75,11 +75,11 @@ async fn redirect(attempt: &Attempt<'_>, pipeline: &Pipeline) -> Result<Vec<Valu
     }
 }
 
-async fn reach(attempt: &Attempt<'_>) -> Result<Reached, Fault> {
+async fn reach(attempt: &Attempt<'_>) -> Result<MemberReach, Fault> {
     reach_over(attempt, &*attempt.session().await?).await
 }
 
-async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<Reached, Fault> {
+async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberReach, Fault> {
     let mut look = Commands::default();
     look.info("replication");
     let replies = session.ask_until(look.pipeline(), attempt.deadline).await?;
@@ -88,10 +88,10 @@ async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<Reached,
         let already = || Fault::passing("it is a primary already", "nothing: the leader decides anew");
         let replid = replication.replid2.ok_or_else(already)?;
         let offset_bytes = replication.second_offset_bytes.saturating_sub(1);
-        return Ok(Reached { position: Position { replid, offset_bytes }, promoted: true });
+        return Ok(MemberReach { position: Position { replid, offset_bytes }, promoted: true });
     }
     let offset_bytes = super::fence::end_of(&replication).offset_bytes;
-    Ok(Reached { position: Position { replid: replication.replid, offset_bytes }, promoted: false })
+    Ok(MemberReach { position: Position { replid: replication.replid, offset_bytes }, promoted: false })
 }
 
 async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result<(), Fault> {

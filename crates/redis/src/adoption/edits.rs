@@ -1,7 +1,7 @@
 //! How the files of a server must change, so that it restarts as it runs.
 
 use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, REPLICA_OF};
-use super::release::Released;
+use super::release::ReleasedServer;
 use super::server::{ADMIN, DEFAULT, Survey, is_own};
 use super::words;
 use crate::boot::faults::{applications, duplicates, lifted};
@@ -202,7 +202,7 @@ fn has(files: &Files, (name, rules): (&str, &[String])) -> bool {
 pub(super) fn to_release(
     spec: &GroupSpec,
     server: &Survey,
-    after: &Released,
+    after: &ReleasedServer,
     control: &str,
 ) -> Vec<FileCheck> {
     let (mut edits, main) = (Edits::of(server), Path::new(&server.server.config_file));
@@ -266,7 +266,7 @@ pub(super) fn to_release(
     edits.finish(files)
 }
 
-fn release_users(edits: &mut Edits<'_>, files: &Files, after: &Released, control: &str) {
+fn release_users(edits: &mut Edits<'_>, files: &Files, after: &ReleasedServer, control: &str) {
     if let Some((acl, None)) = &files.acl {
         edits.unseen(acl, format!("the aclfile cannot be read; remove the users {control} and primacy-*"));
     }

@@ -86,14 +86,14 @@ fn bytes(size: &str) -> String {
 }
 
 /// The output of `redis_conf` for one member.
-pub(super) struct Printed {
+pub(super) struct ConfLines {
     text: String,
     pub(super) lines: Vec<Line>,
 }
 
-impl Printed {
+impl ConfLines {
     pub(super) fn new(text: String) -> Self {
-        Printed { lines: Line::all(Path::new(""), &text), text }
+        ConfLines { lines: Line::all(Path::new(""), &text), text }
     }
 
     /// The value of a setting.

@@ -32,7 +32,7 @@ const EVER_DENIED: [&str; 12] = [
 ];
 
 /// A server as it is after the release.
-pub(super) struct Released {
+pub(super) struct ReleasedServer {
     pub(super) settings: BTreeMap<&'static str, String>,
     /// The commands of the users that its files define, and of those that get some back.
     pub(super) commands: BTreeMap<String, String>,
@@ -40,7 +40,7 @@ pub(super) struct Released {
     pub(super) source: Option<String>,
 }
 
-impl Released {
+impl ReleasedServer {
     async fn as_now(server: &Survey, primary: &Survey) -> Result<Self, InspectError> {
         let mut commands = BTreeMap::new();
         let lines = server.files.iter().filter_map(Files::users).flatten();
@@ -54,7 +54,7 @@ impl Released {
             MemberRole::Replica { host, port, .. } => Some(format!("{host} {port}")),
             MemberRole::Primary { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => None,
         };
-        Ok(Released { settings: server.settings.clone(), commands, source })
+        Ok(ReleasedServer { settings: server.settings.clone(), commands, source })
     }
 }
 
@@ -78,7 +78,7 @@ impl Servers {
         let (mut settings, mut reconnects) = (Vec::new(), Vec::new());
         // The replicas first: they must wait longer for the primary before it pings them less often.
         for server in servers.iter().rev() {
-            let mut after = Released::as_now(server, primary).await?;
+            let mut after = ReleasedServer::as_now(server, primary).await?;
             let has_users = server.user(self.control_user()).await?.is_some();
             let is_changed = server.is_adopted() || fenced_at_run_time(server);
             if is_changed {
@@ -269,7 +269,7 @@ async fn give_back(server: &Survey, name: &str, commands: &str) -> Result<Option
     }))
 }
 
-fn set(server: &Survey, after: &Released) -> Option<Step> {
+fn set(server: &Survey, after: &ReleasedServer) -> Option<Step> {
     // The primary gets this one at once, and no undo may close it while it has no witness.
     let is_done = |name: &str| name == MIN_REPLICAS && server.replication.is_primary();
     let changes =

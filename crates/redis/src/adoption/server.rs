@@ -1,7 +1,7 @@
 //! Reads one server, and sends it commands. Each step logs in anew, because a step can take away the rights or
 //! the connection of the one before.
 
-use super::lines::{self, MASTER_USER, MIN_REPLICAS, Printed, SETTINGS};
+use super::lines::{self, ConfLines, MASTER_USER, MIN_REPLICAS, SETTINGS};
 use super::{Servers, Words, Work, problem, words};
 use crate::boot::{self, faults::is_nowhere, files::Files};
 use crate::conf::REPLICATION_USER_PREFIX;
@@ -29,7 +29,7 @@ pub(super) const LOG_IN: &str = "name a user with all rights by --user and --pas
 /// The present state of a server.
 pub(super) struct Survey {
     pub(super) member: MemberSpec,
-    pub(super) printed: Printed,
+    pub(super) printed: ConfLines,
     /// The login that has the rights to change it.
     pub(super) access: Access,
     pub(super) server: info::Server,
@@ -148,7 +148,7 @@ impl Servers {
         let server = info::Server::parse(&server);
         Ok(Survey {
             member: member.clone(),
-            printed: Printed::new(printed),
+            printed: ConfLines::new(printed),
             access: access.clone(),
             replication: self.replication(&session).await.map_err(failed)?,
             settings: (6..).zip(SETTINGS).filter_map(setting).collect(),

@@ -18,7 +18,7 @@ pub(crate) use dial::{DialError, accept_greeting, greeting};
 pub(crate) use record::Ending;
 #[cfg(test)]
 pub(crate) use record::Recording;
-pub(crate) use requests::{Answer, Packed};
+pub(crate) use requests::{Answer, PackedCommands};
 pub(crate) use session::{AskError, Quiet, Resync, Session};
 
 use crate::Access;

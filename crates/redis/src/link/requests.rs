@@ -23,14 +23,14 @@ const READ_BYTES: usize = 16 << 10;
 
 /// Commands as they are sent, at least one.
 #[derive(Clone, Debug)]
-pub(crate) struct Packed {
+pub(crate) struct PackedCommands {
     bytes: Bytes,
     commands: usize,
 }
 
-impl From<&redis::Pipeline> for Packed {
-    fn from(pipeline: &redis::Pipeline) -> Packed {
-        Packed { bytes: pipeline.get_packed_pipeline().into(), commands: pipeline.len() }
+impl From<&redis::Pipeline> for PackedCommands {
+    fn from(pipeline: &redis::Pipeline) -> PackedCommands {
+        PackedCommands { bytes: pipeline.get_packed_pipeline().into(), commands: pipeline.len() }
     }
 }
 
@@ -49,7 +49,7 @@ struct Open {
     /// Wakes the reading task. The stream is always polled with it.
     waker: Waker,
     /// Requests of which no byte is written.
-    unsent: VecDeque<(Packed, oneshot::Sender<Vec<Value>>)>,
+    unsent: VecDeque<(PackedCommands, oneshot::Sender<Vec<Value>>)>,
     /// The rest of the request that is being written.
     writing: Bytes,
     is_flushed: bool,
@@ -86,7 +86,7 @@ impl Requests {
 
     /// Writes the request now, if the socket has room. Otherwise it is written later, unless its answer is dropped
     /// before.
-    pub(super) fn send(&self, request: Packed) -> Answer {
+    pub(super) fn send(&self, request: PackedCommands) -> Answer {
         let (caller, answer) = oneshot::channel();
         let mut slot = self.open.lock();
         if let Some(open) = slot.as_mut() {
@@ -196,8 +196,8 @@ mod tests {
         (Requests::over(Box::new(ours)), theirs)
     }
 
-    fn request(text: &'static str, commands: usize) -> Packed {
-        Packed { bytes: text.into(), commands }
+    fn request(text: &'static str, commands: usize) -> PackedCommands {
+        PackedCommands { bytes: text.into(), commands }
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use super::dial::{self, DialError};
 use super::record::Ending;
-use super::requests::{Answer, Packed, Requests};
+use super::requests::{Answer, PackedCommands, Requests};
 use crate::Access;
 use futures::future::BoxFuture;
 use primacy_core::view::LinkEnd;
@@ -77,7 +77,7 @@ impl Session {
     }
 
     /// [`Session::ask`] for commands that are sent often.
-    pub(crate) fn send(&self, request: Packed) -> Answer {
+    pub(crate) fn send(&self, request: PackedCommands) -> Answer {
         self.requests.send(request)
     }
 

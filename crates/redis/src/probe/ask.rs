@@ -7,7 +7,7 @@
 //! Each `INFO` names one section: only Redis 7.0 and later accept several.
 
 use super::condition;
-use crate::link::Packed;
+use crate::link::PackedCommands;
 use crate::{boot, info, reply};
 use primacy_core::AccessFailure;
 use primacy_core::view::{Condition, ConnectFailure, MemberStatus};
@@ -18,14 +18,14 @@ use std::time::Duration;
 /// The channel on which Redis Sentinels find each other. They publish to it on the server that they watch.
 const SENTINELS: &str = "__sentinel__:hello";
 
-static ROLE: LazyLock<Packed> = LazyLock::new(|| Packed::from(&*redis::pipe().cmd("ROLE")));
-static BRIEF: LazyLock<Packed> = LazyLock::new(|| Packed::from(&brief()));
-static FULL: LazyLock<Packed> = LazyLock::new(|| Packed::from(&full()));
-static FULL_AND_MARK: LazyLock<Packed> = LazyLock::new(|| Packed::from(&full_and_mark()));
-static FULL_MARK_AND_DUMPS: LazyLock<Packed> = LazyLock::new(|| {
+static ROLE: LazyLock<PackedCommands> = LazyLock::new(|| PackedCommands::from(&*redis::pipe().cmd("ROLE")));
+static BRIEF: LazyLock<PackedCommands> = LazyLock::new(|| PackedCommands::from(&brief()));
+static FULL: LazyLock<PackedCommands> = LazyLock::new(|| PackedCommands::from(&full()));
+static FULL_AND_MARK: LazyLock<PackedCommands> = LazyLock::new(|| PackedCommands::from(&full_and_mark()));
+static FULL_MARK_AND_DUMPS: LazyLock<PackedCommands> = LazyLock::new(|| {
     let mut pipeline = full_and_mark();
     condition::ask_dumps(&mut pipeline);
-    Packed::from(&pipeline)
+    PackedCommands::from(&pipeline)
 });
 
 fn full_and_mark() -> Pipeline {
@@ -68,7 +68,7 @@ pub(super) enum Scope {
 }
 
 /// The questions.
-pub(super) fn questions(scope: Scope, known: Option<&Known>) -> Packed {
+pub(super) fn questions(scope: Scope, known: Option<&FullProbeValues>) -> PackedCommands {
     match scope {
         Scope::Role => ROLE.clone(),
         Scope::Brief => BRIEF.clone(),
@@ -82,7 +82,7 @@ pub(super) fn questions(scope: Scope, known: Option<&Known>) -> Packed {
 
 /// The values that only a full probe gets.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Known {
+pub(super) struct FullProbeValues {
     pub(super) server: info::Server,
     pub(super) clients: u64,
     pub(super) keys: u64,
@@ -113,7 +113,7 @@ pub(super) struct Unusable {
 /// Reads the answers. Those of a full probe replace `known`.
 pub(super) fn status(
     replies: &[Value],
-    known: &mut Option<Known>,
+    known: &mut Option<FullProbeValues>,
     round_trip: Duration,
 ) -> Result<MemberStatus, Unusable> {
     let [ping, replication, min_replicas, rest @ ..] = replies else {
@@ -129,7 +129,7 @@ pub(super) fn status(
     if let [server, clients, keyspace, repl_timeout, idle_timeout, sentinels, condition @ ..] = rest {
         let keyspace = reply::text(keyspace).unwrap_or_default();
         let timeout_s = reply::setting_number(repl_timeout).unwrap_or_default();
-        *known = Some(Known {
+        *known = Some(FullProbeValues {
             server: info::Server::parse(reply::text(server).unwrap_or_default()),
             clients: info::number(reply::text(clients).unwrap_or_default(), "connected_clients"),
             keys: info::of_databases(keyspace, "keys"),
@@ -250,8 +250,11 @@ mod tests {
         assert_eq!(busy.unwrap_err().failure, None);
         let denied = status(&[pong(), bulk(PRIMARY), error("NOPERM no")], &mut None, Duration::ZERO);
         assert_eq!(denied.unwrap_err().failure, Some(ConnectFailure::Protocol));
-        let other =
-            status(&[pong(), bulk("hello"), setting("0")], &mut Some(Known::default()), Duration::ZERO);
+        let other = status(
+            &[pong(), bulk("hello"), setting("0")],
+            &mut Some(FullProbeValues::default()),
+            Duration::ZERO,
+        );
         assert!(other.unwrap_err().detail.contains("no role"));
     }
 }

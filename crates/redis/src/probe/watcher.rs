@@ -1,6 +1,6 @@
 //! The event loop of a prober: one closed set of events, one state.
 
-use super::ask::{self, Known, Scope, Unusable};
+use super::ask::{self, FullProbeValues, Scope, Unusable};
 use super::exit::{self, Claim};
 use super::rate::RatePeak;
 use super::waits::{Rare, Wait, Waits};
@@ -83,7 +83,7 @@ pub(super) struct Watcher {
     /// The run id of the process whose configuration is watched.
     boot: Option<(String, BootWatch)>,
     question: Option<Question>,
-    known: Option<Known>,
+    known: Option<FullProbeValues>,
     /// When `known` was asked for.
     known_at: Moment,
     mark_at: Moment,
@@ -254,7 +254,7 @@ impl Watcher {
             let scope = self.scope(at);
             self.ask(at, if stands_still && scope == Scope::Brief { Scope::Role } else { scope });
             if !self.up {
-                self.tell(at);
+                self.report(at);
             }
         }
     }
@@ -269,7 +269,7 @@ impl Watcher {
         (self.down.connect, self.down.access) = (None, None);
         self.down.detail = format!("no answer for {} ms", self.silence().as_millis());
         self.go_down(asked_at);
-        self.tell(at);
+        self.report(at);
         // Where many members are slow at once, a new connection to each would make them slower.
         self.dial_soon(at.after(self.pause));
     }
@@ -288,7 +288,7 @@ impl Watcher {
             LinkEnd::Unanswered => "the connection was given up".to_owned(),
         };
         self.go_down(at);
-        self.tell(at);
+        self.report(at);
         self.dial_soon(at);
         self.dial();
     }
@@ -303,7 +303,7 @@ impl Watcher {
             self.down.ended = Some(LinkEnd::Eof);
             (self.down.connect, self.down.access) = (None, None);
             (self.refused, self.down_since) = (false, at);
-            self.tell(at);
+            self.report(at);
             self.dial_soon(at);
             self.dial();
         }
@@ -334,7 +334,7 @@ impl Watcher {
         self.go_down(at);
         // The process may have served others until now, however long this node had no answer.
         self.down_since = at;
-        self.tell(at);
+        self.report(at);
         self.dial_soon(at);
         self.dial();
     }
@@ -371,7 +371,7 @@ impl Watcher {
                 (self.down.connect, self.down.access) = (connect, access);
                 self.down.detail = error.to_string();
                 if changed && !self.up {
-                    self.tell(at);
+                    self.report(at);
                 }
             }
         }
@@ -473,7 +473,7 @@ impl Watcher {
                 let Unusable { failure, access, detail } = unusable;
                 self.down = Down { connect: failure, access, detail, ..Down::default() };
                 self.go_down(asked_at);
-                self.tell(at);
+                self.report(at);
             }
         }
     }
@@ -500,7 +500,7 @@ impl Watcher {
         let still = Standstill::of(&status).filter(|_| self.skips() && !untold.is_zero());
         self.still = still.map(|still| (still, at.after(untold + self.every / 2)));
         self.last_up = Some((at, Arc::new(status)));
-        self.tell(at);
+        self.report(at);
     }
 
     /// Whether answers without a change may go untold.
@@ -564,7 +564,7 @@ impl Watcher {
 
     /// Sends a sighting of the present state. It replaces a sighting that still waits for room in the
     /// channel.
-    fn tell(&mut self, at: Moment) {
+    fn report(&mut self, at: Moment) {
         let (reach, last_up) = match (&self.last_up, self.up) {
             (Some((_, status)), true) => (Reach::Up(status.clone()), None),
             (last_up, _) => {

@@ -22,7 +22,7 @@ const BACKLOG_MARGIN: u64 = 16;
 const PING_PERIOD_DEFAULT_S: u64 = 10;
 
 /// What the server reports before it is asked for its stream.
-pub(super) struct Found {
+pub(super) struct ServerInfo {
     run_id: String,
     replication: Replication,
     backlog_start: u64,
@@ -40,7 +40,11 @@ pub(super) enum Begin {
 }
 
 /// Logs in and asks the server for its state.
-pub(super) async fn look(wire: &mut Wire, link: &Link, options: &WitnessOptions) -> Result<Found, String> {
+pub(super) async fn look(
+    wire: &mut Wire,
+    link: &Link,
+    options: &WitnessOptions,
+) -> Result<ServerInfo, String> {
     let mut hello = link::greeting(link.access(), NAME);
     let greetings = hello.len();
     let (host, port) = &options.announce;
@@ -65,7 +69,7 @@ pub(super) async fn look(wire: &mut Wire, link: &Link, options: &WitnessOptions)
     let text = |i: usize| replies.get(greetings + i).and_then(reply::text).unwrap_or_default();
     let replication = Replication::parse(text(1)).ok_or("its INFO says no role")?;
     let ping_period_s = replies.get(greetings + 2).and_then(reply::setting_number);
-    Ok(Found {
+    Ok(ServerInfo {
         run_id: Server::parse(text(0)).run_id,
         backlog_start: info::number(text(1), "repl_backlog_first_byte_offset"),
         ping_period_s: ping_period_s.unwrap_or(PING_PERIOD_DEFAULT_S),
@@ -73,7 +77,7 @@ pub(super) async fn look(wire: &mut Wire, link: &Link, options: &WitnessOptions)
     })
 }
 
-impl Found {
+impl ServerInfo {
     /// Refuses every server except the primary that was promoted.
     pub(super) fn check(&self, options: &WitnessOptions) -> Result<(), String> {
         if self.run_id != options.lineage.run_id {

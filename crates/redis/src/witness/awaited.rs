@@ -9,9 +9,9 @@ const RESTING_BYTES: u64 = 64 * 1024;
 
 /// The offsets that readers wait for.
 #[derive(Debug, Default)]
-pub(super) struct Awaited(BTreeSet<u64>);
+pub(super) struct AwaitedOffsets(BTreeSet<u64>);
 
-impl Awaited {
+impl AwaitedOffsets {
     pub(super) fn add(&mut self, offset: u64) {
         self.0.insert(offset);
     }
@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn the_nearest_offset_decides_until_it_is_reached() {
-        let mut awaited = Awaited::default();
+        let mut awaited = AwaitedOffsets::default();
         assert_eq!(awaited.worth_waking(100), RESTING_BYTES);
         for offset in [250, 130, 90, 10_000_000] {
             awaited.add(offset);

@@ -21,7 +21,7 @@ mod tail;
 mod wire;
 
 pub use options::{WitnessOptions, WitnessStatus};
-pub use serve::{Offered, TailAccess, TailServer};
+pub use serve::{TailAccess, TailOffer, TailServer};
 pub use tail::{Read, Tail, TailGap};
 
 use crate::Links;

@@ -9,7 +9,7 @@
 //! Bytes that have reached this node's kernel survive the death of the primary. So they stay there until
 //! there are many, a reader waits for them, the next regular look is due, or the connection ends (ADR 0031).
 
-use super::awaited::Awaited;
+use super::awaited::AwaitedOffsets;
 use super::tail::Tail;
 use crate::link::{Ending, Raw};
 use parking_lot::{Mutex, MutexGuard};
@@ -35,7 +35,7 @@ struct Slot {
     stream: Option<Box<dyn Stream>>,
     /// Gives access to the bytes that this connection has received.
     inbox: Option<Inbox>,
-    awaited: Awaited,
+    awaited: AwaitedOffsets,
     /// The last wake-up threshold that the inbox was given.
     wakes_at: u64,
     /// How the last connection ended.
@@ -54,7 +54,7 @@ impl Socket {
             until,
             stream: None,
             inbox: None,
-            awaited: Awaited::default(),
+            awaited: AwaitedOffsets::default(),
             wakes_at: 1,
             ending: Arc::default(),
             tail,

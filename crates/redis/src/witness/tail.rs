@@ -34,7 +34,7 @@ pub struct Tail {
 struct Shared {
     replid: String,
     bytes_max: u64,
-    kept: Mutex<Kept>,
+    kept: Mutex<TailBytes>,
     progress: watch::Sender<u64>,
     /// Called when a reader waits for an offset. None if the tail is filled without being asked.
     feeder: OnceLock<Feeder>,
@@ -44,7 +44,7 @@ struct Shared {
 type Feeder = Box<dyn Fn(u64) + Send + Sync>;
 
 /// Offsets count as in Redis: the byte at offset n is the n-th byte of the history.
-struct Kept {
+struct TailBytes {
     /// Full blocks, each with the offset before its first byte.
     blocks: VecDeque<(u64, Bytes)>,
     /// The block that is being filled, up to `filled`.
@@ -99,7 +99,7 @@ impl Tail {
     /// An empty tail of the history `replid` after the offset `start_bytes`, which keeps the last `bytes_max`
     /// bytes.
     pub fn new(replid: String, start_bytes: u64, bytes_max: u64) -> Self {
-        let kept = Kept {
+        let kept = TailBytes {
             blocks: VecDeque::new(),
             open: BytesMut::new(),
             filled: 0,
@@ -110,7 +110,7 @@ impl Tail {
         Tail::of(replid, bytes_max, kept)
     }
 
-    fn of(replid: String, bytes_max: u64, kept: Kept) -> Self {
+    fn of(replid: String, bytes_max: u64, kept: TailBytes) -> Self {
         let (progress, _) = watch::channel(kept.end);
         let shared = Shared { replid, bytes_max, kept: Mutex::new(kept), progress, feeder: OnceLock::new() };
         Tail { shared: Arc::new(shared) }
@@ -209,7 +209,7 @@ impl Tail {
         Ok(n)
     }
 
-    fn arrived(&self, mut kept: MutexGuard<'_, Kept>) {
+    fn arrived(&self, mut kept: MutexGuard<'_, TailBytes>) {
         kept.drop_oldest(self.shared.bytes_max);
         // Under the lock, so that receivers never see the offset fall.
         self.shared.progress.send(kept.end);
@@ -249,7 +249,7 @@ impl Tail {
     pub(super) fn continued_as(&self, replid: String) -> Tail {
         let mut kept = self.kept();
         kept.roll();
-        let mut next = Kept {
+        let mut next = TailBytes {
             blocks: kept.blocks.clone(),
             open: BytesMut::new(),
             filled: 0,
@@ -263,12 +263,12 @@ impl Tail {
         Tail::of(replid, self.shared.bytes_max, next)
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
+    fn kept(&self) -> MutexGuard<'_, TailBytes> {
         self.shared.kept.lock()
     }
 }
 
-impl Kept {
+impl TailBytes {
     /// Free room after the end.
     fn room(&mut self) -> &mut [u8] {
         if self.open.len() - self.filled <= self.open.len() / ROOM_SHARE {

@@ -4,10 +4,10 @@ use super::journal::{decode_progress, encode_progress};
 use super::{chosen, each, each_parsed, mirror, optional, parsed, required, texts};
 use crate::v1::oversight::{Audit, AwaitApproval, Kind};
 use crate::{WireError, v1};
-use primacy_core::apply::Overseen;
+use primacy_core::apply::AdminState;
 use primacy_core::{
-    AccessRole, Act, ActOutcome, Approval, AuditEntry, DrillPlan, Grant, Journal, JournalChange,
-    JournalRecord, Oversight, Retention, Settings, Token, WallTime,
+    AccessRole, Act, ActOutcome, AdminCommand, Approval, AuditEntry, DrillPlan, Grant, Journal,
+    JournalChange, JournalRecord, Retention, Settings, Token, WallTime,
 };
 
 mirror!(AccessRole { Viewer, Operator, Admin });
@@ -178,15 +178,15 @@ impl TryFrom<v1::Approval> for Approval {
     }
 }
 
-impl From<&Oversight> for v1::Oversight {
-    fn from(oversight: &Oversight) -> Self {
+impl From<&AdminCommand> for v1::Oversight {
+    fn from(oversight: &AdminCommand) -> Self {
         let kind = match oversight {
-            Oversight::Begin { at } => Kind::BeginAtUs(at.0),
-            Oversight::Audit { act, ends, effect } => {
+            AdminCommand::Begin { at } => Kind::BeginAtUs(at.0),
+            AdminCommand::Audit { act, ends, effect } => {
                 let effect = effect.as_deref().map(|effect| Box::new(effect.into()));
                 Kind::Audit(Box::new(Audit { act: Some(act.into()), ends: ends.clone(), effect }))
             }
-            Oversight::Write(JournalChange { version, records, progress }) => {
+            AdminCommand::Write(JournalChange { version, records, progress }) => {
                 let records = records.iter().map(|(key, record)| written(*key, record)).collect();
                 Kind::Write(v1::Journal {
                     version: *version,
@@ -195,8 +195,8 @@ impl From<&Oversight> for v1::Oversight {
                     dropped_until_us: 0,
                 })
             }
-            Oversight::ChangeSettings(settings) => Kind::ChangeSettings(settings.into()),
-            Oversight::AwaitApproval { approval, at } => {
+            AdminCommand::ChangeSettings(settings) => Kind::ChangeSettings(settings.into()),
+            AdminCommand::AwaitApproval { approval, at } => {
                 Kind::AwaitApproval(AwaitApproval { approval: Some(approval.into()), at_us: at.0 })
             }
         };
@@ -204,26 +204,26 @@ impl From<&Oversight> for v1::Oversight {
     }
 }
 
-impl TryFrom<v1::Oversight> for Oversight {
+impl TryFrom<v1::Oversight> for AdminCommand {
     type Error = WireError;
 
     fn try_from(oversight: v1::Oversight) -> Result<Self, WireError> {
         Ok(match oversight.kind.ok_or_else(|| WireError::missing("kind"))? {
-            Kind::BeginAtUs(at_us) => Oversight::Begin { at: WallTime(at_us) },
-            Kind::Audit(audit) => Oversight::Audit {
+            Kind::BeginAtUs(at_us) => AdminCommand::Begin { at: WallTime(at_us) },
+            Kind::Audit(audit) => AdminCommand::Audit {
                 act: required(audit.act, "audit.act")?,
                 ends: audit.ends,
                 effect: optional(audit.effect.map(|effect| *effect), "audit.effect")?.map(Box::new),
             },
             Kind::ChangeSettings(settings) => {
-                Oversight::ChangeSettings(required(Some(settings), "change_settings")?)
+                AdminCommand::ChangeSettings(required(Some(settings), "change_settings")?)
             }
-            Kind::Write(v1::Journal { version, records, state, .. }) => Oversight::Write(JournalChange {
+            Kind::Write(v1::Journal { version, records, state, .. }) => AdminCommand::Write(JournalChange {
                 version,
                 records: records.into_iter().map(read).collect(),
                 progress: decode_progress(&state)?.into(),
             }),
-            Kind::AwaitApproval(c) => Oversight::AwaitApproval {
+            Kind::AwaitApproval(c) => AdminCommand::AwaitApproval {
                 approval: required(c.approval, "await_approval.approval")?,
                 at: WallTime(c.at_us),
             },
@@ -231,24 +231,24 @@ impl TryFrom<v1::Oversight> for Oversight {
     }
 }
 
-impl From<&Overseen> for v1::Overseen {
-    fn from(overseen: &Overseen) -> Self {
+impl From<&AdminState> for v1::Overseen {
+    fn from(admin: &AdminState) -> Self {
         Self {
-            since_us: overseen.since.unwrap_or_default().0,
-            settings: Some((&overseen.settings).into()),
-            audit: overseen.audit.entries().iter().map(|entry| entry.as_ref().into()).collect(),
-            approvals: overseen.approvals.values().map(Into::into).collect(),
+            since_us: admin.since.unwrap_or_default().0,
+            settings: Some((&admin.settings).into()),
+            audit: admin.audit.entries().iter().map(|entry| entry.as_ref().into()).collect(),
+            approvals: admin.approvals.values().map(Into::into).collect(),
             journal: Some(v1::Journal {
-                version: overseen.journal.version,
-                records: overseen.journal.records.iter().map(|(key, record)| written(*key, record)).collect(),
-                state: encode_progress(&overseen.journal.progress),
-                dropped_until_us: overseen.journal.dropped_until.0,
+                version: admin.journal.version,
+                records: admin.journal.records.iter().map(|(key, record)| written(*key, record)).collect(),
+                state: encode_progress(&admin.journal.progress),
+                dropped_until_us: admin.journal.dropped_until.0,
             }),
         }
     }
 }
 
-impl TryFrom<v1::Overseen> for Overseen {
+impl TryFrom<v1::Overseen> for AdminState {
     type Error = WireError;
 
     fn try_from(overseen: v1::Overseen) -> Result<Self, WireError> {

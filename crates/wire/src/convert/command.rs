@@ -85,7 +85,7 @@ impl TryFrom<command::StartTransition> for StartTransition {
 
 impl From<&Command> for v1::Command {
     fn from(command: &Command) -> Self {
-        let format = if matches!(command, Command::Oversee(_)) { FORMAT } else { FORMAT_COMMON };
+        let format = if matches!(command, Command::Admin(_)) { FORMAT } else { FORMAT_COMMON };
         Self { format, kind: Some(kind_of(command)) }
     }
 }
@@ -224,7 +224,7 @@ fn kind_of(command: &Command) -> Kind {
             reason: Some(reason.into()),
             at_us: at.0,
         }),
-        Command::Oversee(oversight) => Kind::Oversee(Box::new(oversight.as_ref().into())),
+        Command::Admin(oversight) => Kind::Oversee(Box::new(oversight.as_ref().into())),
         Command::Unblock { group, at } => {
             Kind::Unblock(command::Unblock { group: group.as_str().to_owned(), at_us: at.0 })
         }
@@ -375,7 +375,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             reason: required(c.reason, "reason")?,
             at: WallTime(c.at_us),
         },
-        Kind::Oversee(oversight) => Command::Oversee(Box::new((*oversight).try_into()?)),
+        Kind::Oversee(oversight) => Command::Admin(Box::new((*oversight).try_into()?)),
         Kind::Unblock(c) => Command::Unblock { group: parsed(&c.group, "group")?, at: WallTime(c.at_us) },
     })
 }

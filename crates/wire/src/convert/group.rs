@@ -4,8 +4,8 @@ use super::hindrance;
 use super::{each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    BlockReason, Blocked, Epoch, FenceQuorum, Group, GroupState, NodeId, Pause, Primary, Revision,
-    StandbyLag, WallTime,
+    Block, BlockReason, Epoch, FenceQuorum, Group, GroupState, NodeId, Pause, Primary, Revision, StandbyLag,
+    WallTime,
 };
 use std::collections::BTreeSet;
 
@@ -156,13 +156,13 @@ impl TryFrom<v1::BlockReason> for BlockReason {
     }
 }
 
-impl From<&Blocked> for v1::BlockRecord {
-    fn from(blocked: &Blocked) -> Self {
+impl From<&Block> for v1::BlockRecord {
+    fn from(blocked: &Block) -> Self {
         Self { reason: Some((&blocked.reason).into()), since_us: blocked.since.0 }
     }
 }
 
-impl TryFrom<v1::BlockRecord> for Blocked {
+impl TryFrom<v1::BlockRecord> for Block {
     type Error = WireError;
 
     fn try_from(blocked: v1::BlockRecord) -> Result<Self, WireError> {

@@ -3,7 +3,7 @@
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    Alert, DrillTimes, Epoch, Evacuated, OnFailure, Period, PeriodKind, Progress, Record, Run, RunCheck,
+    Alert, DrillTimes, Epoch, EvacuatedGroup, OnFailure, Period, PeriodKind, Progress, Record, Run, RunCheck,
     RunKind, RunRequest, RunStep, StepState, WallTime,
 };
 use prost::Message;
@@ -92,7 +92,7 @@ pub(super) fn encode_progress(progress: &Progress) -> Vec<u8> {
 pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
     let state = v1::RecoveryState::decode(bytes).map_err(|e| WireError::new("journal", e.to_string()))?;
     let evacuated = state.evacuated.into_iter().map(|v1::Evacuated { group, site, member }| {
-        Ok(Evacuated {
+        Ok(EvacuatedGroup {
             group: parsed(&group, "evacuated.group")?,
             site,
             member: name(&member, "evacuated.member")?,

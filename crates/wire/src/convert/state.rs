@@ -24,8 +24,8 @@ pub fn decode_state(bytes: &[u8]) -> Result<State, WireError> {
 impl From<&State> for v1::State {
     fn from(state: &State) -> Self {
         Self {
-            format: if state.overseen.since.is_some() { FORMAT } else { FORMAT_COMMON },
-            overseen: state.overseen.since.map(|_| (&state.overseen).into()),
+            format: if state.admin.since.is_some() { FORMAT } else { FORMAT_COMMON },
+            overseen: state.admin.since.map(|_| (&state.admin).into()),
             groups: state.groups.values().map(Into::into).collect(),
             leadership: state.leadership.as_ref().map(|l| v1::Leadership {
                 node_id: l.node.0,
@@ -58,7 +58,7 @@ impl TryFrom<v1::State> for State {
             revision: Revision(state.revision),
             events,
             compacted: Revision(state.compacted),
-            overseen: optional(state.overseen, "overseen")?.unwrap_or_default(),
+            admin: optional(state.overseen, "overseen")?.unwrap_or_default(),
         })
     }
 }

@@ -1,12 +1,12 @@
 //! Grants, approvals and the audit trail.
 
 use super::{group_name, member_name, number, text, wall};
-use primacy_core::apply::Overseen;
+use primacy_core::apply::AdminState;
 use primacy_core::{
-    AccessRole, Act, ActOutcome, Alert, Approval, Command, DrillPlan, DrillTimes, Epoch, Evacuated, Grant,
-    GroupPattern, Identity, JournalChange, JournalRecord, Loss, NodeId, OnFailure, Oversight, Period,
-    PeriodKind, Progress, Retention, Run, RunCheck, RunKind, RunRequest, RunStep, Settings, StepState, Token,
-    WallTime,
+    AccessRole, Act, ActOutcome, AdminCommand, Alert, Approval, Command, DrillPlan, DrillTimes, Epoch,
+    EvacuatedGroup, Grant, GroupPattern, Identity, JournalChange, JournalRecord, Loss, NodeId, OnFailure,
+    Period, PeriodKind, Progress, Retention, Run, RunCheck, RunKind, RunRequest, RunStep, Settings,
+    StepState, Token, WallTime,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
@@ -95,7 +95,7 @@ prop_compose! {
             last_number: number,
             open: vec![Period { kind, group: of.clone(), from: at, to: later, detail: words.clone() }],
             run,
-            evacuated: vec![Evacuated { group: group.clone(), site: "east".to_owned(), member }],
+            evacuated: vec![EvacuatedGroup { group: group.clone(), site: "east".to_owned(), member }],
             drills: [(group, DrillTimes { passed_at: later, announced_at: Some(at), tried_at: None })].into(),
             alerts: vec![Alert { number, at, name, group: of, severity, summary: words.clone(), status }],
             delivered: [(words, number)].into(),
@@ -112,32 +112,32 @@ fn change() -> impl Strategy<Value = JournalChange> {
     })
 }
 
-pub(super) fn oversight() -> impl Strategy<Value = Oversight> {
+pub(super) fn oversight() -> impl Strategy<Value = AdminCommand> {
     let effect = option::of((group_name(), wall()).prop_map(|(group, at)| Command::Unblock { group, at }));
     prop_oneof![
-        wall().prop_map(|at| Oversight::Begin { at }),
-        (act(), option::of(text()), effect).prop_map(|(act, ends, effect)| Oversight::Audit {
+        wall().prop_map(|at| AdminCommand::Begin { at }),
+        (act(), option::of(text()), effect).prop_map(|(act, ends, effect)| AdminCommand::Audit {
             act,
             ends,
             effect: effect.map(Box::new)
         }),
-        change().prop_map(Oversight::Write),
-        settings().prop_map(Oversight::ChangeSettings),
-        (approval(), wall()).prop_map(|(approval, at)| Oversight::AwaitApproval { approval, at }),
+        change().prop_map(AdminCommand::Write),
+        settings().prop_map(AdminCommand::ChangeSettings),
+        (approval(), wall()).prop_map(|(approval, at)| AdminCommand::AwaitApproval { approval, at }),
     ]
 }
 
-pub(super) fn overseen() -> impl Strategy<Value = Overseen> {
+pub(super) fn admin() -> impl Strategy<Value = AdminState> {
     let begun = (settings(), vec(act(), 1..4), vec(approval(), 0..3), change()).prop_map(
         |(settings, acts, approvals, change)| {
             let approvals = approvals.into_iter().map(|approval| (approval.id.clone(), approval)).collect();
-            let mut overseen =
-                Overseen { since: Some(acts[0].at), settings, approvals, ..Overseen::default() };
-            overseen.journal.apply(&change);
+            let mut admin =
+                AdminState { since: Some(acts[0].at), settings, approvals, ..AdminState::default() };
+            admin.journal.apply(&change);
             for act in acts {
-                overseen.audit.append(act, Retention::default());
+                admin.audit.append(act, Retention::default());
             }
-            overseen
+            admin
         },
     );
     option::of(begun).prop_map(Option::unwrap_or_default)

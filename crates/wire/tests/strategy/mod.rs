@@ -363,8 +363,8 @@ fn block_reason() -> impl Strategy<Value = BlockReason> {
     ]
 }
 
-fn blocked() -> impl Strategy<Value = Blocked> {
-    (block_reason(), wall()).prop_map(|(reason, since)| Blocked { reason, since })
+fn blocked() -> impl Strategy<Value = Block> {
+    (block_reason(), wall()).prop_map(|(reason, since)| Block { reason, since })
 }
 
 prop_compose! {
@@ -583,8 +583,8 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
 pub(crate) fn state() -> impl Strategy<Value = State> {
     let leadership = option::of((number(), number(), number(), number()));
     let batches = btree_map(1..u64::MAX, (wall(), vec(event(), 1..3)), 0..4);
-    let parts = (vec(group(), 0..3), leadership, batches, admin::overseen());
-    parts.prop_map(|(groups, leadership, batches, overseen)| State {
+    let parts = (vec(group(), 0..3), leadership, batches, admin::admin());
+    parts.prop_map(|(groups, leadership, batches, admin)| State {
         groups: groups.into_iter().map(|g| (g.spec.name.clone(), g)).collect(),
         leadership: leadership.map(|(node, term, revision, lease_ttl_us)| Leadership {
             node: NodeId(node),
@@ -598,6 +598,6 @@ pub(crate) fn state() -> impl Strategy<Value = State> {
             .into_iter()
             .map(|(revision, (at, events))| EventBatch { revision: Revision(revision), at, events })
             .collect(),
-        overseen,
+        admin,
     })
 }

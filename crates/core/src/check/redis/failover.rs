@@ -1,7 +1,7 @@
 //! Failover by an operator. It is unplanned and may lose data, but it always needs a fence.
 
 use crate::check::common::amount;
-use crate::check::{Checked, Checklist, Request, no_transition};
+use crate::check::{CheckResults, Checklist, Request, no_transition};
 use crate::detect::{self, Candidate, Health, Until, Verdict};
 use crate::plan::{Context, Origin, never_fenced, start};
 use crate::view::View;
@@ -10,7 +10,7 @@ use crate::{
     WallTime,
 };
 
-pub(crate) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> Checked {
+pub(crate) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> CheckResults {
     let (group, view, now) = (c.group, c.view, c.now);
     let Some(primary) = primary else { return first_by_hand(group, view, request, now, c.wall) };
     let mut list = Checklist::default();
@@ -24,7 +24,7 @@ pub(crate) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Req
     let proof = fence(&mut list, group, primary, &verdict, view, now);
     let chosen = choose(&mut list, group, primary, request, view, now);
     let lost = match &chosen {
-        Some(Chosen { candidate: c, certain: true }) => {
+        Some(Choice { candidate: c, certain: true }) => {
             detect::expected_loss(group, view, c, Until::of(&verdict, now), now)
         }
         Some(_) | None => Estimate::UNKNOWN,
@@ -33,7 +33,7 @@ pub(crate) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Req
         loss(&mut list, group, request, lost);
     }
     list.finish(|| {
-        let Chosen { candidate, certain } = chosen?;
+        let Choice { candidate, certain } = chosen?;
         let origin = Origin {
             cause: request.cause,
             planned: false,
@@ -94,7 +94,7 @@ fn fence(
     proof
 }
 
-struct Chosen<'a> {
+struct Choice<'a> {
     candidate: Candidate<'a>,
     /// Whether its data belongs to the primary's lineage.
     certain: bool,
@@ -107,12 +107,12 @@ fn choose<'a>(
     request: &Request,
     view: &View,
     now: Moment,
-) -> Option<Chosen<'a>> {
+) -> Option<Choice<'a>> {
     let candidates = detect::candidates(group, view, now);
     let wanted = |c: &Candidate<'_>| request.to.as_ref().is_none_or(|to| c.member.name == *to);
     if let Some(candidate) = candidates.into_iter().find(wanted) {
         list.check("candidate", true, format!("{} can be promoted", candidate.member.name));
-        return Some(Chosen { candidate, certain: true });
+        return Some(Choice { candidate, certain: true });
     }
     // A primary that restarted or was demoted may be chosen as well.
     let changed = matches!(
@@ -140,7 +140,7 @@ fn choose<'a>(
         }
     };
     list.check("candidate", passed, detail);
-    any.map(|candidate| Chosen { candidate, certain: false })
+    any.map(|candidate| Choice { candidate, certain: false })
 }
 
 /// A member that answers, whatever its lineage.
@@ -177,7 +177,7 @@ fn may_be_open(members: &str) -> String {
 }
 
 /// The first primary, chosen by an operator because the members do not show which one it should be.
-fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wall: WallTime) -> Checked {
+fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wall: WallTime) -> CheckResults {
     let mut list = Checklist::default();
     no_transition(&mut list, group, false);
     let named = request.to.is_some();

@@ -1,7 +1,7 @@
 //! A switchover is planned and loses nothing, so it starts only if all these conditions hold.
 
 use crate::check::common::{moves, nodes_report, reachable, target};
-use crate::check::{Checked, Checklist, Request, no_transition};
+use crate::check::{CheckResults, Checklist, Request, no_transition};
 use crate::detect::{self, Candidate, Health};
 use crate::plan::{Context, Origin, start};
 use crate::view::{MemberRole, View};
@@ -10,7 +10,7 @@ use crate::{Estimate, Group, MemberName, Moment, Primary, hindered};
 /// The largest lag of a candidate at the start, in bytes. It must catch up while the primary refuses writes.
 const LAG_MAX_BYTES: u64 = 8 << 20;
 
-pub(crate) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> Checked {
+pub(crate) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> CheckResults {
     let (group, view, now) = (c.group, c.view, c.now);
     let mut list = Checklist::default();
     no_transition(&mut list, group, true);

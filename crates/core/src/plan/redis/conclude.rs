@@ -4,7 +4,7 @@
 use crate::detect::last_turn_time;
 use crate::{
     Action, ActionKind, Cause, Command, FencePolicy, FenceQuorum, Group, Loss, LossTime, MemberName, Outcome,
-    Phase, Position, Promoted, Proof, State, Transition, WallTime,
+    Phase, Position, PromotionResult, Proof, State, Transition, WallTime,
 };
 use std::time::Duration;
 
@@ -97,7 +97,7 @@ fn single(
 }
 
 /// The promotion, with the fence quorum that resulted from it.
-fn confirm(group: &Group, action: &Action, promoted: &Promoted, at: WallTime) -> Option<Command> {
+fn confirm(group: &Group, action: &Action, promoted: &PromotionResult, at: WallTime) -> Option<Command> {
     let (ActionKind::Promote(asked) | ActionKind::RecoverTail { then: Some(asked), .. }) = &action.kind
     else {
         return None;

@@ -2,7 +2,7 @@
 
 pub(super) mod busy;
 
-use self::busy::Course;
+use self::busy::BusyResponse;
 use super::write_access;
 use crate::detect::{self, Candidate, Health, Tail, Until, Verdict};
 use crate::plan::block::{block, unblock, why_no_candidate};
@@ -76,12 +76,12 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
             return Decision::Wait;
         }
         (Health::Busy, _) => match busy::course(c, primary, verdict.since.unwrap_or(c.now)) {
-            Course::Wait => {
+            BusyResponse::Wait => {
                 busy::wait(c, &primary.member, verdict.since.unwrap_or(c.now));
                 return Decision::Wait;
             }
-            Course::Tell(reason) => return Decision::Block(reason),
-            Course::End => (Cause::Silence, None),
+            BusyResponse::Tell(reason) => return Decision::Block(reason),
+            BusyResponse::End => (Cause::Silence, None),
         },
         (Health::Dead, _) => (Cause::Death, Some(Proof::ProcessDead { evidence: verdict.evidence.clone() })),
         (Health::Silent, _) if busy::may_be_unreported(c, primary) => {

@@ -23,11 +23,11 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
             let start = StartTransition::first(group, to, run_id, c.wall);
             Context::propose(RULE, Command::StartTransition(Box::new(start)))
         }
-        Err(Undecided::NotSeenYet(detail)) if may_answer_soon(c) => {
+        Err(NoChoice::NotSeenYet(detail)) if may_answer_soon(c) => {
             c.wait(detail, c.view.leading_since, None);
             vec![]
         }
-        Err(Undecided::NotSeenYet(detail) | Undecided::Ambiguous(detail)) => {
+        Err(NoChoice::NotSeenYet(detail) | NoChoice::Ambiguous(detail)) => {
             let reason = BlockReason::NoFirstPrimary { detail };
             if c.group.blocked.as_ref().is_some_and(|b| b.reason == reason) {
                 return vec![];
@@ -51,12 +51,12 @@ fn may_answer_soon(c: &Context<'_>) -> bool {
     c.now.since(c.view.leading_since) < PATIENCE || !c.group.spec.members.iter().filter(silent).any(is_lost)
 }
 
-enum Undecided {
+enum NoChoice {
     NotSeenYet(String),
     Ambiguous(String),
 }
 
-fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, Undecided> {
+fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     let mut seen: Vec<(&MemberSpec, &MemberStatus)> = Vec::new();
     let mut missing = Vec::new();
     for m in &c.group.spec.members {
@@ -66,7 +66,7 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, Undecided> {
         }
     }
     if !missing.is_empty() {
-        return Err(Undecided::NotSeenYet(format!("{} cannot be reached", missing.join(", "))));
+        return Err(NoChoice::NotSeenYet(format!("{} cannot be reached", missing.join(", "))));
     }
     if let Some(member) = serving(&seen) {
         return Ok(member);
@@ -79,19 +79,19 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, Undecided> {
             if let Some((other, _)) = rest.iter().find(|(_, s)| s.replid != first.replid) {
                 let detail =
                     format!("{} and {} hold data of different histories", with_data[0].0.name, other.name);
-                return Err(Undecided::Ambiguous(detail));
+                return Err(NoChoice::Ambiguous(detail));
             }
             // This member may serve clients. Another choice would lose what they write until it is fenced.
             if let Some((primary, _)) = with_data.iter().find(|(_, s)| s.is_primary()) {
                 let detail = || format!("{} holds the data as a primary, and has priority 0", primary.name);
-                return if primary.priority > 0 { Ok(primary) } else { Err(Undecided::Ambiguous(detail())) };
+                return if primary.priority > 0 { Ok(primary) } else { Err(NoChoice::Ambiguous(detail())) };
             }
             eligible().filter(|(_, s)| s.keys > 0).min_by_key(|(m, s)| {
                 (Reverse(s.reach_bytes()), s.condition.obstacle.is_some(), Reverse(m.priority))
             })
         }
     };
-    let undecided = || Undecided::Ambiguous("the members that hold data have priority 0".to_owned());
+    let undecided = || NoChoice::Ambiguous("the members that hold data have priority 0".to_owned());
     chosen.map(|(m, _)| *m).ok_or_else(undecided)
 }
 

@@ -7,7 +7,7 @@ mod draft;
 mod progress;
 
 pub use draft::Draft;
-pub use progress::{Alert, DrillTimes, Evacuated, Period, PeriodKind, Progress, Record};
+pub use progress::{Alert, DrillTimes, EvacuatedGroup, Period, PeriodKind, Progress, Record};
 
 use super::{Epoch, WallTime};
 use std::collections::BTreeMap;

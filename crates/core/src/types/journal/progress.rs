@@ -76,7 +76,7 @@ pub struct Progress {
     /// The run under way.
     pub run: Option<Run>,
     /// What a return brings back.
-    pub evacuated: Vec<Evacuated>,
+    pub evacuated: Vec<EvacuatedGroup>,
     /// The groups that had a drill, or expect one.
     pub drills: BTreeMap<GroupName, DrillTimes>,
     /// The alerts that a webhook has yet to take, the oldest first.
@@ -94,7 +94,7 @@ impl Progress {
 
 /// A group that an evacuation has moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Evacuated {
+pub struct EvacuatedGroup {
     /// The group.
     pub group: GroupName,
     /// The site that it has left, as the request named it.

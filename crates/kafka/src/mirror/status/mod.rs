@@ -4,7 +4,7 @@ mod remedy;
 
 pub use remedy::Remedy;
 
-use primacy_core::view::Exported;
+use primacy_core::view::OrphanExport;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ pub struct MirrorStatus {
     /// By how much the lag has grown since then, at most.
     pub lag_since_sample: Duration,
     /// What only the target had, once all its partitions are compared after a change of the active cluster.
-    pub exported: Option<Exported>,
+    pub exported: Option<OrphanExport>,
     /// Old records that the source still has, and that copies from the present end have left out.
     pub left_out_records: u64,
 }

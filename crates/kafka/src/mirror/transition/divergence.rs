@@ -21,7 +21,7 @@ use crate::mirror::records::{Records, SaveError, unread};
 use crate::mirror::{Exports, progress, with_remedy};
 use futures::StreamExt;
 use primacy_core::OrphanedPartition;
-use primacy_core::view::Exported;
+use primacy_core::view::OrphanExport;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +56,7 @@ struct Comparison<'a> {
     exports: &'a Exports,
     source: Topology,
     target: Topology,
-    exported: Exported,
+    exported: OrphanExport,
 }
 
 /// Exports and deletes what diverged, and adds the inherited progress to `saved`.
@@ -71,7 +71,7 @@ pub(in crate::mirror) async fn resolve(
         progress::load(&context.plan.group, &context.source),
     )
     .map_err(with_remedy)?;
-    let mut comparison = Comparison { context, exports, source, target, exported: Exported::default() };
+    let mut comparison = Comparison { context, exports, source, target, exported: OrphanExport::default() };
     if !exports.is_counted.holds() {
         comparison.release_clients().await.map_err(with_remedy)?;
     }
@@ -346,7 +346,7 @@ impl<'c> Comparison<'c> {
         if topics.is_empty() {
             return Ok(());
         }
-        let Exported { records, bytes, anew_records, .. } = self.exported;
+        let OrphanExport { records, bytes, anew_records, .. } = self.exported;
         tracing::warn!(
             group = self.context.plan.group,
             topics = topics.join(", "),

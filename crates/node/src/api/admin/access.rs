@@ -82,7 +82,7 @@ impl Access for AccessService {
 
 fn settings(state: &State, caller: &Caller) -> v1::GetSettingsResponse {
     let (sees_all, name) = (caller.may(state, AccessRole::Viewer, Scope::Cluster), caller.name(""));
-    let mut settings = v1::Settings::from(&state.overseen.settings);
+    let mut settings = v1::Settings::from(&state.admin.settings);
     settings.grants.retain(|grant| sees_all || grant.identity == name);
     settings.tokens.retain(|token| sees_all || name.strip_prefix("token:") == Some(&token.name));
     settings.tokens.iter_mut().for_each(|token| token.hash.clear());
@@ -91,7 +91,7 @@ fn settings(state: &State, caller: &Caller) -> v1::GetSettingsResponse {
             && approval.groups.iter().all(|group| caller.sees(state, group.as_str()));
         approval.ends_at > wall() && (sees_all || sees_groups)
     };
-    let approvals = state.overseen.approvals.values().filter(is_shown);
+    let approvals = state.admin.approvals.values().filter(is_shown);
     v1::GetSettingsResponse {
         settings: Some(settings),
         approvals: approvals.map(|approval| v1::Approval { request: vec![], ..approval.into() }).collect(),
@@ -100,7 +100,7 @@ fn settings(state: &State, caller: &Caller) -> v1::GetSettingsResponse {
 }
 
 fn page(state: &State, from: u64) -> Vec<v1::AuditEntry> {
-    let (entries, mut bytes) = (state.overseen.audit.entries(), 0);
+    let (entries, mut bytes) = (state.admin.audit.entries(), 0);
     let rest = entries.range(entries.partition_point(|entry| entry.number < from)..);
     let fitting = rest.take_while(|entry| {
         let has_room = bytes < PAGE_BYTES;

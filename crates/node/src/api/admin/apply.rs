@@ -6,7 +6,7 @@ use crate::api::trail::{Operation, Requester};
 use crate::api::{Api, refuse};
 use primacy_config::{Problem, problem_of};
 use primacy_core::apply::check_groups;
-use primacy_core::{AccessRole, Command, GroupKind, GroupName, GroupSpec, SiteName, State, approval};
+use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State, approval};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, WireError, v1};
@@ -53,9 +53,9 @@ impl Api {
         problems.extend(self.versions.check_groups(&groups));
         if problems.is_empty() {
             let known = self.consensus.read(members::known);
-            let looked = members::look_over(self, &groups, &known).await;
-            problems.extend(looked.problems);
-            add_notes(&mut changes, looked.notes);
+            let results = members::inspect_new(self, &groups, &known).await;
+            problems.extend(results.problems);
+            add_notes(&mut changes, results.notes);
             add_notes(&mut changes, self.consensus.read(|state| unreleased(state, &groups, prune)));
             add_notes(
                 &mut changes,

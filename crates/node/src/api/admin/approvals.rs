@@ -8,14 +8,13 @@ use crate::api::caller::Caller;
 use crate::api::trail::{Operation, Requester, Trail};
 use crate::api::{Api, refuse};
 use futures::StreamExt;
-use primacy_core::{AccessRole, ActOutcome, Approval, Oversight, approval};
+use primacy_core::{AccessRole, ActOutcome, AdminCommand, Approval, approval};
 use primacy_runtime::{random_u64, wall};
 use primacy_wire::v1::transition_progress::News;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, WireError, v1};
 use prost::Message;
 use std::sync::Arc;
-use std::time::Duration;
 use tonic::Status;
 
 impl Api {
@@ -43,7 +42,7 @@ impl Api {
         };
         let (at, request) = (wall(), v1::WaitingRequest { request: Some(request), epoch }.encode_to_vec());
         let same = self.consensus.read(|state| {
-            let mut waiting = state.overseen.approvals.values();
+            let mut waiting = state.admin.approvals.values();
             waiting
                 .find(|a| a.ends_at > at && a.requested_by == requested_by && a.request == request)
                 .cloned()
@@ -56,7 +55,7 @@ impl Api {
                 (operation.action.to_owned(), operation.detail.clone(), operation.groups.clone());
             let operation = Operation { detail: format!("request {id}: {detail}"), ..operation };
             let approval = Approval { id, requested_by, action, detail, role, groups, request, ends_at };
-            let effect = Oversight::AwaitApproval { approval: approval.clone(), at }.into();
+            let effect = AdminCommand::AwaitApproval { approval: approval.clone(), at }.into();
             self.trail.audit(requester, &operation, ActOutcome::Waiting, Some(effect)).await?;
             approval
         };
@@ -74,7 +73,7 @@ impl Api {
         answer: &v1::ApproveRequest,
     ) -> Result<Vec<String>, Status> {
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
-        let approval = self.consensus.read(|state| state.overseen.approvals.get(&answer.id).cloned());
+        let approval = self.consensus.read(|state| state.admin.approvals.get(&answer.id).cloned());
         let Some(approval) = approval.filter(|approval| approval.ends_at > wall()) else {
             let message = format!("no request {:?} waits; `primacy approve` lists those that do", answer.id);
             return Err(Refusal::NotFound { code: "unknown_request".to_owned(), message }.into());
@@ -93,7 +92,7 @@ impl Api {
         }
         let by = requester.caller.identity.as_ref();
         let second =
-            self.consensus.read(|state| approval::second_person(&state.overseen.settings, &approval, by));
+            self.consensus.read(|state| approval::second_person(&state.admin.settings, &approval, by));
         let second = second.map_err(|refusal| self.trail.refused(requester, &operation, refusal.into()))?;
         let caller = Caller { identity: Some(approval.requested_by.clone()), ..Caller::default() };
         let requester = Requester {

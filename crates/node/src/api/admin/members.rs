@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::stream;
 use primacy_config::{NAME_CERTIFICATE, Problem, RedisAccess};
 use primacy_core::view::BootFence;
-use primacy_core::{Address, FencePolicy, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec, State};
+use primacy_core::{Address, FencePolicy, GroupName, GroupSpec, MemberName, MemberSpec, State};
 use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,9 +21,9 @@ const WITHIN: Duration = Duration::from_secs(3);
 const AT_ONCE: usize = 32;
 
 /// The addresses of the committed members, and how their groups are fenced.
-pub(super) type Known = BTreeMap<(GroupName, MemberName), (Address, FencePolicy)>;
+pub(super) type CommittedMembers = BTreeMap<(GroupName, MemberName), (Address, FencePolicy)>;
 
-pub(super) fn known(state: &State) -> Known {
+pub(super) fn known(state: &State) -> CommittedMembers {
     let of = |spec: &GroupSpec| {
         let (name, fence) = (spec.name.clone(), spec.fence());
         spec.members
@@ -36,21 +36,25 @@ pub(super) fn known(state: &State) -> Known {
 
 /// The result of the inspections.
 #[derive(Default)]
-pub(super) struct Looked {
+pub(super) struct InspectionResults {
     pub(super) problems: Vec<Problem>,
     /// Notes on each group, which are no problems.
     pub(super) notes: Vec<(GroupName, String)>,
 }
 
 /// Inspects the new members of all groups, and those with a new address.
-pub(super) async fn look_over(api: &Arc<Api>, groups: &[GroupSpec], known: &Known) -> Looked {
-    let (mut looks, mut looked) = (Vec::new(), Looked::default());
+pub(super) async fn inspect_new(
+    api: &Arc<Api>,
+    groups: &[GroupSpec],
+    known: &CommittedMembers,
+) -> InspectionResults {
+    let (mut looks, mut results) = (Vec::new(), InspectionResults::default());
     for group in groups.iter().filter(|g| g.is_redis()) {
         let addresses: Vec<Address> = group.members.iter().map(|m| m.address.clone()).collect();
         let redis = &api.config.redis;
         let new = || group.members.iter().filter(|m| is_new(known, group, m));
         if group.fence() == FencePolicy::Witness && new().any(|m| m.address.tls) {
-            looked.problems.extend(without_certificate(redis, &group.name));
+            results.problems.extend(without_certificate(redis, &group.name));
         }
         for member in new() {
             let tails = match group.fence() {
@@ -64,48 +68,48 @@ pub(super) async fn look_over(api: &Arc<Api>, groups: &[GroupSpec], known: &Know
             looks.push(look(group, member, access_for(redis, &group.name), tails, addresses.clone()));
         }
     }
-    looked.problems.extend(api.config.unusable_gates(groups));
+    results.problems.extend(api.config.unusable_gates(groups));
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let mut servers: BTreeMap<String, String> = running(api, groups, known);
     let inspected =
         found.iter().filter_map(|(group, member, found)| Some((*group, *member, found.as_ref().ok()?)));
-    looked.notes.extend(settings::notes(&inspected.collect::<Vec<_>>()));
+    results.notes.extend(settings::notes(&inspected.collect::<Vec<_>>()));
     for (group, member, found) in found {
         let key = format!("redis.{}.member.{}.address", group.name, member.name);
         match found {
             Ok(inspection) => {
                 let sentinel = inspection.sentinel.as_ref();
-                looked.notes.extend(sentinel.map(|from| (group.name.clone(), last_sentinel(member, from))));
-                looked.problems.extend(shared_server(
+                results.notes.extend(sentinel.map(|from| (group.name.clone(), last_sentinel(member, from))));
+                results.problems.extend(shared_server(
                     &mut servers,
                     &group.name,
                     member,
                     &inspection.run_id,
                     key,
                 ));
-                looked.problems.extend(inspection.unknown_as.map(|user| unknown(group, member, &user)));
+                results.problems.extend(inspection.unknown_as.map(|user| unknown(group, member, &user)));
                 let mut nodes = inspection.controllers.iter();
                 let unknown = nodes.find(|node| !api.consensus.knows_store(node.store_id));
-                looked.problems.extend(unknown.map(|node| other_cluster(group, member, &node.address)));
+                results.problems.extend(unknown.map(|node| other_cluster(group, member, &node.address)));
                 match boot(group, member, inspection.boot) {
-                    Some(Boot::Refused(problem)) => looked.problems.push(problem),
+                    Some(Boot::Refused(problem)) => results.problems.push(problem),
                     Some(Boot::Noted(text)) => {
-                        looked.notes.push((group.name.clone(), format!("note: {}: {text}", member.name)));
+                        results.notes.push((group.name.clone(), format!("note: {}: {text}", member.name)));
                     }
                     None => {}
                 }
             }
             Err(error) => {
                 let reason = format!("{}: {}", error.key, error.reason);
-                looked.problems.push(Problem { key, reason, remedy: error.remedy });
+                results.problems.push(Problem { key, reason, remedy: error.remedy });
             }
         }
     }
-    kafka::look_over(api, groups, known, &mut servers, &mut looked).await;
-    looked
+    kafka::inspect_new(api, groups, known, &mut servers, &mut results).await;
+    results
 }
 
-fn is_new(known: &Known, group: &GroupSpec, m: &MemberSpec) -> bool {
+fn is_new(known: &CommittedMembers, group: &GroupSpec, m: &MemberSpec) -> bool {
     let before = known.get(&(group.name.clone(), m.name.clone()));
     before.is_none_or(|(address, fence)| {
         *address != m.address || (*fence == FencePolicy::None && group.fence() == FencePolicy::Witness)
@@ -218,7 +222,7 @@ async fn look<'a>(
 }
 
 /// Maps the run id of each known server to its member.
-fn running(api: &Api, wanted: &[GroupSpec], known: &Known) -> BTreeMap<String, String> {
+fn running(api: &Api, wanted: &[GroupSpec], known: &CommittedMembers) -> BTreeMap<String, String> {
     let wanted = super::diff::by_name(wanted);
     // A member that this change removes or renames causes no conflict.
     let stays = |(group, member): &&(GroupName, MemberName)| {
@@ -301,17 +305,17 @@ mod tests {
     #[test]
     fn all_members_are_inspected_when_a_group_changes_to_fence_witness() {
         let (lax, strict) = (group("fence = \"none\""), group(""));
-        let known = |spec: &GroupSpec| -> Known {
+        let known = |spec: &GroupSpec| -> CommittedMembers {
             let of =
                 |m: &MemberSpec| ((spec.name.clone(), m.name.clone()), (m.address.clone(), spec.fence()));
             spec.members.iter().map(of).collect()
         };
-        let looked = |known: &Known, wanted: &GroupSpec| {
+        let results = |known: &CommittedMembers, wanted: &GroupSpec| {
             wanted.members.iter().filter(|m| is_new(known, wanted, m)).count()
         };
-        assert_eq!(looked(&Known::new(), &strict), 2);
-        assert_eq!(looked(&known(&strict), &strict), 0);
-        assert_eq!(looked(&known(&lax), &strict), 2);
-        assert_eq!(looked(&known(&strict), &lax), 0);
+        assert_eq!(results(&CommittedMembers::new(), &strict), 2);
+        assert_eq!(results(&known(&strict), &strict), 0);
+        assert_eq!(results(&known(&lax), &strict), 2);
+        assert_eq!(results(&known(&strict), &lax), 0);
     }
 }

@@ -23,7 +23,7 @@ use super::{Api, answer, refuse};
 use crate::peers::Channel;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use primacy_consensus::Committed;
+use primacy_consensus::CommitResult;
 use primacy_core::{AccessRole, ActOutcome, Command, GroupName, NodeId, Scope, SiteName, State};
 use primacy_runtime::wall;
 use primacy_wire::v1::admin_client::AdminClient;
@@ -297,7 +297,7 @@ impl Api {
         requester: &Requester,
         operation: &Operation,
         command: Command,
-    ) -> Result<Committed, Refusal> {
+    ) -> Result<CommitResult, Refusal> {
         self.guard.permit_all(
             &requester.caller,
             AccessRole::Operator,

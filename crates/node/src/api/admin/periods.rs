@@ -2,7 +2,6 @@
 
 use primacy_core::view::{MirrorPeriod, View};
 use primacy_core::{GroupName, Moment};
-use primacy_runtime::now;
 use primacy_wire::{mirror, v1};
 use std::time::Duration;
 

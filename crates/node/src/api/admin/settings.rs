@@ -3,7 +3,7 @@
 use crate::api::trail::{Operation, Requester};
 use crate::api::{Api, refuse};
 use primacy_core::{
-    AccessRole, Grant, Identity, LossBudget, Oversight, Retention, Settings, Token, WallTime, approval,
+    AccessRole, AdminCommand, Grant, Identity, LossBudget, Retention, Settings, Token, WallTime, approval,
 };
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
@@ -27,14 +27,14 @@ impl Api {
         self.versions.require_audit(requester.within).await?;
         let (before, needs_approval) = self.consensus.read(|state| {
             (
-                state.overseen.settings.clone(),
+                state.admin.settings.clone(),
                 approval::is_needed_for_settings(state, requester.caller.identity.as_ref()),
             )
         });
         let next = changed(&before, &request, requester)?;
         let lines = differences(&before, &next);
         let mut operation = Operation::new("settings", vec![], lines.join("; "));
-        let checked = self.consensus.read(|state| state.overseen.check_settings(&next));
+        let checked = self.consensus.read(|state| state.admin.check_settings(&next));
         checked.map_err(|rejected| self.trail.refused(requester, &operation, Refusal::from(&rejected)))?;
         if request.dry_run || (lines.is_empty() && requester.approved.is_none()) {
             return Ok(lines);
@@ -44,7 +44,7 @@ impl Api {
                 .require_approval(requester, operation, AccessRole::Admin, Request::Settings(request), 0)
                 .await?;
         }
-        self.trail.commit(requester, &operation, Oversight::ChangeSettings(next).into()).await?;
+        self.trail.commit(requester, &operation, AdminCommand::ChangeSettings(next).into()).await?;
         Ok(lines)
     }
 }

@@ -4,15 +4,14 @@ mod boot;
 mod kafka;
 mod refusals;
 
-use crate::api::answer::{self, Fresh};
+use crate::api::answer::{self, Freshness};
 use crate::api::{Api, refuse};
 use primacy_core::detect::{self, Health, Verdict};
 use primacy_core::plan::{self, Wait};
 use primacy_core::record::Outlook;
 use primacy_core::view::{Facts, MemberRole, MemberStatus, View, of_group};
 use primacy_core::{
-    Durability, FencePolicy, Group, GroupKind, GroupName, GroupState, MemberSpec, Moment, Primary, Revision,
-    SiteName,
+    Durability, FencePolicy, Group, GroupName, GroupState, MemberSpec, Moment, Primary, Revision, SiteName,
 };
 use primacy_runtime::{now, wall};
 use primacy_wire::{Refusal, v1};
@@ -23,7 +22,7 @@ impl Api {
     pub(crate) fn status(&self, group: Option<&GroupName>) -> Result<v1::StatusResponse, Refusal> {
         let at = now();
         let age_ms = self.consensus.staleness().map_or(0, |age| age.as_millis() as u64);
-        let fresh = Fresh { consistency: v1::Consistency::Local, age_ms };
+        let fresh = Freshness { consistency: v1::Consistency::Local, age_ms };
         let (leads, wall) = (self.cluster_view.read(|_| ()).is_some(), wall());
         let (times, trends) = (self.neighbours.times(), self.recovery.trends());
         let mut groups = self.with_view(at, |view| {
@@ -31,7 +30,7 @@ impl Api {
                 let wanted = state.groups.values().filter(|g| group.is_none_or(|name| g.spec.name == *name));
                 let status = |group| {
                     let wait = plan::wait(group, view, at, wall).filter(|_| leads);
-                    let status = Seen { group, view, at }.status(state.revision, fresh);
+                    let status = GroupView { group, view, at }.status(state.revision, fresh);
                     let outlook = Outlook::of(&Facts { state, view, now: at, wall }, group, &times, &trends)
                         .filter(|_| leads)
                         .map(Into::into);
@@ -60,14 +59,14 @@ fn wait_status(wait: Wait, at: Moment) -> v1::WaitStatus {
 }
 
 /// A group with the view of its members.
-struct Seen<'a> {
+struct GroupView<'a> {
     group: &'a Group,
     view: &'a View,
     at: Moment,
 }
 
-impl Seen<'_> {
-    fn status(&self, revision: Revision, fresh: Fresh) -> v1::GroupStatus {
+impl GroupView<'_> {
+    fn status(&self, revision: Revision, fresh: Freshness) -> v1::GroupStatus {
         let group = self.group;
         let verdicts: Vec<(&MemberSpec, Verdict)> = group
             .spec
@@ -230,7 +229,7 @@ impl Seen<'_> {
     }
 }
 
-impl Seen<'_> {
+impl GroupView<'_> {
     /// Gates are the only fence of an endpoint: without a gate it has none.
     fn gate_note(&self) -> Option<String> {
         let serves = self.group.state() == GroupState::Serving && !self.group.spec.has_data();

@@ -10,7 +10,7 @@ use crate::api::trail::{Operation, Requester};
 use crate::api::{Api, refuse};
 use crate::lead::fault::{self, Place, command_word};
 use futures::StreamExt;
-use primacy_core::check::{self, Checked, Request};
+use primacy_core::check::{self, CheckResults, Request};
 use primacy_core::{AccessRole, Cause, Command, Epoch, GroupName, MemberName, Transition, approval};
 use primacy_runtime::{Task, now, sleep, spawn, wall};
 use primacy_wire::v1::transition_progress::News;
@@ -156,7 +156,7 @@ impl TransitionCall {
         self.follow(&request.group, Epoch(committed.revision.0)).await
     }
 
-    fn check(&self, kind: &Kind, request: &Request) -> Result<Checked, Refusal> {
+    fn check(&self, kind: &Kind, request: &Request) -> Result<CheckResults, Refusal> {
         let (at, stamp) = (now(), wall());
         let checked = self.api.cluster_view.read(|view| {
             self.api.consensus.read(|state| match kind {

@@ -27,7 +27,7 @@ pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeSt
     });
     let of_nodes = nodes.iter().flat_map(|node| certificate(node, at));
     let of_state = consensus.read(|state| {
-            let no_admin = (config.is_closed() && !state.overseen.settings.has_admin())
+            let no_admin = (config.is_closed() && !state.admin.settings.has_admin())
                 .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
             no_admin.into_iter().chain(emergency(state, at))
         });
@@ -48,13 +48,8 @@ fn certificate(node: &v1::NodeStatus, at: WallTime) -> Vec<String> {
 }
 
 fn emergency(state: &State, at: WallTime) -> Option<String> {
-    let mut recent = state
-        .overseen
-        .audit
-        .entries()
-        .iter()
-        .rev()
-        .take_while(|entry| at.since(entry.act.at) < EMERGENCY_SHOWN);
+    let mut recent =
+        state.admin.audit.entries().iter().rev().take_while(|entry| at.since(entry.act.at) < EMERGENCY_SHOWN);
     recent.find_map(|entry| {
         let (act, reason) = (&entry.act, entry.act.emergency.as_ref()?);
         Some(format!(

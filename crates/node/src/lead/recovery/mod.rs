@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::record::{Contact, Trends};
-use primacy_core::{Command, Draft, Oversight, WallTime};
+use primacy_core::{AdminCommand, Command, Draft, WallTime};
 use primacy_runtime::{now, sleep, wall};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,13 +68,13 @@ impl Recovery {
     /// Begins a change. No other change begins on this node before the guard is dropped.
     pub(crate) async fn draft(&self) -> (OwnedMutexGuard<()>, Draft) {
         let writing = self.writing.clone().lock_owned().await;
-        (writing, self.consensus.read(|state| Draft::new(&state.overseen.journal, wall())))
+        (writing, self.consensus.read(|state| Draft::new(&state.admin.journal, wall())))
     }
 
     /// The command that commits a draft; none if nothing has changed.
     pub(crate) fn command(&self, draft: Draft) -> Option<Command> {
         let webhooks = self.config.webhooks.iter().map(|webhook| webhook.name.as_str());
-        draft.finish(webhooks, primacy_wire::encode_record).map(|change| Oversight::Write(change).into())
+        draft.finish(webhooks, primacy_wire::encode_record).map(|change| AdminCommand::Write(change).into())
     }
 
     /// Wakes the leader's loop for a run that was committed.
@@ -92,6 +92,6 @@ impl Recovery {
     }
 
     fn keeps_journal(&self) -> bool {
-        self.consensus.has_authority() && self.consensus.read(|state| state.overseen.since.is_some())
+        self.consensus.has_authority() && self.consensus.read(|state| state.admin.since.is_some())
     }
 }

@@ -88,7 +88,7 @@ impl<'a> RecoveryRounds<'a> {
     fn decide(&mut self) -> Option<(Draft, Vec<Effect>)> {
         let (recovery, times) = (self.recovery, self.recovery.neighbours.times());
         self.cluster_view.read_facts(&recovery.consensus, (now(), wall()), |facts| {
-            let mut draft = Draft::new(&facts.state.overseen.journal, facts.wall);
+            let mut draft = Draft::new(&facts.state.admin.journal, facts.wall);
             let (mut contact, mut trends) = (recovery.contact.lock(), recovery.trends.lock());
             for (group, outlook) in
                 self.recorder.record(facts, &times, (&mut contact, &mut trends), &mut draft)

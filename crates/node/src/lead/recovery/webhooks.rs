@@ -26,7 +26,7 @@ pub(super) async fn deliver(recovery: &Recovery, webhook: &Webhook) {
         sleep(pause).await;
         let progress = recovery
             .keeps_journal()
-            .then(|| recovery.consensus.read(|state| state.overseen.journal.progress.clone()));
+            .then(|| recovery.consensus.read(|state| state.admin.journal.progress.clone()));
         let heartbeat = webhook.heartbeat.filter(|_| progress.is_some() && now() >= next_heartbeat);
         let progress = progress.unwrap_or_default();
         let taken = progress.delivered_to(name);

@@ -1,6 +1,6 @@
 //! The view of one leadership, and the groups that are due for a plan.
 
-use super::{Committed, Seen, ViewState};
+use super::{MemberObservation, StateReader, ViewState};
 use crate::changes::Changes;
 use primacy_core::view::{GateReport, Observation, SafetyTimes, View, WitnessReport, retain_in_group};
 use primacy_core::{ActionKey, Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, State, Term};
@@ -11,13 +11,13 @@ pub(super) struct LeaderState {
     pub(super) view: View,
     /// Groups that need a plan now.
     pub(super) due: BTreeSet<GroupName>,
-    pub(super) known: BTreeMap<GroupName, Known>,
+    pub(super) known: BTreeMap<GroupName, GroupMarks>,
     pub(super) changes: Changes,
 }
 
 /// The last known state of a group, to tell since when it is so.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct GroupMarks {
     primary: Option<Epoch>,
     phase: Option<(Epoch, Phase)>,
     pub(super) held: Option<(Epoch, Option<NodeId>, bool)>,
@@ -42,7 +42,7 @@ impl LeaderState {
     pub(super) fn take_in_view_state(
         &mut self,
         me: NodeId,
-        committed: &dyn Committed,
+        committed: &dyn StateReader,
         view_state: &ViewState,
     ) {
         let seen = view_state.all().map(|((group, member), o)| (group.clone(), member.clone(), o.clone()));
@@ -62,13 +62,18 @@ impl LeaderState {
     }
 
     /// Keeps the observations of committed members that are newer than the known ones. True if one has news.
-    pub(super) fn take_in_all(&mut self, from: NodeId, committed: &dyn Committed, seen: Vec<Seen>) -> bool {
+    pub(super) fn take_in_all(
+        &mut self,
+        from: NodeId,
+        committed: &dyn StateReader,
+        seen: Vec<MemberObservation>,
+    ) -> bool {
         if seen.is_empty() {
             return false;
         }
         let mut seen = Some(seen);
         let mut news = false;
-        committed.lend(&mut |state| {
+        committed.read_state(&mut |state| {
             for (group, member, observation) in seen.take().into_iter().flatten() {
                 let known = state.groups.get(&group).filter(|g| g.spec.member(&member).is_some());
                 if let Some(known) = known {

@@ -5,7 +5,7 @@ use primacy_core::view::MirrorReport;
 use primacy_core::{GroupName, MemberName, NodeId};
 
 /// A report with its group and member.
-pub(crate) type Mirrored = (GroupName, MemberName, MirrorReport);
+pub(crate) type MemberMirrorReport = (GroupName, MemberName, MirrorReport);
 
 impl ClusterView {
     /// Takes in a report of a mirror on this node. True if it has news.
@@ -37,7 +37,7 @@ impl ClusterView {
     }
 
     /// Takes in a node's reports of its mirrors, while this node leads.
-    pub(crate) fn report_mirrors(&self, from: NodeId, mirrors: Vec<Mirrored>) {
+    pub(crate) fn report_mirrors(&self, from: NodeId, mirrors: Vec<MemberMirrorReport>) {
         let mut view_state = self.lock();
         let Some(leader_state) = view_state.leader_state.as_mut() else { return };
         for (group, member, report) in mirrors {

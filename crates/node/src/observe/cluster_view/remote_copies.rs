@@ -139,8 +139,8 @@ mod tests {
 
     struct NoGroups;
 
-    impl super::super::Committed for NoGroups {
-        fn lend(&self, f: &mut dyn FnMut(&State)) {
+    impl super::super::StateReader for NoGroups {
+        fn read_state(&self, f: &mut dyn FnMut(&State)) {
             f(&State::default());
         }
     }

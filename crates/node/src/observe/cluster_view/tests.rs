@@ -4,8 +4,8 @@
 use super::*;
 use primacy_core::view::{BootFence, Condition, MemberRole, Reach};
 use primacy_core::{
-    Command, Durability, FailoverMode, FencePolicy, FenceQuorum, GroupKind, GroupSpec, Lineage, MaxLoss,
-    MemberSpec, OnNoSite, Position, Primary, Probe, WallTime,
+    Command, Durability, FailoverMode, FenceQuorum, GroupKind, GroupSpec, Lineage, MaxLoss, MemberSpec,
+    Position, Primary, Probe, WallTime,
 };
 
 fn group() -> GroupName {
@@ -42,8 +42,8 @@ fn state(members: &[&str]) -> State {
     state
 }
 
-impl Committed for State {
-    fn lend(&self, f: &mut dyn FnMut(&State)) {
+impl StateReader for State {
+    fn read_state(&self, f: &mut dyn FnMut(&State)) {
         f(self);
     }
 }

@@ -1,6 +1,6 @@
 //! Follows the copy of a Redis primary's stream that held replies wait for, on this node or on another.
 
-use crate::site::covered::Covered;
+use crate::site::covered::DurableOffset;
 use crate::site::{SiteServices, tails};
 use primacy_core::{Epoch, GroupName, NodeId, RepliesOn};
 use primacy_redis::Tail;
@@ -28,7 +28,7 @@ pub(super) struct Source {
 
 impl Source {
     /// Raises `covered` as the copy of this epoch's stream grows, until the epoch is over.
-    pub(super) async fn follow(self, covered: Arc<Covered>) {
+    pub(super) async fn follow(self, covered: Arc<DurableOffset>) {
         loop {
             let Some(services) = self.services.upgrade() else { return };
             let mut changed = services.changed.subscribe();
@@ -77,16 +77,16 @@ impl Source {
     }
 
     /// This node's own copy.
-    fn own(&self, services: &SiteServices) -> Option<Own> {
+    fn own(&self, services: &SiteServices) -> Option<LocalCopy> {
         match self.on {
-            RepliesOn::Witness => services.tail(&self.group, self.epoch).map(Own::Tail),
-            RepliesOn::RemoteCopy(_) => services.acknowledged(&self.group, self.epoch).map(Own::Word),
+            RepliesOn::Witness => services.tail(&self.group, self.epoch).map(LocalCopy::Tail),
+            RepliesOn::RemoteCopy(_) => services.acknowledged(&self.group, self.epoch).map(LocalCopy::Word),
             RepliesOn::NoNode => None,
         }
     }
 
     /// Follows the copy of another node, until a different node keeps it.
-    async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &Covered) {
+    async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
         tokio::select! {
             () = self.until_another(node) => {}
             () = async {
@@ -110,7 +110,7 @@ impl Source {
     }
 
     /// Follows how far the tail of another node's witness reaches.
-    async fn tail_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &Covered) {
+    async fn tail_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
         let request = v1::FetchTailRequest {
             group: self.group.as_str().to_owned(),
             of_epoch: self.epoch.0,
@@ -126,7 +126,7 @@ impl Source {
     }
 
     /// Follows what the node that keeps the remote copy acknowledges.
-    async fn word_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &Covered) {
+    async fn word_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
         let request = v1::WatchTailRequest { group: self.group.as_str().to_owned(), of_epoch: self.epoch.0 };
         let Ok(Ok(ends)) = timeout(SILENT_AFTER, client.watch_tail(request)).await else { return };
         let mut ends = ends.into_inner();
@@ -137,7 +137,7 @@ impl Source {
 }
 
 /// This node's own copy of the stream.
-enum Own {
+enum LocalCopy {
     /// The tail of its witness.
     Tail(Tail),
     /// The remote copy: the offset that it acknowledges.
@@ -145,11 +145,11 @@ enum Own {
 }
 
 /// Follows this node's own copy until it ends.
-async fn follow_own(own: Option<Own>, covered: &Covered) {
+async fn follow_own(own: Option<LocalCopy>, covered: &DurableOffset) {
     match own {
         None => {}
-        Some(Own::Tail(tail)) => covered.follow(tail).await,
-        Some(Own::Word(mut acknowledged)) => loop {
+        Some(LocalCopy::Tail(tail)) => covered.follow(tail).await,
+        Some(LocalCopy::Word(mut acknowledged)) => loop {
             covered.raise(*acknowledged.borrow_and_update());
             if acknowledged.changed().await.is_err() {
                 return;

@@ -17,7 +17,6 @@ use change::Change;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metrics::{counter, gauge};
-use parking_lot::Mutex;
 use primacy_config::Hook;
 use primacy_core::{Group, GroupName, Moment, State};
 use primacy_runtime::{blocking, interval, now, sleep_until, wall};

@@ -29,9 +29,9 @@ pub(super) struct Failure {
 }
 
 /// Dropping it kills the process group, unless the program has ended.
-struct Running(Child);
+struct ProcessGroup(Child);
 
-impl Drop for Running {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // There is an id only until the process is reaped, so it cannot be that of another group.
         if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
@@ -75,10 +75,10 @@ pub(super) async fn run(
     Err(Failure { reason: if said.is_empty() { reason } else { format!("{reason}: {said}") }, code })
 }
 
-fn start(mut command: Command) -> io::Result<(Running, Receiver)> {
+fn start(mut command: Command) -> io::Result<(ProcessGroup, Receiver)> {
     let (reader, writer) = io::pipe()?;
     let pipe = Receiver::from_owned_fd(reader.into())?;
-    Ok((Running(command.stdout(writer.try_clone()?).stderr(writer).spawn()?), pipe))
+    Ok((ProcessGroup(command.stdout(writer.try_clone()?).stderr(writer).spawn()?), pipe))
 }
 
 async fn keep_end(mut pipe: Receiver, output: Arc<Mutex<Vec<u8>>>) {

@@ -56,7 +56,7 @@ impl SiteServices {
             handle.until.set(Moment(0));
             handle.ended.get_or_init(|| MirrorEnding { epoch, failure });
             if let Some(services) = services.upgrade() {
-                services.tell_mirror(&key, handle.report(now()));
+                services.report_mirror(&key, handle.report(now()));
             }
         };
         Some((epoch, spawn(ending)))

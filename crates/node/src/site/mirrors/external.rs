@@ -16,23 +16,23 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What was read last.
 #[derive(Default)]
-struct Seen {
+struct LastSample {
     status: ExternalStatus,
     at: Option<Moment>,
     trouble: Option<String>,
 }
 
 /// The task that reads the mirror's offsets. Dropping this ends it.
-pub(super) struct Watched {
-    seen: Arc<Mutex<Seen>>,
+pub(super) struct ExternalMonitor {
+    seen: Arc<Mutex<LastSample>>,
     _looking: Task<()>,
 }
 
-impl Watched {
-    pub(super) fn start(plan: ExternalPlan) -> Arc<Watched> {
-        let seen = Arc::new(Mutex::new(Seen::default()));
+impl ExternalMonitor {
+    pub(super) fn start(plan: ExternalPlan) -> Arc<ExternalMonitor> {
+        let seen = Arc::new(Mutex::new(LastSample::default()));
         let looking = spawn(look(plan, seen.clone()));
-        Arc::new(Watched { seen, _looking: looking })
+        Arc::new(ExternalMonitor { seen, _looking: looking })
     }
 
     pub(super) fn report(&self, epoch: Epoch, leased: bool, at: Moment) -> MirrorReport {
@@ -42,7 +42,7 @@ impl Watched {
 }
 
 /// After an error, connects again and reads everything anew.
-async fn look(plan: ExternalPlan, seen: Arc<Mutex<Seen>>) {
+async fn look(plan: ExternalPlan, seen: Arc<Mutex<LastSample>>) {
     let fails = |error: &LinkError| {
         let words = format!("{error}; {}", error.remedy());
         seen.lock().trouble = Some(words);
@@ -56,7 +56,7 @@ async fn look(plan: ExternalPlan, seen: Arc<Mutex<Seen>>) {
             let at = now();
             match external.look().await {
                 Ok(status) => {
-                    let fresh = Seen { status: status.clone(), at: Some(at), trouble: None };
+                    let fresh = LastSample { status: status.clone(), at: Some(at), trouble: None };
                     *seen.lock() = fresh;
                 }
                 Err(error) => {
@@ -71,7 +71,7 @@ async fn look(plan: ExternalPlan, seen: Arc<Mutex<Seen>>) {
 }
 
 /// The lag is an upper bound: the external mirror writes down its offsets only now and then.
-fn report_of(seen: &Seen, epoch: Epoch, leased: bool, at: Moment) -> MirrorReport {
+fn report_of(seen: &LastSample, epoch: Epoch, leased: bool, at: Moment) -> MirrorReport {
     let mut topics: BTreeMap<&str, MirrorItem> = BTreeMap::new();
     for ((topic, _), partition) in &seen.status.partitions {
         let item = topics.entry(topic).or_default();
@@ -118,17 +118,17 @@ mod tests {
         let of = [(("a", 0), 0), (("b", 0), 5), (("b", 1), 4)];
         let partitions = of.map(|((topic, n), lag)| ((topic.to_owned(), n), partition(lag)));
         let status = ExternalStatus { partitions: partitions.into(), ..ExternalStatus::default() };
-        let seen = Seen { status, at: Some(Moment(5)), trouble: None };
+        let seen = LastSample { status, at: Some(Moment(5)), trouble: None };
         let report = report_of(&seen, Epoch(7), true, Moment(9));
         let told: Vec<_> =
             report.topics.iter().map(|t| (t.name.as_str(), t.partitions, t.lag.records)).collect();
         assert_eq!(told, [("b", 2, 9), ("a", 1, 0)]);
         assert_eq!((report.lag.records, report.mode), (9, MirrorMode::Live));
         assert_eq!(report.sampled_at, Some(Moment(5)));
-        let seen = Seen { trouble: Some("no answer; start it".to_owned()), ..seen };
+        let seen = LastSample { trouble: Some("no answer; start it".to_owned()), ..seen };
         let silent = report_of(&seen, Epoch(7), true, Moment(9));
         assert_eq!((silent.mode, silent.sampled_at), (MirrorMode::Connecting, Some(Moment(5))));
-        let nothing = report_of(&Seen::default(), Epoch(7), true, Moment(9));
+        let nothing = report_of(&LastSample::default(), Epoch(7), true, Moment(9));
         assert_eq!((nothing.mode, nothing.sampled_at), (MirrorMode::Connecting, None));
     }
 }

@@ -30,7 +30,7 @@ const TRY_LATER: &[u8] = b"-NOMASTERLINK this source only continues streams that
 const DESCRIPTIONS: [&str; 4] = ["listening-port", "ip-address", "capa", "version"];
 
 /// A replica whose stream continues after `from`.
-struct Accepted {
+struct AcceptedReplica {
     source: Source,
     from: u64,
 }
@@ -78,7 +78,7 @@ pub(super) async fn converse(
         "{peer} replicates from the tail of {}",
         accepted.source.tail.replid()
     );
-    let Accepted { source: Source { tail, mut live }, from } = accepted;
+    let AcceptedReplica { source: Source { tail, mut live }, from } = accepted;
     tokio::select! {
         biased;
         // The tail is no longer offered.
@@ -93,7 +93,7 @@ async fn greet(
     mut caller: Caller,
     reader: &mut (impl AsyncRead + Unpin),
     writer: &mut (impl AsyncWrite + Unpin),
-) -> io::Result<Accepted> {
+) -> io::Result<AcceptedReplica> {
     let mut buffer = BytesMut::with_capacity(request::BYTES_MAX);
     let mut decoder = Decoder::new(&request::LIMITS);
     loop {
@@ -156,14 +156,14 @@ async fn find(
     offset: &str,
     caller: &Caller,
     writer: &mut (impl AsyncWrite + Unpin),
-) -> io::Result<Option<Accepted>> {
+) -> io::Result<Option<AcceptedReplica>> {
     let Some(from) = offset.parse().ok().and_then(|n: u64| n.checked_sub(1)) else { return Ok(None) };
     let Some(source) = server.find(replid, caller) else { return Ok(None) };
     let mut progress = source.tail.progress();
     let until = now().after(ARRIVAL_WITHIN);
     loop {
         match source.tail.read(from, 1) {
-            Read::Bytes(_) | Read::AtEnd | Read::Sealed => return Ok(Some(Accepted { source, from })),
+            Read::Bytes(_) | Read::AtEnd | Read::Sealed => return Ok(Some(AcceptedReplica { source, from })),
             Read::Gone { .. } => return Ok(None),
             Read::Ahead { .. } if source.tail.sealed() || now() >= until => return Ok(None),
             Read::Ahead { .. } => source.tail.want(from),

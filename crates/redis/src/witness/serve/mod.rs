@@ -45,13 +45,13 @@ pub struct TailServer {
 /// Keeps a tail on offer until it is dropped, or until another tail is offered for the group.
 #[must_use = "dropping it ends the connections of those who read the tail"]
 #[derive(Debug)]
-pub struct Offered {
+pub struct TailOffer {
     server: TailServer,
     group: GroupName,
     mark: Arc<()>,
 }
 
-impl Drop for Offered {
+impl Drop for TailOffer {
     fn drop(&mut self) {
         let mut offers = self.server.offers();
         let stands = offers.get(&self.group).is_some_and(|offer| Arc::ptr_eq(&offer.mark, &self.mark));
@@ -130,13 +130,13 @@ impl TailServer {
     }
 
     /// Offers `tail` to the group's replicas, in place of the tail that was offered before.
-    pub fn offer(&self, group: &GroupName, tail: Tail, access: TailAccess) -> Offered {
+    pub fn offer(&self, group: &GroupName, tail: Tail, access: TailAccess) -> TailOffer {
         let (live, _) = watch::channel(());
         let mark = Arc::new(());
         let offer = Offer { mark: mark.clone(), tail, access, since: now(), live };
         let before = self.offers().insert(group.clone(), offer);
         drop(before);
-        Offered { server: self.clone(), group: group.clone(), mark }
+        TailOffer { server: self.clone(), group: group.clone(), mark }
     }
 
     /// The TLS configuration for a replica that begins with TLS. Its group is still unknown, so the latest

@@ -18,7 +18,7 @@ const END_WITHIN: Duration = Duration::from_secs(3);
 const TRIES_MAX: u32 = 5;
 
 /// What to do about a busy primary.
-pub(super) enum Course {
+pub(super) enum BusyResponse {
     /// Its command may end soon.
     Wait,
     /// Tell an operator.
@@ -28,9 +28,9 @@ pub(super) enum Course {
 }
 
 /// The course while no transition is running. The primary has been busy since `since`.
-pub(super) fn course(c: &Context<'_>, primary: &Primary, since: Moment) -> Course {
+pub(super) fn course(c: &Context<'_>, primary: &Primary, since: Moment) -> BusyResponse {
     if !is_over(c, since) {
-        return Course::Wait;
+        return BusyResponse::Wait;
     }
     // An attempt to end the process during this command has failed.
     let began_at = c.wall.before(c.now.since(since));
@@ -38,10 +38,10 @@ pub(super) fn course(c: &Context<'_>, primary: &Primary, since: Moment) -> Cours
         last.outcome == Some(TransitionOutcome::RolledBack) && last.started_at >= began_at
     });
     if c.group.spec.may_kill() && c.group.spec.failover == FailoverMode::Automatic && !tried {
-        return Course::End;
+        return BusyResponse::End;
     }
     let hindrance = Hindrance::Busy { ms: c.now.since(since).as_millis() as u64 };
-    Course::Tell(BlockReason::PrimaryHindered { member: primary.member.clone(), hindrance })
+    BusyResponse::Tell(BlockReason::PrimaryHindered { member: primary.member.clone(), hindrance })
 }
 
 /// The steps while a transition waits for the proof of the fence, and `from` has been busy since `since`. No

@@ -1,23 +1,23 @@
 //! Inspects the Kafka clusters that are to become members: each must answer, be new enough, and be no other
 //! member.
 
-use super::{AT_ONCE, Known, Looked, WITHIN, is_new, shared_server};
+use super::{AT_ONCE, CommittedMembers, InspectionResults, WITHIN, is_new, shared_server};
 use crate::api::Api;
 use crate::credentials::cluster_access;
 use futures::{StreamExt, stream};
 use primacy_config::Problem;
-use primacy_core::{GroupKind, GroupSpec, MemberSpec, Probe};
+use primacy_core::{GroupSpec, MemberSpec, Probe};
 use primacy_kafka::{ClusterAnswer, ClusterProbe, LinkError, Patterns};
 use primacy_runtime::{now, timeout};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) async fn look_over(
+pub(super) async fn inspect_new(
     api: &Arc<Api>,
     groups: &[GroupSpec],
-    known: &Known,
+    known: &CommittedMembers,
     clusters: &mut BTreeMap<String, String>,
-    looked: &mut Looked,
+    results: &mut InspectionResults,
 ) {
     let mut looks = Vec::new();
     for group in groups.iter().filter(|g| g.is_kafka()) {
@@ -31,14 +31,14 @@ pub(super) async fn look_over(
         match found {
             Ok(answer) => {
                 let id = &answer.cluster_id;
-                looked.problems.extend(shared_server(clusters, &group.name, member, id, key.clone()));
+                results.problems.extend(shared_server(clusters, &group.name, member, id, key.clone()));
                 for problem in answer.status.problems {
                     let (reason, remedy) = problem.split_once("; ").unwrap_or((&problem, "correct it"));
                     let (reason, remedy) = (reason.to_owned(), remedy.to_owned());
-                    looked.problems.push(Problem { key: key.clone(), reason, remedy });
+                    results.problems.push(Problem { key: key.clone(), reason, remedy });
                 }
             }
-            Err((reason, remedy)) => looked.problems.push(Problem { key, reason, remedy }),
+            Err((reason, remedy)) => results.problems.push(Problem { key, reason, remedy }),
         }
     }
 }

@@ -6,9 +6,9 @@ use primacy_redis::Inspection;
 /// The `hz` on which the fence relies.
 const HZ: u64 = 10;
 
-type Inspected<'a> = (&'a GroupSpec, &'a MemberSpec, &'a Inspection);
+type InspectedMember<'a> = (&'a GroupSpec, &'a MemberSpec, &'a Inspection);
 
-pub(super) fn notes(inspected: &[Inspected<'_>]) -> Vec<(GroupName, String)> {
+pub(super) fn notes(inspected: &[InspectedMember<'_>]) -> Vec<(GroupName, String)> {
     let mut notes = Vec::new();
     for (group, member, found) in inspected {
         let backlog = found.resources.and_then(|resources| resources.backlog_note());
@@ -32,7 +32,7 @@ fn hz(found: &Inspection) -> Option<String> {
 /// Spring Session and others set this at their start, on the primary alone.
 fn keyspace_events<'a>(
     found: &Inspection,
-    mut others: impl Iterator<Item = &'a Inspected<'a>>,
+    mut others: impl Iterator<Item = &'a InspectedMember<'a>>,
 ) -> Option<String> {
     let events = &found.keyspace_events;
     let (_, lacking, _) =

@@ -3,9 +3,9 @@
 //! A node can read the configuration of servers only on its own host. So a verdict from a node that has read
 //! the file outranks the others. If there is none, the verdict from the member's own site gives the reason.
 
-use super::Seen;
+use super::GroupView;
 use primacy_core::view::BootFence;
-use primacy_core::{FencePolicy, GroupKind, MemberSpec, Moment};
+use primacy_core::{FencePolicy, MemberSpec, Moment};
 use primacy_redis::BootFault;
 
 /// The verdict that counts. Each entry says whether its node is at the member's site, when it was reported,
@@ -17,7 +17,7 @@ fn verdict<'a>(told: impl Iterator<Item = (bool, Moment, &'a BootFence)>) -> Opt
     told.max_by_key(rank).map(|(_, _, boot)| boot)
 }
 
-impl Seen<'_> {
+impl GroupView<'_> {
     /// The verdict on a member; `None` if no node has an answer of it.
     pub(super) fn boot(&self, m: &MemberSpec) -> Option<&BootFence> {
         let seen = self.view.of(&self.group.spec.name, &m.name);

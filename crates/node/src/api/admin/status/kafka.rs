@@ -1,10 +1,9 @@
 //! The status of Kafka clusters and of the mirrors between them.
 
-use super::Seen;
+use super::GroupView;
 use primacy_core::view::{MemberStatus, MirrorMode, MirrorReport};
 use primacy_core::{
-    Entrance, Estimate, GroupKind, LagBudget, Loss, LossTime, MemberName, MemberSpec, MirrorEngine,
-    MirrorSpec, detect,
+    Entrance, Estimate, LagBudget, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, MirrorSpec, detect,
 };
 use primacy_wire::v1::server_status::Cluster;
 use primacy_wire::{mirror, v1};
@@ -20,7 +19,7 @@ pub(super) fn cluster(status: &MemberStatus) -> Option<v1::ClusterMemberStatus> 
     Some(v1::ClusterMemberStatus { cluster_id: status.run_id.clone(), answer: Some(answer) })
 }
 
-impl Seen<'_> {
+impl GroupView<'_> {
     /// The status of the mirror into a member.
     pub(super) fn mirror(&self, m: &MemberSpec) -> Option<v1::MirrorStatus> {
         let (node, report) = detect::kafka::mirror(self.group, &m.name, self.view)?;

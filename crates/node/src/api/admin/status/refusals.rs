@@ -1,15 +1,15 @@
 //! Running servers that refuse writes of clients, the nodes, a standby, or the mark in their data.
 
-use super::Seen;
+use super::GroupView;
 use primacy_core::view::{MemberRole, MemberStatus, Persistence};
-use primacy_core::{AccessFailure, BlockReason, GroupKind, Hindrance, MemberSpec, hindered};
+use primacy_core::{AccessFailure, BlockReason, Hindrance, MemberSpec, hindered};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A standby tries to attach once a second. After this time it has failed several times.
 const ATTACHES_WITHIN: Duration = Duration::from_secs(3);
 
-impl Seen<'_> {
+impl GroupView<'_> {
     /// One line for each member that refuses something, with its remedy.
     pub(super) fn refusal_notes(&self) -> Vec<String> {
         if !self.group.spec.is_redis() {

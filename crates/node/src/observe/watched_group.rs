@@ -1,0 +1,163 @@
+//! The probers of one group.
+
+use super::pace::Pace;
+use super::probe_task::ProbeTask;
+use super::stale_replicas::Replicas;
+use super::{Observer, endpoint, kafka};
+use crate::credentials::cluster_access;
+use primacy_core::view::{ConnectFailure, Growth, Observation, PROBE_EVERY, Reach, TURN_COVERED};
+use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe};
+use primacy_redis::{Prober, ProberHandle, Sighting};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+#[derive(Default)]
+pub(super) struct WatchedGroup {
+    members: BTreeMap<MemberName, Member>,
+    pub(super) pace: Pace,
+    replicas: Option<Replicas>,
+}
+
+struct Member {
+    address: Address,
+    probe: Probe,
+    prober: Watcher,
+    growth: Growth,
+}
+
+/// The prober of a member.
+enum Watcher {
+    Redis(ProberHandle),
+    Kafka(ProbeTask, kafka::Topics),
+    Other(ProbeTask),
+}
+
+impl WatchedGroup {
+    /// Makes the probers equal to the committed members. Returns the members whose probers have ended.
+    pub(super) fn follow(
+        &mut self,
+        observer: &Observer,
+        group: &Group,
+        sink: &mpsc::Sender<Sighting>,
+        at: Moment,
+    ) -> Vec<MemberName> {
+        let ended = self.members.extract_if(.., |name, member| {
+            group.spec.member(name).is_none_or(|m| m.address != member.address || m.probe != member.probe)
+        });
+        let ended = ended.map(|(name, _)| name).collect();
+        // The topics of a Kafka group, on which this node's rights are checked.
+        let topics = group.spec.mirror().map(|mirror| mirror.topics.clone()).unwrap_or_default();
+        for spec in &group.spec.members {
+            let member = self.members.entry(spec.name.clone()).or_insert_with(|| Member {
+                address: spec.address.clone(),
+                probe: spec.probe.clone(),
+                prober: start(observer, group, spec, &topics, sink.clone()),
+                growth: Growth::default(),
+            });
+            if let Watcher::Kafka(_, told) = &member.prober {
+                observer.cluster_view.kafka.follow(group, &spec.name);
+                told.send_if_modified(|known| std::mem::replace(known, topics.clone()) != topics);
+            }
+        }
+        self.pace.follow(group, at);
+        self.replicas = Replicas::of(group, &observer.site, self.replicas.take());
+        ended
+    }
+
+    /// Ends all probers, and returns their members.
+    pub(super) fn end(self) -> Vec<MemberName> {
+        self.members.into_keys().collect()
+    }
+
+    /// Sets the pauses while so many groups are not idle; `None`: no pauses.
+    pub(super) fn set_pace(&self, active: Option<usize>, at: Moment) {
+        let may_skip = self.replicas.as_ref().is_none_or(|replicas| !replicas.has_detached);
+        for (name, member) in &self.members {
+            if let Watcher::Redis(prober) = &member.prober {
+                prober.set_pause(
+                    active.map_or(Duration::ZERO, |active| self.pace.pause(name, active, at)),
+                    may_skip,
+                );
+            }
+        }
+    }
+
+    /// Probes these members now instead of at the next interval.
+    pub(super) fn probe_now(&self, is_meant: impl Fn(&MemberName) -> bool) {
+        for (_, member) in self.members.iter().filter(|(name, _)| is_meant(name)) {
+            match &member.prober {
+                Watcher::Redis(prober) => prober.probe_now(),
+                Watcher::Kafka(prober, _) | Watcher::Other(prober) => prober.probe_now(),
+            }
+        }
+    }
+
+    /// Makes the observation of a sighting: adds whether the member is busy, and the past offsets of a primary that is
+    /// down. Returns its address too. `None` if it is no member.
+    pub(super) fn complete(&mut self, mut sighting: Sighting) -> Option<(&Address, Observation)> {
+        let member = self.members.get_mut(&sighting.member)?;
+        let mut offsets = Vec::new();
+        if let Watcher::Redis(prober) = &member.prober {
+            prober.note_if_busy(&mut sighting);
+            match &sighting.reach {
+                Reach::Up(status) => member.growth.record(sighting.at, status),
+                Reach::Down { .. } => {
+                    // The sighting of the last answer may have been replaced by this one.
+                    if let Some((at, status)) = &sighting.last_up {
+                        member.growth.record(*at, status);
+                    }
+                    if self.pace.is_primary(&sighting.member) {
+                        offsets = member.growth.offsets().to_vec();
+                    }
+                }
+            }
+        }
+        let Sighting { at, reach, last_up, rate_peak_bytes, pause, .. } = sighting;
+        Some((&member.address, Observation { at, reach, last_up, rate_peak_bytes, pause, offsets }))
+    }
+
+    /// Takes in an observation of the primary. Returns whether the group needs the full pace because of it.
+    pub(super) fn take_in_primary(
+        &mut self,
+        observer: &Observer,
+        name: &GroupName,
+        seen: &Observation,
+    ) -> bool {
+        let is_written =
+            seen.status().is_some_and(|status| self.pace.note_offset(seen.at, status.offset_bytes));
+        self.pace.is_refused =
+            matches!(seen.reach, Reach::Down { connect: Some(ConnectFailure::Refused), .. });
+        let pause_max = self.pace.primary_pause_max();
+        let is_overdue =
+            self.replicas.as_mut().is_some_and(|replicas| replicas.take_in(observer, name, seen, pause_max));
+        self.pace.has_overdue_replica = is_overdue;
+        // The passive bound grows with the last turns of a primary at this site.
+        let is_slow = seen.status().is_some_and(|status| Duration::from_micros(status.rtt_us) > TURN_COVERED);
+        is_written || is_overdue || (is_slow && self.replicas.is_some())
+    }
+}
+
+fn start(
+    observer: &Observer,
+    of: &Group,
+    spec: &MemberSpec,
+    topics: &[String],
+    sink: mpsc::Sender<Sighting>,
+) -> Watcher {
+    let (group, name) = (of.spec.name.clone(), spec.name.clone());
+    match &spec.probe {
+        Probe::Native => {
+            Watcher::Redis(Prober::spawn(&observer.links, group, name, &spec.address, PROBE_EVERY, sink))
+        }
+        Probe::Tcp | Probe::Http { .. } => {
+            Watcher::Other(endpoint::watch((group, name), spec.address.clone(), spec.probe.clone(), sink))
+        }
+        Probe::Cluster { bootstrap } => {
+            let mut access = cluster_access(&observer.kafka, &group, bootstrap);
+            access.continuity = Some(observer.cluster_view.kafka.follow(of, &name));
+            let (told, topics) = watch::channel(topics.to_vec());
+            Watcher::Kafka(kafka::watch((group, name), access, topics, sink), told)
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! A simulated Redis that speaks the Redis protocol. It follows the behaviour of Redis
+//! 7.0 on which safety rests.
+//!
+//! The problem: the simulation runs the actions, the prober and the witness as they ship only if a server
+//! answers them with the real protocol, backlog, replication ids and whole-second timers. A simplified
+//! model would not test them. The idea: [`Server`] is one process as a value, without IO and without a
+//! clock of its own. [`process`] moves bytes between the server and its connections, one turn of the event
+//! loop after the other. `tests/sim` models the same rules with messages instead of bytes, because it
+//! needs a thousand runs a second.
+//!
+//! This module must not know groups, epochs or leases.
+
+pub(crate) mod alone;
+mod boot;
+mod command;
+mod cron;
+mod info;
+pub(crate) mod light;
+mod link;
+pub(crate) mod process;
+pub(crate) mod resp;
+mod source;
+
+pub(crate) use boot::{Data, DiskData};
+
+use crate::defect::Defect;
+use boot::Conf;
+use bytes::{Bytes, BytesMut};
+use link::{Link, Phase};
+use primacy_sim::Dice;
+use source::{Backlog, Replica};
+use std::collections::BTreeMap;
+
+const SECOND_US: u64 = 1_000_000;
+
+const MIN_REPLICAS: &str = "min-replicas-to-write";
+
+/// A connection to the server.
+#[derive(Debug, Default)]
+struct Client {
+    input: BytesMut,
+    output: BytesMut,
+    user: String,
+    name: String,
+    /// The host and port under which a replica wants to be listed.
+    announced: (String, u16),
+    /// Set once the client has asked for the stream.
+    replica: Option<Replica>,
+    /// The full copy to send once it is ready.
+    copy: Option<Bytes>,
+    /// Whether its next command waits for the end of a pause.
+    waits: bool,
+}
+
+/// An accepted write of a client.
+#[derive(Clone, Debug)]
+pub(crate) struct Accepted {
+    pub(crate) key: Bytes,
+    /// The replication id and the end of the write in that history.
+    pub(crate) replid: String,
+    pub(crate) end: u64,
+    pub(crate) bytes: u64,
+}
+
+/// One process.
+#[derive(Debug)]
+pub(crate) struct Server {
+    conf: Conf,
+    dice: Dice,
+    now_us: u64,
+    began_us: u64,
+    /// The microseconds by which its wall clock is past a full second when the run begins.
+    skew_us: u64,
+    run_id: String,
+    /// The source that it replicates from. None for a primary.
+    source: Option<(String, u16)>,
+    link: Link,
+    replid: String,
+    /// The previous replication id, and the first offset that is not part of that history.
+    replid2: Option<(String, u64)>,
+    offset: u64,
+    backlog: Option<Backlog>,
+    data: Data,
+    clients: BTreeMap<u64, Client>,
+    /// Connections that the server has closed.
+    closed: Vec<u64>,
+    /// The number of replicas with a small lag at the last count.
+    good: u64,
+    paused_until_us: u64,
+    cron_at_us: u64,
+    cron_loops: u64,
+    /// The server was thawed and has not run its timers yet.
+    first_turn: bool,
+    /// The deliberate defect of this server, if there is one.
+    defect: Option<Defect>,
+    /// The server reports that it is fenced, but accepts writes.
+    claims_fenced: bool,
+    /// The outdated offset that the defect `StaleOffset` reports.
+    stale_offset: u64,
+    /// Accepted writes that the checker has not taken yet.
+    accepted: Vec<Accepted>,
+}
+
+impl Server {
+    /// A process that starts with its configuration file and its disk.
+    pub(crate) fn boot(
+        conf: &str,
+        kept: DiskData,
+        mut dice: Dice,
+        now_us: u64,
+        defect: Option<Defect>,
+    ) -> Server {
+        let mut conf = Conf::read(conf);
+        if defect == Some(Defect::BootsOpen) && now_us > 0 {
+            conf.source = None;
+            conf.settings.insert(MIN_REPLICAS.to_owned(), "0".to_owned());
+        }
+        let run_id = hex_id(&mut dice);
+        let known = kept.place.is_some();
+        let (replid, offset) = kept.place.unwrap_or_else(|| (hex_id(&mut dice), 0));
+        let (cron_at_us, skew_us) = (now_us + dice.below(SECOND_US), dice.below(SECOND_US));
+        Server {
+            source: conf.source.clone(),
+            conf,
+            dice,
+            now_us,
+            began_us: now_us,
+            skew_us,
+            run_id,
+            link: Link { can_go_on: known, ..Link::default() },
+            replid,
+            replid2: None,
+            offset,
+            backlog: None,
+            data: kept.data,
+            clients: BTreeMap::new(),
+            closed: Vec::new(),
+            good: 0,
+            paused_until_us: 0,
+            cron_at_us,
+            cron_loops: 0,
+            first_turn: false,
+            defect,
+            claims_fenced: false,
+            stale_offset: 0,
+            accepted: Vec::new(),
+        }
+    }
+
+    /// Sets the time.
+    fn at(&mut self, now_us: u64) {
+        self.now_us = now_us;
+    }
+
+    fn unix_s(&self) -> u64 {
+        (self.now_us + self.skew_us) / SECOND_US
+    }
+
+    fn is_paused(&self) -> bool {
+        self.now_us < self.paused_until_us
+    }
+
+    /// Whether it has no source.
+    pub(crate) fn is_primary(&self) -> bool {
+        self.source.is_none()
+    }
+
+    /// Whether it would accept a client's write at `now_us`.
+    pub(crate) fn is_open(&self, now_us: u64) -> bool {
+        now_us >= self.paused_until_us && self.refusal().is_none()
+    }
+
+    /// Why it would refuse a write. None if it would accept one.
+    fn refusal(&self) -> Option<&'static str> {
+        let wanted = self.conf.number(MIN_REPLICAS);
+        let counts = wanted > 0 && self.conf.number("min-replicas-max-lag") > 0;
+        if self.is_primary() && counts && self.good < wanted {
+            return Some("NOREPLICAS Not enough good replicas to write.");
+        }
+        let read_only = !self.is_primary() && self.conf.text("replica-read-only") != "no";
+        read_only.then_some("READONLY You can't write against a read only replica.")
+    }
+
+    /// Whether the server accepts writes only because it was frozen: it is in its first turn, or it counts
+    /// acknowledgements that arrived while it was frozen. `deploy/manual/safety.md` names these writes as an
+    /// exception.
+    pub(crate) fn writes_because_of_freeze(&self) -> bool {
+        let replicas = self.clients.values().filter_map(|client| client.replica.as_ref());
+        let late = replicas.filter(|replica| replica.online && replica.heard_late).count() as u64;
+        self.first_turn || (late > 0 && self.good < self.conf.number(MIN_REPLICAS) + late)
+    }
+
+    /// The source that it follows over an established link.
+    pub(crate) fn follows(&self) -> Option<&(String, u16)> {
+        self.source.as_ref().filter(|_| self.link.phase == Phase::Up)
+    }
+
+    /// Its data.
+    pub(crate) fn data(&self) -> &Data {
+        &self.data
+    }
+
+    /// Its replication id and its offset.
+    pub(crate) fn place(&self) -> (&str, u64) {
+        (&self.replid, self.offset)
+    }
+
+    /// The state of the server on one line, for a transcript.
+    pub(crate) fn describe(&self) -> String {
+        let role = match &self.source {
+            None => "primary".to_owned(),
+            Some((host, port)) => format!("of {host}:{port} ({:?})", self.link.phase),
+        };
+        let m = self.conf.text(MIN_REPLICAS);
+        let id = self.replid.get(..6).unwrap_or_default();
+        format!("{role}, {id}:{}, good {} of {m}, {} keys", self.offset, self.good, self.data.len())
+    }
+
+    /// Takes the writes that the server has accepted since the last call.
+    pub(crate) fn take_accepted(&mut self) -> Vec<Accepted> {
+        std::mem::take(&mut self.accepted)
+    }
+
+    /// The server was frozen and resumes.
+    pub(crate) fn thawed(&mut self) {
+        self.first_turn = true;
+    }
+
+    /// What its disk has after its death: a dump with the replication id, an append-only file, or nothing.
+    pub(crate) fn kept(&mut self) -> DiskData {
+        match self.dice.below(3) {
+            0 => DiskData { data: self.data.clone(), place: Some((self.replid.clone(), self.offset)) },
+            1 => DiskData { data: self.data.clone(), place: None },
+            _ => DiskData::default(),
+        }
+    }
+
+    /// Closes a connection.
+    fn close(&mut self, id: u64) {
+        if let Some(client) = self.clients.remove(&id) {
+            self.closed.push(id);
+            if client.replica.is_some() {
+                self.count_good();
+            }
+        }
+    }
+}
+
+/// Forty digits, like run ids and replication ids.
+fn hex_id(dice: &mut Dice) -> String {
+    format!("{:016x}{:016x}{:08x}", dice.below(u64::MAX), dice.below(u64::MAX), dice.below(1 << 32))
+}

@@ -1,0 +1,67 @@
+//! Each deliberate defect in the adapters violates an invariant with a known seed. The same seed
+//! passes without the defect.
+
+use primacy_sim::driver::{Options, Simulator};
+use primacy_sim::{Defect, RulesSimulator};
+
+const FOUND_BY: &[(Defect, u64)] = &[
+    (Defect::LostFence, 53),
+    (Defect::LeaseAfterIntent, 1),
+    (Defect::IntentEndsNothing, 4133),
+    (Defect::GrantForgotten, 56),
+    (Defect::GrantWithoutQuorum, 37),
+    (Defect::NewLeaderSkipsLeases, 56),
+    (Defect::NoMargin, 109),
+    (Defect::LeaseFromReceipt, 10),
+    (Defect::TwoWitnesses, 25),
+    (Defect::MinOffByOne, 1),
+    (Defect::TermAsEpoch, 1),
+    (Defect::ResumedLeaderActs, 37),
+    (Defect::NoQuorumLease, 37),
+    (Defect::OpensBeforeCommit, 0),
+    (Defect::PausedMoves, 144),
+    (Defect::StaleOffset, 69),
+    (Defect::OffsetsAcrossLineages, 20),
+    (Defect::NoDrain, 354),
+    (Defect::RescueCutShort, 2699),
+    (Defect::RescueNotRead, 69),
+    (Defect::LossHidden, 20),
+    (Defect::WindowHidden, 37),
+    (Defect::BudgetIgnored, 18),
+    (Defect::ResetIsDeath, 96),
+    (Defect::GateIgnoresIntent, 1),
+    (Defect::GateWithoutLease, 82),
+    (Defect::GateOpensEarly, 187),
+    (Defect::WitnessOutlivesLease, 12),
+    (Defect::GateLiesShut, 1),
+    (Defect::CopyNodeAcksAhead, 409),
+    (Defect::ReplyBeforeBarrier, 293),
+    (Defect::BarrierIsWitnessCount, 293),
+    (Defect::NotRefusedAtPromotion, 205),
+    (Defect::UnsealedTail, 1619),
+    (Defect::RaisedByLess, 1),
+    (Defect::NotRefusedWhenDropped, 2),
+    (Defect::TwoMirrors, 10),
+    (Defect::OlderOwnerWrites, 10),
+    (Defect::DrainSkipped, 11),
+    (Defect::DrainBeforeFence, 28),
+    (Defect::StepBeforeCommit, 5),
+];
+
+#[test]
+fn every_defect_violates_an_invariant() {
+    let mut missed = Vec::new();
+    for (defect, seed) in FOUND_BY {
+        let found = |defect| RulesSimulator { defect }.run(*seed, &Options::default()).violation.is_some();
+        if !found(Some(*defect)) || found(None) {
+            missed.push((defect, seed));
+        }
+    }
+    assert!(missed.is_empty(), "{missed:?}");
+}
+
+#[test]
+fn a_seed_always_gives_the_same_hash() {
+    let again = || RulesSimulator::default().run(7, &Options::default()).hash;
+    assert_eq!(again(), again());
+}
