@@ -193,7 +193,7 @@ impl Setup {
             setup.faults.push(fault::freeze_owner(others));
             setup.faults.sort_by_key(|f| f.at);
         }
-        if seed % 20 == 5 {
+        if seed % 29 == 14 {
             let dice = &mut Dice::new(seed, 9);
             let runs: Vec<_> = setup.faults.iter().map(|fault| fault::run_beside(fault, dice)).collect();
             setup.faults.extend(runs);

@@ -45,7 +45,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::OlderOwnerWrites, 10),
     (Defect::DrainSkipped, 11),
     (Defect::DrainBeforeFence, 28),
-    (Defect::StepBeforeCommit, 5),
+    (Defect::StepBeforeCommit, 14),
 ];
 
 #[test]

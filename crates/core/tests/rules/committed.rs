@@ -204,6 +204,7 @@ fn clients_are_told_which_primary_is_replaced() {
     let previous = |to: &str| {
         let mut scene = redis();
         scene.in_phase(Phase::Promote, Cause::Death).to = member(to);
+        scene.transition().proof = Some(primacy_core::Proof::ProcessDead { evidence: vec![] });
         let start = Position { replid: "h2".to_owned(), offset_bytes: 5_000 };
         let promoted = Command::ConfirmPromotion {
             group: scene.name(),
@@ -232,7 +233,8 @@ fn the_largest_number_of_orphaned_bytes_is_kept() {
         (Loss::Exact(0), [Loss::Exact(0); 4]),
         (Loss::Unknown, [Loss::Unknown; 4]),
     ] {
-        scene.in_phase(Phase::Settle, Cause::Death).lost = lost;
+        scene.taken_over(Phase::Settle);
+        scene.transition().lost = lost;
         let mut state = scene.state();
         let mut record = |bytes| {
             let (group, member) = (scene.name(), member("east"));

@@ -271,6 +271,7 @@ fn the_count_of_an_export_replaces_an_estimate_once() {
     for (before, after) in [(Loss::AboutRecords(9), Loss::Records(4)), (Loss::Records(0), Loss::Records(0))] {
         let mut scene = kafka(LagBudget::Any);
         scene.in_phase(Phase::Settle, Cause::Silence).lost = before;
+        scene.transition().proof = Some(primacy_core::Proof::ProcessDead { evidence: vec![] });
         (scene.primary().member, scene.primary().epoch) = (member("north"), NEXT);
         let partitions =
             vec![OrphanedPartition { topic: "orders".into(), partition: 2, offset: 9, records: 4 }];

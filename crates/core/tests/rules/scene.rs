@@ -340,7 +340,8 @@ impl Scene {
         (primary.member, primary.epoch, primary.witness) = (member("north"), NEXT, Some(NodeId(2)));
         primary.lineage = Lineage { run_id: "run-north".to_owned(), start, previous: Some("h1".to_owned()) };
         primary.fence.replicas = [member("east"), member("west")].into();
-        self.in_phase(phase, Cause::Death);
+        self.in_phase(phase, Cause::Death).proof =
+            Some(primacy_core::Proof::ProcessDead { evidence: vec![] });
         for name in ["east", "north", "west"] {
             self.answers(name, NOW, |_| {});
         }

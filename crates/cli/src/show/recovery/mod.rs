@@ -9,7 +9,7 @@ pub(crate) use sections::text;
 use super::outlook::OutlookReport;
 use super::run::RunReport;
 use super::transition::TransitionReport;
-use super::{Stamp, ms, word};
+use super::{Stamp, ms};
 use primacy_core::record::{self, Availability, Incident, Tier};
 use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Transition, WallTime};
 use primacy_wire::WireError;
