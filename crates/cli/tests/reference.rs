@@ -262,8 +262,16 @@ fn the_page_has_every_field_of_json() {
 #[test]
 fn the_pages_have_every_word_for_a_state() {
     let pages = read("deploy/manual/commands.md") + &read("deploy/manual/configuration.md");
-    let files =
-        ["types/group", "types/mirror", "types/proof", "types/transition", "view/mirror", "detect/mod"];
+    let files = [
+        "types/group",
+        "types/kind/mod",
+        "types/kind/redis",
+        "types/kind/kafka",
+        "types/proof",
+        "types/transition",
+        "view/mirror",
+        "detect/mod",
+    ];
     for source in files.map(|file| read(&format!("crates/core/src/{file}.rs"))) {
         let words = quoted(&source, "=>").filter(|word| word.chars().all(|c| c.is_lowercase() || c == '_'));
         for word in words {
@@ -301,7 +309,7 @@ fn the_page_has_every_metric() {
 
 #[test]
 fn the_page_has_every_path() {
-    let http = read("crates/node/src/serve/http.rs");
+    let http = read("crates/node/src/api/http.rs");
     let in_code = quoted(&http, ".route(").map(|path| path.replace("{group}", "GROUP")).collect();
     let rows = &tables(&read("deploy/manual/monitoring.md"))["HTTP paths"];
     compare("monitoring.md", &rows.iter().map(|row| bare(&row[0]).to_owned()).collect(), &in_code);

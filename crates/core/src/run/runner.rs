@@ -15,8 +15,10 @@ use crate::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a step waits for its checks to pass. A former Kafka cluster needs some seconds to be a standby.
+/// How long a step waits for its checks to pass, and later for the new primary to work. A former Kafka cluster needs
+/// some seconds to be a standby.
 const STARTS_WITHIN: Duration = Duration::from_secs(45);
+/// How long a step tries to start its transition.
 const ENDS_WITHIN: Duration = Duration::from_mins(2);
 
 /// What the leader does for a run.

@@ -16,7 +16,7 @@ const BY_ID_FROM: i16 = 12;
 ///
 /// # Errors
 /// A failed connection or request to any broker.
-pub(crate) async fn is_denied(
+pub(crate) async fn is_known_absent(
     cluster: &Cluster,
     topology: &Topology,
     name: &str,

@@ -18,7 +18,7 @@ mod transactions;
 mod trim;
 mod users;
 
-pub(crate) use absence::is_denied;
+pub(crate) use absence::is_known_absent;
 #[cfg(test)]
 pub(crate) use acl::tests::acl;
 pub(crate) use acl::{Acl, Resource, acls, create_acls, delete_acls};

@@ -16,7 +16,7 @@ pub(in crate::mirror) use pairing::pairings_group;
 pub use recopy::recopy;
 pub(in crate::mirror) use topics::delete_saved;
 
-use crate::calls::is_denied;
+use crate::calls::is_known_absent;
 use crate::link::{LinkError, TopicSelection, Topology};
 use crate::mirror::context::{Context, list};
 use crate::pattern::is_internal;
@@ -134,7 +134,7 @@ pub(in crate::mirror) async fn deleted_at_source(
     let mut deleted = BTreeSet::new();
     for (name, pairing) in stored.pairings(target) {
         if let Some(id) = pairing.missing_original(source, &name)
-            && is_denied(&context.source, source, &name, id).await?
+            && is_known_absent(&context.source, source, &name, id).await?
         {
             deleted.insert(name);
         }

@@ -5,7 +5,7 @@
 //! Then an operator can still undo a mistake with the files.
 
 use super::pairing::{Pairings, StoredPairings, TopicDeletion};
-use crate::calls::{OffsetSpec, Reader, TopicPartition, delete_topics, ends, is_denied};
+use crate::calls::{OffsetSpec, Reader, TopicPartition, delete_topics, ends, is_known_absent};
 use crate::export::deleted_dir;
 use crate::link::{Cluster, LinkError, RequiredData, TopicSelection, Topology};
 use crate::mirror::context::{Context, list};
@@ -104,7 +104,7 @@ async fn note_deleted(
         else {
             continue;
         };
-        if !is_denied(&context.source, source, name, original).await? {
+        if !is_known_absent(&context.source, source, name, original).await? {
             continue;
         }
         if is_whole.is_none() {
