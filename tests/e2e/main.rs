@@ -32,6 +32,7 @@ mod power_cut;
 mod recovery;
 mod security;
 mod sentinel;
+mod service;
 mod site_durability;
 mod switchover;
 mod tls;

@@ -2,8 +2,8 @@
 
 use crate::command::{
     access, adopt, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover,
-    groups, history, import_sentinel, init, kafka, pause, primary, redis_conf, release, report, resume, runs,
-    serve, status, switchover, watch,
+    groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release, report, resume,
+    runs, serve, status, switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -89,7 +89,7 @@ pub(crate) struct Global {
     pub(crate) token_file: Option<PathBuf>,
 
     /// Ask the node of this node.toml with its own certificate, which has every role
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, env = "PRIMACY_AS_NODE", hide_env_values = true, value_name = "FILE")]
     pub(crate) as_node: Option<PathBuf>,
 }
 
@@ -130,6 +130,7 @@ pub(crate) enum Command {
     Kafka(kafka::KafkaCommand),
     Demo(demo::DemoArgs),
     Completions(completions::CompletionsArgs),
+    Man(man::ManArgs),
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {

@@ -52,6 +52,7 @@ fn every_documented_command_exists() {
         "kafka",
         "demo",
         "completions",
+        "man",
     ];
     let command = primacy_cli::command();
     let mut there: Vec<_> = command.get_subcommands().map(clap::Command::get_name).collect();

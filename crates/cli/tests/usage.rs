@@ -146,7 +146,7 @@ fn every_problem_of_a_file_is_listed_with_key_reason_and_remedy() {
         "node.toml",
         &NODE
             .replace("listen =", "lisen =")
-            .replace("id = 1\nsite = \"east\"\ndata", "site = \"east\"\ndata"),
+            .replace("id = 1\nsite = \"east\"\ndata", "id = 0\nsite = \"east\"\ndata"),
     );
     let groups = file(&dir, "groups.toml", &GROUPS.replace("10.0.0.2:6379", "10.0.0.1:6379"));
     let (code, out, err) = run(&["check", "-c", node.to_str().unwrap(), "-f", groups.to_str().unwrap()]);
@@ -206,6 +206,7 @@ fn the_drop_in_may_run_its_command_and_lets_the_server_save() {
     let value = |key: &str| out.lines().rev().find_map(|line| line.strip_prefix(key)).unwrap();
     let (program, arguments) = value("ExecStop=-").split_once(' ').unwrap();
     assert!(arguments.starts_with("switchover features --from east-a"), "{arguments}");
+    assert!(out.contains("With [tls] the command needs the role operator"), "{out}");
     assert_eq!((value("ExecPaths="), value("TimeoutStopSec=")), (program, "infinity"));
 }
 

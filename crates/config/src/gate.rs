@@ -67,6 +67,15 @@ impl GateConfig {
         ports.map(|port| SocketAddr::new(self.listen.ip(), port))
     }
 
+    /// Whether both differ at most in their certificates, which a running gate takes up.
+    pub fn is_same_gate(&self, other: &GateConfig) -> bool {
+        let of = |gate: &GateConfig| {
+            let kafka = gate.kafka.as_ref().map(|kafka| (kafka.ports.clone(), kafka.announce.clone()));
+            (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, kafka)
+        };
+        of(self) == of(other)
+    }
+
     /// The key for which clients of such a group could not use this gate.
     pub fn unusable_for(&self, kind: &GroupKind) -> Option<Problem> {
         let group = &self.group;

@@ -8,6 +8,7 @@ use super::credentials::{
 use super::section::{Findings, Section, ValueError, boolean, word};
 use super::text;
 use primacy_kafka::{Mechanism, Sasl, Security};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -126,5 +127,31 @@ fn read_tls(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<Arc
             section.wrong("key_file", wrong);
             None
         }
+    }
+}
+
+/// A digest of each section, with the content of the files that it names.
+pub(super) fn digests(sections: Option<&toml::Value>, base: &Path) -> ByGroup<u64> {
+    let mut digests = ByGroup::default();
+    for (name, section) in sections.and_then(toml::Value::as_table).into_iter().flatten() {
+        let mut digest = DefaultHasher::new();
+        add_to_digest(&mut digest, (name, section), base);
+        match name.parse() {
+            Ok(group) if name != "default" => drop(digests.groups.insert(group, digest.finish())),
+            Ok(_) | Err(_) => digests.default = digest.finish(),
+        }
+    }
+    digests
+}
+
+fn add_to_digest(digest: &mut DefaultHasher, (key, value): (&String, &toml::Value), base: &Path) {
+    key.hash(digest);
+    match value {
+        toml::Value::Table(table) => table.iter().for_each(|entry| add_to_digest(digest, entry, base)),
+        toml::Value::Array(items) => items.iter().for_each(|item| add_to_digest(digest, (key, item), base)),
+        toml::Value::String(file) if key.ends_with("_file") => {
+            super::text::read(&base.join(file), "it").ok().hash(digest);
+        }
+        other => other.to_string().hash(digest),
     }
 }

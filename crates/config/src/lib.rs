@@ -3,12 +3,13 @@
 //! The problem: a key that is misspelt, ignored or contradictory causes an outage months later. The idea: the
 //! component that owns a key reads it, once. All errors are listed at once with their remedies, and features
 //! that this version does not have are refused, so that no accepted setting is without effect. This crate
-//! opens no socket.
+//! opens no connection.
 
 mod credentials;
 mod gate;
 mod groups;
 mod hook;
+mod identity;
 mod kafka;
 mod node;
 mod problem;
@@ -26,8 +27,9 @@ pub use gate::{GateConfig, KafkaGateConfig};
 pub use groups::GroupsFile;
 pub use groups::problem_of;
 pub use hook::Hook;
+pub use identity::OwnEntry;
 pub use kafka::KafkaAccess;
-pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer};
+pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer, Rejoin};
 pub use problem::{Problem, Problems};
 pub use sentinel::SentinelSection;
 pub use settings::FileSettings;

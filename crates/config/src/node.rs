@@ -1,7 +1,8 @@
 //! `node.toml`: the identity of this node, its cluster, and settings that must not be replicated.
 
-use super::credentials::{self, RedisAccess};
+use super::credentials::{self, ByGroup, RedisAccess};
 use super::gate::{self, GateConfig};
+use super::identity::{self, OwnEntry};
 use super::kafka::{self, KafkaAccess};
 use super::section::{
     self, Findings, Section, ValueError, duration, integer, parsed, plain_address, string, word,
@@ -37,6 +38,8 @@ pub struct NodeConfig {
     pub redis: RedisAccess,
     /// `[kafka.*]`.
     pub kafka: KafkaAccess,
+    /// Changes with each `[kafka.*]`, and with the files that it names.
+    pub kafka_digests: ByGroup<u64>,
     /// `[[gate]]`.
     pub gates: Vec<GateConfig>,
     /// `[[webhook]]`.
@@ -48,7 +51,7 @@ pub struct NodeConfig {
 }
 
 /// The identity and the ports of this node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct NodeSection {
     /// The id of the node, which no other node ever has.
     pub id: NodeId,
@@ -68,10 +71,23 @@ pub struct NodeSection {
     pub directory: Option<SocketAddr>,
     /// The port for clients of Redis Sentinel, if any.
     pub sentinel: Option<SocketAddr>,
+    /// The groups.toml that this node applies when it changes, if any.
+    pub groups_file: Option<PathBuf>,
+    /// What this node does when it has lost its data directory.
+    pub rejoin: Rejoin,
+}
+
+/// When a node without its data directory joins again under a new id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejoin {
+    /// After `primacy cluster rejoin`.
+    Manual,
+    /// At once.
+    Automatic,
 }
 
 /// The cluster that this node belongs to.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ClusterSection {
     /// Prevents two clusters from mixing if they reach each other by mistake.
     pub name: String,
@@ -113,9 +129,15 @@ impl NodeConfig {
     /// # Errors
     /// All problems of the file at once.
     pub fn load(path: &Path) -> Result<NodeConfig, Problems> {
-        let table = section::read(path)?;
-        let base = path.parent().unwrap_or(Path::new(""));
-        NodeConfig::from_table(&table, base)
+        NodeConfig::load_as(path, OwnEntry::default())
+    }
+
+    /// The same for the node that `own` or else the environment names.
+    ///
+    /// # Errors
+    /// As [`NodeConfig::load`].
+    pub fn load_as(path: &Path, own: OwnEntry) -> Result<NodeConfig, Problems> {
+        NodeConfig::from_table(&read_file(path, own)?, path.parent().unwrap_or(Path::new("")))
     }
 
     /// Checks the text of a `node.toml`. Relative paths are relative to `base`.
@@ -123,7 +145,8 @@ impl NodeConfig {
     /// # Errors
     /// As [`NodeConfig::load`].
     pub fn parse(text: &str, base: &Path) -> Result<NodeConfig, Problems> {
-        let table = section::parse(text).map_err(|wrong| wrong.of("node.toml"))?;
+        let mut table = section::parse(text).map_err(|wrong| wrong.of("node.toml"))?;
+        identity::complete(&mut table, OwnEntry::default())?;
         NodeConfig::from_table(&table, base)
     }
 
@@ -138,6 +161,8 @@ impl NodeConfig {
         let sentinel = root.section("sentinel").unwrap_or_else(|| Section::new("sentinel", &none, &findings));
         let sentinel = sentinel::read(sentinel, node.as_ref(), tls.as_ref(), base, &warned);
         let redis = root.section("redis").map(|section| credentials::read(&section, base, &warned));
+        // Before the files are read: if one changes in between, the next digest differs.
+        let kafka_digests = kafka::digests(table.get("kafka"), base);
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
         let gates: Vec<Option<GateConfig>> =
             root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
@@ -159,6 +184,7 @@ impl NodeConfig {
             sentinel,
             redis,
             kafka,
+            kafka_digests,
             gates,
             webhooks,
             hooks,
@@ -171,7 +197,8 @@ impl NodeConfig {
     /// # Errors
     /// The problems of `[node]` and `[cluster]`.
     pub fn load_names(path: &Path) -> Result<(NodeSection, NodeNames), Problems> {
-        let (table, findings, none) = (section::read(path)?, Findings::default(), Table::new());
+        let (table, findings, none) =
+            (read_file(path, OwnEntry::default())?, Findings::default(), Table::new());
         let root = Section::new("", &table, &findings);
         let node = table_of(&root, "node").and_then(|section| read_node(section, Path::new("")));
         let of_tls = root.section("tls").unwrap_or_else(|| Section::new("tls", &none, &findings));
@@ -201,10 +228,31 @@ impl NodeConfig {
         self.gates.iter().enumerate().filter_map(of_gate).collect()
     }
 
+    /// The sections that differ in `next` in keys that a running node does not take up.
+    pub fn needs_restart_for(&self, next: &NodeConfig) -> Vec<&'static str> {
+        let tls =
+            |of: &NodeConfig| of.tls.as_ref().map(|tls| (tls.mode, tls.files.clone(), tls.names.clone()));
+        let sentinel =
+            |of: &NodeConfig| of.sentinel.as_ref().map(|s| (s.announce.clone(), s.needs_tls, s.stale_max));
+        let node = |of: &NodeConfig| NodeSection { id: of.node.id.original(), ..of.node.clone() };
+        let differences = [
+            ("[node]", node(self) != node(next)),
+            ("[cluster]", self.cluster != next.cluster),
+            ("[tls]", tls(self) != tls(next)),
+            ("[sentinel]", sentinel(self) != sentinel(next)),
+        ];
+        differences.into_iter().filter_map(|(section, differs)| differs.then_some(section)).collect()
+    }
+
     /// The site of each founding node.
     pub fn founding_sites(&self) -> BTreeMap<NodeId, SiteName> {
         self.cluster.peers.iter().map(|p| (p.id, p.site.clone())).collect()
     }
+}
+
+fn read_file(path: &Path, own: OwnEntry) -> Result<Table, Problems> {
+    let mut table = section::read(path)?;
+    identity::complete(&mut table, own.or_environment()).map(|()| table)
 }
 
 fn table_of<'a>(root: &Section<'a>, key: &'static str) -> Option<Section<'a>> {
@@ -223,6 +271,9 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
     let directory = section.optional("directory", socket);
     let witness = section.optional("witness", socket);
     let sentinel = section.optional("sentinel", socket);
+    let groups_file = section.optional("groups_file", |v| path(v, base));
+    let rejoin = section
+        .optional("rejoin", |v| word(v, &[("manual", Rejoin::Manual), ("automatic", Rejoin::Automatic)]));
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
         let reason = format!("it is missing, and others cannot connect to {listen}");
         section.wrong("advertise", ValueError::new(reason, "add the address that others reach this node by"));
@@ -241,6 +292,8 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         http,
         directory,
         sentinel,
+        groups_file,
+        rejoin: rejoin.unwrap_or(Rejoin::Manual),
     })
 }
 

@@ -2,6 +2,7 @@
 
 mod groups;
 mod hostile;
+mod identity;
 mod kafka;
 
 use super::{NodeConfig, lease_arithmetic};
@@ -214,7 +215,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "qqq =",
-                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, http, id, listen, sentinel, site, witness",
+                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, groups_file, http, id, listen, rejoin, sentinel, site, witness",
             ),
             (
                 "http =",
@@ -246,7 +247,12 @@ fn every_bad_key_of_a_node_file_is_named() {
                 "site = east",
                 "node.toml: line 4: string values must be quoted, expected literal string; correct the line; text stands in quotes, as in site = \"east\" (TOML 1.0)",
             ),
-            ("id = 1\n", "", "node.id: it is missing; add a line such as id = 1"),
+            ("id = 1\n", "", "accepted"),
+            (
+                "id = 1\nsite = \"east\"",
+                "site = \"south\"",
+                "node.id: it is missing, and no [[cluster.peer]] has site \"south\"; choose an entry by PRIMACY_SITE or PRIMACY_ID, or add a line such as id = 1",
+            ),
             (
                 "id = 1",
                 "id = \"1\"",
@@ -279,8 +285,8 @@ fn every_bad_key_of_a_node_file_is_named() {
                 "node.listen: port 0 is not a fixed port; write IP:PORT, such as \"0.0.0.0:7101\"",
             ),
             (
-                "listen = \"10.0.0.1:7101\"",
-                "listen = \"0.0.0.0:7101\"",
+                "id = 1\nsite = \"east\"\ndata_dir = \"data\"\nlisten = \"10.0.0.1:7101\"",
+                "id = 4\nsite = \"east\"\ndata_dir = \"data\"\nlisten = \"0.0.0.0:7101\"",
                 "node.advertise: it is missing, and others cannot connect to 0.0.0.0:7101; add the address that others reach this node by",
             ),
             (
@@ -441,7 +447,7 @@ fn a_line_with_a_lookalike_character_is_named() {
 #[test]
 fn all_problems_are_listed_at_once() {
     let text = NODE
-        .replacen("id = 1", "idd = 1", 1)
+        .replacen("data_dir", "datadir", 1)
         .replacen("profile = \"lan\"", "profile = \"man\"\nelection = 3", 1)
         .replacen("id = 2", "id = -2", 1);
     assert_eq!(problems_of_node(&text).lines().count(), 5, "{}", problems_of_node(&text));

@@ -65,6 +65,8 @@ impl TlsFiles {
 pub struct TlsSection {
     /// How far this node insists on TLS.
     pub mode: TlsMode,
+    /// The id in this node's certificate.
+    pub node: NodeId,
     /// Where the certificates are.
     pub files: TlsFiles,
     /// The names that mark the certificates of nodes.
@@ -121,7 +123,7 @@ pub(super) fn read(
             let reason = format!("it ends on {}, or its authority does", present.ends_at());
             warned.add(section.key("cert_file"), reason, "renew it: primacy cert create-node -c node.toml");
         }
-        Some(TlsSection { mode, files, names, present })
+        Some(TlsSection { mode, node, files, names, present })
     })();
     section.finish();
     checked

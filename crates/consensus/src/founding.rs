@@ -61,7 +61,11 @@ impl Identity {
 
     /// Asks every other founding node whether a cluster exists.
     async fn ask_founders(&self) -> FoundingStatus {
-        let others = self.config.founding.iter().filter(|peer| peer.id != self.node());
+        let others = self
+            .config
+            .founding
+            .iter()
+            .filter(|peer| peer.id != self.node() && !self.node().succeeds(peer.id));
         let answers = join_all(others.map(|peer| async { (peer.id, self.identify(peer).await) })).await;
         for (peer, answer) in &answers {
             if let Err(status) = answer {

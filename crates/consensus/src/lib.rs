@@ -42,6 +42,7 @@ pub use consensus::Consensus;
 pub use error::{ChangeError, HaltReason, LeaderHint, ProposeError, ReadError, StartError};
 pub use leadership::LeadershipView;
 pub use membership::{Member, Membership};
+pub use primacy_storage::{node_of, renumber};
 pub use propose::CommitResult;
 pub use service::{ProvenNode, RaftService};
 pub use transport::{

@@ -43,6 +43,7 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     let rank = |site: &SiteName| (primaries(state, site), Reverse(successors(state, site)));
     let here = rank(site);
     let better = view.nodes.iter().map(|(id, site)| (rank(site), *id)).filter(|(rank, _)| *rank < here);
+    let better = better.filter(|(_, id)| !view.leaving.contains(id));
     let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
 }

@@ -210,6 +210,8 @@ pub struct View {
     pub nodes: BTreeMap<NodeId, SiteName>,
     /// The nodes that do not vote, and their sites. They may hold leases too.
     pub learners: BTreeMap<NodeId, SiteName>,
+    /// The nodes that are about to stop.
+    pub leaving: BTreeSet<NodeId>,
     /// When each node last reported to the leader, this node included.
     pub heard: BTreeMap<NodeId, Moment>,
     /// Since when this node has been awake without a gap. What arrived while it slept may not be read yet.

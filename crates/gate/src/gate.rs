@@ -29,7 +29,8 @@ pub struct GateOptions {
 pub struct Gate {
     controller: Arc<UpstreamController>,
     counters: Arc<Counters>,
-    tasks: [Task<()>; 2],
+    keeping: Task<()>,
+    accepting: Task<()>,
 }
 
 impl Gate {
@@ -47,7 +48,14 @@ impl Gate {
         let entrance = Acceptor::new(options, controller.clone(), counters.clone());
         let keeping = spawn(controller.clone().keep(upstream));
         let accepting = spawn(entrance.accept(listener));
-        Gate { controller, counters, tasks: [keeping, accepting] }
+        Gate { controller, counters, keeping, accepting }
+    }
+
+    /// Closes the listener, and ends each connection once its last request has a reply and the target has sent nothing
+    /// more for `quiet`. The gate does not read the protocol, so any byte of the target counts as that reply.
+    pub fn drain(&self, quiet: Duration) {
+        self.accepting.abort();
+        self.controller.drain(quiet);
     }
 
     /// What the gate has counted so far.
@@ -69,7 +77,8 @@ impl Gate {
 
 impl Drop for Gate {
     fn drop(&mut self) {
-        self.tasks.iter().for_each(Task::abort);
+        self.keeping.abort();
+        self.accepting.abort();
         self.controller.close();
     }
 }

@@ -15,6 +15,7 @@
 
 mod accept;
 mod connection;
+mod drain;
 mod gate;
 mod held_replies;
 mod proxy_protocol;

@@ -151,13 +151,23 @@ pub(crate) struct Replies {
     target_end: Option<io::Result<()>>,
     /// Whether the held replies were searched for refusals of a target that is being replaced.
     searched: bool,
+    /// Whether bytes were read since the relay last reset this.
+    pub(crate) has_read: bool,
 }
 
 impl Replies {
     pub(crate) fn new(to: OwnedWriteHalf, hold: Arc<HeldReplies>, session: Arc<UpstreamSession>) -> Self {
         let content = QueueState { to: Some(to), ..QueueState::default() };
         let queue = Arc::new(Queue { content: Mutex::new(content) });
-        Self { queue, hold, scanner: session.scanner(), session, target_end: None, searched: false }
+        Self {
+            queue,
+            hold,
+            scanner: session.scanner(),
+            session,
+            target_end: None,
+            searched: false,
+            has_read: false,
+        }
     }
 
     /// Reads available bytes into the queue while there is room. Ready when the target's end of stream has
@@ -189,10 +199,18 @@ impl Replies {
         }
     }
 
+    /// Whether no reply is held. Otherwise the task is woken when replies are released.
+    pub(crate) fn is_empty(&self) -> bool {
+        let mut content = self.queue.content();
+        content.parked |= !content.bytes.is_empty();
+        content.bytes.is_empty()
+    }
+
     fn take_in(&mut self, read: &[u8], stage: Stage) -> ReadOutcome {
         if read.is_empty() {
             return ReadOutcome::End;
         }
+        self.has_read = true;
         let found = self.scanner.scan(read);
         let end = found.refusal.filter(|_| stage == Stage::Draining).into_iter().chain(found.redirect).min();
         let said = &read[..end.unwrap_or(read.len())];

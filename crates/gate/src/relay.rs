@@ -7,18 +7,20 @@
 //!
 //! If replies are held, a replaced or lost target does not end its connections at once: see [`Stage`].
 
+use crate::drain::Drain;
 use crate::queue::Replies;
 use crate::scanner::Scanner;
 use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, Bytes};
-use primacy_runtime::{Sleep, sleep};
+use primacy_runtime::{Sleep, sleep, timeout};
 use rustix::net::sockopt::set_socket_linger;
 use std::cell::RefCell;
 use std::error::Error;
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
+use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -52,7 +54,7 @@ pub(crate) async fn run(
     let counters = session.counters();
     let (sent, received) = (&counters.sent_bytes, &counters.received_bytes);
     let mut left_open = HalfClosedTimer { max: left_open_max, timer: None };
-    let mut follower = session.follow();
+    let (mut follower, mut drain) = (session.follow(), Drain::default());
     let ended = poll_fn(|cx| {
         let stage = follower.stage(cx);
         let (mut from_target, mut to_target) = target.0.split();
@@ -60,7 +62,11 @@ pub(crate) async fn run(
             ClientSocket::Plain { stream, replies } => {
                 let (mut from, mut to) = stream.split();
                 (
-                    requests.poll(cx, &mut from, &mut to_target, &session, sent)?,
+                    if drain.takes_requests() {
+                        requests.poll(cx, &mut from, &mut to_target, &session, sent)?
+                    } else {
+                        Poll::Pending
+                    },
                     replies.poll(cx, &mut from_target, &mut to, &session, received)?,
                 )
             }
@@ -69,14 +75,20 @@ pub(crate) async fn run(
             }
             ClientSocket::Held { from, replies } => {
                 let forth = match stage {
-                    Stage::Serving => requests.poll_held(cx, from, &mut to_target, &session, sent)?,
-                    Stage::Draining | Stage::Closing => Poll::Pending,
+                    Stage::Serving if drain.takes_requests() => {
+                        requests.poll_held(cx, from, &mut to_target, &session, sent)?
+                    }
+                    Stage::Serving | Stage::Draining | Stage::Closing => Poll::Pending,
                     Stage::Finishing => requests.poll_end(cx, &mut to_target),
                 };
                 (forth, replies.poll(cx, &mut from_target, stage)?)
             }
         };
+        let read = (take(&mut requests.has_read), client.take_has_read());
         match (forth, back) {
+            _ if drain.is_done(cx, read, session.quiet()) && client.has_room() => {
+                Poll::Ready(Ok(ExitReason::Drained))
+            }
             (_, Poll::Ready(())) if stage == Stage::Finishing => Poll::Ready(Ok(ExitReason::Replaced)),
             (Poll::Ready(()), Poll::Ready(())) => Poll::Ready(io::Result::Ok(ExitReason::ByBoth)),
             (Poll::Pending, Poll::Ready(())) => left_open.poll(cx).map(|()| Ok(ExitReason::ByBoth)),
@@ -91,6 +103,10 @@ pub(crate) async fn run(
             drop(target);
             client.finish().await?;
         }
+        ExitReason::Drained => {
+            drop(target);
+            client.close(session.quiet().unwrap_or_default()).await?;
+        }
     }
     Ok(())
 }
@@ -101,6 +117,8 @@ enum ExitReason {
     ByBoth,
     /// The target is no longer the primary.
     Replaced,
+    /// The gate stops, and the client has its replies.
+    Drained,
 }
 
 /// How long the client has sent nothing since the target closed its stream.
@@ -137,14 +155,44 @@ impl ClientSocket {
         ClientSocket::Held { from, replies: Replies::new(to, hold.clone(), session.clone()) }
     }
 
+    fn take_has_read(&mut self) -> bool {
+        match self {
+            ClientSocket::Plain { replies, .. } => take(&mut replies.has_read),
+            ClientSocket::Held { replies, .. } => take(&mut replies.has_read),
+        }
+    }
+
+    /// False while replies wait for the client or for their barrier. The target may have more of them then.
+    fn has_room(&self) -> bool {
+        match self {
+            ClientSocket::Plain { replies, .. } => replies.rest.is_empty(),
+            ClientSocket::Held { replies, .. } => replies.is_empty(),
+        }
+    }
+
+    /// As [`ClientSocket::finish`], but waits for the client at most for `within`: a pool leaves its connections open.
+    async fn close(self, within: Duration) -> io::Result<()> {
+        let mut from = match self {
+            ClientSocket::Plain { stream, .. } => stream.into_split().0,
+            ClientSocket::Held { from, mut replies } => {
+                poll_fn(|cx| replies.poll_rest(cx)).await.map(|()| from)?
+            }
+        };
+        timeout(within, discard(&mut from)).await.unwrap_or(Ok(()))
+    }
+
     /// Passes on the last replies and takes no further request. What the client still sends is read and
     /// discarded: otherwise the kernel would answer it with a reset, which may overtake the replies.
     async fn finish(self) -> io::Result<()> {
         let ClientSocket::Held { mut from, mut replies } = self else { return Ok(()) };
         poll_fn(|cx| replies.poll_rest(cx)).await?;
-        while poll_fn(|cx| poll_read(cx, &mut from, READ_BYTES_MAX, |_, read| !read.is_empty())).await? {}
-        Ok(())
+        discard(&mut from).await
     }
+}
+
+async fn discard(from: &mut OwnedReadHalf) -> io::Result<()> {
+    while poll_fn(|cx| poll_read(cx, from, READ_BYTES_MAX, |_, read| !read.is_empty())).await? {}
+    Ok(())
 }
 
 /// The target's socket. Bytes that the kernel still buffers for the target must not arrive after the end of
@@ -201,6 +249,8 @@ struct Direction {
     /// Bytes that were read and that the other side has not taken yet.
     rest: Bytes,
     scanner: Scanner,
+    /// Whether bytes were read since the relay last reset this.
+    has_read: bool,
     at_end: bool,
     done: bool,
 }
@@ -253,6 +303,7 @@ impl Direction {
                 break;
             }
             self.rest = ready!(poll_read(cx, from, READ_BYTES_MAX, |cx, read| {
+                self.has_read |= !read.is_empty();
                 let redirect = self.scanner.scan(read).redirect;
                 self.at_end = read.is_empty() || redirect.is_some();
                 write_now(cx, &read[..redirect.unwrap_or(read.len())], to, session, counter)

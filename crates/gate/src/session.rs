@@ -9,8 +9,8 @@ use primacy_core::{Address, Epoch, Moment};
 use primacy_runtime::{Task, now, spawn};
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -57,6 +57,8 @@ pub(crate) struct UpstreamSession {
     /// Another target is the primary now.
     replaced: AtomicBool,
     ended: AtomicBool,
+    /// Set when the gate stops: see [`crate::Gate::drain`].
+    quiet: OnceLock<Duration>,
     hold: Option<Arc<HeldReplies>>,
     counters: Arc<Counters>,
     failed: Arc<Notify>,
@@ -88,6 +90,7 @@ impl UpstreamSession {
             stage: AtomicU8::new(Stage::Serving as u8),
             replaced: AtomicBool::new(false),
             ended: AtomicBool::new(false),
+            quiet: OnceLock::new(),
             hold: hold.map(Arc::new),
             counters,
             failed,
@@ -199,6 +202,16 @@ impl UpstreamSession {
             hold.turned();
         }
         self.wake_all();
+    }
+
+    pub(crate) fn drain(&self, quiet: Duration) {
+        self.quiet.get_or_init(|| quiet);
+        self.wake_all();
+    }
+
+    /// How long the target must be quiet before a connection ends; none unless the gate stops.
+    pub(crate) fn quiet(&self) -> Option<Duration> {
+        self.quiet.get().copied()
     }
 
     /// Wakes every relay, so that it checks the stage.

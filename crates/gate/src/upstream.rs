@@ -159,6 +159,12 @@ impl UpstreamController {
         }
     }
 
+    /// See [`crate::Gate::drain`].
+    pub(crate) fn drain(&self, quiet: Duration) {
+        let session = self.present().session.clone();
+        session.inspect(|session| session.drain(quiet));
+    }
+
     /// Ends every session for good.
     pub(crate) fn close(&self) {
         let (last, retired) = {

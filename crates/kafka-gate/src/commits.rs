@@ -88,7 +88,7 @@ impl Commits {
         let mut known = self.translated.lock().await;
         if known.as_ref().is_none_or(|(at, _)| now().since(*at) >= LOOK_UP_EVERY) {
             let asked = async {
-                translated_topics(&session.options.group, &Cluster::new(session.access.clone())?).await
+                translated_topics(&session.options.group, &Cluster::new((*session.access()).clone())?).await
             };
             if let Ok(Ok(topics)) = timeout(LOOK_UP_WITHIN, asked).await {
                 *known = Some((now(), topics));

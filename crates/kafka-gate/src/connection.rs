@@ -92,8 +92,8 @@ async fn relay(
 async fn client_handshake(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
     keep_alive(&client)?;
     let client = LeasedStream { stream: client, peer: Peer::Client, session: session.clone() };
-    let Some(tls) = &session.options.tls else { return Ok(Box::new(client)) };
-    let handshake = timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(tls.clone()).accept(client)).await;
+    let Some(tls) = session.tls().clients else { return Ok(Box::new(client)) };
+    let handshake = timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(tls).accept(client)).await;
     Ok(Box::new(handshake.map_err(|_| io::ErrorKind::TimedOut)??))
 }
 
@@ -102,7 +102,7 @@ async fn client_handshake(client: TcpStream, session: &Arc<Session>) -> io::Resu
 pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> BrokerConnection {
     session.learn_brokers().await;
     loop {
-        let addresses = session.brokers.lock().addresses_for(port, &session.access.bootstrap);
+        let addresses = session.brokers.lock().addresses_for(port, &session.access().bootstrap);
         for address in addresses {
             let opened = timeout(CONNECT_WITHIN, open(&address, session)).await;
             match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
@@ -119,14 +119,14 @@ async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Strea
     keep_alive(&stream)?;
     // What the kernel still buffers for the broker must not arrive after the end of the session.
     stream.set_zero_linger()?;
-    match session.access.confirm(address).await {
+    match session.access().confirm(address).await {
         // Clients log in themselves. A fault of the node's own login must not keep them out.
         Ok(())
         | Err(LinkError::Authentication { .. } | LinkError::Tls { .. } | LinkError::Protocol { .. }) => {}
         Err(error) => return Err(io::Error::other(error)),
     }
     let broker = Box::new(LeasedStream { stream, peer: Peer::Broker, session: session.clone() });
-    secure(broker, address, session.options.broker_tls.as_ref()).await.map_err(io::Error::other)
+    secure(broker, address, session.tls().brokers.as_ref()).await.map_err(io::Error::other)
 }
 
 impl Connection<'_> {

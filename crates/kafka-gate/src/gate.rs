@@ -34,10 +34,15 @@ pub struct KafkaGateOptions {
     pub ports: RangeInclusive<u16>,
     /// The gate refuses further connections above this number, over all ports.
     pub connections_max: usize,
-    /// TLS towards clients.
-    pub tls: Option<Arc<rustls::ServerConfig>>,
-    /// TLS towards brokers, for the connections of clients.
-    pub broker_tls: Option<Arc<rustls::ClientConfig>>,
+}
+
+/// The TLS of a gate's new connections.
+#[derive(Clone, Debug, Default)]
+pub struct GateTls {
+    /// Towards clients.
+    pub clients: Option<Arc<rustls::ServerConfig>>,
+    /// Towards brokers, for the connections of clients.
+    pub brokers: Option<Arc<rustls::ClientConfig>>,
 }
 
 /// Where a gate leads, under which epoch, until when.
@@ -47,6 +52,8 @@ pub struct Route {
     pub epoch: Epoch,
     /// The active cluster. The gate uses the login only for its own requests: clients log in themselves.
     pub cluster: ClusterAccess,
+    /// May change with each route, as may the login.
+    pub tls: GateTls,
     /// The end of the lease by [`primacy_runtime::now`]. From that moment on nothing passes.
     pub until: Moment,
     /// Whether new transactional producers get an id with the epoch. Every gate of the group must know such ids.
@@ -56,7 +63,7 @@ pub struct Route {
 /// A gate for Kafka, closed until it gets a route. Dropping it closes its ports and every connection.
 pub struct KafkaGate {
     shared: Arc<GateState>,
-    _accepting: Vec<Task<()>>,
+    accepting: Vec<Task<()>>,
 }
 
 struct GateState {
@@ -92,7 +99,7 @@ impl KafkaGate {
             let shared = shared.clone();
             spawn(async move { accept(listener, &shared.options.group, |c| shared.admit(c, port)).await })
         });
-        KafkaGate { _accepting: accepting.collect(), shared }
+        KafkaGate { accepting: accepting.collect(), shared }
     }
 
     /// Leads to a cluster, or cuts every connection. The same cluster under the same epoch keeps the
@@ -105,7 +112,7 @@ impl KafkaGate {
         session.send_if_modified(|session| {
             if let Some((session, route)) = session.as_ref().zip(route.as_ref())
                 && session.is_open()
-                && (session.epoch, &session.access.bootstrap) == (route.epoch, &route.cluster.bootstrap)
+                && (session.epoch, &session.access().bootstrap) == (route.epoch, &route.cluster.bootstrap)
             {
                 let was_paused = session.stage() == Stage::Paused;
                 session.renew(route);
@@ -131,6 +138,12 @@ impl KafkaGate {
         if let Some(session) = &*self.shared.session.borrow() {
             session.pause();
         }
+    }
+
+    /// Closes the ports, and pauses.
+    pub fn drain(&self) {
+        self.accepting.iter().for_each(Task::abort);
+        self.pause();
     }
 
     /// Whether no request passes, and the brokers have answered every write that passed or its connection is

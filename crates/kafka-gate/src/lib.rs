@@ -29,5 +29,5 @@ mod rewrite;
 mod session;
 mod transactions;
 
-pub use gate::{KafkaGate, KafkaGateOptions, Route};
+pub use gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
 pub use replay::replay;

@@ -17,10 +17,9 @@ pub async fn replay(requests: &[u8], answers: &[u8]) -> (Vec<u8>, Vec<u8>) {
         announce: "gate".to_owned(),
         ports: 1..=2,
         connections_max: 1,
-        tls: None,
-        broker_tls: None,
     };
     let route = Route {
+        tls: crate::GateTls::default(),
         epoch: Epoch(7),
         cluster: ClusterAccess::default(),
         until: Moment(u64::MAX),

@@ -4,7 +4,7 @@ use crate::brokers::Brokers;
 use crate::commits::Commits;
 use crate::fillers::FillerBudget;
 use crate::ids::{self, TopicIds};
-use crate::{KafkaGateOptions, Route};
+use crate::{GateTls, KafkaGateOptions, Route};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_gate::Counters;
@@ -35,7 +35,7 @@ pub(crate) enum Stage {
 
 pub(crate) struct Session {
     pub(crate) epoch: Epoch,
-    pub(crate) access: ClusterAccess,
+    access: Mutex<(Arc<ClusterAccess>, GateTls)>,
     pub(crate) options: Arc<KafkaGateOptions>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) cluster_id: String,
@@ -80,7 +80,7 @@ impl Session {
             commits,
             tags_producers: AtomicBool::new(route.tags_producers),
             epoch: route.epoch,
-            access: route.cluster,
+            access: Mutex::new((Arc::new(route.cluster), route.tls)),
             cluster_id: ids::cluster_id(&options.group),
             brokers: Mutex::new(Brokers::new(options.ports.len())),
             options,
@@ -109,12 +109,21 @@ impl Session {
         self.tags_producers.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn access(&self) -> Arc<ClusterAccess> {
+        self.access.lock().0.clone()
+    }
+
+    pub(crate) fn tls(&self) -> GateTls {
+        self.access.lock().1.clone()
+    }
+
     pub(crate) fn stage(&self) -> Stage {
         *self.stage.borrow()
     }
 
     /// Lets requests pass until the end of a new lease.
     pub(crate) fn renew(&self, route: &Route) {
+        *self.access.lock() = (Arc::new(route.cluster.clone()), route.tls.clone());
         self.tags_producers.store(route.tags_producers, Ordering::Relaxed);
         self.until_us.store(route.until.0, Ordering::SeqCst);
         self.turn_to(Stage::Serving);
@@ -184,7 +193,7 @@ impl Session {
     /// Asks the cluster as the node's own user. If that fails, the gate learns the same later from the
     /// answers to clients.
     async fn look_up(&self, wanted: TopicSelection<'_>) {
-        let Ok(cluster) = Cluster::new(self.access.clone()) else { return };
+        let Ok(cluster) = Cluster::new(ClusterAccess::clone(&self.access())) else { return };
         let Ok(Ok(topology)) = timeout(LOOK_UP_WITHIN, cluster.topology(wanted)).await else { return };
         self.brokers.lock().replace(topology.brokers.into_iter().map(|(id, b)| (id, b.address)).collect());
         let mut ids = self.topic_ids.lock();

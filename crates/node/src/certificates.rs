@@ -24,7 +24,7 @@ pub(crate) async fn follow(config: Arc<NodeConfig>, neighbours: Arc<Neighbours>)
         let Ok(read) = blocking(move || files.read()).await else { return };
         let taken = read.and_then(|pems| {
             if in_use.as_ref() != Some(&pems) {
-                tls.present.replace(&tls_of_node(&pems, config.node.id, &tls.names)?);
+                tls.present.replace(&tls_of_node(&pems, tls.node, &tls.names)?);
                 tracing::info!(ends_at = %tls.present.ends_at(), "the certificates are in use");
                 in_use = Some(pems);
             }

@@ -14,6 +14,8 @@ use std::time::Duration;
 /// The connections of this node.
 pub(crate) struct Dialer {
     pub(crate) tls: Option<TlsSection>,
+    /// A founding node succeeds no other, whatever its id is.
+    pub(crate) founding: Vec<NodeId>,
     /// Knows which node has an address. Raft itself names the node, and so starts without this.
     pub(crate) consensus: Option<Consensus>,
 }
@@ -37,6 +39,7 @@ impl Dial for Dialer {
             return Plain.dial(node, address, within);
         };
         let (node, address) = (node.or_else(|| self.node_at(address)), address.to_owned());
+        let node = node.map(|node| if self.founding.contains(&node) { node } else { node.original() });
         Box::pin(async move {
             let node =
                 node.ok_or_else(|| io::Error::other(format!("no node of the cluster is at {address}")))?;

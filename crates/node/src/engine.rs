@@ -12,6 +12,7 @@ use crate::observe::{
     ActiveClusters, ClusterView, Neighbours, News, Observer, ProbeRequests, report_to_leader,
 };
 use crate::peers::Peers;
+use crate::reload::LatestConfig;
 use crate::site::{Gates, SiteDependencies, SiteServices};
 use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_config::{LeaderPlacement, NodeConfig};
@@ -64,18 +65,26 @@ impl Engine {
     /// Starts everything except the gates, even if the configuration has some. Replicas read tails at
     /// `announce`, where [`Engine::tails`] must answer.
     pub fn start(config: NodeConfig, consensus: Consensus, peers: Peers, announce: (String, u16)) -> Engine {
-        Engine::with_gates(&Arc::new(config), consensus, peers, announce, Gates::default(), None)
+        Engine::with_gates(
+            &watch::channel(Arc::new(config)).1,
+            consensus,
+            peers,
+            announce,
+            Gates::default(),
+            None,
+        )
     }
 
     /// The probers run on the threads of `probes`, if there is one.
     pub(crate) fn with_gates(
-        config: &Arc<NodeConfig>,
+        latest: &LatestConfig,
         consensus: Consensus,
         peers: Peers,
         announce: (String, u16),
         gates: Gates,
         probes: Option<&Handle>,
     ) -> Engine {
+        let config = latest.borrow().clone();
         let me = config.node.id;
         let times = SafetyTimes::of(config.cluster.timings.lease_ttl);
         let mut cluster_view = ClusterView::new(me, times);
@@ -83,12 +92,12 @@ impl Engine {
         let cluster_view = Arc::new(cluster_view);
         let news = Arc::new(News::default());
         let peers = Arc::new(peers);
-        let access = config.clone();
-        let links = Links::new(move |group| access_for(&access.redis, group));
+        let access = latest.clone();
+        let links = Links::new(move |group| access_for(&access.borrow().redis, group));
         let (stop, stopping) = watch::channel(false);
         let services = SiteServices::new(SiteDependencies {
             me,
-            config: config.clone(),
+            latest: latest.clone(),
             consensus: consensus.clone(),
             links: links.clone(),
             cluster_view: cluster_view.clone(),
@@ -98,7 +107,7 @@ impl Engine {
             gates,
         });
         let neighbours = Arc::new(Neighbours::new(config.clone()));
-        let recovery = Arc::new(Recovery::new(config.clone(), consensus.clone(), neighbours.clone()));
+        let recovery = Arc::new(Recovery::new(latest.clone(), consensus.clone(), neighbours.clone()));
         let api =
             Arc::new(Api::new(services.clone(), neighbours.clone(), recovery.clone(), stopping.clone()));
         let executor = ActionExecutor::new(links.clone());
@@ -107,7 +116,7 @@ impl Engine {
             site: config.node.site.clone(),
             consensus: consensus.clone(),
             links,
-            kafka: config.kafka.clone(),
+            config: latest.clone(),
             cluster_view: cluster_view.clone(),
             news: news.clone(),
             probe_requests: probe_requests.clone(),

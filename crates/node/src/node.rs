@@ -1,19 +1,20 @@
 //! A node as a whole: how it starts, and how it stops.
 //!
-//! Every primary goes on serving when a node stops. First the node transfers leadership, so that another one
-//! continues to plan. Then its streams end, then its services, then consensus.
+//! Every primary goes on serving when a node stops. First the node drains: its gates finish their requests, and other
+//! nodes take over its leadership, its witnesses and its remote copies. Then consensus ends, and then its services.
 
 use crate::api::Audience;
 use crate::dial::Dialer;
 use crate::engine::{Engine, consensus_config};
 use crate::lead::stray_writers;
 use crate::peers::Peers;
+use crate::reload::Reloader;
 use crate::site::Gates;
 use crate::site::hooks;
 use crate::{api, certificates, open_files, telemetry};
 use futures::future::{self, FutureExt};
 use primacy_config::NodeConfig;
-use primacy_consensus::{Consensus, Grpc};
+use primacy_consensus::{Consensus, Grpc, HaltReason};
 use primacy_core::NodeId;
 use primacy_redis::TailServer;
 use primacy_runtime::{Task, spawn, timeout, watch};
@@ -51,7 +52,7 @@ pub enum StartError {
 pub enum RunError {
     /// The node no longer takes part in the cluster.
     #[error(transparent)]
-    Halted(#[from] primacy_consensus::HaltReason),
+    Halted(#[from] HaltReason),
     /// A service ended.
     #[error("the {service} service ended: {reason}")]
     Service {
@@ -60,6 +61,23 @@ pub enum RunError {
         /// The reason.
         reason: String,
     },
+}
+
+impl StartError {
+    /// Whether the cluster knows this node with another data directory.
+    pub fn is_known_elsewhere(&self) -> bool {
+        matches!(
+            self,
+            Self::Consensus(primacy_consensus::StartError::Halted(HaltReason::KnownElsewhere { .. }))
+        )
+    }
+}
+
+impl RunError {
+    /// As [`StartError::is_known_elsewhere`].
+    pub fn is_known_elsewhere(&self) -> bool {
+        matches!(self, Self::Halted(HaltReason::KnownElsewhere { .. }))
+    }
 }
 
 /// A running node. [`Node::run_until`] ends it in order; dropping it ends it at once.
@@ -77,7 +95,7 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`] names the key and the remedy.
-    pub async fn start(config: NodeConfig) -> Result<Node, StartError> {
+    pub async fn start(config: NodeConfig) -> Result<(Node, Reloader), StartError> {
         telemetry::metrics();
         open_files::permit(&config.gates);
         let config = Arc::new(config);
@@ -87,17 +105,17 @@ impl Node {
         let sentinel = listen_if("node.sentinel", config.node.sentinel).await?;
         let tails = listen("node.witness", witness_address(&config)).await?;
         let announce = announce(&config, &tails);
-        let gates = Gates::open(&config).await.map_err(|(address, error)| StartError::Listen {
-            key: "gate.listen",
-            address,
-            error,
-        })?;
-        let dialer = |consensus| Arc::new(Dialer { tls: config.tls.clone(), consensus });
+        let gates = Gates::default();
+        gates.replace(&config).await?;
+        let (latest, of_latest) = watch::channel(config.clone());
+        let founding = || config.founding_sites().into_keys().collect();
+        let dialer =
+            |consensus| Arc::new(Dialer { tls: config.tls.clone(), founding: founding(), consensus });
         let consensus =
             Consensus::start_over(consensus_config(&config), Arc::new(Grpc(dialer(None)))).await?;
         let peers = Peers::over(dialer(Some(consensus.clone())));
         let mut engine = Engine::with_gates(
-            &config,
+            &of_latest,
             consensus.clone(),
             peers,
             announce,
@@ -106,6 +124,7 @@ impl Node {
         );
         let (api, stopping) = (engine.api.clone(), engine.stopping.clone());
         let (site, neighbours) = (engine.services.clone(), engine.neighbours.clone());
+        let reloader = Reloader { services: site.clone(), neighbours: neighbours.clone(), latest };
         let (health, health_service) = tonic_health::server::health_reporter();
         let tail_server = engine.tails().clone();
         engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
@@ -136,10 +155,10 @@ impl Node {
         }
         let me = config.node.id;
         info!(node = me.0, site = %config.node.site, listen = %config.node.listen, "node started");
-        Ok(Node { me, consensus, services, engine })
+        Ok((Node { me, consensus, services, engine }, reloader))
     }
 
-    /// Runs until `shutdown` is done, then transfers leadership and stops. Every primary goes on serving.
+    /// Runs until `shutdown` is done, then drains and stops. Every primary goes on serving.
     ///
     /// # Errors
     /// [`RunError`] if the node ended by itself before.
@@ -166,6 +185,10 @@ impl Node {
                 Err(RunError::Service { service, reason: panicked.to_string() })
             }
         };
+        if result.is_ok() {
+            info!(node = self.me.0, "node drains");
+            self.engine.services.drain().await;
+        }
         self.stop().await;
         result
     }
@@ -189,7 +212,7 @@ impl Node {
     }
 }
 
-async fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
+pub(crate) async fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
     TcpListener::bind(address).await.map_err(|error| StartError::Listen { key, address, error })
 }
 

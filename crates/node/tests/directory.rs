@@ -19,7 +19,7 @@ async fn the_directory_port_answers_reads_and_offers_no_admin_service() {
          directory = \"127.0.0.1:{directory}\"\n[cluster]\nname = \"alone\"\n\
          [[cluster.peer]]\nid = 1\nsite = \"east\"\naddress = \"127.0.0.1:{listen}\"\n"
     );
-    let node = Node::start(NodeConfig::parse(&text, dir.path()).unwrap()).await.unwrap();
+    let node = Node::start(NodeConfig::parse(&text, dir.path()).unwrap()).await.unwrap().0;
     let dial =
         async |port: u16| Endpoint::from_shared(format!("http://127.0.0.1:{port}")).unwrap().connect().await;
     let channel = dial(directory).await.unwrap();

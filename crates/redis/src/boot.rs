@@ -11,7 +11,7 @@
 pub(crate) mod faults;
 pub(crate) mod files;
 
-use crate::probe::{Claim, age_of, runs_here};
+use crate::probe::{Claim, age_of, is_here, runs_here};
 use crate::users::{User, hash};
 use crate::{Link, info, sentinels};
 use faults::{Logins, is_nowhere};
@@ -108,7 +108,12 @@ pub(crate) async fn load(server: &info::Server, address: &Address) -> Result<(Fi
     let path = PathBuf::from(&server.config_file);
     let loaded = primacy_runtime::blocking(move || {
         if !runs_here(&claim) {
-            return Err(format!("its configuration {} is on another host", path.display()));
+            let place = if is_here(&claim.address) {
+                "in another container: the server does not run in the PID namespace of the node"
+            } else {
+                "on another host, or in another container"
+            };
+            return Err(format!("its configuration {} is {place}", path.display()));
         }
         let runs_for = age_of(claim.pid).unwrap_or(Duration::MAX);
         let older = Cell::new(true);

@@ -17,6 +17,7 @@ mod files;
 mod format_1;
 mod log;
 mod open;
+mod owner;
 #[cfg(test)]
 mod power_cut;
 mod proposal;
@@ -30,6 +31,7 @@ pub use disk::{Disk, DiskReader, Found, MountedDisk, SnapshotDisk, Wait, open_on
 pub use error::StorageError;
 pub use log::{LogReader, LogStore};
 pub use open::{Store, open};
+pub use owner::{node_of, renumber};
 pub use proposal::{EncodedCommand, Proposal};
 pub use record::read_as_every_record;
 pub use seam::{SeamInstant, SeamRng, SeamRuntime, SeamWatch, SeamWatchReceiver, SeamWatchSender};

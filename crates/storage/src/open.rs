@@ -32,7 +32,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const IDENTITY_KEY: &[u8] = b"identity";
+pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
 /// An open data directory.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub(crate) struct OpenDirectory {
     pub(crate) loaded: CheckedLog,
     pub(crate) snapshots: SnapshotStore,
     store_id: u64,
-    fresh: bool,
+    pub(crate) fresh: bool,
 }
 
 /// Opens a directory that this process has locked.
@@ -111,7 +111,7 @@ pub(crate) fn open_locked(
 /// The paths in a data directory.
 pub(crate) struct Paths {
     dir: PathBuf,
-    lock: PathBuf,
+    pub(crate) lock: PathBuf,
     pub(crate) log: PathBuf,
     pub(crate) identity: PathBuf,
     watermark: PathBuf,

@@ -23,7 +23,6 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
         json(&cli, &format!("init --scenario {scenario} {SITES} --dir {}", dir.path().display()))
             .await
             .unwrap();
-        std::fs::write(dir.path().join("west/redis.password"), "secret").unwrap();
         let (file, node) =
             (dir.path().join("groups.toml"), NodeConfig::load(&dir.path().join("west/node.toml")).unwrap());
         let groups = GroupsFile::load(&file).unwrap();

@@ -24,7 +24,7 @@ enum Who {
 
 /// The least caller of each route.
 const ROUTES: [(Who, &str); 5] = [
-    (Who::Plain, "/primary/{group} /standby/{group} /healthz /readyz"),
+    (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /healthz /readyz"),
     (
         Who::Viewer,
         "/metrics /v1/status Directory/GetPrimary Directory/ListGroups Directory/Watch Admin/History Admin/Status \

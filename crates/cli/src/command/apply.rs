@@ -2,9 +2,10 @@ use super::{Ask, Emergency, failure_of, invalid_file, requested_by};
 use crate::exit::Failure;
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
+use primacy_client::Client;
 use primacy_config::{FileSettings, GroupsFile};
 use primacy_wire::v1;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Makes the cluster's groups equal to a file, and prints what changes
 ///
@@ -37,16 +38,29 @@ pub(crate) struct ApplyArgs {
 }
 
 pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
-    let (groups, settings) =
-        GroupsFile::load_all(&args.file).map_err(|problems| invalid_file(&args.file, &problems))?;
-    let request = v1::ApplyGroupsRequest {
-        groups: groups.iter().map(v1::GroupSpec::from).collect(),
-        prune: args.prune,
-        dry_run: args.dry_run,
-        requested_by: requested_by(),
-    };
-    let admin = ask.client_in(&args.emergency)?.admin();
-    let change = async |dry_run| match settings_request(&settings, args.prune, dry_run) {
+    let (answer, lines) =
+        apply(&args.file, args.prune, args.dry_run, &ask.client_in(&args.emergency)?).await?;
+    let report = ApplyReport { settings: lines, ..ApplyReport::new(answer, args.dry_run) };
+    if ask.screen.json() {
+        ask.screen.object(&report)?;
+    } else if report.problems.is_empty() {
+        ask.screen.write(&report.text(ask.screen))?;
+    }
+    refuse_problems(&args.file, &report)
+}
+
+/// Returns the changes of the groups, and those of the settings.
+pub(super) async fn apply(
+    file: &Path,
+    prune: bool,
+    dry_run: bool,
+    client: &Client,
+) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
+    let (groups, settings) = GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
+    let groups = groups.iter().map(v1::GroupSpec::from).collect();
+    let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
+    let admin = client.admin();
+    let change = async |dry_run| match settings_request(&settings, prune, dry_run) {
         Some(request) => admin
             .change_settings(request)
             .await
@@ -56,24 +70,21 @@ pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
     };
     // The settings are checked before anything changes. They change first, because `approvals = 2` protects them.
     let mut lines = change(true).await?;
-    if !lines.is_empty() && !args.dry_run {
+    if !lines.is_empty() && !dry_run {
         let checked = admin.apply_groups(v1::ApplyGroupsRequest { dry_run: true, ..request.clone() }).await;
         if checked.map_err(|error| failure_of(&error))?.problems.is_empty() {
             lines = change(false).await?;
         }
     }
-    let answer = admin.apply_groups(request).await.map_err(|error| failure_of(&error))?;
-    let report = ApplyReport { settings: lines, ..ApplyReport::new(answer, args.dry_run) };
-    if ask.screen.json() {
-        ask.screen.object(&report)?;
-    } else if report.problems.is_empty() {
-        ask.screen.write(&report.text(ask.screen))?;
-    }
+    Ok((admin.apply_groups(request).await.map_err(|error| failure_of(&error))?, lines))
+}
+
+pub(super) fn refuse_problems(file: &Path, report: &ApplyReport) -> Result<(), Failure> {
     if report.problems.is_empty() {
         return Ok(());
     }
     let list = problems_text(&report.problems);
-    Err(Failure::usage(format!("{} cannot be applied; nothing was changed\n{list}", args.file.display())))
+    Err(Failure::usage(format!("{} cannot be applied; nothing was changed\n{list}", file.display())))
 }
 
 /// None if the file says nothing about the settings.

@@ -6,8 +6,10 @@ use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use primacy_client::{Builder, Client, ClientError};
 use primacy_config::{NodeConfig, Secret, TlsFiles};
+use primacy_core::SiteName;
 use primacy_tls::Pems;
 use primacy_wire::{WireError, v1};
+use std::path::PathBuf;
 use std::time::Duration;
 use tonic::Code;
 
@@ -26,26 +28,25 @@ pub(super) struct Login {
     endpoints: Vec<String>,
     pems: Option<Pems>,
     token: Option<Secret>,
+    /// The site of the node whose key is used.
+    pub(super) site: Option<SiteName>,
 }
 
 impl Login {
     fn of(global: &Global) -> Result<Login, Failure> {
-        let (endpoints, files) = match &global.as_node {
-            None => (global.endpoints.clone(), files(global)?),
-            Some(path) => {
-                let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
-                (vec![config.node.advertise], config.tls.map(|tls| TlsFiles { crl: None, ..tls.files }))
-            }
-        };
-        let pems = files
-            .map(|files| files.read())
-            .transpose()
-            .map_err(|e| Failure::usage(e.reason).remedy(e.remedy))?;
-        let token = global.token_file.as_ref().filter(|_| global.as_node.is_none());
-        let token = token
-            .map(|file| Secret::load(file).map_err(|problems| invalid_file(file, &problems)))
-            .transpose()?;
-        Ok(Login { endpoints, pems, token })
+        if let Some(path) = &global.as_node {
+            let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
+            return Login::as_node(&config, vec![config.node.advertise.clone()]);
+        }
+        let pems = read(files(global)?)?;
+        let load = |file: &PathBuf| Secret::load(file).map_err(|problems| invalid_file(file, &problems));
+        let token = global.token_file.as_ref().map(load).transpose()?;
+        Ok(Login { endpoints: global.endpoints.clone(), pems, token, site: None })
+    }
+
+    fn as_node(config: &NodeConfig, endpoints: Vec<String>) -> Result<Login, Failure> {
+        let pems = read(config.tls.as_ref().map(|tls| TlsFiles { crl: None, ..tls.files.clone() }))?;
+        Ok(Login { endpoints, pems, token: None, site: Some(config.node.site.clone()) })
     }
 
     fn builder(&self, endpoints: &[String], timeout: Duration) -> Builder {
@@ -57,6 +58,27 @@ impl Login {
         }
         self.token.iter().fold(builder, |builder, token| builder.token(token.expose()))
     }
+}
+
+/// A client with the key of a node. It asks the other founding nodes first, because this one may be no member yet.
+pub(super) fn client_of_node(config: &NodeConfig, timeout: Duration) -> Result<Client, Failure> {
+    let own = &config.node.advertise;
+    let others = config.cluster.peers.iter().map(|peer| &peer.address).filter(|address| *address != own);
+    client_at(config, others.chain([own]).cloned().collect(), timeout)
+}
+
+/// The same for these nodes.
+pub(super) fn client_at(
+    config: &NodeConfig,
+    endpoints: Vec<String>,
+    timeout: Duration,
+) -> Result<Client, Failure> {
+    let login = Login::as_node(config, endpoints)?;
+    login.builder(&login.endpoints, timeout).build().map_err(|error| failure_of(&error))
+}
+
+fn read(files: Option<TlsFiles>) -> Result<Option<Pems>, Failure> {
+    files.map(|files| files.read()).transpose().map_err(|e| Failure::usage(e.reason).remedy(e.remedy))
 }
 
 pub(super) fn files(global: &Global) -> Result<Option<TlsFiles>, Failure> {

@@ -207,7 +207,7 @@ fn read(file: &Path) -> Result<String, Failure> {
 }
 
 /// Replaces a file in one step, and keeps its owner: a node may read it at any time, as another user.
-fn write(file: &Path, text: &str, mode: u32) -> Result<String, Failure> {
+pub(super) fn write(file: &Path, text: &str, mode: u32) -> Result<String, Failure> {
     let new = file.with_added_extension(format!("{}.new", std::process::id()));
     let written =
         OpenOptions::new().write(true).create_new(true).mode(mode).open(&new).and_then(|mut opened| {

@@ -1,5 +1,7 @@
 use super::{Ask, failure_of};
+use crate::args::Global;
 use crate::exit::Failure;
+use crate::screen::Screen;
 use crate::screen::units::{bytes, count};
 use crate::show::cluster::{ClusterReport, SnapshotReport};
 use clap::{Args, Subcommand};
@@ -12,9 +14,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// Manages the coordinator nodes: status, add, promote, remove, transfer, snapshot
+/// Manages the coordinator nodes: status, add, promote, remove, rejoin, transfer, snapshot
 #[derive(Debug, Subcommand)]
-#[command(after_long_help = "To replace a lost node, under a new id:
+#[command(after_long_help = "If a node has lost its data directory, on its host:
+  primacy cluster rejoin -c node.toml
+
+To replace a lost node by another host, under a new id:
   1. start it: primacy serve -c node.toml, with id = 4, an empty data_dir and the founding [[cluster.peer]] list
   2. primacy cluster add 4 --site west --address 10.0.2.9:7101
   3. primacy cluster promote 4
@@ -24,6 +29,7 @@ pub(crate) enum ClusterCommand {
     Add(AddArgs),
     Promote(PromoteArgs),
     Remove(RemoveArgs),
+    Rejoin(super::rejoin::RejoinArgs),
     Transfer(TransferArgs),
     Snapshot(SnapshotArgs),
 }
@@ -81,11 +87,17 @@ pub(crate) struct TransferArgs {
 #[derive(Debug, Args)]
 pub(crate) struct SnapshotArgs {}
 
-pub(crate) async fn run(command: ClusterCommand, ask: &Ask) -> Result<(), Failure> {
+pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
+    if let ClusterCommand::Rejoin(args) = &command {
+        return super::rejoin::run(args, global.timeout, screen).await;
+    }
+    let ask = &Ask::new(global, screen)?;
     let admin = ask.client.admin();
     let removes = matches!(command, ClusterCommand::Remove(_));
     let answer = match command {
-        ClusterCommand::Status(StatusArgs {}) => admin.cluster_status(v1::ClusterStatusRequest {}).await,
+        ClusterCommand::Status(StatusArgs {}) | ClusterCommand::Rejoin(_) => {
+            admin.cluster_status(v1::ClusterStatusRequest {}).await
+        }
         ClusterCommand::Add(AddArgs { id, site, address }) => {
             admin.add_node(v1::AddNodeRequest { id, site, address }).await
         }

@@ -64,7 +64,7 @@ const DOWN_AFTER_MS_USUAL: u64 = 5_000;
 const STEPS: &str = "\
 # The move from Redis Sentinel. The servers go on serving, and clients need no change.
 #
-# 1. Start a node on each of three hosts, still without `sentinel` in node.toml: deploy/manual/install.md
+# 1. Start a node on each of three hosts, still without `sentinel` in node.toml: deploy/manual/install-by-hand.md
 #    Each `site` below must be that of a node. In one data centre, each host is a site of its own.
 # 2. On the host of each server: primacy adopt GROUP --dry-run. Change the files as it says.
 # 3. Stop all Sentinels but one: systemctl disable --now redis-sentinel

@@ -1,3 +1,5 @@
+mod hosts;
+
 use crate::args::duration;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -12,16 +14,18 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Writes groups.toml, and a node.toml for each site, with the reason for each choice
+/// Writes a directory for each host, with its configuration, certificates and passwords
 ///
-/// Choose a scenario, or give your objectives. The command says what they cost, and refuses those that no setting meets.
+/// By default the sites get one Redis group that loses no acknowledged write. Or choose a scenario, or give your
+/// objectives. The command says what they cost, and refuses those that no setting meets.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
+  primacy init --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1
   primacy init --scenario trading --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1
   primacy init --rto 10s --rpo 1s --rtt 40ms --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1")]
 pub(crate) struct InitArgs {
     /// A typical use
-    #[arg(long, value_name = "NAME", required_unless_present = "rto", conflicts_with_all = ["rto", "rpo"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["rto", "rpo"])]
     scenario: Option<Scenario>,
 
     /// Three sites or more, the main one first, each with the host of its node and servers
@@ -43,6 +47,14 @@ pub(crate) struct InitArgs {
     /// Where the files go
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
+
+    /// Create no certificates; every program that reaches a node can then do everything
+    #[arg(long)]
+    no_tls: bool,
+
+    /// Do nothing if the files exist already
+    #[arg(long)]
+    keep: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -71,6 +83,11 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
         return Err(Failure::usage("a majority must survive the loss of a site")
             .remedy("name three different sites or more, each with its own host"));
     }
+    if names.iter().any(|name| name.as_str() == "admin") {
+        return Err(
+            Failure::usage("the directory admin is for the authority").remedy("give that site another name")
+        );
+    }
     let (word, profile) = match args.rtt.as_millis() {
         0..=5 => ("lan", Profile::Lan),
         6..=50 => ("continent", Profile::Continent),
@@ -83,28 +100,21 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
     };
     let groups = args.groups();
     let mut lines = args.costs(&groups, &Timings::of(profile))?;
-    let nodes = args.sites.iter().zip(1..).map(|((site, at), id)| {
-        (args.dir.join(site.as_str()).join("node.toml"), args.node(id, site, at, word))
-    });
-    let files: Vec<(PathBuf, String)> =
-        [(args.dir.join("groups.toml"), groups)].into_iter().chain(nodes).collect();
-    if let Some((file, _)) = files.iter().find(|(file, _)| file.exists()) {
-        return Err(
-            Failure::usage(format!("{} exists", file.display())).remedy("name another directory: --dir")
-        );
+    let files = hosts::files(args, &groups, word)?;
+    let existing: Vec<_> =
+        files.iter().map(|file| args.dir.join(&file.path)).filter(|path| path.exists()).collect();
+    match existing.first() {
+        None => lines.extend(hosts::write(&args.dir, &files)?),
+        Some(_) if args.keep && existing.len() == files.len() => {
+            lines = vec!["the files exist, and stay as they are".to_owned()];
+        }
+        Some(path) => {
+            return Err(
+                Failure::usage(format!("{} exists", path.display())).remedy("name another directory: --dir")
+            );
+        }
     }
-    for (file, text) in &files {
-        let written =
-            file.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(file, text));
-        written.map_err(|error| {
-            Failure::failed(format!("{} cannot be written: {error}", file.display()))
-                .remedy("name another directory: --dir")
-        })?;
-        lines.push(format!("wrote {}", file.display()));
-    }
-    lines.push(
-        "Next: put redis.password beside each node.toml, and go on with deploy/manual/install.md".to_owned(),
-    );
+    lines.push("Next, on each host: install the package, copy the directory of its site there, and run its `setup` as root".to_owned());
     ChangedReport { changes: lines, token: None }.show(screen)
 }
 
@@ -112,9 +122,8 @@ impl InitArgs {
     fn groups(&self) -> String {
         let (name, seconds, rpo) = match self.scenario {
             Some(Scenario::Trading) => ("orders", 10, Rpo::Bytes(0)),
-            Some(Scenario::Recommendation | Scenario::ModelServing) | None => {
-                ("features", 10, Rpo::Ms(1_000))
-            }
+            Some(Scenario::Recommendation | Scenario::ModelServing) => ("features", 10, Rpo::Ms(1_000)),
+            None => ("features", 10, Rpo::Bytes(0)),
             Some(Scenario::SmartCity) => ("devices", 30, Rpo::Ms(5_000)),
         };
         let (rto, rpo) = (
@@ -154,8 +163,13 @@ impl InitArgs {
             ),
             Some(Scenario::Trading | Scenario::Recommendation) | None => String::new(),
         };
+        let grant = if self.no_tls {
+            ""
+        } else {
+            "\n# The certificate in admin/.\n[[grant]]\nidentity = \"admin\"\nrole     = \"admin\"\n"
+        };
         format!(
-            "{redis}{more}\n# Practise once a month, in a quiet hour.\n[[drill]]\ngroups = [\"*\"]\nevery  = \"30d\"\nwindow = \"Sun 03:00-05:00 UTC\"\n"
+            "{redis}{more}{grant}\n# Practise once a month, in a quiet hour.\n[[drill]]\ngroups = [\"*\"]\nevery  = \"30d\"\nwindow = \"Sun 03:00-05:00 UTC\"\n"
         )
     }
 
@@ -220,10 +234,19 @@ impl InitArgs {
             Some(Scenario::ModelServing) => gate("features", 6400) + &gate("model", 8400),
             Some(Scenario::Recommendation) | None => gate("features", 6400),
         };
+        let tls = if self.no_tls {
+            String::new()
+        } else {
+            format!(
+                "\n[tls]\nca_file   = \"certs/ca.crt\"\ncrl_file  = \"certs/ca.crl\"\ncert_file = \"certs/node-{id}.crt\"\n\
+                 key_file  = \"certs/node-{id}.key\"\n"
+            )
+        };
         format!(
             "[node]\nid        = {id}\nsite      = \"{site}\"\ndata_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
-             witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\n\n[cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
-             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{gates}",
+             witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\ngroups_file = \"groups.toml\"  # applied when it changes\n\n\
+             [cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
+             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{tls}{gates}",
             self.rtt.as_millis(),
             peers.collect::<Vec<_>>().concat()
         )

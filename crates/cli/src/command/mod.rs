@@ -19,9 +19,11 @@ pub(crate) mod history;
 pub(crate) mod import_sentinel;
 pub(crate) mod init;
 pub(crate) mod kafka;
+pub(crate) mod man;
 pub(crate) mod pause;
 pub(crate) mod primary;
 pub(crate) mod redis_conf;
+mod rejoin;
 pub(crate) mod release;
 pub(crate) mod report;
 pub(crate) mod resume;
@@ -43,7 +45,7 @@ use clap::Args;
 use primacy_config::Problems;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The reason of a request.
 #[derive(Clone, Debug, Args)]
@@ -99,14 +101,15 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Drill(args) => runs::drill(args, &ask()?).await,
         Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,
         Command::Return(args) => runs::bring_home(args, &ask()?).await,
+        Command::Man(args) => man::run(&args),
         Command::Init(args) => init::run(&args, screen),
         Command::Approve(args) => approve::run(args, &ask()?).await,
         Command::Audit(args) => audit::run(args, &ask()?).await,
         Command::Access(command) => access::run(command, &ask()?).await,
         Command::Cert(command) => cert::run(command, screen),
-        Command::RedisConf(args) => redis_conf::run(args, &ask()?).await,
+        Command::RedisConf(args) => redis_conf::run(args, global, screen).await,
         Command::ImportSentinel(args) => import_sentinel::run(args, global, screen).await,
-        Command::Cluster(command) => cluster::run(command, &ask()?).await,
+        Command::Cluster(command) => cluster::run(command, global, screen).await,
         Command::Kafka(command) => kafka::run(command, global, screen).await,
         Command::Demo(args) => demo::run(args, screen).await,
         // These connect to no node, and `run` has handled them before.
@@ -121,7 +124,10 @@ fn in_runtime(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Fai
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the runtime: {error}")))?;
-    runtime.block_on(work)
+    let result = runtime.block_on(work);
+    // The lookup of a name cannot be cancelled, and may hang for many seconds.
+    runtime.shutdown_timeout(Duration::from_secs(1));
+    result
 }
 
 /// The user who makes the request: `$USER@hostname`.

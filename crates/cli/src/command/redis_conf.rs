@@ -1,8 +1,10 @@
-use super::{Ask, failure_of, invalid_file, understood};
+use super::{Ask, cert, failure_of, invalid_file, understood};
+use crate::args::Global;
 use crate::exit::Failure;
+use crate::screen::Screen;
 use clap::{Args, ValueEnum};
-use primacy_config::{GroupsFile, NodeConfig, Secret};
-use primacy_core::{GroupName, GroupSpec, MemberName};
+use primacy_config::{Credentials, GroupsFile, NodeConfig, Secret};
+use primacy_core::{GroupSpec, MemberName, MemberSpec};
 use primacy_redis::{ConfSecrets, backup_user};
 use primacy_wire::{WireError, v1};
 use std::path::{Path, PathBuf};
@@ -20,17 +22,19 @@ use std::path::{Path, PathBuf};
   primacy redis-conf --group features --member east-a --backup-password-file backup.password
                                                                          with a user for redis-cli --rdb
   primacy redis-conf --group features --member east-a --only users       the lines for an aclfile
-  primacy redis-conf --group features --member east-a --systemd          the drop-in for the server's unit")]
+  primacy redis-conf --group features --member east-a --systemd -c node.toml
+                                                                         the drop-in for the server's unit
+  primacy redis-conf -c node.toml -f groups.toml --write primacy.conf    in a container without a shell")]
 pub(crate) struct RedisConfArgs {
-    /// The group
-    #[arg(long, value_name = "GROUP")]
-    group: String,
+    /// The group; by default the only Redis group of the file
+    #[arg(long, value_name = "GROUP", required_unless_present_any = ["file", "config"])]
+    group: Option<String>,
 
-    /// The member
-    #[arg(long, value_name = "MEMBER")]
-    member: String,
+    /// The member; by default the only one at the site of the node that --config names
+    #[arg(long, value_name = "MEMBER", required_unless_present = "config")]
+    member: Option<String>,
 
-    /// Read the group from this file instead of asking a node
+    /// Read the group from this file instead of asking a node; by default from the groups_file of --config
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -42,13 +46,21 @@ pub(crate) struct RedisConfArgs {
     #[arg(long, value_name = "FILE")]
     backup_password_file: Option<PathBuf>,
 
+    /// Add `requirepass` for applications, with the password in this file
+    #[arg(long, value_name = "FILE")]
+    app_password_file: Option<PathBuf>,
+
+    /// Write to this file instead of printing; only its owner and its group may read it
+    #[arg(long, value_name = "FILE")]
+    write: Option<PathBuf>,
+
     /// For a server with an aclfile: print only the lines for redis.conf, or only those for the aclfile
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
 
     /// Print a drop-in for the systemd unit of the server instead; it moves the primary away before the
     /// server stops
-    #[arg(long, conflicts_with_all = ["config", "backup_password_file", "only"])]
+    #[arg(long, conflicts_with_all = ["backup_password_file", "app_password_file", "only"])]
     systemd: bool,
 }
 
@@ -59,42 +71,114 @@ enum Part {
 }
 
 /// The user that Primacy logs in as, if no configuration names another.
-const USERNAME: &str = "primacy";
+pub(super) const USERNAME: &str = "primacy";
 
-pub(crate) async fn run(args: RedisConfArgs, ask: &Ask) -> Result<(), Failure> {
-    let spec = match &args.file {
-        Some(path) => from_file(path, &args.group)?,
-        None => from_cluster(&args.group, ask).await?,
-    };
-    let member: MemberName =
-        args.member.parse().map_err(|error| Failure::usage(format!("--member: {error}")))?;
-    if args.systemd {
-        if spec.member(&member).is_none() {
-            return Err(Failure::usage(format!("group {} has no member {member}", spec.name)));
+/// The node.toml of a package.
+const NODE_TOML: &str = "/etc/primacy/node.toml";
+
+pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let load = |path: &PathBuf| NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems));
+    let config = args.config.as_ref().map(load).transpose()?;
+    let file = args.file.as_ref().or(config.as_ref().and_then(|config| config.node.groups_file.as_ref()));
+    let spec = match (file, &args.group) {
+        (Some(path), group) => from_file(path, group.as_deref())?,
+        (None, Some(group)) => from_cluster(group, &Ask::new(global, screen)?).await?,
+        (None, None) => {
+            return Err(Failure::usage("no group is named").remedy("add --group, or -f groups.toml"));
         }
-        ask.screen.write(&drop_in(&spec.name, &member))?;
-        return Ok(());
+    };
+    let member = member_of(&spec, args.member.as_deref(), config.as_ref())?;
+    let text = if args.systemd {
+        drop_in(&spec, &member, args.config)?
+    } else {
+        lines(&args, &spec, &member, config.as_ref())?
+    };
+    match &args.write {
+        Some(file) => {
+            cert::write(file, &text, 0o640).map(drop).map_err(|e| e.remedy("name a file that you may write"))
+        }
+        None => Ok(screen.write(&text)?),
     }
-    let secrets = secrets(args.config.as_deref(), &spec.name)?;
-    let mut lines = primacy_redis::redis_conf(&spec, &member, &secrets)
+}
+
+fn member_of(
+    spec: &GroupSpec,
+    named: Option<&str>,
+    config: Option<&NodeConfig>,
+) -> Result<MemberName, Failure> {
+    if let Some(name) = named {
+        return name.parse().map_err(|error| Failure::usage(format!("--member: {error}")));
+    }
+    let is_beside = |member: &&MemberSpec| config.is_some_and(|config| config.node.site == member.site);
+    match spec.members.iter().filter(is_beside).collect::<Vec<_>>()[..] {
+        [member] => Ok(member.name.clone()),
+        ref all => {
+            Err(Failure::usage(format!("{} has {} members at the site of this node", spec.name, all.len()))
+                .remedy("name one: --member"))
+        }
+    }
+}
+
+fn lines(
+    args: &RedisConfArgs,
+    spec: &GroupSpec,
+    member: &MemberName,
+    config: Option<&NodeConfig>,
+) -> Result<String, Failure> {
+    let credentials = config.map(|config| config.redis.of(&spec.name));
+    let secrets = ConfSecrets {
+        username: credentials.and_then(|of| of.username.clone()).unwrap_or_else(|| USERNAME.to_owned()),
+        password: credentials.and_then(Credentials::passwords),
+    };
+    let mut lines = primacy_redis::redis_conf(spec, member, &secrets)
         .map_err(|error| Failure::usage(error.to_string()))?;
-    if let Some(path) = &args.backup_password_file {
-        let password = Secret::load(path).map_err(|problems| invalid_file(path, &problems))?;
+    let load = |path: &PathBuf| Secret::load(path).map_err(|problems| invalid_file(path, &problems));
+    if let Some(password) = args.backup_password_file.as_ref().map(load).transpose()? {
         lines.push_str(&backup_user(password.expose()));
     }
-    if let Some(part) = args.only {
-        // An aclfile takes no comments.
-        let belongs = |line: &&str| line.starts_with("user ") == (part == Part::Users);
-        lines = lines.split_inclusive('\n').filter(belongs).collect();
+    if let Some(password) = args.app_password_file.as_ref().map(load).transpose()? {
+        lines.push_str(&require_password(password.expose()));
     }
-    ask.screen.write(&lines)?;
-    Ok(())
+    // An aclfile takes no comments.
+    let belongs =
+        |line: &&str| args.only.is_none_or(|part| line.starts_with("user ") == (part == Part::Users));
+    Ok(lines.split_inclusive('\n').filter(belongs).collect())
+}
+
+/// The line that gives the user `default` a password.
+pub(super) fn require_password(password: &str) -> String {
+    format!(
+        "\n# The password of applications.\nrequirepass \"{}\"\n",
+        password.replace('\\', "\\\\").replace('"', "\\\"")
+    )
 }
 
 /// A server that stops saves its data first, however long that takes, and serves no client meanwhile. So the
 /// drop-in moves the primary away before.
-fn drop_in(group: &GroupName, member: &MemberName) -> String {
-    format!(
+fn drop_in(spec: &GroupSpec, member: &MemberName, config: Option<PathBuf>) -> Result<String, Failure> {
+    let group = &spec.name;
+    if spec.member(member).is_none() {
+        return Err(Failure::usage(format!("group {group} has no member {member}")));
+    }
+    let program = word(&std::env::current_exe()?);
+    let switchover = format!("{program} switchover {group} --from {member} --reason 'the server stops'");
+    let stop = match config.or_else(|| Some(PathBuf::from(NODE_TOML)).filter(|file| file.exists())) {
+        Some(config) => format!(
+            "# With the plus sign the command runs as root, and can read the key of the node.
+ExecStop=-+{switchover} --as-node {}",
+            word(&std::path::absolute(config)?)
+        ),
+        None => format!(
+            "ExecStop=-{switchover}
+# Debian's unit lets the service run no program but the server.
+ExecPaths={program}
+# Where no node runs on this host, name the nodes:
+# Environment=PRIMACY_ENDPOINTS=HOST:7101,HOST:7101
+# With [tls] the command needs the role operator. Print this file again with -c node.toml, or name a token:
+# Environment=PRIMACY_CA_FILE=/etc/redis/primacy-ca.crt PRIMACY_TOKEN_FILE=/etc/redis/primacy.token"
+        ),
+    };
+    Ok(format!(
         "# Primacy: group {group}, member {member}.
 # Save as /etc/systemd/system/redis-server.service.d/primacy.conf, then run `systemctl daemon-reload`.
 [Unit]
@@ -102,23 +186,36 @@ fn drop_in(group: &GroupName, member: &MemberName) -> String {
 After=primacy.service
 
 [Service]
-# Where no node runs on this host, name the nodes:
-# Environment=PRIMACY_ENDPOINTS=HOST:7101,HOST:7101
 ExecStop=
-ExecStop=-/usr/local/bin/primacy switchover {group} --from {member} --reason 'the server stops'
-# Debian's unit lets the service run no program but the server.
-ExecPaths=/usr/local/bin/primacy
+{stop}
 # The server saves its data then, and must not be killed while it does.
 TimeoutStopSec=infinity
 "
-    )
+    ))
 }
 
-fn from_file(path: &Path, group: &str) -> Result<GroupSpec, Failure> {
+/// A path as one word of a unit file. Other characters than the plain ones stand as their bytes.
+fn word(path: &Path) -> String {
+    let escaped = |byte: &u8| match byte {
+        b'%' => "%%".to_owned(),
+        b'/' | b'.' | b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(*byte).to_string(),
+        _ => format!("\\x{byte:02x}"),
+    };
+    path.as_os_str().as_encoded_bytes().iter().map(escaped).collect()
+}
+
+fn from_file(path: &Path, group: Option<&str>) -> Result<GroupSpec, Failure> {
     let groups = GroupsFile::load(path).map_err(|problems| invalid_file(path, &problems))?;
-    let known: Vec<&str> = groups.iter().map(|spec| spec.name.as_str()).collect();
-    let unknown = format!("{} has no group {group}; it has {}", path.display(), known.join(", "));
-    groups.into_iter().find(|spec| spec.name.as_str() == group).ok_or_else(|| Failure::usage(unknown))
+    let known = groups.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>().join(", ");
+    let is_meant = |spec: &&GroupSpec| group.map_or(spec.is_redis(), |group| spec.name.as_str() == group);
+    match (&groups.iter().filter(is_meant).collect::<Vec<_>>()[..], group) {
+        ([spec], _) => Ok((*spec).clone()),
+        (_, Some(group)) => {
+            Err(Failure::usage(format!("{} has no group {group}; it has {known}", path.display())))
+        }
+        (all, None) => Err(Failure::usage(format!("{} has {} Redis groups", path.display(), all.len()))
+            .remedy("name one: --group")),
+    }
 }
 
 async fn from_cluster(group: &str, ask: &Ask) -> Result<GroupSpec, Failure> {
@@ -126,16 +223,4 @@ async fn from_cluster(group: &str, ask: &Ask) -> Result<GroupSpec, Failure> {
     let answer = ask.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
     let spec = answer.groups.into_iter().find_map(|status| status.spec);
     understood(spec.ok_or_else(|| WireError::missing("groups.spec")).and_then(GroupSpec::try_from))
-}
-
-fn secrets(config: Option<&Path>, group: &GroupName) -> Result<ConfSecrets, Failure> {
-    let Some(path) = config else {
-        return Ok(ConfSecrets { username: USERNAME.to_owned(), password: None });
-    };
-    let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
-    let credentials = config.redis.of(group);
-    Ok(ConfSecrets {
-        username: credentials.username.clone().unwrap_or_else(|| USERNAME.to_owned()),
-        password: credentials.passwords(),
-    })
 }

@@ -1,17 +1,22 @@
-use super::invalid_file;
+mod groups_file;
+
+use super::{invalid_file, rejoin};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Format;
 use clap::Args;
-use primacy_config::NodeConfig;
-use primacy_node::Node;
+use primacy_config::{NodeConfig, OwnEntry, Rejoin};
 use primacy_node::telemetry::{LogFormat, init_logging};
+use primacy_node::{Node, Reloader};
+use sd_notify::NotifyState;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Runs a node
 ///
-/// On SIGTERM or SIGINT, the node transfers its leadership, leaves every primary serving, and exits with 0. A
+/// On SIGHUP, the node reloads its gates, credentials, webhooks and hooks. On SIGTERM or SIGINT, it lets the requests
+/// in its gates finish, hands over its leadership and its witnesses, leaves every primary serving, and exits with 0. A
 /// second signal stops it at once.
 #[derive(Debug, Args)]
 #[command(
@@ -19,37 +24,157 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 Examples:
   primacy check -c /etc/primacy/node.toml    validate first
-  primacy serve -c /etc/primacy/node.toml"
+  primacy serve -c /etc/primacy/node.toml
+  primacy serve -c node.toml --site north    with one file for all nodes"
 )]
 pub(crate) struct ServeArgs {
     /// The node's configuration
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
+
+    /// Replaces node.id, as PRIMACY_ID does
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+
+    /// Replaces node.site, as PRIMACY_SITE does
+    #[arg(long, value_name = "SITE")]
+    site: Option<String>,
+
+    /// Replaces node.advertise, as PRIMACY_ADVERTISE does
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise: Option<String>,
+}
+
+/// Why a node has ended.
+struct Ending {
+    failure: Failure,
+    is_known_elsewhere: bool,
+}
+
+impl From<Failure> for Ending {
+    fn from(failure: Failure) -> Ending {
+        Ending { failure, is_known_elsewhere: false }
+    }
 }
 
 pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure> {
-    let config = NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
+    let hang_up = listen(SignalKind::hangup())?;
+    let mut config = args.load()?;
     let format = match global.output {
         Format::Table | Format::Html => LogFormat::Text,
         Format::Json => LogFormat::Json,
     };
     let filter = (global.verbose > 0).then_some(if global.verbose == 1 { "debug,h2=info" } else { "trace" });
-    let _logging = init_logging(format, filter).map_err(|error| Failure::usage(error.to_string()))?;
+    let logging = init_logging(format, filter).map_err(|error| Failure::usage(error.to_string()))?;
+    log_warnings(&config);
+    let may_be_empty = rejoin::take_id(&mut config)?;
+    let Err(Ending { failure, is_known_elsewhere }) = serve(&args, &config, hang_up).await else {
+        return Ok(());
+    };
+    // A successor whose id was used before goes on to the next one.
+    let is_permitted = config.node.rejoin == Rejoin::Automatic || config.node.id != config.node.id.original();
+    if !is_known_elsewhere {
+        return Err(failure);
+    }
+    if !(is_permitted && may_be_empty) {
+        let (dir, file) = (config.node.data_dir.display(), args.config.display());
+        return Err(failure.remedy(format!(
+            "mount the node's own data directory at {dir}; or empty that, and run: primacy cluster rejoin -c {file}"
+        )));
+    }
+    rejoin::permit(&config)?;
+    tracing::warn!("{}; this node starts again to rejoin", failure.message);
+    drop(logging);
+    // A new process image has none of the ports and locks of this one.
+    Err(std::process::Command::new(std::env::current_exe()?).args(std::env::args_os().skip(1)).exec().into())
+}
+
+async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result<(), Ending> {
+    let mut stop = Stop::listen()?;
+    let (node, reloader) = Node::start(config.clone()).await.map_err(|error| Ending {
+        is_known_elsewhere: error.is_known_elsewhere(),
+        failure: Failure::failed(format!("the node cannot start: {error}")),
+    })?;
+    notify(NotifyState::Ready);
+    let mut stop_again = Stop::listen()?;
+    let beside = async move {
+        let groups = groups_file::follow(config, reloader.problems());
+        tokio::join!(reload(args, reloader, hang_up), groups, rejoin::join(config));
+        std::future::pending::<()>().await;
+    };
+    let asked = async move {
+        tokio::select! {
+            () = stop.asked() => notify(NotifyState::Stopping),
+            () = beside => {}
+        }
+    };
+    tokio::select! {
+        ended = Box::pin(node.run_until(asked)) => ended.map_err(|error| Ending {
+            is_known_elsewhere: error.is_known_elsewhere(),
+            failure: Failure::failed(format!("the node has ended: {error}")),
+        }),
+        () = async { stop_again.asked().await; stop_again.asked().await } => {
+            Err(Failure::failed("stopped at once by a second signal, without transferring leadership").into())
+        }
+    }
+}
+
+/// Reloads node.toml at each SIGHUP.
+async fn reload(args: &ServeArgs, mut reloader: Reloader, mut hang_up: Signal) {
+    let note_problem = reloader.problems();
+    while hang_up.recv().await.is_some() {
+        let outcome = match args.load() {
+            Ok(config) => {
+                log_warnings(&config);
+                reloader.reload(config).await
+            }
+            Err(failure) => Err(in_one_line(&failure)),
+        };
+        let problem = match outcome {
+            Ok(sections) => {
+                tracing::info!("node.toml is reloaded");
+                let sections = sections.join(" and ");
+                (!sections.is_empty())
+                    .then(|| format!("the change of {sections} in node.toml needs a restart"))
+            }
+            Err(why) => {
+                Some(format!("the reload is refused, and the node.toml from before stays in force: {why}"))
+            }
+        };
+        if let Some(problem) = &problem {
+            tracing::warn!("{problem}");
+        }
+        note_problem("node.toml", problem);
+    }
+}
+
+impl ServeArgs {
+    fn load(&self) -> Result<NodeConfig, Failure> {
+        let own =
+            OwnEntry { id: self.id.clone(), site: self.site.clone(), advertise: self.advertise.clone() };
+        NodeConfig::load_as(&self.config, own).map_err(|problems| invalid_file(&self.config, &problems))
+    }
+}
+
+fn log_warnings(config: &NodeConfig) {
     for warning in config.warnings.iter().chain(&config.openness()) {
         tracing::warn!(key = warning.key, remedy = warning.remedy, "{}", warning.reason);
     }
-    let mut stop = Stop::listen()?;
-    let node = Node::start(config)
-        .await
-        .map_err(|error| Failure::failed(format!("the node cannot start: {error}")))?;
-    let mut stop_again = Stop::listen()?;
-    let handover = node.run_until(async move { stop.asked().await });
-    tokio::select! {
-        ended = handover => ended.map_err(|error| Failure::failed(format!("the node has ended: {error}"))),
-        () = async { stop_again.asked().await; stop_again.asked().await } => {
-            Err(Failure::failed("stopped at once by a second signal, without transferring leadership"))
-        }
+}
+
+fn in_one_line(failure: &Failure) -> String {
+    failure.message.lines().map(str::trim).collect::<Vec<_>>().join("; ")
+}
+
+/// Tells systemd, if it has started this process.
+fn notify(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(false, &[state]) {
+        tracing::warn!(%error, "systemd cannot be told the state of this node");
     }
+}
+
+fn listen(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::failed(format!("cannot listen for signals: {error}")))
 }
 
 /// The signals that stop the node.
@@ -60,10 +185,7 @@ struct Stop {
 
 impl Stop {
     fn listen() -> Result<Self, Failure> {
-        let on = |kind| {
-            signal(kind).map_err(|error| Failure::failed(format!("cannot listen for signals: {error}")))
-        };
-        Ok(Stop { terminate: on(SignalKind::terminate())?, interrupt: on(SignalKind::interrupt())? })
+        Ok(Stop { terminate: listen(SignalKind::terminate())?, interrupt: listen(SignalKind::interrupt())? })
     }
 
     async fn asked(&mut self) {

@@ -32,6 +32,10 @@ pub(crate) struct SwitchoverArgs {
     #[arg(long, value_name = "MEMBER")]
     from: Option<String>,
 
+    /// Move the group only if its primary is at the site of the node that --as-node names
+    #[arg(long, conflicts_with = "from")]
+    from_node: bool,
+
     /// Accept what clients of a Kafka group would find changed; the check `differences` names it
     #[arg(long)]
     allow_differences: bool,
@@ -45,14 +49,24 @@ pub(crate) struct SwitchoverArgs {
 }
 
 pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
-    if let Some(from) = &args.from {
+    let no_node =
+        || Failure::usage("--from-node needs a node").remedy("add --as-node /etc/primacy/node.toml");
+    let site = args
+        .from_node
+        .then(|| ask.login.site.as_ref().map(ToString::to_string).ok_or_else(no_node))
+        .transpose()?;
+    if let Some(from) = args.from.as_ref().or(site.as_ref()) {
         let answer = ask.client.get_primary(&args.group, Consistency::Linearizable).await;
-        let primary = answer.map_err(|error| failure_of(&error))?.member;
-        if primary.as_ref() != Some(from) {
+        let primary = answer.map_err(|error| failure_of(&error))?;
+        let (found, prefix) =
+            if site.is_some() { (&primary.site, "a member at ") } else { (&primary.member, "") };
+        if found.as_ref() != Some(from) {
             if !ask.screen.json() {
-                let primary = primary.as_deref().unwrap_or("no member");
-                let line =
-                    format!("{primary} is the primary of {}, not {from}: nothing is moved", args.group);
+                let primary = primary.member.as_deref().unwrap_or("no member");
+                let line = format!(
+                    "{primary} is the primary of {}, not {prefix}{from}: nothing is moved",
+                    args.group
+                );
                 ask.screen.line(&line)?;
             }
             return Ok(());

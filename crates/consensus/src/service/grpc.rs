@@ -17,12 +17,15 @@ pub struct RaftService(pub(crate) Service);
 pub struct ProvenNode(pub NodeId);
 
 impl ProvenNode {
-    /// Refuses a message that names another node as its sender. Without a proof, any name passes.
+    /// Refuses a message that names another node as its sender. A successor has the certificate of its original id.
+    /// Without a proof, any name passes.
     pub fn check(proven: Option<ProvenNode>, named: u64) -> Result<(), Status> {
         match proven {
-            Some(ProvenNode(node)) if node.0 != named => Err(Status::permission_denied(format!(
-                "the certificate of node {node} cannot speak as node {named}"
-            ))),
+            Some(ProvenNode(node)) if node.0 != named && node != NodeId(named).original() => {
+                Err(Status::permission_denied(format!(
+                    "the certificate of node {node} cannot speak as node {named}"
+                )))
+            }
             Some(_) | None => Ok(()),
         }
     }

@@ -56,6 +56,9 @@ impl Service {
                 config.cluster, header.cluster
             )));
         }
+        if NodeId(header.to_node).succeeds(config.node) {
+            self.core.halt(HaltReason::KnownElsewhere { node: config.node });
+        }
         if header.to_node != config.node.0 {
             return Err(Status::failed_precondition(format!(
                 "this is node {}, and node {} was meant: correct the address of node {}",
@@ -158,15 +161,18 @@ impl Link for Service {
     }
 
     /// A node answers this before it takes part, because an empty node needs these answers to found the
-    /// cluster.
-    fn identify(&self, request: v1::IdentifyRequest) -> Reply<v1::IdentifyResponse> {
+    /// cluster. It also answers for the node that it succeeds: otherwise two empty nodes would found a second cluster.
+    fn identify(&self, mut request: v1::IdentifyRequest) -> Reply<v1::IdentifyResponse> {
+        let me = self.core.node();
+        let for_predecessor = request.header.as_mut().filter(|header| me.succeeds(NodeId(header.to_node)));
+        let is_successor = for_predecessor.map(|header| header.to_node = me.0).is_some();
         let acquainted = self.check_header(request.header.as_ref());
         let core = self.core.clone();
         async move {
             let from = acquainted?;
             Ok(v1::IdentifyResponse {
                 store_id: core.identity.store_id,
-                founded: core.knows_leader(),
+                founded: is_successor || core.knows_leader(),
                 registered_store_id: core.replica().store_of(from),
                 founding: core.config().founding.iter().map(crate::founding::node_to).collect(),
                 leader_gone_term: core.leader_gone().await.unwrap_or(0),

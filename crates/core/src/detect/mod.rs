@@ -15,6 +15,7 @@ mod forecast;
 pub mod kafka;
 mod loss;
 mod loss_time;
+mod readiness;
 mod rescue;
 mod silence;
 
@@ -27,6 +28,7 @@ pub(crate) use fence::{shut_at, unmanaged_in};
 pub use forecast::if_host_is_lost;
 pub use loss::residue;
 pub(crate) use loss::{estimate, last_turn_time, was_lost_at_once};
+pub use readiness::why_unready;
 pub use rescue::{
     Tail, Until, copied_to, copy, copy_node_is_missing, expected_loss, tail, witness_is_silent,
     witness_saw_the_end, witness_stalls,

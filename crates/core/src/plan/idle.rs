@@ -15,6 +15,7 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
     group.primary.is_some()
         && group.transition.is_none()
         && group.blocked.is_none()
+        && view.leaving.is_empty()
         && group.spec.durability() != Durability::Site
         && c.waits.borrow().is_none()
         && view.is_idle(group, c.now)

@@ -113,6 +113,33 @@ number!(
     /// A coordinator process. Its id is never reused: a lost node comes back under a new one.
     NodeId
 );
+
+impl NodeId {
+    /// A node that rejoins after the loss of its data directory adds this to its id.
+    const GENERATION: u64 = 1_000_000;
+    /// Only ids below this have successors, and fewer successors than this.
+    const SUCCEEDED_BELOW: u64 = 1_000;
+
+    /// The id under which this node rejoins with an empty data directory.
+    pub fn successor(self) -> Option<NodeId> {
+        let next = NodeId(self.0.checked_add(Self::GENERATION)?);
+        (next.original() != next).then_some(next)
+    }
+
+    /// The id in node.toml, which all its successors keep for their certificate.
+    pub fn original(self) -> NodeId {
+        let (generation, original) = (self.0 / Self::GENERATION, self.0 % Self::GENERATION);
+        let is_successor =
+            generation < Self::SUCCEEDED_BELOW && (1..Self::SUCCEEDED_BELOW).contains(&original);
+        if is_successor { NodeId(original) } else { self }
+    }
+
+    /// Whether this node has taken the place of `other`.
+    pub fn succeeds(self, other: NodeId) -> bool {
+        self > other && self.original() == other.original()
+    }
+}
+
 number!(
     /// The fencing token: the log index of the entry that authorised a primary. Strictly rising in a group.
     Epoch

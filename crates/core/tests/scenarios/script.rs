@@ -53,6 +53,12 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
         "keys" => server(world, args[0], |s| s.keys = args[1].parse().unwrap()),
         "write" => write(world, args[0], number(args[1])),
         "node" => node(world, number(args[0]), args[1]),
+        "stopping" => drop(world.view.leaving.insert(NodeId(number(args[0])))),
+        "ready" => {
+            let member = MemberName::new(args[0]).unwrap();
+            let why = detect::why_unready(&world.state.groups[&group()], &member, &world.view, world.now);
+            world.say(format!("    {}", why.unwrap_or("ready")));
+        }
         "cut" => cut(world, args[0], args[1], true),
         "heal" => cut(world, args[0], args[1], false),
         "hold" => drop(world.held.insert(args[0].to_owned())),

@@ -21,10 +21,10 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// A node that has not joined yet knows no members.
+    /// A node that has not joined yet knows no members. A successor has the certificate of its original id.
     pub(super) fn may_be_member(&self, node: NodeId) -> bool {
         let nodes = self.consensus.membership().nodes;
-        nodes.is_empty() || nodes.contains_key(&node)
+        nodes.is_empty() || nodes.keys().any(|member| *member == node || member.succeeds(node))
     }
 
     /// Refuses a caller that lacks the role for one of the groups, or for the cluster if there are none.

@@ -15,6 +15,9 @@ const SERVICES: [&str; 3] = ["", "primacy.v1.Directory", "primacy.v1.Admin"];
 
 /// Why this node is not ready, when it is not.
 pub(super) fn unready(api: &Api) -> Option<String> {
+    if api.cluster_view.is_leaving() {
+        return Some("this node stops".to_owned());
+    }
     if api.consensus.leadership().borrow().leader.is_none() {
         return Some(api.consensus.waiting().unwrap_or_else(|| "no leader is known".to_owned()));
     }

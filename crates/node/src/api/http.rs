@@ -17,7 +17,9 @@ use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use metrics::gauge;
 use primacy_core::detect::{self, Health};
-use primacy_core::{AccessRole, Block, BlockReason, Group, GroupName, GroupState, Hindrance, Scope};
+use primacy_core::{
+    AccessRole, Block, BlockReason, Group, GroupName, GroupState, Hindrance, MemberSpec, Scope,
+};
 use primacy_runtime::now;
 use primacy_tls::Protocol;
 use primacy_wire::Refusal;
@@ -45,6 +47,7 @@ pub(crate) async fn serve(
     let router = Router::new()
         .route("/primary/{group}", get(primary))
         .route("/standby/{group}", get(standby))
+        .route("/ready/{group}", get(ready))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
@@ -77,7 +80,7 @@ async fn admit(
 ) -> Response {
     let identity = api.guard.identify(&origin, bearer(request.headers()));
     let mut parts = request.uri().path().split('/').skip(1);
-    if matches!(parts.next(), Some("primary" | "standby" | "healthz" | "readyz")) {
+    if matches!(parts.next(), Some("primary" | "standby" | "ready" | "healthz" | "readyz")) {
         let sees = |identity: Option<_>| {
             let (is_served, caller) =
                 (identity.is_some() || !api.config.is_closed(), Caller { identity, ..Caller::default() });
@@ -224,6 +227,35 @@ async fn standby(State(api): Node, Path(group): Path<String>, Query(query): Quer
     };
     let code = if meant { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(json!({ "group": group.as_str(), "standbys_ready": ready }))).into_response()
+}
+
+/// 200 if this node is ready, and each member at its site is the primary or a standby in sync; else 503. `member`
+/// names another member.
+async fn ready(State(api): Node, Path(group): Path<String>, Query(query): Query<MemberQuery>) -> Response {
+    if let Some(why) = super::health::unready(&api) {
+        return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+    }
+    let (at, site) = (now(), &api.config.node.site);
+    let is_meant =
+        |m: &&MemberSpec| query.member.as_ref().map_or(m.site == *site, |name| m.name.as_str() == name);
+    let members = api.with_view(at, |view| {
+        api.consensus.read(|state| {
+            let group = state.groups.get(&GroupName::new(&group).ok()?)?;
+            let judge = |m: &MemberSpec| (m.name.to_string(), detect::why_unready(group, &m.name, view, at));
+            Some(group.spec.members.iter().filter(is_meant).map(judge).collect::<BTreeMap<_, _>>())
+        })
+    });
+    let Some(members) = members else {
+        return refuse(StatusCode::NOT_FOUND, format!("there is no group {group}"));
+    };
+    match members.iter().find_map(|(name, why)| Some(format!("{name}: {}", (*why)?))) {
+        Some(why) => refuse(StatusCode::SERVICE_UNAVAILABLE, why),
+        None if members.is_empty() => {
+            let meant = query.member.unwrap_or_else(|| format!("at site {site}"));
+            refuse(StatusCode::NOT_FOUND, format!("{group} has no member {meant}"))
+        }
+        None => Json(json!({ "group": group, "ready": members.keys().collect::<Vec<_>>() })).into_response(),
+    }
 }
 
 async fn readyz(State(api): Node) -> Response {

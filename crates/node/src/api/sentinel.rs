@@ -33,6 +33,13 @@ struct Listener {
     events: Events,
 }
 
+impl Listener {
+    /// The section with the user and password that were loaded last.
+    fn login(&self) -> SentinelSection {
+        self.api.services.latest().sentinel.as_ref().unwrap_or(&self.config).clone()
+    }
+}
+
 /// Serves until it is dropped.
 pub(crate) async fn serve(api: Arc<Api>, config: SentinelSection, listener: TcpListener) {
     let mut acceptor = ConnectionAcceptor::new(
@@ -114,7 +121,8 @@ impl SentinelSession<'_> {
 
     fn reads_all(&self) -> bool {
         let Listener { api, config, .. } = self.listener;
-        self.knows_password || (config.password.is_none() && !(config.needs_tls && api.config.is_closed()))
+        self.knows_password
+            || (self.listener.login().password.is_none() && !(config.needs_tls && api.config.is_closed()))
     }
 
     fn has_role(&self, state: &State, scope: Scope<'_>) -> bool {
@@ -156,7 +164,7 @@ fn unknown_outcome() -> Status {
 
 impl Login for SentinelSession<'_> {
     fn log_in(&mut self, user: &str, password: &str) -> bool {
-        let Listener { api, config, .. } = self.listener;
+        let (api, config) = (&self.listener.api, self.listener.login());
         // The time to compare hashes tells nothing about the password.
         let is_right = |own: &str| user == config.username && Token::hash_of(own) == Token::hash_of(password);
         if config.password.as_ref().is_some_and(|own| is_right(own.expose())) {

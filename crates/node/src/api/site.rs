@@ -126,6 +126,7 @@ impl SiteService {
         self.0.cluster_view.report_gates(from, gates);
         self.0.cluster_view.report_remote_copies(from, remote_copies);
         self.0.cluster_view.report_mirrors(from, mirrors);
+        self.0.cluster_view.report_leaving(from, batch.leaving);
         self.0.cluster_view.report_version(from, batch.version);
         Ok(())
     }

@@ -71,6 +71,7 @@ pub(crate) struct ClusterView {
     view_state: Mutex<ViewState>,
     wake: Notify,
     may_pause: AtomicBool,
+    is_leaving: AtomicBool,
     pub(crate) kafka: ActiveClusters,
 }
 
@@ -101,6 +102,7 @@ impl ClusterView {
             view_state: Mutex::default(),
             wake: Notify::new(),
             may_pause: AtomicBool::new(true),
+            is_leaving: AtomicBool::new(false),
             kafka: ActiveClusters::default(),
         }
     }
@@ -437,6 +439,24 @@ impl ClusterView {
     /// Reads the view; `None` if this node does not lead.
     pub(crate) fn read<R>(&self, f: impl FnOnce(&View) -> R) -> Option<R> {
         self.lock().leader_state.as_ref().map(|leader_state| f(&leader_state.view))
+    }
+
+    /// Whether this node is about to stop.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::Relaxed)
+    }
+
+    /// Notes whether a node is about to stop, which may be this one.
+    pub(crate) fn report_leaving(&self, node: NodeId, is_leaving: bool) {
+        self.is_leaving.fetch_or(is_leaving && node == self.me, Ordering::Relaxed);
+        if let Some(leader_state) = self.lock().leader_state.as_mut() {
+            let leaving = &mut leader_state.view.leaving;
+            let is_news = if is_leaving { leaving.insert(node) } else { leaving.remove(&node) };
+            if is_news {
+                leader_state.all_due();
+                self.wake.notify_one();
+            }
+        }
     }
 
     /// Notes the version of a node.

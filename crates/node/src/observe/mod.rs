@@ -25,14 +25,14 @@ mod watched_group;
 pub(crate) use report::run as report_to_leader;
 
 use crate::changes::Changes;
+use crate::reload::LatestConfig;
 pub(crate) use active_clusters::ActiveClusters;
 pub(crate) use cluster_view::{ClusterView, LeaseAsk, LeaseGrants, learners, voters};
 pub(crate) use neighbours::{Neighbours, NodeHosts};
 use parking_lot::Mutex;
-use primacy_config::KafkaAccess;
 use primacy_consensus::Consensus;
 use primacy_core::view::{LinkEnd, Reach};
-use primacy_core::{GroupName, Moment, SiteName};
+use primacy_core::{Group, GroupName, Moment, SiteName};
 use primacy_redis::{Links, Sighting};
 use primacy_runtime::{now, sleep, sleep_until};
 use recheck::Rechecks;
@@ -54,7 +54,7 @@ pub(crate) struct Observer {
     pub(crate) site: SiteName,
     pub(crate) consensus: Consensus,
     pub(crate) links: Links,
-    pub(crate) kafka: KafkaAccess,
+    pub(crate) config: LatestConfig,
     pub(crate) cluster_view: Arc<ClusterView>,
     /// Notified of each sighting that has news.
     pub(crate) news: Arc<News>,
@@ -134,6 +134,7 @@ impl Observer {
     pub(crate) async fn run(self) {
         let (sink, mut sightings) = mpsc::channel(SIGHTINGS_MAX);
         let mut revisions = self.consensus.revision_watch();
+        let mut reloads = self.config.clone();
         let mut groups = Groups { may_pause: self.cluster_view.may_pause(), ..Groups::default() };
         let mut pace_due = sleep(PACE_EVERY);
         let mut batch = Vec::with_capacity(BATCH_MAX);
@@ -163,6 +164,7 @@ impl Observer {
                         groups.all.get(&name).inspect(|watched| watched.probe_now(|m| *m == member));
                     }
                 }
+                Ok(()) = reloads.changed() => self.follow_credentials(&mut groups, &sink),
                 changed = revisions.changed() => match changed {
                     Ok(()) => self.follow_configuration(&mut groups, &sink),
                     Err(_) => return,
@@ -192,6 +194,21 @@ impl Observer {
         if !ended.is_empty() {
             self.cluster_view.keep_own(|group, member| !ended.contains(&(group.clone(), member.clone())));
         }
+    }
+
+    /// Replaces the probers of Kafka clusters whose credentials have changed.
+    fn follow_credentials(&self, groups: &mut Groups, sink: &mpsc::Sender<Sighting>) {
+        self.consensus.read(|state| {
+            for (name, watched) in &mut groups.all {
+                // A group that has changed as well is left to `follow_configuration`.
+                let is_known = |group: &&Group| groups.changes.revision(name) == Some(group.revision);
+                if let Some(group) =
+                    state.groups.get(name).filter(is_known).filter(|group| group.spec.is_kafka())
+                {
+                    watched.follow(self, group, sink, now());
+                }
+            }
+        });
     }
 
     fn take_in(&self, sighting: Sighting, groups: &mut Groups) {

@@ -36,6 +36,7 @@ struct NodeReports {
     facts: BTreeMap<NodeId, (v1::NodeFacts, Moment)>,
     round_trips: BTreeMap<SiteName, Trend>,
     tls_problem: Option<String>,
+    file_problems: BTreeMap<&'static str, String>,
     /// The last runs of this node's hooks.
     hooks: Vec<v1::HookStatus>,
 }
@@ -89,6 +90,13 @@ impl Neighbours {
         before != known.tls_problem
     }
 
+    /// Notes why a file is not in force, or that it is.
+    pub(crate) fn note_file_problem(&self, file: &'static str, problem: Option<String>) {
+        let problems = &mut self.known.lock().file_problems;
+        problems.remove(file);
+        problems.extend(problem.map(|problem| (file, problem)));
+    }
+
     /// What this node says about itself.
     pub(crate) fn own_facts(&self) -> v1::NodeFacts {
         let tls = self.config.tls.as_ref();
@@ -109,6 +117,7 @@ impl Neighbours {
             knows_sentinel_name: true,
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
+            file_problems: known.file_problems.values().cloned().collect(),
         }
     }
 

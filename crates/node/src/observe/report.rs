@@ -161,6 +161,7 @@ impl Reporter<'_> {
             leader_time: Some(v1::LeaderTime { at_us: time.theirs.0, ..Default::default() }),
             leader_time_age_us: at.since(time.ours).as_micros() as u64,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            leaving: self.cluster_view.is_leaving(),
         }
     }
 }

@@ -17,6 +17,8 @@ pub(super) struct WatchedGroup {
     members: BTreeMap<MemberName, Member>,
     pub(super) pace: Pace,
     replicas: Option<Replicas>,
+    /// The digest of the credentials with which the probers of Kafka clusters log in.
+    credentials: u64,
 }
 
 struct Member {
@@ -46,6 +48,10 @@ impl WatchedGroup {
             group.spec.member(name).is_none_or(|m| m.address != member.address || m.probe != member.probe)
         });
         let ended = ended.map(|(name, _)| name).collect();
+        let credentials = *observer.config.borrow().kafka_digests.of(&group.spec.name);
+        if std::mem::replace(&mut self.credentials, credentials) != credentials {
+            self.members.retain(|_, member| !matches!(member.prober, Watcher::Kafka(..)));
+        }
         // The topics of a Kafka group, on which this node's rights are checked.
         let topics = group.spec.mirror().map(|mirror| mirror.topics.clone()).unwrap_or_default();
         for spec in &group.spec.members {
@@ -154,7 +160,7 @@ fn start(
             Watcher::Other(endpoint::watch((group, name), spec.address.clone(), spec.probe.clone(), sink))
         }
         Probe::Cluster { bootstrap } => {
-            let mut access = cluster_access(&observer.kafka, &group, bootstrap);
+            let mut access = cluster_access(&observer.config.borrow().kafka, &group, bootstrap);
             access.continuity = Some(observer.cluster_view.kafka.follow(of, &name));
             let (told, topics) = watch::channel(topics.to_vec());
             Watcher::Kafka(kafka::watch((group, name), access, topics, sink), told)

@@ -11,140 +11,39 @@
 //! before the offset at which its new history begins.
 
 mod copy;
+mod entrance;
 mod kafka;
 mod replies;
 
 use super::covered::DurableOffset;
 use super::{Intent, SiteServices, intent};
+use crate::StartError;
+use crate::node::listen;
 use copy::Source;
-use futures::future::{BoxFuture, try_join_all};
+pub(crate) use entrance::Entrance;
+use entrance::{Listeners, Relay};
+use futures::future::BoxFuture;
 use metrics::{counter, gauge};
 use parking_lot::{Mutex, MutexGuard};
-use primacy_config::{GateConfig, NodeConfig};
+use primacy_config::NodeConfig;
 use primacy_core::{Epoch, Group, GroupName, Moment, Phase, Proof, RepliesOn, Transition};
-use primacy_gate::{
-    DurabilityTracker, EVERYTHING, Gate, GateOptions, GateStats, NewScanner, RelayMode, StreamEnd, Upstream,
-};
-use primacy_kafka_gate::KafkaGate;
+use primacy_gate::{DurabilityTracker, EVERYTHING, NewScanner, RelayMode, StreamEnd, Upstream};
 use primacy_redis::StreamOffset;
 use primacy_runtime::{Task, spawn, watch};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
-use std::net::SocketAddr;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
-use tracing::error;
 
-/// How long connecting to the primary may take: two lost packets, which TCP sends again after one second and
-/// three.
-const CONNECT_WITHIN: Duration = Duration::from_secs(4);
-/// How long a client keeps its connection after Redis has closed it, while the client sends nothing.
-const LEFT_OPEN_MAX: Duration = Duration::from_secs(30);
 /// Held replies time out after 15 s. This bounds the wait for the primary's answer about its stream, and the
 /// wait until the stream is durable up to there: several times what a change of witness takes.
 const HELD_MAX: Duration = Duration::from_secs(15);
-/// How long connections stay open during a transition. A switchover that takes longer is rolled back.
-const SWITCH_MAX: Duration = Duration::from_secs(3);
-
 /// The gates of a node.
 #[derive(Default)]
 pub(crate) struct Gates {
-    entrances: BTreeMap<GroupName, Vec<Entrance>>,
+    entrances: Mutex<BTreeMap<GroupName, Vec<Arc<Entrance>>>>,
     followed: Mutex<BTreeMap<GroupName, ReplyWait>>,
-}
-
-struct Entrance {
-    config: GateConfig,
-    reported: Once,
-    relay: Relay,
-}
-
-enum Relay {
-    Tcp(TcpGate),
-    Kafka(KafkaGate),
-}
-
-/// A gate to Redis or an endpoint.
-struct TcpGate {
-    upstream: watch::Sender<Option<Upstream>>,
-    gate: Gate,
-}
-
-impl Entrance {
-    /// Whether the clients of the group could not use this gate.
-    fn is_unusable(&self, group: &Group) -> bool {
-        let Some(primacy_config::Problem { key, reason, remedy }) =
-            self.config.unusable_for(&group.spec.kind)
-        else {
-            return false;
-        };
-        self.reported.call_once(|| {
-            let listen = self.config.listen;
-            error!(group = %group.spec.name, %listen, "the gate stays closed: {key}: {reason}; {remedy}, and restart this node");
-        });
-        true
-    }
-
-    fn close(&self) {
-        match &self.relay {
-            Relay::Tcp(gate) => gate.lead(None),
-            Relay::Kafka(gate) => gate.lead(None),
-        }
-    }
-
-    fn is_closed(&self) -> bool {
-        match &self.relay {
-            Relay::Tcp(tcp) => tcp.gate.is_closed(),
-            Relay::Kafka(gate) => gate.is_closed(),
-        }
-    }
-
-    fn stats(&self) -> GateStats {
-        match &self.relay {
-            Relay::Tcp(tcp) => tcp.gate.stats(),
-            Relay::Kafka(gate) => gate.stats(),
-        }
-    }
-}
-
-impl TcpGate {
-    fn open(config: &GateConfig, listener: TcpListener) -> TcpGate {
-        let (upstream, led) = watch::channel(None);
-        let options = GateOptions {
-            name: format!("{}@{}", config.group, config.listen),
-            proxy_protocol: config.proxy_protocol,
-            connections_max: config.connections_max,
-            connect_within: CONNECT_WITHIN,
-            left_open_max: LEFT_OPEN_MAX,
-        };
-        TcpGate { upstream, gate: Gate::spawn(listener, led, options) }
-    }
-
-    fn lead(&self, upstream: Option<&Upstream>) {
-        self.upstream.send_if_modified(|led| {
-            let news = !same(led.as_ref(), upstream);
-            if news {
-                *led = upstream.cloned();
-            }
-            news
-        });
-    }
-
-    /// Lets nothing but held replies pass where the gate holds replies, and cuts the other connections.
-    fn lead_away(&self, passing: RelayMode, at: Moment) {
-        let led = self.upstream.borrow().clone().filter(|upstream| upstream.hold.is_some());
-        let leaving = led.map(|upstream| {
-            let latest = at.after(SWITCH_MAX);
-            let until = if upstream.passing == RelayMode::All {
-                upstream.until.min(Some(latest))
-            } else {
-                upstream.until
-            };
-            Upstream { passing, until, ..upstream }
-        });
-        self.lead(leaving.as_ref());
-    }
 }
 
 /// Where the gates of a group lead.
@@ -185,36 +84,70 @@ impl ReplyWait {
 }
 
 impl Gates {
-    /// Opens the ports. No gate has an upstream yet.
+    /// Opens the gates of `node` that are not open yet. Returns their groups, and the gates that it does not have.
     ///
     /// # Errors
-    /// The address that cannot be bound, and why.
-    pub(crate) async fn open(node: &NodeConfig) -> Result<Gates, (SocketAddr, io::Error)> {
-        let bind = async |address| TcpListener::bind(address).await.map_err(|e| (address, e));
-        let mut entrances: BTreeMap<GroupName, Vec<Entrance>> = BTreeMap::new();
-        for config in &node.gates {
-            let listener = bind(config.listen).await?;
-            let relay = match kafka::options(config, &node.kafka) {
-                None => Relay::Tcp(TcpGate::open(config, listener)),
-                Some(options) => {
-                    let brokers = try_join_all(config.broker_addresses().map(&bind)).await?;
-                    Relay::Kafka(KafkaGate::spawn(listener, brokers, options))
-                }
-            };
-            let entrance = Entrance { config: config.clone(), reported: Once::new(), relay };
-            entrances.entry(config.group.clone()).or_default().push(entrance);
+    /// An address cannot be bound. Nothing has changed then.
+    pub(crate) async fn replace(
+        &self,
+        node: &NodeConfig,
+    ) -> Result<(Vec<GroupName>, Vec<Arc<Entrance>>), StartError> {
+        let (kept, removed): (Vec<_>, Vec<_>) = self
+            .all()
+            .into_iter()
+            .partition(|open| node.gates.iter().any(|gate| gate.is_same_gate(&open.config)));
+        let new =
+            || node.gates.iter().filter(|gate| !kept.iter().any(|open| gate.is_same_gate(&open.config)));
+        let mut listeners: Listeners = removed.iter().flat_map(|gate| gate.listeners()).collect();
+        let addresses: Vec<_> = new().flat_map(|gate| gate.broker_addresses().chain([gate.listen])).collect();
+        for address in addresses {
+            if let Entry::Vacant(place) = listeners.entry(address) {
+                let key = "gate.listen";
+                let listener = listen(key, address).await?.into_std();
+                place.insert(Arc::new(listener.map_err(|error| StartError::Listen {
+                    key,
+                    address,
+                    error,
+                })?));
+            }
         }
-        Ok(Gates { entrances, followed: Mutex::default() })
+        let opened = new().map(|gate| Entrance::open(gate, &listeners)).collect::<Result<Vec<_>, _>>()?;
+        let groups = opened.iter().map(|gate| gate.group().clone()).collect();
+        for gate in opened {
+            self.entrances.lock().entry(gate.group().clone()).or_default().push(Arc::new(gate));
+        }
+        Ok((groups, removed))
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Entrance>> {
+        self.entrances.lock().values().flatten().cloned().collect()
+    }
+
+    fn of(&self, group: &GroupName) -> Vec<Arc<Entrance>> {
+        self.entrances.lock().get(group).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn remove(&self, gates: &[Arc<Entrance>]) {
+        let mut entrances = self.entrances.lock();
+        entrances.retain(|_, of_group| {
+            of_group.retain(|open| !gates.iter().any(|gate| Arc::ptr_eq(gate, open)));
+            !of_group.is_empty()
+        });
+        for gate in gates {
+            let labels = [("group", gate.group().to_string()), ("listen", gate.config.listen.to_string())];
+            gauge!("primacy_gate_connections", &labels).set(0.0);
+            gauge!("primacy_gate_held_bytes", &labels).set(0.0);
+        }
     }
 
     /// Whether this node has a gate of that group.
     pub(crate) fn has(&self, group: &GroupName) -> bool {
-        self.entrances.contains_key(group)
+        self.entrances.lock().contains_key(group)
     }
 
     /// Records the metrics of the gates.
     pub(crate) fn record(&self) {
-        for (group, entrances) in &self.entrances {
+        for (group, entrances) in &*self.entrances.lock() {
             for entrance in entrances {
                 let stats = entrance.stats();
                 let labels = [("group", group.to_string()), ("listen", entrance.config.listen.to_string())];
@@ -234,13 +167,15 @@ impl Gates {
 
     /// Closes the gates of a removed group.
     pub(super) fn close(&self, group: &GroupName) {
-        self.entrances.get(group).into_iter().flatten().for_each(Entrance::close);
+        for entrance in self.of(group) {
+            entrance.close();
+        }
         self.followed().remove(group);
     }
 
     /// Whether anything may still pass through the group's gates on this node.
     pub(super) fn are_open(&self, group: &GroupName) -> bool {
-        self.entrances.get(group).is_some_and(|entrances| !entrances.iter().all(Entrance::is_closed))
+        !self.of(group).iter().all(|entrance| entrance.is_closed())
     }
 
     /// Makes the gates of a group match its state. Returns whether they lead to a primary.
@@ -251,14 +186,23 @@ impl Gates {
         group: &Group,
         at: Moment,
     ) -> bool {
-        let Some(entrances) = self.entrances.get(name) else { return false };
+        let entrances = self.of(name);
+        if entrances.is_empty() {
+            self.followed().remove(name);
+            return false;
+        }
         self.hand_over(name, group);
         let way = self.way(services, name, group, at);
         let mut leads = false;
         for entrance in entrances {
             match (&entrance.relay, &way) {
-                _ if entrance.is_unusable(group) => entrance.close(),
-                (Relay::Kafka(gate), _) => leads |= kafka::follow(gate, services, group, at),
+                _ if entrance.is_ended() || entrance.is_unusable(group) => entrance.close(),
+                (Relay::Kafka(gate), _) if entrance.is_draining() && intent(group) != Intent::Unplanned => {
+                    gate.pause();
+                }
+                (Relay::Kafka(gate), _) => {
+                    leads |= kafka::follow(gate, &entrance.config, services, group, at);
+                }
                 (Relay::Tcp(gate), Destination::To(upstream)) => {
                     gate.lead(Some(upstream));
                     leads = true;
@@ -373,25 +317,10 @@ impl Gates {
     }
 }
 
-fn same(a: Option<&Upstream>, b: Option<&Upstream>) -> bool {
-    match (a, b) {
-        (None, None) => true,
-        (Some(a), Some(b)) => {
-            let hold = match (&a.hold, &b.hold) {
-                (None, None) => true,
-                (Some(a), Some(b)) => Arc::ptr_eq(a, b),
-                (None, Some(_)) | (Some(_), None) => false,
-            };
-            hold && (a.epoch, &a.target, a.until, a.passing) == (b.epoch, &b.target, b.until, b.passing)
-        }
-        (None, Some(_)) | (Some(_), None) => false,
-    }
-}
-
 /// Holds replies until another node has the stream that carries their writes.
 struct ReplyTracker {
     offset: StreamOffset,
-    /// Api with the task that follows the copy: it outlives that task for as long as a gate uses it.
+    /// Shared with the task that follows the copy: it outlives that task for as long as a gate uses it.
     covered: Arc<DurableOffset>,
 }
 

@@ -57,6 +57,8 @@ struct Job {
     source: Vec<Address>,
     target: Vec<Address>,
     spec: MirrorSpec,
+    /// The digest of the credentials.
+    credentials: u64,
     /// The active member, and its cluster id when it was made active, as far as known.
     from: MemberName,
     source_id: String,
@@ -234,7 +236,7 @@ impl SiteServices {
     ) -> Option<RunningMirror> {
         let (group, member) = key;
         let (until, is_counted) = (Until::new(until), Arc::new(AtomicBool::new(is_counted)));
-        let mut source = cluster_access(&self.config.kafka, group, &job.source);
+        let mut source = cluster_access(&self.latest().kafka, group, &job.source);
         source.continuity = Some(continuity);
         let work = match job.spec.engine {
             MirrorEngine::Builtin => {
@@ -242,7 +244,7 @@ impl SiteServices {
             }
             MirrorEngine::External => Work::Others(ExternalMonitor::start(ExternalPlan {
                 source,
-                target: cluster_access(&self.config.kafka, group, &job.target),
+                target: cluster_access(&self.latest().kafka, group, &job.target),
                 topics: patterns(key, &job.spec.topics)?,
                 source_name: job.from.to_string(),
                 target_name: member.to_string(),
@@ -267,7 +269,7 @@ impl SiteServices {
             group: group.to_string(),
             epoch: job.epoch.0,
             source,
-            target: cluster_access(&self.config.kafka, group, &job.target),
+            target: cluster_access(&self.latest().kafka, group, &job.target),
             topics: patterns(key, &job.spec.topics)?,
             groups: patterns(key, &job.spec.groups)?,
             gaps: match job.spec.gaps {
@@ -356,6 +358,7 @@ fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option
         target: group.spec.member(member)?.addresses().to_vec(),
         // A mirror that starts anew does not know its lag for a moment, and the budget is not its concern.
         spec: MirrorSpec { max_lag: LagBudget::Any, ..group.spec.mirror()?.clone() },
+        credentials: *services.latest().kafka_digests.of(&group.spec.name),
         from: primary.member.clone(),
         source_id: primary.lineage.run_id.clone(),
         is_after_change: !is_first,

@@ -12,6 +12,7 @@
 
 mod ask;
 mod covered;
+mod drain;
 mod early_leases;
 pub mod exports;
 mod gates;
@@ -32,6 +33,7 @@ use crate::changes::Changes;
 use crate::observe::ClusterView;
 use crate::observe::{News, until};
 use crate::peers::Peers;
+use crate::reload::LatestConfig;
 use crate::telemetry::Gauges;
 use crate::timers::Timers;
 use leases::{LeaseNeed, Leases};
@@ -60,7 +62,9 @@ const CLOSING: Duration = Duration::from_millis(2);
 /// The site services of one node.
 pub(crate) struct SiteServices {
     pub(crate) me: NodeId,
+    /// The node.toml of the start.
     pub(crate) config: Arc<NodeConfig>,
+    latest: LatestConfig,
     pub(crate) consensus: Consensus,
     pub(crate) links: Links,
     pub(crate) cluster_view: Arc<ClusterView>,
@@ -79,6 +83,8 @@ pub(crate) struct SiteServices {
     mirrors: Mirrors,
     /// The groups whose witnesses have news. `wake` is notified of them.
     told: Mutex<BTreeSet<GroupName>>,
+    /// The groups whose gates a reload has changed, likewise.
+    regated: Mutex<BTreeSet<GroupName>>,
     wake: Notify,
     /// Rises whenever a witness session begins, attaches or ends. Tasks that follow its tail watch this.
     changed: watch::Sender<u64>,
@@ -88,7 +94,7 @@ pub(crate) struct SiteServices {
 /// What the site services are built from.
 pub(crate) struct SiteDependencies {
     pub(crate) me: NodeId,
-    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) latest: LatestConfig,
     pub(crate) consensus: Consensus,
     pub(crate) links: Links,
     pub(crate) cluster_view: Arc<ClusterView>,
@@ -100,13 +106,15 @@ pub(crate) struct SiteDependencies {
 
 impl SiteServices {
     pub(crate) fn new(parts: SiteDependencies) -> Arc<SiteServices> {
-        let SiteDependencies { me, config, consensus, links, cluster_view, news, peers, announce, gates } =
+        let SiteDependencies { me, latest, consensus, links, cluster_view, news, peers, announce, gates } =
             parts;
+        let config = latest.borrow().clone();
         let (changed, _) = watch::channel(0);
         links.show_store(consensus.store_id());
         Arc::new(SiteServices {
             me,
             config,
+            latest,
             consensus,
             links,
             cluster_view,
@@ -120,10 +128,22 @@ impl SiteServices {
             leases: Leases::new(now(), wall()),
             mirrors: Mirrors::default(),
             told: Mutex::default(),
+            regated: Mutex::default(),
             wake: Notify::new(),
             changed,
             gauges: Mutex::default(),
         })
+    }
+
+    /// The node.toml that was loaded last.
+    pub(crate) fn latest(&self) -> Arc<NodeConfig> {
+        self.latest.borrow().clone()
+    }
+
+    /// Has these groups reconciled as if they had changed.
+    pub(crate) fn note_gates_changed(&self, groups: impl IntoIterator<Item = GroupName>) {
+        self.regated.lock().extend(groups);
+        self.wake.notify_one();
     }
 
     /// Runs until it is dropped. A group is reconciled when it changes, when its leases do, and when its witness
@@ -135,7 +155,8 @@ impl SiteServices {
         let (mut changes, mut timers, mut due) = (Changes::default(), Timers::default(), BTreeSet::new());
         loop {
             let changed = self.consensus.read(|state| {
-                let changed = changes.since_last(state);
+                let mut changed = changes.since_last(state);
+                changed.extend(std::mem::take(&mut *self.regated.lock()));
                 for name in &changed {
                     let group = state.groups.get(name);
                     asking.want(name, group.and_then(|group| self.wanted(group)));

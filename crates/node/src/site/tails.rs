@@ -213,7 +213,7 @@ impl SiteServices {
         let Action { group, address, .. } = action;
         self.consensus.read(|state| {
             let members = state.groups.get(group).into_iter().flat_map(|g| &g.spec.members);
-            tail_access(&self.config.redis, group, members.map(|m| &m.name), address)
+            tail_access(&self.latest().redis, group, members.map(|m| &m.name), address)
         })
     }
 

@@ -55,7 +55,7 @@ impl Deployment {
             std::fs::create_dir_all(&base).unwrap();
             std::fs::write(base.join("password"), PASSWORD).unwrap();
             let config = NodeConfig::parse(&text, &base).unwrap();
-            let node = Node::start(config).await.unwrap();
+            let node = Node::start(config).await.unwrap().0;
             let (stop, stopped) = oneshot::channel::<()>();
             let task = tokio::spawn(async move {
                 let until = async {

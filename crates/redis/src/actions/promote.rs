@@ -133,7 +133,7 @@ fn continuation_mark(expected: Option<&str>) -> u64 {
 /// Makes the server create its backlog, and with it the id that its history keeps. The server does so when a
 /// replica requests a resync, before it starts to save. The connection is closed then.
 async fn settle_history(attempt: &Attempt<'_>, session: &Session) -> Result<Answers, Fault> {
-    let mut resync = Resync::ask(attempt.link.address(), attempt.link.access(), attempt.remaining()).await?;
+    let mut resync = Resync::ask(attempt.link.address(), &attempt.link.access(), attempt.remaining()).await?;
     loop {
         let mut again = Commands::default();
         ask_back(&mut again);

@@ -77,7 +77,7 @@ pub(crate) async fn log_in(
 #[derive(Debug)]
 pub struct Link {
     address: Address,
-    access: Access,
+    access: Mutex<Arc<Access>>,
     store_id: StoreId,
     session: Mutex<Option<Arc<Session>>>,
     /// Locked while a session is being opened, so that there is one attempt at a time.
@@ -91,7 +91,7 @@ impl Link {
     fn new(address: Address, access: Access, store_id: StoreId) -> Self {
         Link {
             address,
-            access,
+            access: Mutex::new(Arc::new(access)),
             store_id,
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
@@ -105,8 +105,8 @@ impl Link {
         &self.address
     }
 
-    pub(crate) fn access(&self) -> &Access {
-        &self.access
+    pub(crate) fn access(&self) -> Arc<Access> {
+        self.access.lock().clone()
     }
 
     /// While the guard lives, no other action on this member is checked or put into the send queue.
@@ -152,7 +152,7 @@ impl Link {
             Some(id) => format!("{NAME_CONTROL}@{id:016x}"),
             None => NAME_CONTROL.to_owned(),
         };
-        let session = Arc::new(log_in(&self.address, &self.access, &name, within).await?);
+        let session = Arc::new(log_in(&self.address, &self.access(), &name, within).await?);
         *self.held() = Some(session.clone());
         self.installed.notify_one();
         Ok(session)
@@ -165,14 +165,14 @@ impl Link {
 
     /// Opens a second connection that only shows how it ends.
     pub(crate) fn open_quiet(&self, within: Duration) -> Quiet {
-        Quiet::open(self.address.clone(), self.access.clone(), NAME_QUIET, within)
+        Quiet::open(self.address.clone(), Access::clone(&self.access()), NAME_QUIET, within)
     }
 
     /// Opens a second connection whose bytes the caller reads and writes. Nothing has been sent on it.
     pub(crate) async fn open_raw(&self, within: Duration) -> Result<Raw, DialError> {
         let ending = Arc::new(Ending::of_reader());
         let (stream, inbox) = if self.address.tls {
-            (dial::open_stream(&self.address, &self.access, &ending, within).await?, None)
+            (dial::open_stream(&self.address, &self.access(), &ending, within).await?, None)
         } else {
             dial::open_plain(&self.address, &ending, within).await?
         };
@@ -207,7 +207,8 @@ pub struct Links {
 }
 
 impl Links {
-    /// `access_for` returns the access to the members of a group. It is called once for each link.
+    /// `access_for` returns the access to the members of a group. It is called once for each link, and
+    /// again by [`Links::renew_access`].
     pub fn new(access_for: impl Fn(&GroupName) -> Access + Send + Sync + 'static) -> Self {
         Links { access_for: Arc::new(access_for), store_id: Arc::default(), registry: Arc::default() }
     }
@@ -215,6 +216,15 @@ impl Links {
     /// Shows the store id of this node's data directory on each server that it controls.
     pub fn show_store(&self, store_id: u64) {
         self.store_id.get_or_init(|| store_id);
+    }
+
+    /// Asks anew for the access of each link. Open connections stay as they are.
+    pub fn renew_access(&self) {
+        for ((group, _), link) in &*self.registry.lock() {
+            if let Some(link) = link.upgrade() {
+                *link.access.lock() = Arc::new((self.access_for)(group));
+            }
+        }
     }
 
     /// The link to a member. After a change of its address the member gets a new link.

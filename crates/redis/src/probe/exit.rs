@@ -161,7 +161,7 @@ fn open_as(claim: &Claim, pid: u32) -> Option<(u32, OwnedFd)> {
 }
 
 /// Whether the address belongs to this host: only local addresses can be bound.
-fn is_here(address: &Address) -> bool {
+pub(crate) fn is_here(address: &Address) -> bool {
     let ips = primacy_runtime::addresses_of(&address.host, address.port);
     !ips.is_empty() && ips.into_iter().all(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }

@@ -45,7 +45,7 @@ pub(super) async fn look(
     link: &Link,
     options: &WitnessOptions,
 ) -> Result<ServerInfo, String> {
-    let mut hello = link::greeting(link.access(), NAME);
+    let mut hello = link::greeting(&link.access(), NAME);
     let greetings = hello.len();
     let (host, port) = &options.announce;
     hello.cmd("INFO").arg("server");

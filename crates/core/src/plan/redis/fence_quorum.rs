@@ -97,7 +97,9 @@ pub(super) fn witness_for(
         c.view.is_cut_off(id, (&c.group.spec.name, &member.name), WITNESS_AWAY, c.now)
             && detect::verdict(c.group, &member.name, c.view, c.now).health == Health::Up
     };
-    let is_away = |id: NodeId| c.now.since(c.view.heard_at(id)) > WITNESS_AWAY || is_cut_off(id);
+    let is_away = |id: NodeId| {
+        c.view.leaving.contains(&id) || c.now.since(c.view.heard_at(id)) > WITNESS_AWAY || is_cut_off(id)
+    };
     let is_beside = |id: NodeId| c.view.nodes.get(&id) == Some(&member.site);
     let heard = || c.view.heard.keys().copied().filter(|id| c.view.nodes.contains_key(id) && !is_away(*id));
 
@@ -123,7 +125,10 @@ fn appoint_witness(c: &Context<'_>) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let Some(member) = c.group.spec.member(&primary.member) else { return vec![] };
     let node = witness_for(c, member, primary.witness, primary.copy_node);
-    if node == primary.witness {
+    // A new leader lets no other witness attach before the leases of earlier leaders are over. Gates would wait for that.
+    let is_too_early =
+        c.now < c.view.times.lease_over(c.view.leading_since) && c.view.is_witness_attached(c.group, c.now);
+    if node == primary.witness || is_too_early {
         return vec![];
     }
     let (group, epoch) = (c.group.spec.name.clone(), primary.epoch);

@@ -42,7 +42,7 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let idle = unable_for.is_some_and(|d| d >= IDLE);
     let (fed, refuses) = (can_be_fed(c, site), !c.group.spec.may_degrade());
     let node = match present {
-        Some(id) if idle && fed => another(c, primary, site).or(Some(id)),
+        Some(id) if (idle || c.view.leaving.contains(&id)) && fed => another(c, primary, site).or(Some(id)),
         // The gates close, because no node could acknowledge the stream.
         Some(_) if idle && refuses => None,
         Some(id) => Some(id),
@@ -91,7 +91,7 @@ fn can_be_fed(c: &Context<'_>, site: &SiteName) -> bool {
 fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId> {
     let best = best_site(c, site);
     let others = c.view.nodes.iter().filter(|(id, at)| *at != site && Some(**id) != primary.copy_node);
-    let others = others.filter(|(id, _)| heard(c, **id));
+    let others = others.filter(|(id, _)| heard(c, **id) && !c.view.leaving.contains(id));
     others.min_by_key(|(id, at)| (Reverse(best == Some(*at)), **id)).map(|(id, _)| *id)
 }
 

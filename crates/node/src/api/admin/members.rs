@@ -49,9 +49,10 @@ pub(super) async fn inspect_new(
     known: &CommittedMembers,
 ) -> InspectionResults {
     let (mut looks, mut results) = (Vec::new(), InspectionResults::default());
+    let config = api.services.latest();
     for group in groups.iter().filter(|g| g.is_redis()) {
         let addresses: Vec<Address> = group.members.iter().map(|m| m.address.clone()).collect();
-        let redis = &api.config.redis;
+        let redis = &config.redis;
         let new = || group.members.iter().filter(|m| is_new(known, group, m));
         if group.fence() == FencePolicy::Witness && new().any(|m| m.address.tls) {
             results.problems.extend(without_certificate(redis, &group.name));
@@ -68,7 +69,7 @@ pub(super) async fn inspect_new(
             looks.push(look(group, member, access_for(redis, &group.name), tails, addresses.clone()));
         }
     }
-    results.problems.extend(api.config.unusable_gates(groups));
+    results.problems.extend(config.unusable_gates(groups));
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
     let mut servers: BTreeMap<String, String> = running(api, groups, known);
     let inspected =

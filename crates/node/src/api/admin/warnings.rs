@@ -25,7 +25,7 @@ pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeSt
     let old = old.map(|old| {
         format!("there are no roles and no audit trail before every node runs 0.3.0; upgrade {old}")
     });
-    let of_nodes = nodes.iter().flat_map(|node| certificate(node, at));
+    let of_nodes = nodes.iter().flat_map(|node| certificate(node, at).into_iter().chain(files(node)));
     let of_state = consensus.read(|state| {
             let no_admin = (config.is_closed() && !state.admin.settings.has_admin())
                 .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
@@ -45,6 +45,10 @@ fn certificate(node: &v1::NodeStatus, at: WallTime) -> Vec<String> {
         .iter()
         .map(|problem| format!("n{id} goes on with its certificates from before: {problem}"));
     ends.into_iter().chain(unused).collect()
+}
+
+fn files(node: &v1::NodeStatus) -> impl Iterator<Item = String> {
+    node.facts.iter().flat_map(|facts| &facts.file_problems).map(|problem| format!("n{}: {problem}", node.id))
 }
 
 fn emergency(state: &State, at: WallTime) -> Option<String> {

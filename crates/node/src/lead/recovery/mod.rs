@@ -9,8 +9,9 @@ mod webhooks;
 pub(super) use rounds::RecoveryRounds;
 
 use crate::observe::Neighbours;
+use crate::reload::LatestConfig;
+use futures::FutureExt;
 use parking_lot::Mutex;
-use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::record::{Contact, Trends};
 use primacy_core::{AdminCommand, Command, Draft, WallTime};
@@ -24,7 +25,7 @@ const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a node keeps in memory beside the journal.
 pub(crate) struct Recovery {
-    config: Arc<NodeConfig>,
+    config: LatestConfig,
     consensus: Consensus,
     neighbours: Arc<Neighbours>,
     /// Held from reading the journal until the change is committed.
@@ -35,11 +36,7 @@ pub(crate) struct Recovery {
 }
 
 impl Recovery {
-    pub(crate) fn new(
-        config: Arc<NodeConfig>,
-        consensus: Consensus,
-        neighbours: Arc<Neighbours>,
-    ) -> Recovery {
+    pub(crate) fn new(config: LatestConfig, consensus: Consensus, neighbours: Arc<Neighbours>) -> Recovery {
         Recovery {
             config,
             consensus,
@@ -61,8 +58,23 @@ impl Recovery {
                 sleep(CONTACT_EVERY).await;
             }
         };
-        let deliveries = self.config.webhooks.iter().map(|webhook| webhooks::deliver(&self, webhook));
-        tokio::join!(contact, futures::future::join_all(deliveries));
+        let deliveries = async {
+            let mut reloads = self.config.clone();
+            loop {
+                let config = reloads.borrow_and_update().clone();
+                let all = config
+                    .webhooks
+                    .iter()
+                    .map(|webhook| webhooks::deliver(&self, &config.cluster.name, webhook));
+                let all = futures::future::join_all(all).then(|_| std::future::pending::<()>());
+                tokio::select! {
+                    biased;
+                    Ok(()) = reloads.changed() => {}
+                    () = all => {}
+                }
+            }
+        };
+        tokio::join!(contact, deliveries);
     }
 
     /// Begins a change. No other change begins on this node before the guard is dropped.
@@ -73,7 +85,8 @@ impl Recovery {
 
     /// The command that commits a draft; none if nothing has changed.
     pub(crate) fn command(&self, draft: Draft) -> Option<Command> {
-        let webhooks = self.config.webhooks.iter().map(|webhook| webhook.name.as_str());
+        let config = self.config.borrow().clone();
+        let webhooks = config.webhooks.iter().map(|webhook| webhook.name.as_str());
         draft.finish(webhooks, primacy_wire::encode_record).map(|change| AdminCommand::Write(change).into())
     }
 

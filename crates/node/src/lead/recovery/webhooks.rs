@@ -19,7 +19,7 @@ const EVENT_SHOWN: Duration = Duration::from_mins(15);
 const PERIOD_SHOWN: Duration = Duration::from_hours(30 * 24);
 
 /// Delivers until it is dropped.
-pub(super) async fn deliver(recovery: &Recovery, webhook: &Webhook) {
+pub(super) async fn deliver(recovery: &Recovery, cluster: &str, webhook: &Webhook) {
     let (name, mut pause, mut next_heartbeat) = (&webhook.name, LOOK_EVERY, Moment(0));
     counter!("primacy_webhook_failures_total", "webhook" => name.clone()).absolute(0);
     loop {
@@ -44,9 +44,7 @@ pub(super) async fn deliver(recovery: &Recovery, webhook: &Webhook) {
             pause = LOOK_EVERY;
             continue;
         }
-        let sent =
-            timeout(ANSWER_WITHIN, post(webhook, body(&recovery.config.cluster.name, webhook, &alerts)))
-                .await;
+        let sent = timeout(ANSWER_WITHIN, post(webhook, body(cluster, webhook, &alerts))).await;
         if let Err(error) = sent.unwrap_or_else(|_| Err("it does not answer".into())) {
             counter!("primacy_webhook_failures_total", "webhook" => name.clone()).increment(1);
             tracing::warn!(webhook = name, %error, "alerts were not delivered; they are sent again");

@@ -5,16 +5,28 @@
 
 use crate::credentials::cluster_access;
 use crate::site::{Intent, SiteServices, intent};
-use primacy_config::{GateConfig, KafkaAccess};
+use primacy_config::{GateConfig, NodeConfig};
 use primacy_core::{Group, Moment};
-use primacy_kafka_gate::{KafkaGate, KafkaGateOptions, Route};
+use primacy_kafka_gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, SignatureScheme};
 use std::sync::Arc;
 
 /// The options of a gate, if it is one for Kafka.
-pub(super) fn options(config: &GateConfig, access: &KafkaAccess) -> Option<KafkaGateOptions> {
+pub(super) fn options(config: &GateConfig) -> Option<KafkaGateOptions> {
+    let kafka = config.kafka.as_ref()?;
+    Some(KafkaGateOptions {
+        group: config.group.to_string(),
+        announce: kafka.announce.clone(),
+        ports: kafka.ports.clone(),
+        connections_max: config.connections_max,
+    })
+}
+
+/// The certificates of a gate in the last node.toml.
+fn tls(node: &NodeConfig, opened_as: &GateConfig) -> Option<GateTls> {
+    let config = node.gates.iter().find(|gate| gate.is_same_gate(opened_as)).unwrap_or(opened_as);
     let kafka = config.kafka.as_ref()?;
     // The node's own certificate would give the node's rights to every client, and so would a resumed session.
     let for_clients = |own: &Arc<ClientConfig>| {
@@ -23,20 +35,22 @@ pub(super) fn options(config: &GateConfig, access: &KafkaAccess) -> Option<Kafka
         tls.resumption = Resumption::disabled();
         Arc::new(tls)
     };
-    Some(KafkaGateOptions {
-        group: config.group.to_string(),
-        announce: kafka.announce.clone(),
-        ports: kafka.ports.clone(),
-        connections_max: config.connections_max,
-        tls: kafka.tls.clone(),
-        broker_tls: access.of(&config.group).tls.as_ref().map(for_clients),
+    Some(GateTls {
+        clients: kafka.tls.clone(),
+        brokers: node.kafka.of(&config.group).tls.as_ref().map(for_clients),
     })
 }
 
 /// Makes a gate match the state of its group. Returns whether it leads to the active cluster.
-pub(super) fn follow(gate: &KafkaGate, services: &SiteServices, group: &Group, at: Moment) -> bool {
+pub(super) fn follow(
+    gate: &KafkaGate,
+    config: &GateConfig,
+    services: &SiteServices,
+    group: &Group,
+    at: Moment,
+) -> bool {
     let route = match intent(group) {
-        Intent::None => route(services, group, at),
+        Intent::None => route(config, services, group, at),
         Intent::Unplanned => None,
         Intent::Planned => {
             gate.pause();
@@ -49,14 +63,20 @@ pub(super) fn follow(gate: &KafkaGate, services: &SiteServices, group: &Group, a
     leads
 }
 
-fn route(services: &SiteServices, group: &Group, at: Moment) -> Option<Route> {
+fn route(config: &GateConfig, services: &SiteServices, group: &Group, at: Moment) -> Option<Route> {
     let (name, primary) = (&group.spec.name, group.primary.as_ref()?);
     let until = services.leases.until(name, primary.epoch, at)?;
-    let mut cluster =
-        cluster_access(&services.config.kafka, name, group.spec.member(&primary.member)?.addresses());
+    let node = services.latest();
+    let mut cluster = cluster_access(&node.kafka, name, group.spec.member(&primary.member)?.addresses());
     let shared = &services.cluster_view.kafka;
     cluster.continuity = Some(shared.follow(group, &primary.member));
-    Some(Route { epoch: primary.epoch, cluster, until, tags_producers: shared.tags_producers() })
+    Some(Route {
+        epoch: primary.epoch,
+        cluster,
+        tls: tls(&node, config)?,
+        until,
+        tags_producers: shared.tags_producers(),
+    })
 }
 
 /// The certificate that brokers get, if any.

@@ -43,12 +43,14 @@ const REPORTED_MAX: usize = 500;
 
 /// Runs until it is dropped, which kills the programs that run.
 pub(crate) async fn run(services: Arc<SiteServices>, neighbours: Arc<Neighbours>) {
-    if services.config.hooks.is_empty() {
+    let mut reloads = services.latest.clone();
+    if reloads.wait_for(|config| !config.hooks.is_empty()).await.is_err() {
         return;
     }
+    let hooks = reloads.borrow_and_update().hooks.clone();
     let data_dir = services.config.node.data_dir.clone();
     let record = blocking(move || Record::load(&data_dir)).await.unwrap_or_default();
-    let mut runner = Runner { services: &services, record, runs: BTreeMap::new(), is_stored: true };
+    let mut runner = Runner { services: &services, hooks, record, runs: BTreeMap::new(), is_stored: true };
     let (mut revisions, mut ticks) = (services.consensus.revision_watch(), interval(TICK));
     let (mut running, mut has_news, mut rest_until) = (FuturesUnordered::new(), true, now());
     let mut is_published = false;
@@ -61,8 +63,12 @@ pub(crate) async fn run(services: Arc<SiteServices>, neighbours: Arc<Neighbours>
             rest_until = now().after((REST_PER_WORK * now().since(began)).min(TICK));
         }
         tokio::select! {
-            Some((key, change, result)) = running.next() => {
-                runner.conclude(&key, change, result);
+            Some((hook, group, change, result)) = running.next() => {
+                runner.conclude(&hook, &group, change, result);
+                (has_news, is_published) = (true, false);
+            }
+            Ok(()) = reloads.changed() => {
+                runner.reload(&reloads.borrow().hooks);
                 (has_news, is_published) = (true, false);
             }
             changed = revisions.changed() => if changed.is_ok() { has_news = true } else { return },
@@ -77,8 +83,8 @@ pub(crate) async fn run(services: Arc<SiteServices>, neighbours: Arc<Neighbours>
     }
 }
 
-/// The position of a hook in node.toml, and a group.
-type Key = (usize, GroupName);
+/// The name of a hook, and a group.
+type Key = (String, GroupName);
 
 /// The attempts of a hook for one change, until one succeeds.
 struct Run {
@@ -101,25 +107,39 @@ enum Stage {
 
 struct Runner<'a> {
     services: &'a SiteServices,
+    hooks: Vec<Hook>,
     record: Record,
     runs: BTreeMap<Key, Run>,
     is_stored: bool,
 }
 
 /// With whether this node counts as the leader.
-type Start = (Key, Change, bool);
+type Start = (Hook, GroupName, Change, bool);
 
-async fn attempt(services: &SiteServices, (key, change, leads): Start) -> (Key, Change, Result<(), Failure>) {
-    let hook = &services.config.hooks[key.0];
+async fn attempt(
+    services: &SiteServices,
+    (hook, group, change, leads): Start,
+) -> (Hook, GroupName, Change, Result<(), Failure>) {
     let environment = change.environment(&services.config.node, leads);
-    let result = program::run(hook, change.arguments(hook, leads), environment).await;
-    (key, change, result)
+    let result = program::run(&hook, change.arguments(&hook, leads), environment).await;
+    (hook, group, change, result)
 }
 
 impl Runner<'_> {
     fn is_in_touch(&self) -> bool {
         let timings = self.services.config.cluster.timings;
         self.services.consensus.staleness().is_some_and(|age| age <= timings.election_max + timings.rtt)
+    }
+
+    /// Programs that run go on. A hook that has failed is tried again at once, because it may be mended.
+    fn reload(&mut self, hooks: &[Hook]) {
+        for hook in std::mem::replace(&mut self.hooks, hooks.to_vec()) {
+            gauge!("primacy_hook_failing", "hook" => hook.name).set(0.0);
+        }
+        self.runs.retain(|(name, _), _| hooks.iter().any(|hook| hook.name == *name));
+        for run in self.runs.values_mut().filter(|run| run.stage != Stage::Running) {
+            (run.stage, run.attempts) = (Stage::RetryAt(now()), 0);
+        }
     }
 
     fn has_retry_due(&self) -> bool {
@@ -130,21 +150,25 @@ impl Runner<'_> {
     /// Marks the runs that are due as running. Groups with a higher priority come first.
     fn start(&mut self, state: &State) -> Vec<Start> {
         self.forget_removed(state);
-        let (services, mut starts) = (self.services, Vec::new());
-        for (n, hook) in services.config.hooks.iter().enumerate() {
-            let running = self.runs.iter().filter(|((of, _), run)| *of == n && run.stage == Stage::Running);
+        let mut starts = Vec::new();
+        for hook in &self.hooks.clone() {
+            let running =
+                self.runs.iter().filter(|((of, _), run)| *of == hook.name && run.stage == Stage::Running);
             let free = RUNNING_MAX.saturating_sub(running.count());
-            let mut due: Vec<&Group> =
-                state.groups.values().filter(|g| hook.covers(&g.spec) && self.is_due(n, g)).collect();
+            let mut due: Vec<&Group> = state
+                .groups
+                .values()
+                .filter(|g| hook.covers(&g.spec) && self.is_due(&hook.name, g))
+                .collect();
             due.sort_by_key(|group| Reverse(group.spec.policy.priority));
-            starts.extend(due.into_iter().filter_map(|group| self.begin(n, group)).take(free));
+            starts.extend(due.into_iter().filter_map(|group| self.begin(hook, group)).take(free));
         }
         starts
     }
 
     fn forget_removed(&mut self, state: &State) {
         self.runs.retain(|(_, group), run| run.stage == Stage::Running || state.groups.contains_key(group));
-        let hooks = &self.services.config.hooks;
+        let hooks = &self.hooks;
         self.record.successes.retain(|key, _| {
             key.split_once('/').is_some_and(|(name, group)| {
                 let group = GroupName::new(group).ok().and_then(|group| state.groups.get(&group));
@@ -155,21 +179,25 @@ impl Runner<'_> {
         });
     }
 
-    fn is_due(&self, n: usize, group: &Group) -> bool {
+    fn is_due(&self, hook: &str, group: &Group) -> bool {
         let Some(epoch) = Change::epoch_of(group) else { return false };
-        match self.runs.get(&(n, group.spec.name.clone())).map(|run| (run.stage, run.epoch == epoch)) {
+        match self
+            .runs
+            .get(&(hook.to_owned(), group.spec.name.clone()))
+            .map(|run| (run.stage, run.epoch == epoch))
+        {
             Some((Stage::Running, _) | (Stage::Failed, true)) => false,
             Some((Stage::RetryAt(due), true)) => due <= now(),
             Some((Stage::RetryAt(_) | Stage::Failed, false)) => true,
-            None => self.success(n, &group.spec.name).is_none_or(|success| success.epoch != Some(epoch)),
+            None => self.success(hook, &group.spec.name).is_none_or(|success| success.epoch != Some(epoch)),
         }
     }
 
-    fn begin(&mut self, n: usize, group: &Group) -> Option<Start> {
-        let key = (n, group.spec.name.clone());
-        let change = Change::of(group, self.success(n, &key.1).map(|success| &success.primary))?;
+    fn begin(&mut self, hook: &Hook, group: &Group) -> Option<Start> {
+        let key = (hook.name.clone(), group.spec.name.clone());
+        let change = Change::of(group, self.success(&hook.name, &key.1).map(|success| &success.primary))?;
         let before = self.runs.remove(&key).filter(|run| run.epoch == change.epoch);
-        if self.hook(n).is_for_sentinel && change.from.is_none() {
+        if hook.is_for_sentinel && change.from.is_none() {
             // Sentinel runs its script only when the address changes.
             self.note_success(&key, change, 0);
             return None;
@@ -180,12 +208,13 @@ impl Runner<'_> {
         let (epoch, member) = (change.epoch, change.to.member.clone());
         let run = Run { epoch, member, stage: Stage::Running, since_us: wall().0, attempts, error, leads };
         self.runs.insert(key.clone(), run);
-        Some((key, change, leads))
+        Some((hook.clone(), key.1, change, leads))
     }
 
-    fn conclude(&mut self, key: &Key, change: Change, result: Result<(), Failure>) {
+    fn conclude(&mut self, hook: &Hook, group: &GroupName, change: Change, result: Result<(), Failure>) {
+        let key = &(hook.name.clone(), group.clone());
         let Some(mut run) = self.runs.remove(key) else { return };
-        let (hook, (_, group), Run { epoch, attempts, .. }) = (self.hook(key.0), key, &run);
+        let Run { epoch, attempts, .. } = &run;
         let word = if result.is_ok() { "ok" } else { "failed" };
         counter!("primacy_hook_runs_total", "hook" => hook.name.clone(), "result" => word).increment(1);
         let Err(Failure { reason, code }) = result else {
@@ -201,18 +230,14 @@ impl Runner<'_> {
         self.runs.insert(key.clone(), run);
     }
 
-    fn note_success(&mut self, (n, group): &Key, change: Change, attempts: u32) {
+    fn note_success(&mut self, (hook, group): &Key, change: Change, attempts: u32) {
         let success = Success { epoch: Some(change.epoch), primary: change.to, attempts, at_us: wall().0 };
-        self.record.successes.insert(format!("{}/{group}", self.hook(*n).name), success);
+        self.record.successes.insert(format!("{hook}/{group}"), success);
         self.is_stored = false;
     }
 
-    fn success(&self, n: usize, group: &GroupName) -> Option<&Success> {
-        self.record.successes.get(&format!("{}/{group}", self.hook(n).name))
-    }
-
-    fn hook(&self, n: usize) -> &Hook {
-        &self.services.config.hooks[n]
+    fn success(&self, hook: &str, group: &GroupName) -> Option<&Success> {
+        self.record.successes.get(&format!("{hook}/{group}"))
     }
 
     async fn store(&mut self) {
@@ -244,8 +269,8 @@ impl Runner<'_> {
             };
             all.insert((name, group), status);
         }
-        for ((n, group), run) in &self.runs {
-            all.insert((self.hook(*n).name.as_str(), group.as_str()), run.status());
+        for ((hook, group), run) in &self.runs {
+            all.insert((hook.as_str(), group.as_str()), run.status());
         }
         let named = |((name, group), status): ((&str, &str), _)| v1::HookStatus {
             name: name.to_owned(),
@@ -254,7 +279,7 @@ impl Runner<'_> {
             ..status
         };
         let mut all: Vec<v1::HookStatus> = all.into_iter().map(named).collect();
-        for hook in &self.services.config.hooks {
+        for hook in &self.hooks {
             let failing = all.iter().filter(|status| status.name == hook.name && status.error.is_some());
             gauge!("primacy_hook_failing", "hook" => hook.name.clone()).set(failing.count() as f64);
         }

@@ -48,7 +48,7 @@ async fn look(api: &Api, group: &GroupSpec, member: &MemberSpec) -> Result<Clust
     let Probe::Cluster { bootstrap } = &member.probe else {
         return Err(("it names no broker".to_owned(), "write bootstrap = [\"HOST:PORT\"]".to_owned()));
     };
-    let access = cluster_access(&api.config.kafka, &group.name, bootstrap);
+    let access = cluster_access(&api.services.latest().kafka, &group.name, bootstrap);
     let topics = group.mirror().and_then(|mirror| Patterns::new(&mirror.topics).ok());
     let mut probe = ClusterProbe::new(access, topics);
     let refused = |error: LinkError| (error.to_string(), error.remedy().to_owned());

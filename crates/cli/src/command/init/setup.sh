@@ -1,0 +1,69 @@
+#!/bin/sh
+# Installs the files of this directory, prepares the Redis or Valkey server of this host, and starts the node.
+# Run it as root, after the package of Primacy is installed. It can be run again.
+set -eu
+cd "$(dirname "$0")"
+PATH=$PATH:/usr/sbin:/sbin
+
+fail() {
+    echo "error: $*" >&2
+    exit 1
+}
+
+[ "$(id -u)" -eq 0 ] || fail "run this as root"
+command -v primacy >/dev/null || fail "install the package of Primacy first"
+id primacy >/dev/null 2>&1 || fail "there is no user primacy; install the package of Primacy first"
+primacy check -c node.toml -f groups.toml >/dev/null
+for file in node.toml groups.toml redis.password; do
+    [ ! -e "/etc/primacy/$file" ] || cmp -s "$file" "/etc/primacy/$file" ||
+        fail "/etc/primacy/$file exists and differs; this host is set up already, or for another site"
+done
+
+# is_here KEY: whether a value of that key in node.toml names an address of this host.
+is_here() {
+    sed -n "s/^$1 *= \"\[*\([^]]*\)\]*:[0-9]*\"/\1/p" node.toml | xargs -n 1 getent ahosts | cut -d' ' -f1 |
+        grep -qxF "$(hostname -I 2>/dev/null | xargs -n 1)"
+}
+# Behind a translation of addresses, no site has an address of this host.
+is_here advertise || ! is_here address || fail "this directory is for another site; copy the one for this host"
+
+server=
+for name in redis valkey; do
+    [ ! -f "/etc/$name/$name.conf" ] || server=$name
+done
+[ -n "$server" ] || fail "there is no /etc/redis/redis.conf and no /etc/valkey/valkey.conf; install Redis or Valkey first"
+unit=$server-server
+systemctl cat "$unit.service" >/dev/null 2>&1 || unit=$server
+conf=/etc/$server/$server.conf
+included=/etc/$server/primacy.conf
+
+[ -e /etc/primacy/node.toml ] || [ ! -e "$included" ] || cmp -s primacy.conf "$included" ||
+    fail "$included is for another site or cluster; delete it, and the lines that setup has added at the end of $conf"
+# The restart below fences the server and changes its password.
+if ! grep -qxF "include $included" "$conf" && systemctl is-active --quiet "$unit"; then
+    keyspace=$("$server-cli" info keyspace 2>&1 | tr -d '\r\n')
+    [ "$keyspace" = "# Keyspace" ] ||
+        fail "$unit has data or a password, so it may be in use; take it over as /usr/share/doc/primacy/deploy/manual/adopt.md says"
+fi
+
+install -d /etc/primacy
+install -m 644 node.toml groups.toml /etc/primacy/
+install -m 640 -g primacy redis.password /etc/primacy/
+if [ -d certs ] && [ ! -d /etc/primacy/certs ]; then
+    install -d /etc/primacy/certs
+    install -m 640 -g primacy certs/* /etc/primacy/certs/
+fi
+# In the server's group the node can read its configuration, and tell how it would restart.
+usermod -aG "$server" primacy
+
+if ! grep -qxF "include $included" "$conf"; then
+    install -m 640 -g "$server" primacy.conf "$included"
+    chmod o= "$conf"
+    { cat redis.conf && echo "include $included"; } >>"$conf"
+    systemctl restart "$unit"
+fi
+install -d "/etc/systemd/system/$unit.service.d"
+primacy redis-conf --systemd -c /etc/primacy/node.toml >"/etc/systemd/system/$unit.service.d/primacy.conf"
+systemctl daemon-reload
+systemctl enable --quiet --now "$unit" primacy
+echo "The node runs. When all hosts are set up: primacy status --as-node /etc/primacy/node.toml"

@@ -1,0 +1,153 @@
+//! A node that has lost its data directory joins again under a new id (ADR 0063).
+//!
+//! The file `rejoin` in the data directory names the next id. `primacy cluster rejoin` writes it, or the node itself.
+//! `primacy serve` takes that id if the directory has never held a vote. It then has the leader add it, remove its
+//! predecessor, and promote it.
+
+use super::ask::{client_at, client_of_node};
+use super::{failure_of, invalid_file};
+use crate::exit::{Exit, Failure};
+use crate::screen::Screen;
+use crate::show::cluster::ClusterReport;
+use clap::Args;
+use primacy_client::Client;
+use primacy_config::NodeConfig;
+use primacy_core::NodeId;
+use primacy_wire::v1;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long the command waits until the node votes again. A large snapshot takes time.
+const VOTES_WITHIN: Duration = Duration::from_mins(1);
+const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+const AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+/// Lets the node on this host join again after the loss of its data directory
+///
+/// The node has forgotten its votes, so it joins under a new id: its last one plus 1000000. Its node.toml and its certificate
+/// stay as they are. This command gives the permission, and waits until the node, which its service manager restarts,
+/// votes again. With `rejoin = "automatic"` in node.toml a node needs no permission.
+#[derive(Debug, Args)]
+pub(crate) struct RejoinArgs {
+    /// The node's configuration
+    #[arg(short, long, value_name = "FILE")]
+    config: PathBuf,
+}
+
+pub(super) async fn run(args: &RejoinArgs, timeout: Duration, screen: Screen) -> Result<(), Failure> {
+    let mut config =
+        NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
+    config.node.id = stored_id(&config);
+    let id = config.node.id;
+    // The other nodes go on calling a node reachable for a moment after it has stopped. So the node itself is asked.
+    let own = client_at(&config, vec![config.node.advertise.clone()], Duration::from_secs(2))?;
+    let votes =
+        |node: &v1::NodeStatus| NodeId(node.id).original() == id.original() && node.voter && node.reachable;
+    let if_voting = async || status(&own).await.ok().filter(|answer| answer.nodes.iter().any(votes));
+    if if_voting().await.is_none() {
+        status(&client_of_node(&config, timeout)?).await?;
+        permit(&config)?;
+        if !screen.json() {
+            screen
+                .line(&format!("node {id} rejoins at its next start; start it if no service manager does"))?;
+        }
+    }
+    let until = Instant::now() + VOTES_WITHIN;
+    let answer = loop {
+        if let Some(answer) = if_voting()
+            .await
+            .filter(|answer| answer.nodes.iter().all(|node| !stored_id(&config).succeeds(NodeId(node.id))))
+        {
+            break answer;
+        }
+        if Instant::now() >= until {
+            return Err(Failure::new(Exit::Unknown, format!("node {id} may rejoin, but does not vote yet"))
+                .remedy("start it if it does not run, and read its log; primacy cluster status shows when it votes"));
+        }
+        sleep(AGAIN_AFTER).await;
+    };
+    let report = ClusterReport::from(answer);
+    Ok(if screen.json() { screen.object(&report) } else { screen.write(&report.text(screen)) }?)
+}
+
+/// Lets the node take the next id at its next start.
+pub(super) fn permit(config: &NodeConfig) -> Result<(), Failure> {
+    let (id, file) = (config.node.id, permission(config));
+    let next = id.successor().ok_or_else(|| {
+        Failure::usage(format!("node {id} cannot rejoin, because only ids below 1000 have successors"))
+            .remedy("replace it as `primacy cluster --help` says")
+    })?;
+    let written =
+        std::fs::create_dir_all(&config.node.data_dir).and_then(|()| std::fs::write(&file, next.to_string()));
+    written.map_err(|error| {
+        Failure::failed(format!("{} cannot be written: {error}", file.display()))
+            .remedy("run this as root, or as the node's user")
+    })
+}
+
+/// Sets the id under which the node starts. Returns false if it had a permission, but its directory holds a log.
+pub(super) fn take_id(config: &mut NodeConfig) -> Result<bool, Failure> {
+    let (stored, file) = (stored_id(config), permission(config));
+    config.node.id = stored;
+    let Ok(text) = std::fs::read_to_string(&file) else { return Ok(true) };
+    let next = text.trim().parse().ok().map(NodeId).filter(|next| next.succeeds(stored));
+    let renumber = |next| primacy_node::renumber(&config.node.data_dir, &config.cluster.name, next);
+    let is_taken =
+        next.map(renumber).transpose().map_err(|e| Failure::failed(format!("the node cannot start: {e}")))?;
+    std::fs::remove_file(&file)?;
+    config.node.id = stored_id(config);
+    Ok(is_taken != Some(false))
+}
+
+/// Runs until a successor votes in the place of its predecessors.
+pub(super) async fn join(config: &NodeConfig) {
+    let mut last = None;
+    while config.node.id != config.node.id.original() {
+        let Err(failure) = take_place(config).await else { return };
+        if last.replace(failure.message.clone()).as_ref() != Some(&failure.message) {
+            tracing::warn!("this node has not rejoined yet: {}", failure.message);
+        }
+        sleep(4 * AGAIN_AFTER).await;
+    }
+}
+
+/// The predecessor is removed before this node is promoted: four voters, two of them down, would have no majority.
+async fn take_place(config: &NodeConfig) -> Result<(), Failure> {
+    let (client, me) = (client_of_node(config, REQUEST_WITHIN)?, config.node.id);
+    let (admin, nodes) = (client.admin(), status(&client).await?.nodes);
+    let predecessors: Vec<u64> =
+        nodes.iter().map(|node| node.id).filter(|id| me.succeeds(NodeId(*id))).collect();
+    if predecessors.is_empty() && nodes.iter().any(|node| node.id == me.0 && node.voter) {
+        return Ok(());
+    }
+    let is_older = |node: &&v1::NodeStatus| {
+        let version = node.version.as_deref().filter(|_| !predecessors.contains(&node.id));
+        version.is_some_and(|version| ["0.1.", "0.2.", "0.3."].iter().any(|old| version.starts_with(old)))
+    };
+    if let Some(node) = nodes.iter().find(is_older).filter(|_| config.tls.is_some()) {
+        return Err(Failure::failed(format!("n{} would refuse its certificate; upgrade that node", node.id)));
+    }
+    let (site, address) = (config.node.site.to_string(), config.node.advertise.clone());
+    admin.add_node(v1::AddNodeRequest { id: me.0, site, address }).await.map_err(|e| failure_of(&e))?;
+    for id in predecessors {
+        admin.remove_node(v1::RemoveNodeRequest { id }).await.map_err(|e| failure_of(&e))?;
+    }
+    admin.promote_node(v1::PromoteNodeRequest { id: me.0 }).await.map_err(|e| failure_of(&e))?;
+    tracing::info!(node = me.0, "this node has rejoined");
+    Ok(())
+}
+
+async fn status(client: &Client) -> Result<v1::ClusterStatusResponse, Failure> {
+    client.admin().cluster_status(v1::ClusterStatusRequest {}).await.map_err(|error| failure_of(&error))
+}
+
+/// The id of node.toml, or the successor that the data directory belongs to.
+fn stored_id(config: &NodeConfig) -> NodeId {
+    let id = config.node.id;
+    primacy_node::node_of(&config.node.data_dir).filter(|stored| stored.succeeds(id)).unwrap_or(id)
+}
+
+fn permission(config: &NodeConfig) -> PathBuf {
+    config.node.data_dir.join("rejoin")
+}

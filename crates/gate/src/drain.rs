@@ -1,0 +1,37 @@
+//! When a connection of a gate that stops may end.
+
+use primacy_runtime::{Sleep, sleep};
+use std::pin::Pin;
+use std::task::Context;
+use std::time::Duration;
+
+/// Follows the turns of one connection's client and target.
+#[derive(Default)]
+pub(crate) struct Drain {
+    /// Whether the client spoke last.
+    is_unanswered: bool,
+    /// Runs from the last reply, once the gate stops.
+    quiet: Option<Sleep>,
+}
+
+impl Drain {
+    /// A request that is not read is not carried out, so its client can repeat it at another gate.
+    pub(crate) fn takes_requests(&self) -> bool {
+        self.quiet.is_none()
+    }
+
+    /// Notes which sides were read. Returns whether the connection may end.
+    pub(crate) fn is_done(
+        &mut self,
+        cx: &mut Context<'_>,
+        (request, reply): (bool, bool),
+        quiet: Option<Duration>,
+    ) -> bool {
+        self.is_unanswered = request || (self.is_unanswered && !reply);
+        let Some(quiet) = quiet.filter(|_| !self.is_unanswered) else { return false };
+        if reply {
+            self.quiet = None;
+        }
+        Pin::new(self.quiet.get_or_insert_with(|| sleep(quiet))).poll(cx).is_ready()
+    }
+}

@@ -1,0 +1,54 @@
+//! Gives a running node another node.toml.
+//!
+//! Gates, credentials, webhooks and hooks follow it. Connections whose settings stay the same stay open.
+
+use crate::observe::Neighbours;
+use crate::open_files;
+use crate::site::SiteServices;
+use primacy_config::{GateConfig, NodeConfig};
+use primacy_runtime::watch;
+use std::sync::Arc;
+
+/// The node.toml that was loaded last. Only the parts that a reload changes are read from it.
+pub(crate) type LatestConfig = watch::Receiver<Arc<NodeConfig>>;
+
+/// Changes a running node.
+pub struct Reloader {
+    pub(crate) services: Arc<SiteServices>,
+    pub(crate) neighbours: Arc<Neighbours>,
+    pub(crate) latest: watch::Sender<Arc<NodeConfig>>,
+}
+
+impl Reloader {
+    /// Puts `config` in force. Returns the sections whose changes need a restart.
+    ///
+    /// # Errors
+    /// A new gate cannot listen, or has no group and would replace one that has. Nothing has changed then.
+    pub async fn reload(&mut self, config: NodeConfig) -> Result<Vec<&'static str>, String> {
+        let (services, before) = (&self.services, self.services.latest());
+        let has_group =
+            |gate: &GateConfig| services.consensus.read(|state| state.groups.contains_key(&gate.group));
+        let replaces_one =
+            |gate: &GateConfig| before.gates.iter().any(|old| old.listen == gate.listen && has_group(old));
+        if let Some(gate) = config.gates.iter().find(|gate| !has_group(gate) && replaces_one(gate)) {
+            return Err(format!(
+                "gate.group: there is no group {}; correct the name, or apply that group first",
+                gate.group
+            ));
+        }
+        let (added, removed) = services.gates.replace(&config).await.map_err(|error| error.to_string())?;
+        let unchanged = services.config.needs_restart_for(&config);
+        open_files::permit(&config.gates);
+        self.latest.send(Arc::new(config));
+        services.links.renew_access();
+        services.note_gates_changed(added);
+        services.remove_gates(removed).await;
+        Ok(unchanged)
+    }
+
+    /// Where the problems of this node's files are noted, so that `primacy status` shows them.
+    pub fn problems(&self) -> impl Fn(&'static str, Option<String>) + use<> {
+        let neighbours = self.neighbours.clone();
+        move |file, problem| neighbours.note_file_problem(file, problem)
+    }
+}

@@ -1,0 +1,204 @@
+//! One gate of this node: its ports, and its relay.
+
+use super::kafka;
+use crate::StartError;
+use parking_lot::Mutex;
+use primacy_config::GateConfig;
+use primacy_core::{Group, GroupName, Moment};
+use primacy_gate::{Gate, GateOptions, GateStats, RelayMode, Upstream};
+use primacy_kafka_gate::KafkaGate;
+use primacy_runtime::watch;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tracing::error;
+
+/// How long connecting to the primary may take: two lost packets, which TCP sends again after one second and
+/// three.
+const CONNECT_WITHIN: Duration = Duration::from_secs(4);
+/// How long a client keeps its connection after Redis has closed it, while the client sends nothing.
+const LEFT_OPEN_MAX: Duration = Duration::from_secs(30);
+/// How long connections stay open during a transition. A switchover that takes longer is rolled back.
+const SWITCH_MAX: Duration = Duration::from_secs(3);
+/// A gate that drains waits so long, and a round trip, for further replies. An endpoint may stream its reply.
+const QUIET_REDIS: Duration = Duration::from_millis(20);
+const QUIET_ENDPOINT: Duration = Duration::from_secs(1);
+
+/// One `[[gate]]`.
+pub(crate) struct Entrance {
+    pub(super) config: GateConfig,
+    reported: Once,
+    pub(super) relay: Relay,
+    /// Copies of its listeners, for a gate that replaces it at the same address. Empty once it drains.
+    listeners: Mutex<Listeners>,
+    is_ended: AtomicBool,
+}
+
+pub(super) type Listeners = BTreeMap<SocketAddr, Arc<std::net::TcpListener>>;
+
+pub(super) enum Relay {
+    Tcp(TcpGate),
+    Kafka(KafkaGate),
+}
+
+/// A gate to Redis or an endpoint.
+pub(super) struct TcpGate {
+    upstream: watch::Sender<Option<Upstream>>,
+    gate: Gate,
+}
+
+impl Entrance {
+    /// Opens a gate without an upstream. `listeners` has its addresses.
+    pub(super) fn open(config: &GateConfig, listeners: &Listeners) -> Result<Entrance, StartError> {
+        let mut own = Listeners::new();
+        let mut take = |address| {
+            let listener = listeners.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
+            let copy = listener.and_then(|listener| {
+                own.insert(address, listener.clone());
+                TcpListener::from_std(listener.try_clone()?)
+            });
+            copy.map_err(|error| StartError::Listen { key: "gate.listen", address, error })
+        };
+        let listener = take(config.listen)?;
+        let relay = match kafka::options(config) {
+            None => Relay::Tcp(TcpGate::open(config, listener)),
+            Some(options) => {
+                let brokers = config.broker_addresses().map(take).collect::<Result<_, _>>()?;
+                Relay::Kafka(KafkaGate::spawn(listener, brokers, options))
+            }
+        };
+        let (config, listeners) = (config.clone(), Mutex::new(own));
+        Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended: AtomicBool::new(false) })
+    }
+
+    pub(crate) fn group(&self) -> &GroupName {
+        &self.config.group
+    }
+
+    pub(super) fn listeners(&self) -> Listeners {
+        self.listeners.lock().clone()
+    }
+
+    /// Closes its ports, and takes no further request on a connection whose last one has its reply.
+    pub(crate) fn drain(&self, is_redis: bool, rtt: Duration) {
+        self.listeners.lock().clear();
+        match &self.relay {
+            Relay::Tcp(tcp) => tcp.gate.drain(rtt + if is_redis { QUIET_REDIS } else { QUIET_ENDPOINT }),
+            Relay::Kafka(gate) => gate.drain(),
+        }
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.listeners.lock().is_empty()
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        match &self.relay {
+            Relay::Tcp(tcp) => tcp.gate.connections() == 0,
+            Relay::Kafka(gate) => gate.is_closed(),
+        }
+    }
+
+    /// Closes it for good.
+    pub(crate) fn end(&self) {
+        self.is_ended.store(true, Ordering::SeqCst);
+        self.close();
+    }
+
+    pub(super) fn is_ended(&self) -> bool {
+        self.is_ended.load(Ordering::SeqCst)
+    }
+
+    /// Whether the clients of the group could not use this gate.
+    pub(super) fn is_unusable(&self, group: &Group) -> bool {
+        let Some(primacy_config::Problem { key, reason, remedy }) =
+            self.config.unusable_for(&group.spec.kind)
+        else {
+            return false;
+        };
+        self.reported.call_once(|| {
+            let listen = self.config.listen;
+            error!(group = %group.spec.name, %listen, "the gate stays closed: {key}: {reason}; {remedy}, and reload this node");
+        });
+        true
+    }
+
+    pub(super) fn close(&self) {
+        match &self.relay {
+            Relay::Tcp(gate) => gate.lead(None),
+            Relay::Kafka(gate) => gate.lead(None),
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        match &self.relay {
+            Relay::Tcp(tcp) => tcp.gate.is_closed(),
+            Relay::Kafka(gate) => gate.is_closed(),
+        }
+    }
+
+    pub(super) fn stats(&self) -> GateStats {
+        match &self.relay {
+            Relay::Tcp(tcp) => tcp.gate.stats(),
+            Relay::Kafka(gate) => gate.stats(),
+        }
+    }
+}
+
+impl TcpGate {
+    fn open(config: &GateConfig, listener: TcpListener) -> TcpGate {
+        let (upstream, led) = watch::channel(None);
+        let options = GateOptions {
+            name: format!("{}@{}", config.group, config.listen),
+            proxy_protocol: config.proxy_protocol,
+            connections_max: config.connections_max,
+            connect_within: CONNECT_WITHIN,
+            left_open_max: LEFT_OPEN_MAX,
+        };
+        TcpGate { upstream, gate: Gate::spawn(listener, led, options) }
+    }
+
+    pub(super) fn lead(&self, upstream: Option<&Upstream>) {
+        self.upstream.send_if_modified(|led| {
+            let news = !same(led.as_ref(), upstream);
+            if news {
+                *led = upstream.cloned();
+            }
+            news
+        });
+    }
+
+    /// Lets nothing but held replies pass where the gate holds replies, and cuts the other connections.
+    pub(super) fn lead_away(&self, passing: RelayMode, at: Moment) {
+        let led = self.upstream.borrow().clone().filter(|upstream| upstream.hold.is_some());
+        let leaving = led.map(|upstream| {
+            let latest = at.after(SWITCH_MAX);
+            let until = if upstream.passing == RelayMode::All {
+                upstream.until.min(Some(latest))
+            } else {
+                upstream.until
+            };
+            Upstream { passing, until, ..upstream }
+        });
+        self.lead(leaving.as_ref());
+    }
+}
+
+fn same(a: Option<&Upstream>, b: Option<&Upstream>) -> bool {
+    match (a, b) {
+        (None, None) => true,
+        (Some(a), Some(b)) => {
+            let hold = match (&a.hold, &b.hold) {
+                (None, None) => true,
+                (Some(a), Some(b)) => Arc::ptr_eq(a, b),
+                (None, Some(_)) | (Some(_), None) => false,
+            };
+            hold && (a.epoch, &a.target, a.until, a.passing) == (b.epoch, &b.target, b.until, b.passing)
+        }
+        (None, Some(_)) | (Some(_), None) => false,
+    }
+}

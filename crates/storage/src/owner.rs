@@ -1,0 +1,31 @@
+//! The node that a data directory belongs to.
+
+use crate::open::{IDENTITY_KEY, Paths, open_locked, write_identity};
+use crate::record::{decode_identity, unframe};
+use crate::{StorageError, files};
+use primacy_core::NodeId;
+use primacy_wire::v1::StoredIdentity;
+use std::path::Path;
+
+/// None for a directory that is empty or cannot be read. [`crate::open`] says why.
+pub fn node_of(dir: &Path) -> Option<NodeId> {
+    identity(&Paths::new(dir)).map(|identity| NodeId(identity.node))
+}
+
+/// Gives a directory to another node, unless it has ever held a vote, an entry or a snapshot. Returns whether it did.
+///
+/// # Errors
+/// As [`crate::open`].
+pub fn renumber(dir: &Path, cluster: &str, to: NodeId) -> Result<bool, StorageError> {
+    let places = Paths::new(dir);
+    let _lock = files::lock(places.lock.clone())?;
+    let from = node_of(dir).unwrap_or(to);
+    let is_fresh = open_locked(&places, cluster, from)?.fresh;
+    let Some(identity) = identity(&places).filter(|_| is_fresh) else { return Ok(false) };
+    write_identity(&places.identity, &StoredIdentity { node: to.0, ..identity }).map(|()| true)
+}
+
+fn identity(places: &Paths) -> Option<StoredIdentity> {
+    let content = files::read(&places.identity).ok()??;
+    decode_identity("identity", unframe("identity", IDENTITY_KEY, &content).ok()?).ok()
+}

@@ -1,0 +1,55 @@
+//! A node as a service: it reloads, drains, applies its groups_file, and rejoins after the loss of its data.
+
+mod drain;
+mod groups_file;
+mod rejoin;
+mod reload;
+
+use crate::harness::{self, GROUP, PATIENCE};
+use anyhow::ensure;
+use primacy_testbed::{Deployment, DeploymentOptions, Node, wait_for};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+fn with_gates() -> DeploymentOptions {
+    let mut options = harness::options();
+    options.cluster.gates = vec![GROUP.to_owned()];
+    options
+}
+
+fn edit(node: &Node, change: impl FnOnce(String) -> String) {
+    let file = node.dir().join("node.toml");
+    std::fs::write(&file, change(std::fs::read_to_string(&file).unwrap())).unwrap();
+}
+
+/// Sends an inline command, and returns the reply. That is empty if the connection ends.
+async fn ask(connection: &mut TcpStream, command: &str) -> anyhow::Result<String> {
+    connection.write_all(format!("{command}\r\n").as_bytes()).await?;
+    let mut reply = [0; 256];
+    let read = tokio::time::timeout(Duration::from_secs(10), connection.read(&mut reply)).await??;
+    Ok(String::from_utf8_lossy(&reply[..read]).into_owned())
+}
+
+/// A connection on which a write has passed.
+async fn writer(gate: &str) -> TcpStream {
+    wait_for("a write through the gate", PATIENCE, async || {
+        let mut connection = TcpStream::connect(gate).await?;
+        let reply = ask(&mut connection, "SET k v").await?;
+        ensure!(reply == "+OK\r\n", "{reply:?}");
+        Ok(connection)
+    })
+    .await
+    .unwrap()
+}
+
+/// Waits until the status has these words, or no longer has them.
+async fn status_says(d: &Deployment, words: &str, is_wanted: bool) {
+    wait_for(words, PATIENCE, async || {
+        let status = d.cli(["status", "-o", "json"]).await?.success()?.stdout;
+        ensure!(status.contains(words) == is_wanted, "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}

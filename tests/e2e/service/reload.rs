@@ -1,0 +1,66 @@
+use super::*;
+use primacy_testbed::{Signal, ports};
+
+fn reload(node: &Node, change: impl FnOnce(String) -> String) {
+    edit(node, change);
+    node.process().signal(Signal::SIGHUP).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
+    let d = Deployment::start_serving(with_gates()).await.unwrap();
+    let node = d.cluster.node(2).unwrap();
+    let mut kept = writer(node.gate(GROUP).unwrap()).await;
+    let (second, ran) = (format!("127.0.0.1:{}", ports::free().unwrap()), node.dir().join("ran"));
+    let gate = format!("\n[[gate]]\ngroup = \"{GROUP}\"\nlisten = \"{second}\"\n");
+    let hook =
+        format!("\n[[hook]]\nname = \"touch\"\ncommand = [\"/usr/bin/touch\", \"{}\"]\n", ran.display());
+    reload(node, |text| text + &hook + &gate);
+    let mut added = writer(&second).await;
+    wait_for("the new hook to run", PATIENCE, async || Ok(ran.metadata()?)).await.unwrap();
+
+    reload(node, |text| text + "conections_max = 1\n");
+    status_says(&d, "did you mean connections_max?", true).await;
+    let taken = d.cluster.node(1).unwrap().gate(GROUP).unwrap();
+    reload(node, |text| text.replace("conections_max = 1\n", "").replace(&second, taken));
+    status_says(&d, "stays in force: gate.listen: cannot listen", true).await;
+    assert_eq!(ask(&mut added, "SET k v").await.unwrap(), "+OK\r\n");
+
+    let mistyped = gate.replace(GROUP, "featurs");
+    reload(node, |text| text.replace(taken, &second).replace(&gate, &mistyped));
+    status_says(&d, "there is no group featurs", true).await;
+    assert_eq!(ask(&mut added, "SET k v").await.unwrap(), "+OK\r\n");
+
+    // Another setting at the same address replaces that gate alone.
+    reload(node, |text| text.replace(&mistyped, &gate) + "connections_max = 7\n");
+    status_says(&d, "stays in force", false).await;
+    assert_eq!(ask(&mut added, "SET k v").await.unwrap_or_default(), "");
+    writer(&second).await;
+
+    reload(node, |text| {
+        text.replace(&gate, "").replace("connections_max = 7\n", "").replace("\"lan\"", "\"wan\"")
+    });
+    status_says(&d, "the change of [cluster] in node.toml needs a restart", true).await;
+    assert!(TcpStream::connect(&second).await.is_err());
+    assert_eq!(ask(&mut kept, "SET k v").await.unwrap(), "+OK\r\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reload_takes_up_the_password() {
+    let mut d = Deployment::start_serving(with_gates()).await.unwrap();
+    let node = d.cluster.node_mut(3).unwrap();
+    let password = node.dir().join("redis.password");
+    std::fs::write(&password, "wrong").unwrap();
+    node.restart(PATIENCE).await.unwrap();
+    let node = d.cluster.node(3).unwrap();
+    let is_ready = async |status| {
+        let answer = primacy_testbed::http::get(node.http(), &format!("/ready/{GROUP}"), PATIENCE).await?;
+        ensure!(answer.status == status, "{}", answer.body);
+        Ok(())
+    };
+    is_ready(503).await.unwrap();
+    std::fs::write(&password, "secret").unwrap();
+    reload(node, |text| text);
+    wait_for("n3 to see its member", PATIENCE, async || is_ready(200).await).await.unwrap();
+    writer(node.gate(GROUP).unwrap()).await;
+}
