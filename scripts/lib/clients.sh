@@ -138,7 +138,8 @@ lint_clients_python() {
     local tools=$1/venv/bin settings=$CLIENTS_TESTS/python/pyproject.toml
     local sources=("$CLIENTS_TESTS"/python/*.py "$CLIENTS_EXAMPLES"/python/*.py)
     "$tools/ruff" check --quiet --no-cache --config "$settings" "${sources[@]}" &&
-        "$tools/ruff" format --quiet --no-cache --config "$settings" --check "${sources[@]}" &&
+        "$tools/ruff" check --quiet --no-cache --config "$settings" --ignore ANN tests/deploy &&
+        "$tools/ruff" format --quiet --no-cache --config "$settings" --check "${sources[@]}" tests/deploy &&
         MYPYPATH=$1/$CLIENTS_EXAMPLES/python "$tools/mypy" --no-error-summary --config-file "$settings" \
             --cache-dir "$1/mypy" "${sources[@]}"
 }

@@ -7,6 +7,21 @@ package_home() {
     printf '%s/primacy/%s-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "$1" "$2"
 }
 
+# fetch_tools NAME PACKAGE...: installs these packages together in package_home tools NAME. True on success.
+fetch_tools() {
+    local home
+    home=$(package_home tools "$1")
+    shift
+    [[ ! -f $home/complete || $(<"$home/complete") != "$*" ]] || return 0
+    if ! command -v micromamba >/dev/null; then
+        warn "micromamba is missing, so $* cannot be installed"
+        return 1
+    fi
+    say "installing $*"
+    rm -rf "$home"
+    micromamba create -y -q -p "$home" -c conda-forge "$@" </dev/null >&2 && echo "$*" >"$home/complete"
+}
+
 # fetch_package PACKAGE VERSION: installs it unless it is there. True on success.
 fetch_package() {
     local home

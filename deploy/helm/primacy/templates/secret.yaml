@@ -1,0 +1,35 @@
+{{- if not .Values.existingSecret }}
+{{- if .Values.localSite }}
+{{- fail "existingSecret: it is empty, but the sites must share their passwords and their authority; see deploy/manual/kubernetes.md" }}
+{{- end }}
+{{- $name := include "primacy.name" . }}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+{{- range list "redis.password" "app.password" }}
+{{- $_ := set $data . (get $data . | default (randAlphaNum 48 | b64enc)) }}
+{{- end }}
+{{- if and (eq .Values.tls.source "secret") (not (hasKey $data "ca.crt")) }}
+{{- /* Nothing renews these, so they last ten years. The key of the authority is not kept. */}}
+{{- $ca := genCA "Primacy CA" 3650 }}
+{{- $_ := set $data "ca.crt" (b64enc $ca.Cert) }}
+{{- $issued := dict }}
+{{- range list "admin" "prometheus" }}
+{{- $_ := set $issued (print "client-" .) (genSignedCert . nil nil 3650 $ca) }}
+{{- end }}
+{{- range include "primacy.nodes" . | fromJsonArray }}
+{{- $hosts := include "primacy.certifiedHosts" (dict "root" $ "node" .) | fromJsonArray }}
+{{- $_ := set $issued (print "node-" .id) (genSignedCert (first $hosts) (list "127.0.0.1") $hosts 3650 $ca) }}
+{{- end }}
+{{- range $stem, $pair := $issued }}
+{{- $_ := set $data (print $stem ".crt") (b64enc $pair.Cert) }}
+{{- $_ := set $data (print $stem ".key") (b64enc $pair.Key) }}
+{{- end }}
+{{- end }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  labels: {{- include "primacy.labels" . | nindent 4 }}
+  # The volumes outlast the release, and applications keep their password.
+  annotations: {helm.sh/resource-policy: keep}
+data: {{- toYaml $data | nindent 2 }}
+{{- end }}

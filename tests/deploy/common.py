@@ -1,0 +1,97 @@
+"""Commands, waiting, and a writer that checks every acknowledged write."""
+
+import itertools
+import json
+import os
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+PACKAGES = Path(os.environ["PACKAGES"])
+IMAGES = Path(os.environ["IMAGES"])
+
+
+def sh(command, check=True, **options):
+    done = subprocess.run(command, shell=True, capture_output=True, text=True, timeout=600, **options)
+    assert not check or done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
+    return done
+
+
+def package(pattern):
+    return max(PACKAGES.glob(pattern), key=os.path.getmtime)
+
+
+def wait_for(what, attempt, seconds=120):
+    """Returns the first result of `attempt` that is true."""
+    end, last = time.monotonic() + seconds, None
+    while time.monotonic() < end:
+        try:
+            if last := attempt():
+                return last
+        except (AssertionError, OSError, redis.RedisError) as error:
+            last = error
+        time.sleep(0.25)
+    raise AssertionError(f"waited {seconds} s for {what}: {last}")
+
+
+def whole(primacy, seconds=120):
+    """Waits until all nodes vote and both standbys are ready, and returns the group. `primacy` asks."""
+
+    def attempt():
+        text = primacy("status -o json").stdout
+        status = json.loads(text)
+        assert [node["reachable"] and node["voter"] for node in status["nodes"]] == [True] * 3, text
+        assert primacy("switchover features --dry-run")
+        group = next(group for group in status["groups"] if group["group"] == "features")
+        assert group["state"] == "serving" and group["standbys_ready"] == 2, text
+        return group
+
+    return wait_for("all sites to serve", attempt, seconds)
+
+
+class Writer(threading.Thread):
+    """Adds numbers to a set, 100 a second at most, for 20 minutes at most. It tries the gates in turn."""
+
+    def __init__(self, gates, password):
+        super().__init__(daemon=True)
+        options = {"password": password, "socket_timeout": 0.5, "retry": Retry(NoBackoff(), 0)}
+        self.gates = itertools.cycle([redis.Redis(host, port, **options) for host, port in gates])
+        self.gate, self.key = next(self.gates), f"written-{time.time_ns()}"
+        self.acknowledged, self.stops = [], threading.Event()
+        self.start()
+        self.goes_on()
+
+    def run(self):
+        end = time.monotonic() + 1200
+        for number in range(120_000):
+            if self.stops.wait(0.01) or time.monotonic() > end:
+                return
+            try:
+                self.gate.sadd(self.key, number)
+                self.acknowledged.append((number, time.monotonic()))
+            except redis.RedisError:
+                self.gate = next(self.gates)
+
+    def goes_on(self, seconds=120):
+        before = len(self.acknowledged)
+        wait_for("writes to go on", lambda: len(self.acknowledged) >= before + 50, seconds)
+
+    def finish(self, event):
+        """Fails if an acknowledged write is missing. Returns the longest pause in seconds."""
+        self.goes_on()
+        self.stops.set()
+        self.join()
+        found = wait_for("the written numbers", lambda: next(self.gates).smembers(self.key))
+        lost = [number for number, _ in self.acknowledged if str(number).encode() not in found]
+        pause = max(after - before for (_, before), (_, after) in itertools.pairwise(self.acknowledged))
+        print(
+            f"\n  {event}: {len(self.acknowledged)} acknowledged, {len(lost)} lost, paused {pause:.2f} s",
+            flush=True,
+        )
+        assert not lost, lost
+        return pause

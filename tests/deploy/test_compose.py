@@ -1,0 +1,94 @@
+"""deploy/compose, by Docker Compose on Podman."""
+
+import os
+import re
+import subprocess
+import time
+import unittest
+from pathlib import Path
+
+from kafka import KafkaConsumer, KafkaProducer
+
+from common import IMAGES, Writer, package, sh, wait_for, whole
+
+IMAGE = package("primacy-*-image.tar")
+
+
+def setUpModule():
+    os.environ.update(
+        DOCKER_HOST="unix:///run/podman.sock",
+        REDIS_IMAGE="localhost/valkey:test",
+        KAFKA_IMAGE="localhost/kafka:test",
+    )
+    for image in (IMAGE, IMAGES / "valkey.tar", IMAGES / "kafka.tar"):
+        sh(f"podman load -i {image}")
+    engine = subprocess.Popen(["podman", "system", "service", "--time=0", os.environ["DOCKER_HOST"]])
+    unittest.addModuleCleanup(lambda: (engine.terminate(), engine.wait()))
+    wait_for("the engine", Path("/run/podman.sock").exists)
+
+
+def compose(words, check=True):
+    return sh(f"docker-compose {words}", check, cwd="deploy/compose")
+
+
+def primacy(words):
+    return compose(f"exec -T west-node primacy {words}")
+
+
+class Compose(unittest.TestCase):
+    def setUp(self):
+        self.addCleanup(compose, "--profile kafka down --volumes")
+
+    def test_a_site_is_killed_and_comes_back(self):
+        began = time.monotonic()
+        compose("up -d")
+        password = compose("exec -T load cat /secrets/app.password").stdout.strip()
+        gates = [("127.0.0.1", port) for port in (6401, 6402, 6403)]
+        writer = Writer(gates, password)
+        serves_after = writer.acknowledged[0][1] - began
+        print(f"\n  the first write passed {serves_after:.1f} s after `up`")
+        self.assertLess(serves_after, 30)
+        wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
+
+        compose("kill east")
+        writer.goes_on()
+        compose("up -d --no-recreate")
+        self.assertNotEqual(whole(primacy)["primary"]["site"], "east")
+        writer.finish("a killed site")
+        load = compose("logs --tail 1 load").stdout
+        self.assertTrue(re.search(r" [1-9]\d* acknowledged, 0 lost", load), load)
+
+        writer = Writer(gates, password)
+        compose("down")
+        compose("up -d")
+        whole(primacy)
+        writer.finish("down and up")
+
+    def test_kafka_follows_a_switchover(self):
+        compose("--profile kafka up -d")
+        template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+        address = sh(f"podman inspect primacy-west-1 --format '{template}'")
+        with open("/etc/hosts", "a") as hosts:
+            hosts.write(f"{address.stdout.strip()} west\n")
+        wait_for("the Kafka group", lambda: primacy("switchover events --dry-run"), 240)
+        producer = KafkaProducer(bootstrap_servers="west:9100", acks="all")
+        self.addCleanup(producer.close)
+        for number in range(100):
+            producer.send("orders", str(number).encode()).get(60)
+        wait_for("the switchover", lambda: primacy("switchover events --to north"))
+        consumer = KafkaConsumer(
+            "orders", bootstrap_servers="west:9100", auto_offset_reset="earliest", consumer_timeout_ms=60_000
+        )
+        self.addCleanup(consumer.close)
+        self.assertEqual([int(next(consumer).value) for _ in range(100)], list(range(100)))
+
+
+class Image(unittest.TestCase):
+    def test_it_is_small_has_no_shell_and_does_not_run_as_root(self):
+        size, user = sh(
+            "podman image inspect --format '{{.Size}} {{.User}}' $(podman images -q primacy)"
+        ).stdout.split()
+        print(f"\n  the image has {int(size) / 1e6:.1f} MB")
+        self.assertEqual(user, "10001:10001")
+        self.assertEqual(os.listdir(IMAGE.parent / "image/root/usr/bin"), ["primacy"])
+        self.assertLessEqual(int(size), 40e6)

@@ -1,0 +1,144 @@
+"""Three hosts with systemd and Debian's Redis."""
+
+import json
+import re
+import tempfile
+import unittest
+from pathlib import Path
+
+from common import IMAGES, Writer, package, sh, wait_for, whole
+
+HOSTS = {"east": "10.0.0.1", "north": "10.0.1.1", "west": "10.0.2.1"}
+SITES = ",".join(f"{site}={address}" for site, address in HOSTS.items())
+AS_NODE = "--as-node /etc/primacy/node.toml"
+DEB = package("primacy_*.deb")
+
+
+def setUpModule():
+    sh(f"podman import {IMAGES}/debian.tar localhost/debian:12")
+    sh("podman network create --internal --subnet 10.0.0.0/16 --gateway 10.0.255.254 sites")
+
+
+def on(host, command, check=True):
+    return sh(f"podman exec -i -w /root {host} bash -e", check, input=command)
+
+
+def boots(host):
+    wait_for(f"{host} to boot", lambda: on(host, "systemctl is-active multi-user.target redis-server"))
+
+
+def primacy(words):
+    return on("west", f"primacy {words} {AS_NODE}")
+
+
+def pid(host):
+    return on(host, "systemctl show --value -p MainPID primacy").stdout
+
+
+class Hosts(unittest.TestCase):
+    def setUp(self):
+        self.addCleanup(sh, "podman rm --force --time 0 east north west")
+        self.dir = self.enterContext(tempfile.TemporaryDirectory())
+        for host, address in HOSTS.items():
+            # The hardening of the units needs both capabilities.
+            sh(
+                f"podman run -d --name {host} --hostname {host} --network sites --ip {address} "
+                "--systemd always --cap-add SYS_ADMIN,SYS_PTRACE localhost/debian:12 /sbin/init"
+            )
+            sh(f"podman cp {DEB} {host}:/root/")
+        for host in HOSTS:
+            boots(host)
+        sh(f"tar -xf {package('primacy-*-linux-*.tar.gz')} -C {self.dir} bin")
+        sh(f"bin/primacy init --sites {SITES}", cwd=self.dir)
+        for host in HOSTS:
+            sh(f"podman cp {self.dir}/{host} {host}:/root/")
+
+    def writer(self):
+        password = Path(self.dir, "app.password").read_text().strip()
+        return Writer([(address, 6400) for address in HOSTS.values()], password)
+
+    def test_install_restart_reload_reboot_and_removal(self):
+        page = Path("deploy/manual/install.md").read_text()
+        commands = re.search(r"on each host.*?```\n(.*?)```", page, re.S)[1]
+        self.assertLessEqual(len(commands.splitlines()), 5)
+        sh(f"podman cp {self.dir}/west north:/root/")
+        wrong = on("north", f"dpkg -i {DEB.name}; west/setup", check=False)
+        self.assertIn("this directory is for another site", wrong.stderr)
+        for host in HOSTS:
+            on(host, commands.replace("east/", f"{host}/").replace("apt install", "apt install -y"))
+        whole(primacy)
+        wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
+        login = "--ca-file admin/ca.crt --cert-file admin/client-admin.crt --key-file admin/client-admin.key"
+        sh(f"bin/primacy status --endpoints 10.0.0.1:7101 {login}", cwd=self.dir)
+        on("east", "zcat /usr/share/man/man1/primacy-serve.1.gz | grep -q SIGHUP; east/setup")
+        writer = self.writer()
+
+        on("east", "systemctl restart primacy")
+        whole(primacy)
+        on("east", "systemctl restart redis-server")
+        whole(primacy)
+        last = json.loads(primacy("history features --last 1 -o json").stdout)
+        self.assertEqual((last["from"], last["reason"]), ("east-a", "the server stops"))
+
+        before = pid("east")
+        on("east", "cp /etc/primacy/node.toml good.toml; echo 'mistyped = 1' >>/etc/primacy/node.toml")
+        self.assertNotEqual(on("east", "systemctl reload primacy", check=False).returncode, 0)
+        self.assertEqual(pid("east"), before)
+        self.assertNotEqual(on("east", "systemctl restart primacy", check=False).returncode, 0)
+        on("east", "cp good.toml /etc/primacy/node.toml; systemctl start primacy")
+        before = pid("east")
+        on("east", "sed -i s/6400/6401/ /etc/primacy/node.toml; systemctl reload primacy")
+        wait_for("the new gate", lambda: "NOAUTH" in on("east", "redis-cli -p 6401 get k").stdout)
+        on("east", "cp good.toml /etc/primacy/node.toml; systemctl reload primacy")
+        self.assertEqual(pid("east"), before)
+
+        on("north", "systemctl stop primacy; rm -r /var/lib/primacy; ! systemctl start primacy")
+        on("north", "primacy cluster rejoin -c /etc/primacy/node.toml")
+        primary = whole(primacy)["primary"]["site"]
+        sh(f"podman restart --time 60 {primary}")
+        boots(primary)
+        whole(primacy)
+
+        # An upgrade restarts the node, unless another one is down.
+        before = pid("east")
+        on("north", "systemctl stop primacy")
+        wait_for("north to count as down", lambda: '"reachable":false' in primacy("status -o json").stdout)
+        self.assertIn("another node is down", on("east", f"dpkg -i {DEB.name}").stderr)
+        self.assertEqual(pid("east"), before)
+        on("north", "systemctl start primacy")
+        on("east", f"dpkg -i {DEB.name}; cmp good.toml /etc/primacy/node.toml")
+        self.assertNotEqual(pid("east"), before)
+        whole(primacy)
+        writer.finish("restarts, reloads, a lost data directory, a reboot and an upgrade")
+
+        on("east", "apt remove -y primacy; test -f /etc/primacy/node.toml -a -d /var/lib/primacy/log")
+        self.assertEqual(on("east", "pgrep -x primacy", check=False).stdout, "")
+        on("east", "apt purge -y primacy; test ! -e /etc/primacy -a ! -e /var/lib/primacy")
+
+    def test_upgrade_from_the_released_version_by_deb_and_rpm(self):
+        for host in HOSTS:
+            sh(f"podman cp {IMAGES}/released {host}:/root/")
+            on(
+                host,
+                f"""install released/primacy /usr/local/bin; cp released/primacy.service /etc/systemd/system
+                useradd --system -G redis primacy; cp -r {host} /etc/primacy; chown -R primacy /etc/primacy
+                cd /etc/primacy; sed -i /groups_file/d node.toml
+                primacy redis-conf --group features --member {host}-a -f groups.toml -c node.toml >lines
+                cat redis.conf lines >>/etc/redis/redis.conf
+                systemctl restart redis-server; systemctl enable --now primacy""",
+            )
+        wait_for("the group", lambda: primacy("apply -f /etc/primacy/groups.toml"))
+        writer = self.writer()
+        page = Path("deploy/manual/upgrade.md").read_text()
+        commands = re.search(r"installed by hand.*?```\n(.*?)```", page, re.S)[1]
+        sh(f"podman cp {package('primacy-*.rpm')} north:/root/")
+        for host in HOSTS:
+            by_rpm = commands.replace("apt install ./primacy_*.deb", "rpm -U --nodeps primacy-*.rpm")
+            on(host, by_rpm if host == "north" else commands.replace("apt install", "apt install -y"))
+            wait_for("a switchover", lambda: primacy("switchover features"))
+            writer.goes_on()
+        whole(primacy)
+        self.assertNotIn("0.3.0", primacy("cluster status").stdout)
+        writer.finish("the upgrade from 0.3.0, with a switchover after each host")
+        on("north", "rpm -e primacy; test ! -e /usr/bin/primacy -a -f /etc/primacy/node.toml")
+        self.assertEqual(on("north", "pgrep -x primacy", check=False).stdout, "")

@@ -1,0 +1,7 @@
+sites:
+  - {name: east, address: primacy-site.east.svc.cluster.local}
+  - {name: north, address: primacy-site.north.svc.cluster.local}
+  - {name: west, address: primacy-site.west.svc.cluster.local}
+localSite: east
+existingSecret: sites
+siteService: {type: ClusterIP}
