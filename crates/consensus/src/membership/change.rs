@@ -48,18 +48,25 @@ pub(crate) async fn add_learner(core: Arc<Core>, node: Peer, within: Duration) -
     core.caught_up(node.id, deadline).await
 }
 
-/// Gives a learner a vote after it has caught up with the log.
+/// Gives a learner a vote after it has caught up with the log. Also completes a promotion that a former leader began.
 pub(crate) async fn promote(core: Arc<Core>, node: NodeId, within: Duration) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     core.lease()?;
     let membership = core.membership();
     match membership.nodes.get(&node) {
         None => return Err(unknown(node)),
-        Some(member) if member.voter => return Ok(()),
+        Some(member) if member.voter && !member.is_promoting => return Ok(()),
         Some(_) => {}
     }
     core.caught_up(node, deadline).await?;
-    change(core, Change::AddVoterIds(BTreeSet::from([node.0])), deadline).await
+    change(core.clone(), Change::AddVoterIds(BTreeSet::from([node.0])), deadline).await?;
+    // openraft may answer before its metrics show the commit.
+    let mut metrics = core.raft.metrics();
+    let is_promoting = || core.membership().nodes.get(&node).is_some_and(|member| member.is_promoting);
+    while is_promoting()
+        && matches!(primacy_runtime::timeout_at(deadline, metrics.changed()).await, Ok(Ok(())))
+    {}
+    Ok(())
 }
 
 /// Removes a node from the cluster. No other node ever gets its id.

@@ -25,6 +25,8 @@ pub struct Member {
     pub address: String,
     /// Whether the node votes. A learner only follows the log.
     pub voter: bool,
+    /// Whether its promotion has begun and is not committed. Until then the cluster also needs a majority without it.
+    pub is_promoting: bool,
     /// The last index that the node is known to hold. Known of other nodes only on the leader.
     pub matched_index: Option<u64>,
     /// The age of the newest request that the node has answered. Known of other nodes only on the leader.
@@ -48,6 +50,10 @@ impl Core {
     fn membership_in(&self, metrics: &Metrics, now: Moment) -> Membership {
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
+        let committed = metrics.committed_membership_config.membership();
+        // The first set of a joint configuration has the voters from before the change.
+        let was_learner =
+            |id: &u64| committed.get_joint_config().first().is_some_and(|old| !old.contains(id));
         let member = |(id, info): (&u64, _)| {
             let peer = crate::context::peer(*id, info)?;
             let mine = peer.id == self.node();
@@ -65,6 +71,7 @@ impl Core {
                     site: peer.site,
                     address: peer.address,
                     voter,
+                    is_promoting: voter && was_learner(id),
                     matched_index: matched,
                     last_ack_age: if mine { Some(Duration::ZERO) } else { age },
                 },

@@ -1,8 +1,9 @@
 //! Network cuts: terms do not rise without need, and a node without a quorum claims no leadership.
 
 use crate::mesh::Mesh;
-use crate::support::{ClusterSetup, Node, SOON, TIMINGS, all_hold, eventually, leader, mark, propose};
+use crate::support::{ClusterSetup, Node, SOON, TIMINGS, all_hold, eventually, leader, mark, peer, propose};
 use primacy_consensus::{ProposeError, ReadError};
+use primacy_core::NodeId;
 use std::time::{Duration, Instant};
 
 async fn meshed(count: u64) -> (Mesh, ClusterSetup, Vec<Node>) {
@@ -237,4 +238,30 @@ async fn a_restarted_voter_does_not_vote_for_election_max() {
     })
     .await;
     assert!(started.elapsed() >= TIMINGS.election_max, "elected after {:?}", started.elapsed());
+}
+
+/// An operator who is told too early that a node votes may stop another one, and the majority is lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_shows_as_unfinished_until_it_is_committed() {
+    let (mesh, site, nodes) = meshed(1).await;
+    let first = &nodes[leader(&nodes).await].consensus;
+    let config = site.config(2);
+    let learner = peer(2, &config.address);
+    let second = site.try_start(config).await.unwrap();
+    mesh.join(2, &second.consensus);
+    first.add_learner(learner, SOON).await.unwrap();
+
+    mesh.hold_entries();
+    let member = || first.membership().nodes[&NodeId(2)].clone();
+    eventually("the joint configuration", async || {
+        let refused = first.promote(NodeId(2), TIMINGS.election_max).await.unwrap_err();
+        if member().voter { Ok(()) } else { Err(refused.to_string()) }
+    })
+    .await;
+    assert!(member().is_promoting);
+
+    mesh.heal();
+    eventually("the promotion", async || first.promote(NodeId(2), SOON).await.map_err(|e| e.to_string()))
+        .await;
+    assert!(member().voter && !member().is_promoting);
 }

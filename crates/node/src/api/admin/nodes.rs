@@ -32,7 +32,7 @@ impl Api {
                 id: id.0,
                 site: node.site.to_string(),
                 address: node.address,
-                voter: node.voter,
+                voter: node.voter && !node.is_promoting,
                 reachable: age
                     .is_some_and(|age| age <= CURRENT_WITHIN.max(self.config.cluster.timings.election_max)),
                 last_heard_ms: age.map(|age| age.as_millis() as u64),
