@@ -75,3 +75,22 @@ async fn two_empty_nodes_beside_a_successor_found_no_second_cluster() {
         assert!(process.log_tail(5).contains("another data directory"));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_node_sends_its_callers_to_other_nodes_and_denies_no_role() {
+    let mut options = harness::options();
+    options.cluster.tls = true;
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    for id in [1, 2] {
+        d.cluster.node(id).unwrap().kill().unwrap();
+    }
+    lose_data(&mut d, 3);
+    wait_for("the answer of the empty node", PATIENCE, async || {
+        let answer = d.cli(["cluster", "status", "--timeout", "1s"]).await?;
+        assert!(!answer.stderr.contains("lacks the role"), "{answer:?}");
+        ensure!(answer.stderr.contains("has not joined its cluster"), "{answer:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}

@@ -78,8 +78,11 @@ pub(super) fn permit(config: &NodeConfig) -> Result<(), Failure> {
         Failure::usage(format!("node {id} cannot rejoin, because only ids below 1000 have successors"))
             .remedy("replace it as `primacy cluster --help` says")
     })?;
-    let written =
-        std::fs::create_dir_all(&config.node.data_dir).and_then(|()| std::fs::write(&file, next.to_string()));
+    // The service manager may start the node at any moment, and it must not find half a file.
+    let draft = file.with_extension("new");
+    let written = std::fs::create_dir_all(&config.node.data_dir)
+        .and_then(|()| std::fs::write(&draft, next.to_string()))
+        .and_then(|()| std::fs::rename(&draft, &file));
     written.map_err(|error| {
         Failure::failed(format!("{} cannot be written: {error}", file.display()))
             .remedy("run this as root, or as the node's user")

@@ -53,6 +53,9 @@ impl Guard {
             }
             (Some(secret), _) => {
                 let known = self.consensus.read(|state| state.admin.settings.token_of(secret.trim(), wall()));
+                if known.is_none() {
+                    self.check_has_state()?;
+                }
                 known.map(Some).ok_or_else(|| {
                     stranger(origin, "the token is unknown, revoked or has ended; ask an admin for a new one")
                 })
@@ -93,6 +96,7 @@ impl Guard {
         if self.consensus.read(|state| caller.may(state, role, scope)) {
             return Ok(());
         }
+        self.check_has_state()?;
         counter!("primacy_requests_refused_total", "reason" => "role").increment(1);
         let (name, role) = (caller.name(""), role.word());
         let (place, flag, groups) = match scope {
@@ -108,6 +112,16 @@ impl Guard {
             MISSING_ROLE,
             format!("{lack}; an admin grants it: primacy access grant {name} {role}{flag}"),
         ))
+    }
+
+    /// A node that has not joined knows no grants and no tokens. Its callers must ask another node, not give up.
+    fn check_has_state(&self) -> Result<(), Refusal> {
+        if self.consensus.read(|state| state.leadership.is_some()) {
+            return Ok(());
+        }
+        let message =
+            "this node has not joined its cluster yet, and knows no roles; ask another node".to_owned();
+        Err(Refusal::Unavailable { message })
     }
 }
 
