@@ -16,6 +16,7 @@ use crate::{
     Cause, Group, GroupKind, GroupName, MemberName, Moment, Phase, Primary, StartTransition, State, WallTime,
 };
 use std::cell::RefCell;
+use std::time::Duration;
 
 /// One condition and whether it holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,19 @@ pub struct Refusal {
     pub code: &'static str,
     /// Why, and what to do.
     pub message: String,
+}
+
+impl Refusal {
+    /// How long a switchover waits for a refusal that [may pass](Refusal::may_pass).
+    pub const PASSES_WITHIN: Duration = Duration::from_secs(3);
+
+    /// Whether the cause may be a moment's delay, such as one slow command of the primary.
+    pub fn may_pass(&self) -> bool {
+        matches!(
+            self.code,
+            "nodes_report" | "primary_serves" | "primary_reachable" | "candidate_reachable" | "lag"
+        )
+    }
 }
 
 /// The transition that an operator requests.

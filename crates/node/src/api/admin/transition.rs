@@ -27,6 +27,7 @@ const FOLLOW_WITHIN: Duration = Duration::from_mins(1);
 /// A node without contact to the leader for longer cannot tell how the transition goes on.
 const IN_TOUCH_WITHIN: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 const WAITING_MAX: usize = 32;
 
 enum Kind {
@@ -119,7 +120,10 @@ impl TransitionCall {
         api.guard.permit_all(&requester.caller, AccessRole::Operator, &groups, action)?;
         api.consensus.linearizable(PROPOSE_WITHIN).await.map_err(refuse::read)?;
         api.versions.check_transition(&request.group)?;
-        let checked = self.check(&kind, &request)?;
+        let checked = match kind {
+            Kind::Switchover if !dry_run => self.check_patiently(&request).await?,
+            Kind::Switchover | Kind::Failover(_) => self.check(&kind, &request)?,
+        };
         let needs_approval = api.consensus.read(|state| approval::is_needed_for_transition(state, &request));
         let approval =
             needs_approval.then(|| ("approval", true, "a second operator must approve it".to_owned()));
@@ -154,6 +158,26 @@ impl TransitionCall {
         let committed = api.operate(&requester, &operation, command).await?;
         fault::reach(Place::Committed(word));
         self.follow(&request.group, Epoch(committed.revision.0)).await
+    }
+
+    /// Repeats the checks of a switchover while their refusal may pass. Keeps the refusal if the primary changes
+    /// meanwhile: the operator did not ask to move the next one.
+    async fn check_patiently(&self, request: &Request) -> Result<CheckResults, Refusal> {
+        let epoch = || {
+            self.api.consensus.read(|state| Some(state.groups.get(&request.group)?.primary.as_ref()?.epoch))
+        };
+        let (asked_under, until) = (epoch(), now().after(check::Refusal::PASSES_WITHIN));
+        let may_pass = |checked: &CheckResults| checked.start.as_ref().is_err_and(check::Refusal::may_pass);
+        let mut checked = self.check(&Kind::Switchover, request)?;
+        while may_pass(&checked) && now() < until {
+            sleep(CHECK_EVERY).await;
+            let next = self.check(&Kind::Switchover, request)?;
+            if epoch() != asked_under {
+                break;
+            }
+            checked = next;
+        }
+        Ok(checked)
     }
 
     fn check(&self, kind: &Kind, request: &Request) -> Result<CheckResults, Refusal> {
