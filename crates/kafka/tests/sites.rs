@@ -214,29 +214,27 @@ async fn changed_settings_are_copied_and_mirrors_share_the_rate_limit() {
     // Two topics of equal size share one limit: one has one partition, the other twelve.
     create_topic(&pair.a, "few-orders", 1, &[]).await;
     create_topic(&pair.a, "many-orders", 12, &[]).await;
-    let none = [("compression.type", "none")];
-    write_to(&pair.a, "few-orders", &[0], BYTES / 1_000, 1_000, &none).await;
-    write_to(&pair.a, "many-orders", &(0..12).collect::<Vec<_>>(), BYTES / 1_000, 1_000, &none).await;
     let limit = RateLimit::new(RATE);
-    let started = Instant::now();
     let [few, many] = ["few-", "many-"]
         .map(|topics| Mirror::start(MirrorPlan { rate: Some(limit.clone()), ..pair.plan(topics) }));
+    until_copied(&few, &pair.a, "few-orders").await;
+    until_copied(&many, &pair.a, "many-orders").await;
+    // A turn copies at least one whole batch. So batches are small here, whatever the speed of the producer.
+    let small = [("compression.type", "none"), ("batch.num.messages", "16")];
+    let (twelve, started) = ((0..12).collect::<Vec<_>>(), Instant::now());
+    tokio::join!(
+        write_to(&pair.a, "few-orders", &[0], BYTES / 1_000, 1_000, &small),
+        write_to(&pair.a, "many-orders", &twelve, BYTES / 1_000, 1_000, &small),
+    );
     let copied = |mirror: &Mirror| -> i64 {
         let status = mirror.status();
         status.topics.values().flat_map(|t| t.partitions.values()).filter_map(|p| p.target_end).sum()
     };
     let all = i64::try_from(BYTES / 1_000).unwrap();
-    // Once both mirrors have started, they take turns until the first is done. Each turn copies at least one
-    // batch, and the batches of one partition are larger than those of twelve.
-    let mut begun = None;
+    // The mirrors take turns until the first is done.
     let (first, other) = loop {
         let (few, many) = (copied(&few), copied(&many));
-        if few.min(many) > 0 {
-            begun.get_or_insert((few, many));
-        }
         if few.max(many) >= all {
-            let (few_begun, many_begun) = begun.expect("both at work");
-            let (few, many) = (few - few_begun, many - many_begun);
             break (few.max(many), few.min(many));
         }
         assert!(started.elapsed() < DEADLINE, "{few} and {many} of {all}");
