@@ -18,11 +18,13 @@ pub fn why_unready(group: &Group, member: &MemberName, view: &View, now: Moment)
     let follows =
         group.spec.member(&primary.member).is_some_and(|source| status.role.follows(&source.address));
     let is_linked = matches!(status.role, MemberRole::Replica { link_up: true, .. });
-    // No standby has a link then, and clients need the gates beside them as soon as one is promoted.
+    // No standby has a link then, and the leader points each one elsewhere. Clients need the gates beside
+    // them as soon as one is promoted.
     let is_failing_over = verdict(group, &primary.member, view, now).health != Health::Up;
     if status.loading || status.condition.syncing {
         Some("it receives or loads data")
-    } else if !(follows && (is_linked || is_failing_over) && status.replid == primary.lineage.start.replid) {
+    } else if !((is_failing_over || (follows && is_linked)) && status.replid == primary.lineage.start.replid)
+    {
         Some("it does not replicate from the primary")
     } else if !primary.fence.replicas.contains(member) {
         Some("it is not in the fence quorum yet")
