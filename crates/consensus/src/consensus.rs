@@ -13,6 +13,7 @@ use crate::{
     StartError, Transport,
 };
 use crate::{founding, leadership, promise, succession, upkeep};
+use futures::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -77,25 +78,27 @@ impl Consensus {
     ///
     /// # Errors
     /// As [`Consensus::start`].
-    pub async fn start_on(
+    pub fn start_on(
         config: Config,
         transport: Arc<dyn Transport>,
         opened: Store,
-    ) -> Result<Consensus, StartError> {
-        let fatal = |reason: String| StartError::Fatal { reason };
-        let raft_config = config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;
-        let node = config.node;
-        let replica = Arc::new(Replica::new());
-        let identity = Arc::new(Identity::new(config, opened.store_id, replica.clone(), transport));
-        if opened.fresh {
-            identity.refuse_emptied().await?;
-        }
-        let machine = Machine::open(replica, opened.snapshots).await.map_err(|e| fatal(e.to_string()))?;
-        let network = Network(identity.clone());
-        let raft = Raft::new(node.0, Arc::new(raft_config), network, opened.log, machine).await;
-        let raft = raft.map_err(|e| fatal(e.to_string()))?;
-        let initialized = raft.is_initialized().await.map_err(|e| fatal(e.to_string()))?;
-        Ok(Self::run(Arc::new(Core::new(identity, raft, initialized))))
+    ) -> BoxFuture<'static, Result<Consensus, StartError>> {
+        Box::pin(async move {
+            let fatal = |reason: String| StartError::Fatal { reason };
+            let raft_config = config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;
+            let node = config.node;
+            let replica = Arc::new(Replica::new());
+            let identity = Arc::new(Identity::new(config, opened.store_id, replica.clone(), transport));
+            if opened.fresh {
+                identity.refuse_emptied().await?;
+            }
+            let machine = Machine::open(replica, opened.snapshots).await.map_err(|e| fatal(e.to_string()))?;
+            let network = Network(identity.clone());
+            let raft = Raft::new(node.0, Arc::new(raft_config), network, opened.log, machine).await;
+            let raft = raft.map_err(|e| fatal(e.to_string()))?;
+            let initialized = raft.is_initialized().await.map_err(|e| fatal(e.to_string()))?;
+            Ok(Self::run(Arc::new(Core::new(identity, raft, initialized))))
+        })
     }
 
     fn run(core: Arc<Core>) -> Consensus {

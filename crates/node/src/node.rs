@@ -12,13 +12,12 @@ use crate::reload::Reloader;
 use crate::site::Gates;
 use crate::site::hooks;
 use crate::{api, certificates, open_files, telemetry};
-use futures::future::{self, FutureExt};
+use futures::future::{self, BoxFuture, FutureExt};
 use primacy_config::NodeConfig;
 use primacy_consensus::{Consensus, Grpc, HaltReason};
 use primacy_core::NodeId;
 use primacy_redis::TailServer;
 use primacy_runtime::{Task, spawn, timeout, watch};
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,102 +94,112 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`] names the key and the remedy.
-    pub async fn start(config: NodeConfig) -> Result<(Node, Reloader), StartError> {
-        telemetry::metrics();
-        open_files::permit(&config.gates);
-        let config = Arc::new(config);
-        let grpc = listen("node.listen", config.node.listen).await?;
-        let http = listen_if("node.http", config.node.http).await?;
-        let directory = listen_if("node.directory", config.node.directory).await?;
-        let sentinel = listen_if("node.sentinel", config.node.sentinel).await?;
-        let tails = listen("node.witness", witness_address(&config)).await?;
-        let announce = announce(&config, &tails);
-        let gates = Gates::default();
-        gates.replace(&config).await?;
-        let (latest, of_latest) = watch::channel(config.clone());
-        let founding = || config.founding_sites().into_keys().collect();
-        let dialer =
-            |consensus| Arc::new(Dialer { tls: config.tls.clone(), founding: founding(), consensus });
-        let consensus =
-            Consensus::start_over(consensus_config(&config), Arc::new(Grpc(dialer(None)))).await?;
-        let peers = Peers::over(dialer(Some(consensus.clone())));
-        let mut engine = Engine::with_gates(
-            &of_latest,
-            consensus.clone(),
-            peers,
-            announce,
-            gates,
-            crate::observe::probe_threads::handle(),
-        );
-        let (api, stopping) = (engine.api.clone(), engine.stopping.clone());
-        let (site, neighbours) = (engine.services.clone(), engine.neighbours.clone());
-        let reloader = Reloader { services: site.clone(), neighbours: neighbours.clone(), latest };
-        let (health, health_service) = tonic_health::server::health_reporter();
-        let tail_server = engine.tails().clone();
-        engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
-        engine.tasks.add("health", spawn(api::follow_health(api.clone(), health)));
-        engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
-        engine.tasks.add("certificates", spawn(certificates::follow(config.clone(), neighbours.clone())));
-        engine.tasks.add(
-            "neighbours",
-            spawn(neighbours.clone().run(consensus.clone(), site.peers.clone(), site.cluster_view.clone())),
-        );
-        engine.tasks.add("stray writers", spawn(stray_writers::run(consensus.clone(), site.links.clone())));
-        engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
-        engine.tasks.add("audit", spawn(api.clone().keep_trail()));
-        if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
-            engine.tasks.add("sentinel", spawn(api::serve_sentinel(api.clone(), section, listener)));
-        }
-        engine.tasks.add("journal", spawn(engine.recovery.clone().run()));
-        let mut services = Vec::new();
-        if let Some(http) = http {
-            let serving = api::serve_http(api.clone(), http, stopped(stopping.clone()));
-            services.push(("HTTP", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
-        }
-        for (audience, listener) in [(Audience::Nodes, Some(grpc)), (Audience::Clients, directory)] {
-            let Some(listener) = listener else { continue };
-            let until = stopped(stopping.clone());
-            let serving = api::serve_grpc(api.clone(), audience, listener, health_service.clone(), until);
-            services.push(("gRPC", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
-        }
-        let me = config.node.id;
-        info!(node = me.0, site = %config.node.site, listen = %config.node.listen, "node started");
-        Ok((Node { me, consensus, services, engine }, reloader))
+    pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<(Node, Reloader), StartError>> {
+        Box::pin(async move {
+            telemetry::metrics();
+            open_files::permit(&config.gates);
+            let config = Arc::new(config);
+            let grpc = listen("node.listen", config.node.listen).await?;
+            let http = listen_if("node.http", config.node.http).await?;
+            let directory = listen_if("node.directory", config.node.directory).await?;
+            let sentinel = listen_if("node.sentinel", config.node.sentinel).await?;
+            let tails = listen("node.witness", witness_address(&config)).await?;
+            let announce = announce(&config, &tails);
+            let gates = Gates::default();
+            gates.replace(&config).await?;
+            let (latest, of_latest) = watch::channel(config.clone());
+            let founding = || config.founding_sites().into_keys().collect();
+            let dialer =
+                |consensus| Arc::new(Dialer { tls: config.tls.clone(), founding: founding(), consensus });
+            let consensus =
+                Consensus::start_over(consensus_config(&config), Arc::new(Grpc(dialer(None)))).await?;
+            let peers = Peers::over(dialer(Some(consensus.clone())));
+            let mut engine = Engine::with_gates(
+                &of_latest,
+                consensus.clone(),
+                peers,
+                announce,
+                gates,
+                crate::observe::probe_threads::handle(),
+            );
+            let (api, stopping) = (engine.api.clone(), engine.stopping.clone());
+            let (site, neighbours) = (engine.services.clone(), engine.neighbours.clone());
+            let reloader = Reloader { services: site.clone(), neighbours: neighbours.clone(), latest };
+            let (health, health_service) = tonic_health::server::health_reporter();
+            let tail_server = engine.tails().clone();
+            engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
+            engine.tasks.add("health", spawn(api::follow_health(api.clone(), health)));
+            engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
+            engine.tasks.add("certificates", spawn(certificates::follow(config.clone(), neighbours.clone())));
+            engine.tasks.add(
+                "neighbours",
+                spawn(neighbours.clone().run(
+                    consensus.clone(),
+                    site.peers.clone(),
+                    site.cluster_view.clone(),
+                )),
+            );
+            engine
+                .tasks
+                .add("stray writers", spawn(stray_writers::run(consensus.clone(), site.links.clone())));
+            engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
+            engine.tasks.add("audit", spawn(api.clone().keep_trail()));
+            if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
+                engine.tasks.add("sentinel", spawn(api::serve_sentinel(api.clone(), section, listener)));
+            }
+            engine.tasks.add("journal", spawn(engine.recovery.clone().run()));
+            let mut services = Vec::new();
+            if let Some(http) = http {
+                let serving = api::serve_http(api.clone(), http, stopped(stopping.clone()));
+                services.push(("HTTP", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
+            }
+            for (audience, listener) in [(Audience::Nodes, Some(grpc)), (Audience::Clients, directory)] {
+                let Some(listener) = listener else { continue };
+                let until = stopped(stopping.clone());
+                let serving = api::serve_grpc(api.clone(), audience, listener, health_service.clone(), until);
+                services.push(("gRPC", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
+            }
+            let me = config.node.id;
+            info!(node = me.0, site = %config.node.site, listen = %config.node.listen, "node started");
+            Ok((Node { me, consensus, services, engine }, reloader))
+        })
     }
 
     /// Runs until `shutdown` is done, then drains and stops. Every primary goes on serving.
     ///
     /// # Errors
     /// [`RunError`] if the node ended by itself before.
-    pub async fn run_until(mut self, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
-        let mut halted = self.consensus.halted();
-        let services = self.services.iter_mut().map(|(name, task)| task.map(|ended| (*name, ended)));
-        let service_ended = future::select_all(services);
-        let result = tokio::select! {
-            biased;
-            () = shutdown => Ok(()),
-            _ = halted.wait_for(Option::is_some) => match halted.borrow().clone() {
-                Some(why) => Err(RunError::Halted(why)),
-                None => Ok(()),
-            },
-            ((service, ended), _, _) = service_ended => {
-                let reason = match ended {
-                    Ok(Ok(())) => "it was not asked to stop".to_owned(),
-                    Ok(Err(reason)) => reason,
-                    Err(cancelled) => cancelled.to_string(),
-                };
-                Err(RunError::Service { service, reason })
+    pub fn run_until(mut self, shutdown: BoxFuture<'_, ()>) -> BoxFuture<'_, Result<(), RunError>> {
+        Box::pin(async move {
+            let mut halted = self.consensus.halted();
+            let services = self.services.iter_mut().map(|(name, task)| task.map(|ended| (*name, ended)));
+            let service_ended = future::select_all(services);
+            let result = tokio::select! {
+                biased;
+                () = shutdown => Ok(()),
+                _ = halted.wait_for(Option::is_some) => match halted.borrow().clone() {
+                    Some(why) => Err(RunError::Halted(why)),
+                    None => Ok(()),
+                },
+                ((service, ended), _, _) = service_ended => {
+                    let reason = match ended {
+                        Ok(Ok(())) => "it was not asked to stop".to_owned(),
+                        Ok(Err(reason)) => reason,
+                        Err(cancelled) => cancelled.to_string(),
+                    };
+                    Err(RunError::Service { service, reason })
+                }
+                (service, panicked) = self.engine.tasks.panicked() => {
+                    Err(RunError::Service { service, reason: panicked.to_string() })
+                }
+            };
+            if result.is_ok() {
+                info!(node = self.me.0, "node drains");
+                self.engine.services.drain().await;
             }
-            (service, panicked) = self.engine.tasks.panicked() => {
-                Err(RunError::Service { service, reason: panicked.to_string() })
-            }
-        };
-        if result.is_ok() {
-            info!(node = self.me.0, "node drains");
-            self.engine.services.drain().await;
-        }
-        self.stop().await;
-        result
+            self.stop().await;
+            result
+        })
     }
 
     /// The consensus of this node, for tests and for programs that embed a node.

@@ -5,6 +5,7 @@
 use crate::observe::Neighbours;
 use crate::open_files;
 use crate::site::SiteServices;
+use futures::future::BoxFuture;
 use primacy_config::{GateConfig, NodeConfig};
 use primacy_runtime::watch;
 use std::sync::Arc;
@@ -24,26 +25,30 @@ impl Reloader {
     ///
     /// # Errors
     /// A new gate cannot listen, or has no group and would replace one that has. Nothing has changed then.
-    pub async fn reload(&mut self, config: NodeConfig) -> Result<Vec<&'static str>, String> {
-        let (services, before) = (&self.services, self.services.latest());
-        let has_group =
-            |gate: &GateConfig| services.consensus.read(|state| state.groups.contains_key(&gate.group));
-        let replaces_one =
-            |gate: &GateConfig| before.gates.iter().any(|old| old.listen == gate.listen && has_group(old));
-        if let Some(gate) = config.gates.iter().find(|gate| !has_group(gate) && replaces_one(gate)) {
-            return Err(format!(
-                "gate.group: there is no group {}; correct the name, or apply that group first",
-                gate.group
-            ));
-        }
-        let (added, removed) = services.gates.replace(&config).await.map_err(|error| error.to_string())?;
-        let unchanged = services.config.needs_restart_for(&config);
-        open_files::permit(&config.gates);
-        self.latest.send(Arc::new(config));
-        services.links.renew_access();
-        services.note_gates_changed(added);
-        services.remove_gates(removed).await;
-        Ok(unchanged)
+    pub fn reload(&mut self, config: NodeConfig) -> BoxFuture<'_, Result<Vec<&'static str>, String>> {
+        Box::pin(async move {
+            let (services, before) = (&self.services, self.services.latest());
+            let has_group =
+                |gate: &GateConfig| services.consensus.read(|state| state.groups.contains_key(&gate.group));
+            let replaces_one = |gate: &GateConfig| {
+                before.gates.iter().any(|old| old.listen == gate.listen && has_group(old))
+            };
+            if let Some(gate) = config.gates.iter().find(|gate| !has_group(gate) && replaces_one(gate)) {
+                return Err(format!(
+                    "gate.group: there is no group {}; correct the name, or apply that group first",
+                    gate.group
+                ));
+            }
+            let (added, removed) =
+                services.gates.replace(&config).await.map_err(|error| error.to_string())?;
+            let unchanged = services.config.needs_restart_for(&config);
+            open_files::permit(&config.gates);
+            self.latest.send(Arc::new(config));
+            services.links.renew_access();
+            services.note_gates_changed(added);
+            services.remove_gates(removed).await;
+            Ok(unchanged)
+        })
     }
 
     /// Where the problems of this node's files are noted, so that `primacy status` shows them.

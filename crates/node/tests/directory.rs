@@ -35,5 +35,5 @@ async fn the_directory_port_answers_reads_and_offers_no_admin_service() {
     let refused = AdminClient::new(channel).cluster_status(asked).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unimplemented);
     AdminClient::new(dial(listen).await.unwrap()).cluster_status(asked).await.unwrap();
-    node.run_until(async {}).await.unwrap();
+    node.run_until(Box::pin(async {})).await.unwrap();
 }

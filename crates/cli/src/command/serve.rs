@@ -109,7 +109,7 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
         }
     };
     tokio::select! {
-        ended = Box::pin(node.run_until(asked)) => ended.map_err(|error| Ending {
+        ended = node.run_until(Box::pin(asked)) => ended.map_err(|error| Ending {
             is_known_elsewhere: error.is_known_elsewhere(),
             failure: Failure::failed(format!("the node has ended: {error}")),
         }),

@@ -61,7 +61,7 @@ impl Deployment {
                 let until = async {
                     let _ = stopped.await;
                 };
-                node.run_until(until).await.unwrap();
+                node.run_until(Box::pin(until)).await.unwrap();
             });
             let (address, http) = (format!("127.0.0.1:{}", ports[n]), format!("127.0.0.1:{}", https[n]));
             nodes.push(Running { id: n as u64 + 1, address, http, stop: Some(stop), task });
