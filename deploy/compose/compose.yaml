@@ -19,10 +19,15 @@ x-shell: &shell
   image: ${REDIS_IMAGE:-valkey/valkey:9.1}
   entrypoint: [sh]
 
+# The name of a container vanishes with it, and Redis answers no client while it waits for DNS. So the sites have fixed
+# addresses.
+x-hosts: &hosts ["east:10.213.7.11", "north:10.213.7.12", "west:10.213.7.13"]
+
 # A site is a container that only holds a network and a PID namespace. So its node sees the process of its server, and
 # either can die without the other.
 x-site: &site
   <<: *shell
+  extra_hosts: *hosts
   command: [-c, "trap exit TERM; sleep infinity & wait"]
 x-node: &node
   <<: *primacy
@@ -52,6 +57,7 @@ services:
   east:
     <<: *site
     hostname: east
+    networks: {default: {ipv4_address: 10.213.7.11}}
     ports: ["127.0.0.1:6401:6400"]
   east-node:
     <<: *node
@@ -70,6 +76,7 @@ services:
   north:
     <<: *site
     hostname: north
+    networks: {default: {ipv4_address: 10.213.7.12}}
     ports: ["127.0.0.1:6402:6400"]
   north-node:
     <<: *node
@@ -88,6 +95,7 @@ services:
   west:
     <<: *site
     hostname: west
+    networks: {default: {ipv4_address: 10.213.7.13}}
     ports: ["127.0.0.1:6403:6400"]
   west-node:
     <<: *node
@@ -106,6 +114,8 @@ services:
   load:
     <<: *shell
     command: [/etc/primacy/load.sh]
+    extra_hosts: *hosts
+    networks: {default: {ipv4_address: 10.213.7.14}}
     volumes: [*config, *secrets]
     depends_on: [east-redis, north-redis, west-redis]
 
@@ -128,5 +138,9 @@ services:
     environment: {<<: *as-node, PRIMACY_SITE: west}
     volumes: [*config, *secrets]
     depends_on: [east-kafka, north-kafka, west-node]
+
+networks:
+  default:
+    ipam: {config: [{subnet: 10.213.7.0/24, ip_range: 10.213.7.128/25}]}
 
 volumes: {secrets: {}, east: {}, north: {}, west: {}, east-kafka: {}, north-kafka: {}}

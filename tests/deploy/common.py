@@ -47,8 +47,8 @@ def whole(primacy, seconds=120):
         status = json.loads(text)
         assert [node["reachable"] and node["voter"] for node in status["nodes"]] == [True] * 3, text
         assert primacy("switchover features --dry-run")
-        group = next(group for group in status["groups"] if group["group"] == "features")
-        assert group["state"] == "serving" and group["standbys_ready"] == 2, text
+        group = next((group for group in status["groups"] if group["group"] == "features"), None)
+        assert group and group["state"] == "serving" and group["standbys_ready"] == 2, text
         return group
 
     return wait_for("all sites to serve", attempt, seconds)

@@ -52,6 +52,7 @@ class Compose(unittest.TestCase):
 
         compose("kill east")
         writer.goes_on()
+        self.assertRegex(compose("exec -T north-redis cat /etc/hosts").stdout, r"(?m)\seast$")
         compose("up -d --no-recreate")
         self.assertNotEqual(whole(primacy)["primary"]["site"], "east")
         writer.finish("a killed site")
