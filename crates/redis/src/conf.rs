@@ -164,7 +164,7 @@ fn fence(lines: &mut Lines) {
         "min-replicas-max-lag 1",
     );
     lines.line("A standby never accepts writes of clients.", "replica-read-only yes");
-    lines.add("# Primacy sets hz 10 and dynamic-hz no at run time: with a higher hz a fence closes later under load.");
+    lines.add("# Primacy sets hz (10, on a standby 11) and dynamic-hz no at run time: a higher hz delays the fence.");
 }
 
 fn replication(lines: &mut Lines, this: &MemberSpec) {

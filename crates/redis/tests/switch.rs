@@ -149,6 +149,17 @@ async fn each_action_is_idempotent() {
 }
 
 #[tokio::test]
+async fn a_standby_acknowledges_faster_and_gets_the_timer_of_the_fence_when_it_is_promoted() {
+    let dir = Workdir::create().unwrap();
+    let (a, b) = pair(&dir).await;
+    let executor = ActionExecutor::new(open_access());
+    perform(&executor, &b, follow(&a, false)).await.unwrap();
+    assert_eq!(config(&b, "hz").await, "11");
+    perform(&executor, &b, promote(Some(a.info_field("master_replid").await.unwrap()))).await.unwrap();
+    assert_eq!(config(&b, "hz").await, "10");
+}
+
+#[tokio::test]
 async fn a_member_of_another_history_is_not_promoted() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;

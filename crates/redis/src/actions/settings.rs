@@ -102,6 +102,13 @@ impl Commands {
             .set_where_known(DUAL_CHANNEL, "no")
     }
 
+    /// Makes a standby acknowledge in every second. It does so once in `hz` turns of its timer: 11 turns of 90 ms take
+    /// less than a second, and 10 of 100 ms take more. The primary counts whole seconds, and would miss the standby
+    /// after each second that has no acknowledgement (ADR 0014).
+    pub(super) fn acknowledge_each_second(&mut self) -> &mut Self {
+        self.set("hz", "11")
+    }
+
     /// Keeps the links to its replicas alive.
     pub(super) fn ping(&mut self) -> &mut Self {
         self.set(PING_PERIOD, &PING_PERIOD_OPEN.to_string())

@@ -5,6 +5,8 @@ use primacy_redis::Inspection;
 
 /// The `hz` on which the fence relies.
 const HZ: u64 = 10;
+/// The `hz` that Primacy gives a standby.
+const HZ_STANDBY: u64 = 11;
 
 type InspectedMember<'a> = (&'a GroupSpec, &'a MemberSpec, &'a Inspection);
 
@@ -20,7 +22,7 @@ pub(super) fn notes(inspected: &[InspectedMember<'_>]) -> Vec<(GroupName, String
 }
 
 fn hz(found: &Inspection) -> Option<String> {
-    (found.hz > HZ).then(|| {
+    (found.hz > HZ_STANDBY).then(|| {
         format!(
             "Primacy lowers its hz from {} to {HZ}, because a fence would close later under load; it then looks for \
              expired keys every 100 ms",
