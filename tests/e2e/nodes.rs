@@ -271,6 +271,8 @@ fn set_aside(node: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_lost_its_majority_can_be_founded_again() {
     let mut d = deployment().await;
+    let sdk = client(&d);
+    sdk.primary(GROUP).await.unwrap();
     can_go_to(&d, "north-a").await;
     ok(&d, &format!("switchover {GROUP} --to north-a")).await;
     let load = load(&d);
@@ -291,6 +293,11 @@ async fn a_cluster_that_lost_its_majority_can_be_founded_again() {
     d.wait_primary("north-a", PATIENCE).await.unwrap();
     d.wait_settled(PATIENCE).await.unwrap();
     writes_go_on(&load, 100).await;
+
+    // Its revisions and epochs are lower than those that this client has seen.
+    sdk.report_failure(GROUP, u64::MAX);
+    let epoch = client(&d).primary(GROUP).await.unwrap().epoch;
+    assert_eq!(sdk.primary(GROUP).await.unwrap().epoch, epoch);
 
     // The new cluster can fail over too.
     at_rest(&d).await;

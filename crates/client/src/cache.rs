@@ -38,6 +38,8 @@ struct CacheState {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     /// When the watch last got a message. None before the first message and after an error.
     heard: Mutex<Option<Instant>>,
+    /// The highest revision of any answer or event.
+    revision_max: AtomicU64,
 }
 
 /// One group.
@@ -62,7 +64,8 @@ struct CachedPrimary {
 
 impl Cache {
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        let kept = CacheState { slots: Mutex::default(), heard: Mutex::default() };
+        let kept =
+            CacheState { slots: Mutex::default(), heard: Mutex::default(), revision_max: AtomicU64::new(0) };
         Self { kept: Arc::new(kept), pool, feeder: Mutex::default() }
     }
 
@@ -102,12 +105,17 @@ impl Cache {
             return Ok(known.primary);
         }
         loop {
-            let begun = Instant::now();
+            let (begun, seen) = (Instant::now(), self.kept.revision_max.load(Ordering::SeqCst));
             let answer = client.get_primary(group, v1::Consistency::Linearizable).await;
             if let Err(ClientError::NotFound { .. }) = &answer {
                 self.kept.slots.lock().remove(group);
             }
             let primary = answer?;
+            // A linearizable answer is older than what was seen before only if the cluster was founded anew.
+            if primary.revision < seen {
+                self.forget_revisions();
+            }
+            self.kept.revision_max.fetch_max(primary.revision, Ordering::SeqCst);
             self.feed_from(primary.revision);
             if slot.keep(&primary) {
                 *asked = Some(begun);
@@ -136,6 +144,26 @@ impl Cache {
         let _ = timeout(within, known.wait_for(newer)).await;
     }
 
+    /// Ends the watch and doubts each entry. Otherwise both would ignore the lower revisions of a new cluster.
+    fn forget_revisions(&self) {
+        self.stop_feeding();
+        self.kept.revision_max.store(0, Ordering::SeqCst);
+        for slot in self.kept.slots.lock().values() {
+            slot.known.send_modify(|known| {
+                slot.newest.store(0, Ordering::SeqCst);
+                if let Some(known) = known {
+                    (known.primary.revision, known.doubted) = (0, true);
+                }
+            });
+        }
+    }
+
+    fn stop_feeding(&self) {
+        if let Some(task) = self.feeder.lock().take() {
+            task.abort();
+        }
+    }
+
     /// Starts the background watch if it does not run yet.
     fn feed_from(&self, revision: u64) {
         let mut feeder = self.feeder.lock();
@@ -149,9 +177,7 @@ impl Cache {
 
 impl Drop for Cache {
     fn drop(&mut self) {
-        if let Some(task) = self.feeder.lock().take() {
-            task.abort();
-        }
+        self.stop_feeding();
     }
 }
 
@@ -207,6 +233,7 @@ impl CacheState {
     }
 
     fn take(&self, batch: &EventBatch) {
+        self.revision_max.fetch_max(batch.revision.0, Ordering::SeqCst);
         for event in &batch.events {
             let Some(group) = event.group() else { continue };
             let slot = self.slots.lock().get(group.as_str()).cloned();
@@ -218,6 +245,7 @@ impl CacheState {
 
     /// Takes the primaries from the list, because events were missed.
     fn replace(&self, list: &v1::ListGroupsResponse) {
+        self.revision_max.fetch_max(list.revision, Ordering::SeqCst);
         let slots: Vec<(String, Arc<Slot>)> =
             self.slots.lock().iter().map(|(name, slot)| (name.clone(), Arc::clone(slot))).collect();
         for (name, slot) in slots {
