@@ -7,7 +7,7 @@ use primacy_core::detect::{
 };
 use primacy_core::plan::StepKind;
 use primacy_core::view::{LinkEnd, MemberRole, WitnessReport};
-use primacy_core::{Cause, Command, Loss, NodeId, Phase};
+use primacy_core::{ActionKind, Cause, Command, Loss, NodeId, Phase};
 
 fn behind() -> Scene {
     let mut scene = redis();
@@ -157,6 +157,22 @@ fn a_tail_is_not_given_up_while_its_node_stalls_for_a_moment() {
     };
     let expected = [Some(Some(NodeId(1))), None, None, Some(None)];
     assert_eq!([500, 501, 2_000, 2_001].map(&mut unheard_for), expected);
+}
+
+#[test]
+fn a_long_tail_gets_more_time() {
+    let seconds_for = |mebibytes: u64| {
+        let mut scene = behind();
+        scene.in_phase(Phase::Rescue, Cause::Death).rescue = Some(NodeId(1));
+        scene.dead("east", ago(100));
+        scene.witness_says(|report| report.end_bytes += mebibytes << 20);
+        let Some(StepKind::Perform(action)) = scene.plan().steps.pop().map(|step| step.kind) else {
+            panic!()
+        };
+        let ActionKind::RecoverTail { within, .. } = action.kind else { panic!("{action:?}") };
+        within.as_secs()
+    };
+    assert_eq!([0, 7, 32, 1_024].map(seconds_for), [2, 2, 6, 10]);
 }
 
 /// A single value of 20 MB determines the highest rate of ten seconds. It does not show what the last turn of

@@ -21,6 +21,10 @@ const RESCUES_MIN: u32 = 2;
 const RESCUES_BEFORE_ANOTHER: u32 = 2;
 /// How long the next attempt waits after a failed rescue without which too much would be lost.
 const RESCUE_AGAIN: Duration = Duration::from_secs(5);
+/// An attempt gets one more second for so many bytes that the candidate lacks.
+const BYTES_PER_SECOND_MIN: u64 = 8 << 20;
+/// The nodes that serve a tail allow no longer attempt.
+const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 
 /// The candidate reads the tail, within a time limit. It reads from the committed node, or from another node
 /// that has the tail if the committed one does not answer.
@@ -130,11 +134,22 @@ fn read_from(
         tail_node,
         by: beside(c, to, tried),
         of: primary.epoch,
-        within: RESCUE_WITHIN,
+        within: time_limit(c, t, tail_node),
         residue: residue.lost,
         lost,
         then: decided.then(|| promotion(c, t, to)),
     }
+}
+
+/// The time for one attempt. A long tail must not be given up only because it is long.
+fn time_limit(c: &Context<'_>, t: &Transition, tail_node: NodeId) -> Duration {
+    let reach_bytes = c.view.freshest(&t.group, &t.to).map_or(0, |(_, status)| status.reach_bytes());
+    let end_bytes = match c.view.witness(c.group) {
+        Some((witness, report)) if witness == tail_node => report.end_bytes,
+        Some(_) | None => detect::copied_to(c.group, c.view, tail_node),
+    };
+    let lacking_bytes = end_bytes.saturating_sub(reach_bytes);
+    (RESCUE_WITHIN + Duration::from_secs(lacking_bytes / BYTES_PER_SECOND_MIN)).min(ATTEMPT_MAX)
 }
 
 /// The node that serves the tail to a member: one at its site that reported lately. The leader comes first.
