@@ -100,6 +100,14 @@ async fn operators_are_answered_and_refused_with_reasons() {
     let again = d.apply_text(&d.groups_toml(), false).await.unwrap();
     assert_eq!(again.changes[0].kind(), v1::ChangeKind::Unchanged);
 
+    wait_for("the reports of all sites", DEADLINE, async || {
+        let members = d.status(0).await.groups.remove(0).members;
+        anyhow::ensure!(members.iter().all(|m| m.reachable_from.len() == 3), "{members:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+
     // A dry run changes nothing. A request that a rule forbids is refused with the name of the rule.
     let before = d.primary(0, v1::Consistency::Linearizable).await.unwrap();
     let news = d.dry_switchover("west-a").await.unwrap();
