@@ -29,6 +29,14 @@ pub async fn get(address: &str, path: &str, deadline: Duration) -> Result<Respon
         .with_context(|| format!("GET http://{address}{path} failed"))
 }
 
+/// How many reads of the gate at `listen` a standby has answered, by the text of a node's `/metrics`.
+pub fn reads_by_standby(metrics: &str, listen: &str) -> u64 {
+    let labels = [format!("listen={listen:?}"), "to=\"standby\"".to_owned()];
+    let lines = metrics.lines().filter(|line| line.starts_with("primacy_gate_reads_total{"));
+    let of_gate = lines.filter(|line| labels.iter().all(|label| line.contains(label)));
+    of_gate.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+}
+
 async fn exchange(address: &str, path: &str) -> Result<Response> {
     let mut stream = TcpStream::connect(address).await?;
     // With HTTP/1.0 the server closes the connection and sends no chunks.

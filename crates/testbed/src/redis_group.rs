@@ -47,12 +47,14 @@ impl RedisGroup {
         dir: &Path,
         deadline: Duration,
     ) -> Result<Self> {
-        Self::start_replicating_over(&[], name, sites, dir, deadline).await
+        Self::start_replicating_over(&[], None, name, sites, dir, deadline).await
     }
 
-    /// Like [`RedisGroup::start_replicating`]. With hosts, each server runs at that of its site.
+    /// Like [`RedisGroup::start_replicating`]. With hosts, each server runs at that of its site. `program`
+    /// replaces the installed `redis-server`.
     pub async fn start_replicating_over(
         hosts: &[Host],
+        program: Option<&Path>,
         name: impl Into<String>,
         sites: &[&str],
         dir: &Path,
@@ -61,6 +63,7 @@ impl RedisGroup {
         let member = |site: &str| {
             let mut options = RedisOptions::new(Self::member_name(site), dir.join(Self::member_name(site)));
             options.host = Host::among(hosts, site)?;
+            options.program = program.map(Path::to_owned);
             Ok::<_, anyhow::Error>(options)
         };
         let (first, others) = sites.split_first().ok_or_else(|| anyhow!("a group needs a site"))?;

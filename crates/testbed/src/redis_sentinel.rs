@@ -35,6 +35,8 @@ pub struct SentinelOptions {
     pub host: Option<Host>,
     /// Further lines of sentinel.conf.
     pub lines: Vec<String>,
+    /// The server's program; the installed `redis-server` when `None`.
+    pub program: Option<PathBuf>,
 }
 
 impl SentinelOptions {
@@ -55,6 +57,7 @@ impl SentinelOptions {
             failover_timeout: Duration::from_secs(10),
             host: None,
             lines: Vec::new(),
+            program: None,
         }
     }
 }
@@ -70,7 +73,7 @@ pub struct RedisSentinel {
 impl RedisSentinel {
     /// Starts a Sentinel and waits until it answers.
     pub async fn start(options: SentinelOptions) -> Result<Self> {
-        let program = redis_program()?;
+        let program = options.program.clone().map_or_else(redis_program, Ok)?;
         let port = ports::free()?;
         std::fs::create_dir_all(&options.dir)
             .with_context(|| format!("cannot create {}", options.dir.display()))?;

@@ -288,7 +288,7 @@ fn redis_replicates_over_the_wan_with_its_delays() {
     in_lab(&WanOptions::with_rtt(RTT), async |wan| {
         let dir = Workdir::create().unwrap();
         let sites = ["east", "north", "west"];
-        let group = RedisGroup::start_replicating_over(wan.hosts(), "g", &sites, dir.path(), PATIENCE);
+        let group = RedisGroup::start_replicating_over(wan.hosts(), None, "g", &sites, dir.path(), PATIENCE);
         let group = group.await.unwrap();
         let east = group.member("east-a").unwrap();
         let west = wan.host("west").unwrap();

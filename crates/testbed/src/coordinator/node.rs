@@ -85,6 +85,11 @@ impl Node {
         self.ports.gates.iter().find(|(of, _)| of == group).map(|(_, listen)| listen.as_str())
     }
 
+    /// `host:port` of all its gates, in the order of node.toml.
+    pub fn gates(&self) -> impl Iterator<Item = &str> {
+        self.ports.gates.iter().map(|(_, listen)| listen.as_str())
+    }
+
     /// Its directory: node.toml, node.log, data.
     pub fn dir(&self) -> &Path {
         &self.spec.dir

@@ -37,6 +37,7 @@ pub(super) struct Links {
     credentials: Option<Credentials>,
     connect_timeout: Duration,
     response_timeout: Duration,
+    through_gate: bool,
 }
 
 impl Links {
@@ -45,7 +46,12 @@ impl Links {
         connect_timeout: Duration,
         response_timeout: Duration,
     ) -> Self {
-        Self { open: BTreeMap::new(), credentials, connect_timeout, response_timeout }
+        Self { open: BTreeMap::new(), credentials, connect_timeout, response_timeout, through_gate: false }
+    }
+
+    /// See [`super::LoadOptions::through_gate`].
+    pub(super) fn through_gate(self, through_gate: bool) -> Self {
+        Self { through_gate, ..self }
     }
 
     /// Sends one command and waits for the answer.
@@ -78,7 +84,15 @@ impl Links {
             return Err(std::io::Error::from(std::io::ErrorKind::NotConnected).into());
         };
         let sent = Instant::now();
-        command.query_async::<()>(&mut open.connection).await?;
+        if self.through_gate {
+            // One process executes all of a transaction.
+            let mut both = redis::pipe();
+            both.atomic().add_command(command.clone()).ignore().cmd("INFO").arg("server");
+            let (info,): (String,) = both.query_async(&mut open.connection).await?;
+            open.run_id = info_fields(&info).remove("run_id").unwrap_or_default();
+        } else {
+            command.query_async::<()>(&mut open.connection).await?;
+        }
         Ok((sent, Instant::now()))
     }
 

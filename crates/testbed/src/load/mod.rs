@@ -52,6 +52,9 @@ pub struct LoadOptions {
     pub key_prefix: String,
     /// The user of the writers; `None` is the default user.
     pub credentials: Option<Credentials>,
+    /// Whether the writers ask with each record which process executes it. A connection through a gate outlives
+    /// a change of primary, so the process that answered first may not be the one that acknowledges.
+    pub through_gate: bool,
     /// Members that each get a direct writer, which keeps trying to write to that member.
     pub strays: Vec<Target>,
     /// Pause of a direct writer between two attempts.
@@ -73,6 +76,7 @@ impl Default for LoadOptions {
             retry_pause: Duration::from_millis(1),
             key_prefix: "load".to_owned(),
             credentials: None,
+            through_gate: false,
             strays: Vec::new(),
             stray_pace: Duration::from_millis(2),
             stray_timeout: Duration::from_millis(100),

@@ -14,7 +14,8 @@ pub(super) async fn run(
     locate: Arc<dyn Locate>,
     until: Instant,
 ) {
-    let links = Links::new(options.credentials.clone(), options.connect_timeout, options.response_timeout);
+    let links = Links::new(options.credentials.clone(), options.connect_timeout, options.response_timeout)
+        .through_gate(options.through_gate);
     let mut writer =
         Writer { index, options, recorder: recorder.clone(), locate, until, links, primary: None };
     for n in 1..=writer.options.records_max {
