@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Installs what Debian lacks from conda-forge with micromamba, into a cache outside the checkout: other versions of
-# Redis, Valkey, and tools for cargo. Sourced by setup and chaos. crates/testbed finds the newest Valkey there.
+# Redis, Valkey, and tools for cargo. Sourced by setup and chaos. crates/testbed finds its servers there.
 
 # package_home PACKAGE VERSION: prints its directory, such as for package_home valkey-server 9.1.0.
 package_home() {

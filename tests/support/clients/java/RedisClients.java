@@ -117,7 +117,7 @@ public final class RedisClients {
                 // A gate that becomes healthy again does not draw the client away from a dead one. Only failed
                 // commands do, by default 1000 in 2 s.
                 .failureDetector(MultiDbConfig.CircuitBreakerConfig.builder().minNumOfFailures(2).build())
-                // A gate closes its connections at a failover. The default waits 500 ms before it tries again.
+                // A failover closes a connection with a write in flight. The default waits 500 ms before it tries again.
                 .commandRetry(MultiDbConfig.RetryConfig.builder().waitDuration(50).build());
         // The client uses no gate that failed its last health check. The default is three probes every 5 s.
         var check = HealthCheckStrategy.Config.builder().interval(500).numProbes(1).build();

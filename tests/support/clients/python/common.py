@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 LIFETIME_S = 600
 PAUSE_S = 0.005
+ROUND_PAUSE_S = 0.05
 
 
 def limit_lifetime() -> None:
@@ -17,6 +18,16 @@ def limit_lifetime() -> None:
     timer = threading.Timer(LIFETIME_S, os._exit, [0])
     timer.daemon = True
     timer.start()
+
+
+def rounds(client: str) -> Iterator[int]:
+    """Counts from 1, with pauses, until the file `stop` exists."""
+    n = 0
+    while not os.path.exists("stop"):
+        n += 1
+        yield n
+        time.sleep(ROUND_PAUSE_S)
+    emit(client=client, event="stopped", n=n)
 
 
 def now_ms() -> int:
