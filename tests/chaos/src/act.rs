@@ -10,10 +10,13 @@ use primacy_testbed::Ledger;
 use primacy_wan::{Wan, WanOptions};
 
 use crate::check::leaks::{self, ResourceUsage};
+use crate::check::local_reads::LocalReads;
 use crate::check::loss::LossAccount;
+use crate::check::reads::{self, Allowance, Evidence, MissingWrites};
 use crate::check::{self, Violation, converges, one_writer};
-use crate::clients::Clients;
+use crate::clients::{Clients, levels};
 use crate::fault::{Fault, SITES};
+use crate::history::STALE_MAX;
 use crate::nemesis::Nemesis;
 use crate::record::{Record, RecordContent};
 use crate::schedule::{self, Setting, Step};
@@ -61,12 +64,16 @@ pub(crate) struct Act {
     pub(crate) rounds: Vec<Round>,
     /// The violations that the checks found.
     pub(crate) violations: Vec<Violation>,
-    /// The faults, and what the clients of the Directory saw.
+    /// The faults, and what the clients of the Directory and of each level of `reads` saw.
     pub(crate) recorded: RecordContent,
     /// The ledgers of the writers: direct, and through the gates.
     pub(crate) ledgers: (Ledger, Ledger),
     /// Lost records and transitions.
     pub(crate) account: LossAccount,
+    /// The writes of the history that are missing.
+    pub(crate) missing: MissingWrites,
+    /// The reads that standbys answered.
+    pub(crate) local_reads: LocalReads,
     /// The resources of the processes, before the first fault and after the last check.
     pub(crate) held: (Vec<ResourceUsage>, Vec<ResourceUsage>),
     /// How many acknowledgements of frozen servers were excluded.
@@ -96,13 +103,15 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     let mut world = World::start(options.binary, wan, setting, mark(options)).await?;
     let record = Record::default();
     let clients = Clients::start(&world, &record)?;
-    warm_up(&clients).await?;
+    warm_up(&clients, &record).await?;
     let mut act_run = ActRun {
         began: Instant::now(),
         before: leaks::look(&world).await?,
         after: Vec::new(),
         nemesis: Nemesis::new(record.clone()),
         account: LossAccount::default(),
+        missing: MissingWrites::default(),
+        local_reads: LocalReads::default(),
         rounds: Vec::new(),
         violations: Vec::new(),
         set_aside: 0,
@@ -133,13 +142,15 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         recorded,
         ledgers,
         account: act_run.account,
+        missing: act_run.missing,
+        local_reads: act_run.local_reads,
         held: (act_run.before, act_run.after),
         set_aside: act_run.set_aside,
         skipped: act_run.nemesis.skipped,
     })
 }
 
-async fn warm_up(clients: &Clients) -> Result<()> {
+async fn warm_up(clients: &Clients, record: &Record) -> Result<()> {
     for load in [&clients.direct, &clients.gated] {
         primacy_testbed::wait_for("the writers", Duration::from_mins(1), async || {
             let progress = load.progress();
@@ -148,7 +159,7 @@ async fn warm_up(clients: &Clients) -> Result<()> {
         })
         .await?;
     }
-    Ok(())
+    converges::gates_serve(record, Duration::from_mins(1)).await
 }
 
 /// An act in progress.
@@ -159,6 +170,8 @@ struct ActRun {
     nemesis: Nemesis,
     record: Record,
     account: LossAccount,
+    missing: MissingWrites,
+    local_reads: LocalReads,
     rounds: Vec<Round>,
     violations: Vec<Violation>,
     set_aside: u64,
@@ -191,8 +204,10 @@ impl ActRun {
                 let member = primary.member.context("a primary without a name")?;
                 let spared = gates_lose_nothing(steps, world.setting.durability);
                 let ledgers = clients.ledgers();
-                let lost = self.account.check(&world.d, &member, &ledgers, spared).await?;
+                let (lost, allowance) = self.account.check(&world.d, &member, &ledgers, spared).await?;
                 self.violations.extend(lost);
+                self.check_history(world, &member, allowance).await?;
+                self.violations.extend(self.local_reads.check(world, &member).await);
                 match leaks::check(world, &self.before).await {
                     Ok(held) => self.after = held,
                     Err(violation) => self.violations.push(violation),
@@ -205,6 +220,15 @@ impl ActRun {
         self.set_aside = set_aside;
         self.violations.extend(overlaps);
         self.violations.extend(check::directory(&recorded));
+        Ok(())
+    }
+
+    async fn check_history(&mut self, world: &World, primary: &str, allowance: Allowance) -> Result<()> {
+        // The history comes first, so that the stream has all that its replies name.
+        let operations = self.record.recorded().history.clone();
+        let stream = levels::read_stream(world.d.group.member(primary)?.address()).await?;
+        let evidence = Evidence { operations: &operations, stream: &stream, stale_max: STALE_MAX };
+        self.violations.extend(reads::check(evidence, allowance, &mut self.missing));
         Ok(())
     }
 }

@@ -20,6 +20,7 @@ mod check;
 mod clients;
 mod disk;
 mod fault;
+mod history;
 mod nemesis;
 mod operator;
 mod record;

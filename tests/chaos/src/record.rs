@@ -9,6 +9,8 @@ use std::time::Instant;
 
 use serde::Serialize;
 
+use crate::history::Operation;
+
 /// The answer of GetPrimary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Answer {
@@ -133,6 +135,8 @@ pub(crate) struct LeaderChange {
 pub(crate) struct RecordContent {
     /// Answers of the Directory.
     pub(crate) reads: Vec<Read>,
+    /// Writes and reads through the gates of each level.
+    pub(crate) history: Vec<Operation>,
     /// Responses of watches.
     pub(crate) watched: Vec<WatchLine>,
     /// Faults and other events of the run.

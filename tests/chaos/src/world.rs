@@ -14,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::disk::Disk;
 use crate::fault::SITES;
+use crate::history::Level;
 use crate::schedule::Setting;
 
 /// The only group.
@@ -32,8 +33,15 @@ pub(crate) struct NodeAddresses {
     pub(crate) grpc: String,
     /// `host:port` of HTTP.
     pub(crate) http: String,
-    /// `host:port` of its gate.
-    pub(crate) gate: String,
+    /// `host:port` of its gates, in the order of [`Level::ALL`].
+    gates: Vec<String>,
+}
+
+impl NodeAddresses {
+    /// `host:port` of its gate of a level.
+    pub(crate) fn gate(&self, level: Level) -> &str {
+        &self.gates[level as usize]
+    }
 }
 
 /// The present node of each site, for clients that do not know the deployment.
@@ -101,7 +109,8 @@ impl World {
         let mut options = DeploymentOptions::new(binary);
         let cluster = &mut options.cluster;
         cluster.redis = Some(Credentials { username: "primacy".into(), password: "secret".into() });
-        cluster.gates = vec![GROUP.to_owned()];
+        cluster.gates = Level::ALL.map(|_| GROUP.to_owned()).into();
+        cluster.gate_lines = Level::ALL.map(|level| format!("reads = \"{level}\"")).into();
         "wan".clone_into(&mut cluster.profile);
         cluster.hosts = wan.hosts().to_vec();
         cluster.env = vec![marked.clone()];
@@ -201,10 +210,10 @@ impl World {
 
     fn list(&self, site: usize) -> Result<()> {
         let node = self.node(site)?;
-        let gate = node.gate(GROUP).context("a node without a gate")?.to_owned();
+        let gates = node.gates().map(str::to_owned).collect();
         let (grpc, http) = (node.address().to_owned(), node.http().to_owned());
         self.address_book
-            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, gate });
+            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, gates });
         Ok(())
     }
 }

@@ -1,14 +1,16 @@
 //! After the faults have ended, the group must have one primary that all other members follow. All nodes must
-//! agree on it, and writes must continue. All this must happen within a time limit.
+//! agree on it, writes must continue, and every gate must serve. All this must happen within a time limit.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use primacy_testbed::{PrimaryAnswer, wait_for};
 
 use super::Violation;
-use crate::clients::Clients;
+use crate::clients::{Clients, levels};
 use crate::fault::SITES;
+use crate::history::{Access, Level};
 use crate::operator;
 use crate::record::Record;
 use crate::world::{GROUP, World};
@@ -68,8 +70,26 @@ async fn settle(world: &World, clients: &Clients, record: &Record, began: Instan
         })
         .await?;
     }
+    gates_serve(record, left()).await?;
     // The group may have changed its primary during these writes. The next checks need the present one.
     let now = world.d.primary().await.context("the primary is not known any more")?;
     ensure!(now.member == primary.member, "{primary:?} became {now:?} although nothing was wrong");
     Ok(now)
+}
+
+/// Waits until each client of each level has a new read answered, and each gate a new write. Then no reply from
+/// the time of the faults is on its way.
+pub(crate) async fn gates_serve(record: &Record, limit: Duration) -> Result<()> {
+    let before = record.recorded().history.len();
+    wait_for("all gates to serve", limit, async || {
+        let recorded = record.recorded();
+        let done = || recorded.history[before..].iter().filter(|operation| operation.done().is_some());
+        let reading: BTreeSet<_> =
+            done().filter(|o| o.access == Access::Read).map(|o| o.connection).collect();
+        let writing: BTreeSet<_> = done().filter(|o| o.access == Access::Write).map(|o| o.gate).collect();
+        let all = reading.len() >= levels::CLIENTS && writing.len() >= SITES.len() * Level::ALL.len();
+        ensure!(all, "{} of {} clients read; writes pass {writing:?}", reading.len(), levels::CLIENTS);
+        Ok(())
+    })
+    .await
 }

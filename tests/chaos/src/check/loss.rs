@@ -12,6 +12,7 @@ use primacy_testbed::{Deployment, Ledger, RedisAddress};
 use serde_json::Value;
 
 use super::Violation;
+use super::reads::Allowance;
 use crate::world::GROUP;
 
 /// The missing records that are known, and the last epoch that was read from the history.
@@ -27,7 +28,8 @@ pub(crate) struct LossAccount {
 }
 
 impl LossAccount {
-    /// Reads the present primary and the history, and checks the losses.
+    /// Reads the present primary and the history, and checks the losses. Also returns what is left for the
+    /// clients of each level of `reads`.
     ///
     /// # Errors
     /// When either cannot be read.
@@ -37,7 +39,7 @@ impl LossAccount {
         primary: &str,
         ledgers: &(Ledger, Ledger),
         gates_lose_nothing: bool,
-    ) -> Result<Vec<Violation>> {
+    ) -> Result<(Vec<Violation>, Allowance)> {
         let since: Vec<Value> = history(d).await?.into_iter().filter(|t| epoch(t) > self.epoch).collect();
         let reported = since.iter().map(bytes).fold(0, u64::saturating_add);
         let address = RedisAddress::new(d.group.member(primary)?.address());
@@ -63,8 +65,12 @@ impl LossAccount {
                 format!("{} lost by gates, {}", gated.count(), describe_loss(&direct, &gated, &since));
             found.push(Violation::new("gates_lose_nothing", evidence));
         }
+        let allowance = Allowance {
+            lost_bytes: if gates_lose_nothing { 0 } else { reported.saturating_sub(missing) },
+            failover: since.iter().any(|t| t["planned"] == false && !t["from"].is_null()),
+        };
         self.transitions.extend(since);
-        Ok(found)
+        Ok((found, allowance))
     }
 }
 

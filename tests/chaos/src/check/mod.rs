@@ -1,13 +1,15 @@
 //! The promises that must hold, one module for each. The checks use exactly what clients saw. The only
-//! exception is an effect of frozen Redis servers that `deploy/manual/safety.md` names. `one_writer` handles
-//! it.
+//! exceptions are those that the manual names: `one_writer` handles an effect of frozen Redis servers, and
+//! `reads` the writes that a failover takes back.
 
 pub(crate) mod converges;
 pub(crate) mod leaks;
 pub(crate) mod linearizable;
+pub(crate) mod local_reads;
 pub(crate) mod loss;
 pub(crate) mod one_writer;
 pub(crate) mod paused_group;
+pub(crate) mod reads;
 pub(crate) mod watched;
 
 use std::time::Instant;

@@ -2,6 +2,7 @@
 //! they see is caused by the service and not by their network.
 
 mod ask;
+pub(crate) mod levels;
 mod watch;
 mod write;
 
@@ -33,6 +34,7 @@ impl Clients {
         let mut tasks = JoinSet::new();
         ask::start(world, record, &mut tasks);
         watch::start(world, record, &mut tasks);
+        levels::start(world, record, &mut tasks);
         Ok(Self { direct, gated, tasks })
     }
 

@@ -11,6 +11,7 @@ use primacy_client::Client;
 use primacy_testbed::{Load, LoadOptions, Locate, Target};
 
 use crate::fault::SITES;
+use crate::history::Level;
 use crate::world::{AddressBook, GROUP, NodeAddresses, World};
 
 const WRITERS: u16 = 3;
@@ -39,7 +40,9 @@ pub(super) fn direct(world: &World) -> Result<Load> {
 
 pub(super) fn gated(world: &World) -> Result<Load> {
     // A gate sends each write over the WAN, and each reply waits for the witness or for another site.
-    let options = LoadOptions { response_timeout: Duration::from_secs(3), ..options("gated") };
+    // These writers give up before a gate does, and try the next one. The clients in `levels` wait.
+    let options =
+        LoadOptions { response_timeout: Duration::from_secs(3), through_gate: true, ..options("gated") };
     Load::start(options, GateLocate { address_book: world.address_book.clone() })
 }
 
@@ -93,7 +96,8 @@ impl Locate for GateLocate {
     fn locate<'a>(&'a self, failed: Option<&'a Target>) -> BoxFuture<'a, Result<Target>> {
         let after = |failed: &Target| (0..SITES.len()).find(|site| gate_name(*site) == failed.member);
         let site = failed.and_then(after).map_or(0, |site| (site + 1) % SITES.len());
-        let target = self.address_book.at(site).map(|node| Target::new(gate_name(site), node.gate));
+        let target =
+            self.address_book.at(site).map(|node| Target::new(gate_name(site), node.gate(Level::Strong)));
         std::future::ready(target.context("no gate is known")).boxed()
     }
 }

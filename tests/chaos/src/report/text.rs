@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::act::{Act, Round};
 use crate::check::Violation;
+use crate::history::{Access, Level, Reply};
 use crate::record::Freshness;
 
 /// All acts of a run.
@@ -71,11 +72,37 @@ fn describe(text: &mut String, act: &Act) {
         act.recorded.reads_failed,
         act.recorded.watched.len()
     );
+    for level in Level::ALL {
+        describe_level(text, act, level);
+    }
+    let (lost, taken_back) = (act.missing.lost.len(), act.missing.taken_back.len());
+    let _ =
+        writeln!(text, "  excused     {lost} writes in a reported loss, {taken_back} read and taken back");
     let _ = writeln!(text, "  excluded    {} acknowledgements of writes to a frozen Redis", act.set_aside);
     let _ = writeln!(text, "  held before {:?}\n  held after  {:?}", act.held.0, act.held.1);
     for (number, round) in act.rounds.iter().enumerate() {
         describe_round(text, act, number, round);
     }
+}
+
+fn describe_level(text: &mut String, act: &Act, level: Level) {
+    let all = || act.recorded.history.iter().filter(|operation| operation.gate.level == level);
+    let done =
+        |access| all().filter(|operation| operation.access == access && operation.done().is_some()).count();
+    let mut errors: BTreeMap<&str, u64> = BTreeMap::new();
+    for operation in all() {
+        if let Some((_, Reply::Error(error))) = &operation.reply {
+            *errors.entry(error.split(' ').next().unwrap_or_default()).or_default() += 1;
+        }
+    }
+    let _ = writeln!(
+        text,
+        "  {level:11} {} writes, {} reads ({} or more by standbys), {} without a reply, errors {errors:?}",
+        done(Access::Write),
+        done(Access::Read),
+        act.local_reads.count(level),
+        all().filter(|operation| operation.reply.is_none()).count()
+    );
 }
 
 fn describe_round(text: &mut String, act: &Act, number: usize, round: &Round) {
