@@ -240,6 +240,7 @@ mod tests {
                 witness: None,
                 copy_node: None,
                 degraded: false,
+                new_members: std::collections::BTreeMap::new(),
             }),
             transition: None,
             paused: None,

@@ -11,6 +11,7 @@
 pub mod apply;
 pub mod approval;
 pub mod check;
+pub mod confirmation;
 pub mod detect;
 pub mod hindered;
 pub mod lease;

@@ -5,6 +5,7 @@ mod cluster;
 mod condition;
 mod current;
 mod growth;
+mod home;
 mod member;
 mod mirror;
 mod news;
@@ -20,12 +21,13 @@ pub use cluster::{ClusterStatus, PartitionList, Reset};
 pub use condition::{Condition, DataMark, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use growth::Growth;
+pub use home::HealthyHome;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
 pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, OrphanExport};
 pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use rate::StreamRate;
-pub use reports::{GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};
+pub use reports::{AppliedRevision, GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use turns::{TURN_COVERED, Turns};
 pub use unlinked::UnlinkedStandby;
 
@@ -229,6 +231,8 @@ pub struct View {
     pub growth: BTreeMap<GroupName, Growth>,
     /// The standbys that have no link to a source.
     pub unlinked: BTreeMap<(GroupName, MemberName), UnlinkedStandby>,
+    /// The healthy homes of the groups that are to return to them.
+    pub homes: BTreeMap<GroupName, HealthyHome>,
     /// How long the event loop of a group's primary takes for a turn.
     pub turns: BTreeMap<GroupName, Turns>,
     /// The actions that run now.
@@ -253,7 +257,7 @@ pub struct View {
     pub mirror_granted: BTreeMap<(GroupName, MemberName), (NodeId, Moment)>,
     /// Since when this leader knows the present `copy_node` and `degraded` of a group.
     pub copy_node_since: BTreeMap<GroupName, Moment>,
-    /// What nodes report of their gates, present or not, in groups whose only fence is the gates.
+    /// What nodes report of their gates, present or not.
     pub gates: BTreeMap<(GroupName, NodeId), GateReport>,
     /// Since when a member has been missing from the primary's list of replicas.
     pub unattached: BTreeMap<(GroupName, MemberName), Moment>,
@@ -322,7 +326,9 @@ impl View {
         }
         let key = (name.clone(), member.clone());
         self.note_link(&key, &observation);
+        let seen_at = observation.at;
         self.seen.entry(key).or_default().insert(node, observation);
+        self.note_home(group, member, seen_at);
     }
 
     /// Remembers since when members have been missing from the primary's list of replicas.

@@ -53,6 +53,7 @@ fn add(
         witness: None,
         copy_node: None,
         degraded: false,
+        new_members: std::collections::BTreeMap::new(),
     };
     let name = GroupName::new(name)?;
     let group = Group {

@@ -134,7 +134,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
         },
         14 => {
             let fence = FenceQuorum { min_replicas: d.back, replicas: [to].into() };
-            Command::ChangeFence { group, epoch, fence, at }
+            Command::ChangeFence { group, epoch, fence, established: std::collections::BTreeMap::new(), at }
         }
         15 => Command::AppointWitness { group, epoch, node: d.flag.then_some(NodeId(d.back)), at },
         16 => Command::AppointCopyNode { group, epoch, node: None, degraded: d.flag, at },

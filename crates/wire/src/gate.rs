@@ -3,8 +3,8 @@
 
 use crate::convert::parsed;
 use crate::{WireError, v1};
-use primacy_core::view::GateReport;
-use primacy_core::{Epoch, GroupName, Moment};
+use primacy_core::view::{AppliedRevision, GateReport};
+use primacy_core::{Epoch, GroupName, Moment, Revision};
 use std::time::Duration;
 
 /// Makes the message for a report that this node sends at `now`, by its own clock.
@@ -14,6 +14,8 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
         epoch: report.epoch.0,
         age_us: now.since(report.at).as_micros() as u64,
         open: report.open,
+        revision: report.applied.map(|applied| applied.revision.0),
+        revision_age_us: report.applied.map_or(0, |applied| now.since(applied.since).as_micros() as u64),
     }
 }
 
@@ -24,5 +26,7 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
 pub fn from_wire(report: &v1::GateReport, sent: Moment) -> Result<(GroupName, GateReport), WireError> {
     let group = parsed(&report.group, "group")?;
     let at = sent.before(Duration::from_micros(report.age_us));
-    Ok((group, GateReport { at, epoch: Epoch(report.epoch), open: report.open }))
+    let since = sent.before(Duration::from_micros(report.revision_age_us));
+    let applied = report.revision.map(|revision| AppliedRevision { revision: Revision(revision), since });
+    Ok((group, GateReport { at, epoch: Epoch(report.epoch), open: report.open, applied }))
 }

@@ -40,6 +40,7 @@ pub(super) fn apply(
             }
             let before = std::mem::replace(&mut group.spec, spec.clone());
             group.revision = revision;
+            note_new_members(group, &before);
             events.extend(count_new_members(group, &before));
         } else {
             let group = Group {
@@ -56,6 +57,17 @@ pub(super) fn apply(
         events.push(Event::GroupConfigured { group: spec.name.clone() });
     }
     Ok(events)
+}
+
+/// A gate that has not heard of a new member may acknowledge writes on the word of the others.
+fn note_new_members(group: &mut Group, before: &GroupSpec) {
+    let (spec, revision) = (&group.spec, group.revision);
+    let Some(primary) = &mut group.primary else { return };
+    primary.new_members.retain(|member, _| spec.member(member).is_some());
+    if before.holds_replies() || spec.holds_replies() {
+        let new = spec.members.iter().filter(|m| before.member(&m.name).is_none());
+        primary.new_members.extend(new.map(|m| (m.name.clone(), revision)));
+    }
 }
 
 /// Adds new members to the fence quorum at once. The primary may already admit the user of a new member, and

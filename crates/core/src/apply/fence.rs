@@ -5,6 +5,7 @@
 
 use super::{Rejected, State};
 use crate::{Epoch, Event, FenceQuorum, GroupName, MemberName, NodeId, Primary, Revision};
+use std::collections::BTreeMap;
 
 pub(super) fn change_fence(
     state: &mut State,
@@ -12,6 +13,7 @@ pub(super) fn change_fence(
     name: &GroupName,
     epoch: Epoch,
     fence: &FenceQuorum,
+    established: &BTreeMap<MemberName, Revision>,
 ) -> Result<Vec<Event>, Rejected> {
     let unknown = {
         let group = state.group_mut(name)?;
@@ -23,7 +25,9 @@ pub(super) fn change_fence(
         return Err(Rejected::UnknownMember { group: name.clone(), member });
     }
     change(state, revision, name, epoch, |primary| {
-        let same = primary.fence == *fence;
+        let new_before = primary.new_members.len();
+        primary.new_members.retain(|member, added| established.get(member) != Some(added));
+        let same = primary.fence == *fence && primary.new_members.len() == new_before;
         primary.fence.clone_from(fence);
         let event = || Event::FenceChanged { group: name.clone(), epoch, fence: fence.clone() };
         (!same).then(event)

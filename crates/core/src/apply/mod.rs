@@ -119,8 +119,8 @@ impl State {
                 let promotion = transition::Promotion { lineage, fence, witness: *witness };
                 (transition::confirm_promotion(self, revision, group, *epoch, &promotion, *at)?, *at)
             }
-            Command::ChangeFence { group, epoch, fence, at } => {
-                (fence::change_fence(self, revision, group, *epoch, fence)?, *at)
+            Command::ChangeFence { group, epoch, fence, established, at } => {
+                (fence::change_fence(self, revision, group, *epoch, fence, established)?, *at)
             }
             Command::AppointWitness { group, epoch, node, at } => {
                 (fence::appoint_witness(self, revision, group, *epoch, *node)?, *at)

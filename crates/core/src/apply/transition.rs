@@ -119,7 +119,7 @@ fn check_start(group: &Group, start: &StartTransition) -> Result<(), Rejected> {
     if to.priority == 0 {
         return Err(Rejected::NeverPromoted { group: name(), member: start.to.clone() });
     }
-    if group.paused.is_some() && start.cause.automatic() {
+    if group.paused.is_some() && start.cause.is_by_rule(start.requested_by.as_deref()) {
         return Err(Rejected::Paused { group: name() });
     }
     let consent = group.waits_for_consent() && !start.cause.automatic() && !start.planned;
@@ -272,6 +272,7 @@ pub(super) fn confirm_promotion(
         witness: promotion.witness,
         copy_node: None,
         degraded: false,
+        new_members: std::collections::BTreeMap::new(),
     });
     group.transition = Some(transition);
     events.extend(goes_on(group));

@@ -2,7 +2,7 @@
 
 use super::{Health, verdict};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View};
-use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, hindered};
+use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, confirmation, hindered};
 use std::cmp::Reverse;
 
 /// A member that may be promoted.
@@ -70,6 +70,9 @@ fn candidate<'a>(
     };
     if status.loading {
         return Err("is loading its data".to_owned());
+    }
+    if let Some(why) = confirmation::why_new(group, &member.name, view, now) {
+        return Err(why);
     }
     if let Some(reach_bytes) = promoted_out_of(status, primary) {
         let history = primary.lineage.start.replid.clone();

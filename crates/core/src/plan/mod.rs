@@ -6,6 +6,7 @@
 
 mod block;
 mod endpoint;
+mod failback;
 mod idle;
 mod invariants;
 mod kafka;
@@ -16,6 +17,7 @@ mod take_leadership;
 mod wait;
 
 pub(crate) use endpoint::start as start_endpoint;
+pub use failback::{Away, Failback, away};
 pub(crate) use origin::Origin;
 pub use redis::conclude;
 pub(crate) use redis::{never_fenced, start};
@@ -24,7 +26,7 @@ pub use take_leadership::propose_barrier;
 pub use wait::Wait;
 
 use crate::detect::{self, Tail};
-use crate::view::{View, of_group};
+use crate::view::{Facts, View, of_group};
 use crate::{
     Action, ActionKey, ActionKind, Command, Durability, Group, GroupKind, GroupName, MemberName, MemberSpec,
     Moment, Phase, State, WallTime,
@@ -107,13 +109,17 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
         return Plan { rule: "steady", steps: vec![], wake_at: None, wait: None };
     };
     let context = Context { group, view, now, wall, waits: RefCell::default() };
-    let steps = context.steps();
+    let (steps, returns_at) = match context.steps() {
+        steps if steps.is_empty() => failback::steps(&Facts { state, view, now, wall }, group),
+        steps => (steps, None),
+    };
     for step in &steps {
         invariants::check(&context, step);
     }
     let rule = steps.first().map_or("steady", |s| s.rule);
     let is_idle = steps.is_empty() && idle::is_idle(&context);
-    let wake_at = Some(if is_idle { now.after(idle::PLAN_EVERY) } else { context.wake_at() });
+    let wake_at = if is_idle { now.after(idle::PLAN_EVERY) } else { context.wake_at() };
+    let wake_at = Some(returns_at.map_or(wake_at, |at| at.min(wake_at)));
     Plan { rule, steps, wake_at, wait: context.waits.into_inner() }
 }
 
@@ -146,7 +152,9 @@ impl Context<'_> {
         let look_again = self.now.after(if busy { BUSY_EVERY } else { STEADY_EVERY });
         let expiry = self.group.transition.as_ref().filter(|t| t.phase == Phase::Fence && !t.planned);
         let expiry = expiry.map(|t| detect::expires_at(self.group, t, self.view));
-        let known = retry.into_iter().chain(expiry).filter(|at| *at > self.now);
+        let redirects = self.group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
+        let gates = self.waits.borrow().as_ref().and_then(|wait| wait.until).filter(|_| redirects);
+        let known = retry.into_iter().chain(expiry).chain(gates).filter(|at| *at > self.now);
         known.fold(look_again, Moment::min)
     }
 

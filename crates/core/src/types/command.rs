@@ -173,6 +173,8 @@ pub enum Command {
         epoch: Epoch,
         /// The new fence quorum.
         fence: FenceQuorum,
+        /// The new members that may be promoted from now on, each with the revision that added it.
+        established: std::collections::BTreeMap<MemberName, super::Revision>,
         /// When it was proposed.
         at: WallTime,
     },

@@ -4,7 +4,7 @@ use super::{
     Address, Durability, Epoch, FenceQuorum, GroupKind, GroupName, Hindrance, Lineage, Loss, LossBudget,
     MemberName, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
 };
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
@@ -83,6 +83,11 @@ impl GroupSpec {
     pub fn member(&self, name: &MemberName) -> Option<&MemberSpec> {
         self.members.iter().find(|m| m.name == *name)
     }
+
+    /// The first of the members with the highest priority.
+    pub fn home(&self) -> Option<&MemberSpec> {
+        self.members.iter().min_by_key(|m| std::cmp::Reverse(m.priority))
+    }
 }
 
 /// The primary of a group.
@@ -104,6 +109,9 @@ pub struct Primary {
     pub copy_node: Option<NodeId>,
     /// Whether gates go on without a remote copy: `on_no_site = "degrade"`.
     pub degraded: bool,
+    /// The members that were added under this epoch and that a gate may not know of, each with the revision that
+    /// added it. They are not promoted: see [`crate::confirmation`].
+    pub new_members: BTreeMap<MemberName, Revision>,
 }
 
 /// The group is paused: the rules start no transition.
@@ -325,7 +333,7 @@ pub enum RepliesOn {
 }
 
 impl RepliesOn {
-    /// Replies that no node can cover wait this long. Then the gates close.
+    /// Replies that no node can cover wait this long. Then the gates close, unless the standbys confirm.
     pub const NO_NODE_MAX: Duration = Duration::from_secs(5);
 }
 
@@ -366,6 +374,11 @@ impl Group {
     /// The member that is the primary.
     pub fn primary_member(&self) -> Option<&MemberSpec> {
         self.spec.member(&self.primary.as_ref()?.member)
+    }
+
+    /// The home, while another member is the primary.
+    pub fn away_from(&self) -> Option<&MemberSpec> {
+        self.spec.home().filter(|home| self.primary.as_ref().is_some_and(|p| p.member != home.name))
     }
 
     /// Whether an action under `epoch` may be performed on a member now. While a transition fences the old

@@ -261,7 +261,7 @@ mod tests {
             [true, true, true, true, false]
         );
 
-        let gates = GateReport { at: Moment(1), epoch: Epoch(1), open: true };
+        let gates = GateReport { at: Moment(1), epoch: Epoch(1), open: true, applied: None };
         let changes: &[fn(&mut GateReport)] =
             &[|r| r.epoch = Epoch(2), |r| r.open = false, |r| r.at = Moment(2)];
         assert_eq!(news_of(&gates, GateReport::is_news_after, changes), [true, true, false]);

@@ -2,7 +2,7 @@
 //! for them.
 
 use super::LinkEnd;
-use crate::{Epoch, Moment};
+use crate::{Epoch, Moment, Revision};
 
 /// What a node reports of its witness connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub struct RemoteCopyReport {
     pub since: Moment,
 }
 
-/// What a node reports of its gates, in a group whose only fence is the gates.
+/// What a node reports of its gates in a group, also if it has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateReport {
     /// When the report was made, by the leader's clock.
@@ -71,4 +71,26 @@ pub struct GateReport {
     /// Whether anything may still pass through them. If a node that knows of a transition reports its gates
     /// closed, they stay closed until the transition is over.
     pub open: bool,
+    /// The state of the group that they follow; none from a node of version 0.3.
+    pub applied: Option<AppliedRevision>,
+}
+
+impl GateReport {
+    /// This report as the one after `before` of the same node: a revision that has not changed keeps its time.
+    #[must_use]
+    pub fn following(self, before: Option<&GateReport>) -> GateReport {
+        let revision = self.applied.map(|applied| applied.revision);
+        let same =
+            before.and_then(|before| before.applied).filter(|before| Some(before.revision) == revision);
+        GateReport { applied: same.or(self.applied), ..self }
+    }
+}
+
+/// The revision of a group that the gates of a node follow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppliedRevision {
+    /// The revision of the group's last change.
+    pub revision: Revision,
+    /// Since when they follow it, by the leader's clock.
+    pub since: Moment,
 }

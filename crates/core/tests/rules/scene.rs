@@ -90,6 +90,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         witness: matches!(kind, GroupKind::Redis(_)).then_some(NodeId(1)),
         copy_node: None,
         degraded: false,
+        new_members: std::collections::BTreeMap::new(),
     };
     let group = Group {
         spec: common::group(GroupName::new("features").unwrap(), kind, members.collect()),

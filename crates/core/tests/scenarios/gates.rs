@@ -52,7 +52,10 @@ impl World {
                     gate.lease = Some((epoch, self.now.after(self.view.times.lease_ttl)));
                 }
                 let open = gate.leads_to(self.now).is_some();
-                self.view.gates.insert((group(), node), GateReport { at: self.now, epoch: gate.known, open });
+                self.view.gates.insert(
+                    (group(), node),
+                    GateReport { at: self.now, epoch: gate.known, open, applied: None },
+                );
             }
             self.gates.insert(node, gate);
         }

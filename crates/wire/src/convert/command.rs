@@ -1,5 +1,6 @@
 //! Converts commands, the content of log entries.
 
+use super::group::{new_members_of_wire, new_members_to_wire};
 use super::transition::{cause_of_wire, cause_to_wire};
 use super::{FORMAT, FORMAT_COMMON, check_format, each, optional, parsed, required};
 use crate::{WireError, v1};
@@ -155,12 +156,15 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
-        Command::ChangeFence { group, epoch, fence, at } => Kind::ChangeFence(command::ChangeFence {
-            group: group.as_str().to_owned(),
-            epoch: epoch.0,
-            fence: Some(fence.into()),
-            at_us: at.0,
-        }),
+        Command::ChangeFence { group, epoch, fence, established, at } => {
+            Kind::ChangeFence(command::ChangeFence {
+                established: new_members_to_wire(established),
+                group: group.as_str().to_owned(),
+                epoch: epoch.0,
+                fence: Some(fence.into()),
+                at_us: at.0,
+            })
+        }
         Command::AppointWitness { group, epoch, node, at } => Kind::AppointWitness(command::AppointWitness {
             group: group.as_str().to_owned(),
             epoch: epoch.0,
@@ -311,6 +315,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             at: WallTime(c.at_us),
         },
         Kind::ChangeFence(c) => Command::ChangeFence {
+            established: new_members_of_wire(&c.established, "established")?,
             group: parsed(&c.group, "group")?,
             epoch: Epoch(c.epoch),
             fence: required(c.fence, "fence")?,

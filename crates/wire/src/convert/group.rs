@@ -4,10 +4,10 @@ use super::hindrance;
 use super::{each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    Block, BlockReason, Epoch, FenceQuorum, Group, GroupState, NodeId, Pause, Primary, Revision, StandbyLag,
-    WallTime,
+    Block, BlockReason, Epoch, FenceQuorum, Group, GroupState, MemberName, NodeId, Pause, Primary, Revision,
+    StandbyLag, WallTime,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 mirror!(GroupState { Unassigned, Serving, Switching, Blocked, Paused });
 
@@ -35,6 +35,23 @@ impl TryFrom<v1::FenceQuorum> for FenceQuorum {
     }
 }
 
+pub(super) fn new_members_to_wire(members: &BTreeMap<MemberName, Revision>) -> Vec<v1::NewMember> {
+    members
+        .iter()
+        .map(|(member, added)| v1::NewMember { member: member.to_string(), revision: added.0 })
+        .collect()
+}
+
+pub(super) fn new_members_of_wire(
+    members: &[v1::NewMember],
+    field: &str,
+) -> Result<BTreeMap<MemberName, Revision>, WireError> {
+    let one = |(i, new): (usize, &v1::NewMember)| {
+        Ok((parsed(&new.member, &format!("{field}[{i}].member"))?, Revision(new.revision)))
+    };
+    members.iter().enumerate().map(one).collect()
+}
+
 impl From<&Primary> for v1::PrimaryRecord {
     fn from(primary: &Primary) -> Self {
         Self {
@@ -46,6 +63,7 @@ impl From<&Primary> for v1::PrimaryRecord {
             witness: primary.witness.map(|n| n.0),
             holder: primary.copy_node.map(|n| n.0),
             degraded: primary.degraded,
+            new_members: new_members_to_wire(&primary.new_members),
         }
     }
 }
@@ -63,6 +81,7 @@ impl TryFrom<v1::PrimaryRecord> for Primary {
             witness: primary.witness.map(NodeId),
             copy_node: primary.holder.map(NodeId),
             degraded: primary.degraded,
+            new_members: new_members_of_wire(&primary.new_members, "new_members")?,
         })
     }
 }

@@ -61,8 +61,15 @@ fn safety_command() -> impl Strategy<Value = Command> {
                 at
             }
         ),
-        (group_name(), epoch(), fence_quorum(), wall())
-            .prop_map(|(group, epoch, fence, at)| Command::ChangeFence { group, epoch, fence, at }),
+        (group_name(), epoch(), fence_quorum(), new_members(), wall()).prop_map(
+            |(group, epoch, fence, established, at)| Command::ChangeFence {
+                group,
+                epoch,
+                fence,
+                established,
+                at
+            }
+        ),
         (group_name(), epoch(), node(), wall())
             .prop_map(|(group, epoch, node, at)| Command::AppointWitness { group, epoch, node, at }),
         (group_name(), epoch(), member_name(), number(), wall()).prop_map(

@@ -293,10 +293,14 @@ prop_compose! {
     }
 }
 
+fn new_members() -> impl Strategy<Value = std::collections::BTreeMap<MemberName, Revision>> {
+    proptest::collection::btree_map(member_name(), any::<u64>().prop_map(Revision), 0..3)
+}
+
 fn primary() -> impl Strategy<Value = Primary> {
-    let nodes = (node(), node(), any::<bool>());
+    let nodes = (node(), node(), any::<bool>(), new_members());
     (member_name(), epoch(), lineage(), wall(), fence_quorum(), nodes).prop_map(
-        |(member, epoch, lineage, since, fence, (witness, copy_node, degraded))| Primary {
+        |(member, epoch, lineage, since, fence, (witness, copy_node, degraded, new_members))| Primary {
             member,
             epoch,
             lineage,
@@ -305,6 +309,7 @@ fn primary() -> impl Strategy<Value = Primary> {
             witness,
             copy_node,
             degraded,
+            new_members,
         },
     )
 }

@@ -6,6 +6,7 @@ use crate::{
     Action, ActionKind, Cause, Command, FencePolicy, FenceQuorum, Group, Loss, LossTime, MemberName, Outcome,
     Phase, Position, PromotionResult, Proof, State, Transition, WallTime,
 };
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The commands that record an outcome, in order; none if the next observation shows it anyway.
@@ -163,8 +164,8 @@ fn fence_set(
     let ceiling = FenceQuorum::wanted(fence.replicas.len(), primary.witness.is_some());
     fence.min_replicas =
         if refused.is_empty() { in_force.max(fence.min_replicas) } else { fence.min_replicas.min(ceiling) };
-    let (group, epoch) = (action.group.clone(), action.epoch);
-    (fence != primary.fence).then_some(Command::ChangeFence { group, epoch, fence, at })
+    let (group, epoch, established) = (action.group.clone(), action.epoch, BTreeMap::new());
+    (fence != primary.fence).then_some(Command::ChangeFence { group, epoch, fence, established, at })
 }
 
 fn rescued(

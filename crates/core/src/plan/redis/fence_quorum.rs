@@ -12,6 +12,7 @@ use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, Reach};
 use crate::{
     ActionKey, ActionKind, Command, FencePolicy, FenceQuorum, Group, MemberName, MemberSpec, NodeId, Primary,
 };
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const RULE: &str = "guard";
@@ -287,7 +288,8 @@ fn takes_a_copy(c: &Context<'_>, m: &MemberSpec) -> bool {
 }
 
 fn change(c: &Context<'_>, primary: &Primary, fence: FenceQuorum) -> Command {
-    Command::ChangeFence { group: c.group.spec.name.clone(), epoch: primary.epoch, fence, at: c.wall }
+    let (group, established) = (c.group.spec.name.clone(), BTreeMap::new());
+    Command::ChangeFence { group, epoch: primary.epoch, fence, established, at: c.wall }
 }
 
 fn propose(command: Command) -> Vec<Step> {

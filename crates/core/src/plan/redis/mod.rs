@@ -6,6 +6,7 @@ mod fence_quorum;
 mod first_primary;
 mod maintain;
 mod mark;
+mod new_members;
 mod proceed;
 mod remote_copy;
 mod restart;
@@ -22,9 +23,11 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()) {
         return proceed::steps(c);
     }
-    if c.group.paused.is_some() {
-        return steps_while_paused(c);
-    }
+    let steps = if c.group.paused.is_some() { steps_while_paused(c) } else { steps_unless_paused(c) };
+    if steps.is_empty() { new_members::steps(c) } else { steps }
+}
+
+fn steps_unless_paused(c: &Context<'_>) -> Vec<Step> {
     let steps = match c.group.primary {
         None => first_primary::steps(c),
         Some(_) => restart::steps(c, fail_over::steps(c)),
@@ -39,7 +42,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
 /// While the group is paused, a transition that an operator requested is finished. A healthy primary stays open, and
 /// keeps the witness and the remote copy for which gates wait.
 fn steps_while_paused(c: &Context<'_>) -> Vec<Step> {
-    let is_requested = c.group.transition.as_ref().is_some_and(|t| !t.cause.automatic());
+    let is_requested = c.group.transition.as_ref().is_some_and(|t| !t.is_by_rule());
     let settling = if is_requested { proceed::steps(c) } else { vec![] };
     if settling.is_empty() { fence_quorum::steps_while_paused(c) } else { settling }
 }

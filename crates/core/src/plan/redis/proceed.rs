@@ -1,5 +1,6 @@
 //! Continues a transition: one action for each phase, or a rollback if it cannot go on.
 
+mod gates;
 mod loss;
 mod recover_tail;
 
@@ -334,6 +335,14 @@ fn redirect(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         Health::Dead | Health::Restarted | Health::Demoted
     );
     if let Some(to) = c.group.spec.member(&t.to).filter(|_| may_open(c) && !gone) {
+        if gates::have_subscribers_at_old_primary(c, t) {
+            // As a replica it would run the messages that its fence has delayed, and they would get them twice.
+            steps.retain(|step| step.action().is_none_or(|action| Some(&action.member) != t.from.as_ref()));
+        }
+        if let Some(wait) = gates::wait(c, t) {
+            c.wait(wait.reason, wait.since, wait.until);
+            return steps;
+        }
         let min_replicas = c.group.primary.as_ref().map_or(0, |p| p.fence.min_replicas);
         steps.extend(c.perform(RULE, t.epoch, to, ActionKind::Open { min_replicas }));
     } else {

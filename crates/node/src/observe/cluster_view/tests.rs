@@ -118,7 +118,7 @@ fn gates_that_close_make_a_group_due() {
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     cluster_view.follow(Moment(2), &state);
     cluster_view.take_due();
-    let report = |at, open| GateReport { at: Moment(at), epoch: Epoch(7), open };
+    let report = |at, open| GateReport { at: Moment(at), epoch: Epoch(7), open, applied: None };
     let due = |at, open| {
         cluster_view.report_gates(NodeId(2), vec![(group(), report(at, open))]);
         cluster_view.take_due().len()
@@ -225,6 +225,7 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         witness: Some(NodeId(2)),
         copy_node: None,
         degraded: false,
+        new_members: std::collections::BTreeMap::new(),
     });
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     let granted = |state: &State, on_witness| {
