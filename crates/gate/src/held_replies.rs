@@ -8,12 +8,15 @@
 //! offset is durable ("covered"). Only one barrier is in flight at a time: the next generation lasts as long
 //! as the answer takes.
 //!
+//! A covered offset counts only under a lease. Without one, all standbys must confirm the offset after the barrier:
+//! one confirmation is in flight at a time, for all generations that wait.
+//!
 //! This module must not know what the bytes mean. It holds the replies of transactions, scripts,
 //! subscriptions and reads alike. Holding a read is right, too: it may show a write that is not yet safe.
 //!
 //! A target that is busy with one command reports no offset. It runs no other command meanwhile, so what it
 //! sends then acknowledges no write. Replies that it sent before it was busy are released after [`BUSY_FOR`],
-//! which gives their writes time to reach the copies.
+//! which gives their writes time to reach the copies. That needs a lease, too.
 
 use crate::queue::Queue;
 use crate::session::{Stage, UpstreamSession};
@@ -42,8 +45,11 @@ const SHARE_BYTES: usize = 16 * 1024;
 /// After so many connections the task yields, so that other tasks can run.
 const RELEASES_AT_ONCE: usize = 128;
 
-/// The pause before the next barrier to a busy target, and to a target that echoes barriers to its clients.
+/// The pause before the next barrier to a busy target, and to a target that echoes barriers to its clients. Also the
+/// pause after a confirmation has failed.
 const PAUSE: Duration = Duration::from_millis(20);
+/// How often the lease is looked at while replies wait and nothing else happens.
+const LEASE_LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long a target must have been busy before its remaining replies are released: several times what the
 /// stream takes to another site.
 const BUSY_FOR: Duration = Duration::from_millis(500);
@@ -105,8 +111,9 @@ impl HeldReplies {
 
     /// Whether everything that the target has sent and will send is durable.
     pub(crate) fn covers_everything(&self) -> bool {
-        let covered = self.covers.borrow().covered();
-        *covered.borrow() == EVERYTHING
+        let tracker = self.covers.borrow().clone();
+        let covered_to = *tracker.covered().borrow();
+        covered_to == EVERYTHING && tracker.is_leased()
     }
 
     /// Notes that the session has entered another stage.
@@ -186,6 +193,7 @@ impl HeldReplies {
         let mut covered = tracker.covered();
         let mut asked: Option<PendingBarrier> = None;
         let mut answered: VecDeque<AnsweredBarrier> = VecDeque::new();
+        let mut confirming = Confirmation::default();
         let mut busy = BusyPeriod::default();
         let mut echo = EchoDetector::default();
         // The generation whose barrier failed while the target was being replaced.
@@ -197,8 +205,14 @@ impl HeldReplies {
             // Read before the durable offset: once the target is replaced, that offset is final.
             let is_replaced = session.is_replaced();
             let covered_to = *covered.borrow_and_update();
-            while let Some(front) = answered.pop_front_if(|front| front.offset <= covered_to) {
+            let is_leased = tracker.is_leased();
+            while let Some(front) = answered
+                .pop_front_if(|front| (is_leased && front.offset <= covered_to) || confirming.includes(front))
+            {
                 self.release(front.generation, session).await;
+            }
+            if let Some(last) = answered.back().filter(|_| !is_leased) {
+                confirming.begin(&*tracker, last);
             }
             let stage = session.stage();
             match stage {
@@ -239,7 +253,7 @@ impl HeldReplies {
                         answered.push_back(AnsweredBarrier { generation, offset });
                     }
                     Ok(StreamEnd::Busy) => {
-                        if busy.for_long(now()) && answered.is_empty() {
+                        if busy.for_long(now()) && answered.is_empty() && tracker.is_leased() {
                             self.release(generation, session).await;
                         } else {
                             asked = Some((generation, ask_later(tracker.clone())));
@@ -255,6 +269,9 @@ impl HeldReplies {
                     }
                     moved = now();
                 }
+                is_confirmed = confirming.ended() => if is_confirmed {
+                    moved = now();
+                },
                 // Cannot fail: `self` owns the sender.
                 _ = covers.changed() => {
                     tracker = covers.borrow_and_update().clone();
@@ -270,6 +287,8 @@ impl HeldReplies {
                     let patience = tracker.patience();
                     return Err(io::Error::other(format!("the durable offset has not advanced for {patience:?}")));
                 }
+                // Nothing tells when a lease ends or comes back.
+                () = sleep(LEASE_LOOK_EVERY), if !answered.is_empty() => {}
             }
         }
     }
@@ -318,6 +337,46 @@ fn ask_later(tracker: Arc<dyn DurabilityTracker>) -> BoxFuture<'static, io::Resu
         sleep(PAUSE).await;
         tracker.barrier().await
     })
+}
+
+/// The confirmations of the standbys, which release replies while there is no lease.
+#[derive(Default)]
+struct Confirmation {
+    /// The generations below this number are confirmed.
+    confirmed_before: u64,
+    /// The last generation whose barrier was answered before the pending confirmation began, and its outcome.
+    pending: Option<(u64, BoxFuture<'static, bool>)>,
+}
+
+impl Confirmation {
+    fn includes(&self, answered: &AnsweredBarrier) -> bool {
+        answered.generation.number < self.confirmed_before
+    }
+
+    /// Asks for `last` and all generations before it, unless a confirmation is pending.
+    fn begin(&mut self, tracker: &dyn DurabilityTracker, last: &AnsweredBarrier) {
+        self.pending.get_or_insert_with(|| {
+            let confirm = tracker.confirm(last.offset);
+            let outcome = async move {
+                let Err(error) = confirm.await else { return true };
+                tracing::debug!(%error, "held replies have neither a lease nor a confirmation");
+                sleep(PAUSE).await;
+                false
+            };
+            (last.generation.number, Box::pin(outcome))
+        });
+    }
+
+    /// Waits for the pending confirmation, and returns whether it succeeded. Never returns while there is none.
+    async fn ended(&mut self) -> bool {
+        let Some((last, outcome)) = &mut self.pending else { return std::future::pending().await };
+        let is_confirmed = outcome.await;
+        if is_confirmed {
+            self.confirmed_before = *last + 1;
+        }
+        self.pending = None;
+        is_confirmed
+    }
 }
 
 /// Detects replies that only echo the gate's own barriers, as when a client runs `MONITOR`: no request passes

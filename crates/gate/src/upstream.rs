@@ -26,7 +26,7 @@ pub struct Upstream {
     /// are.
     pub target: Address,
     /// The end of the lease by [`primacy_runtime::now`]. From that moment on nothing passes. `None`: no lease
-    /// is needed.
+    /// is needed. With `hold` it may lie after the lease, because the tracker decides about replies.
     pub until: Option<Moment>,
     /// What replies wait for; `None`: the gate does not hold them. A change between `None` and `Some` ends
     /// every connection. Another tracker decides at once about the replies that are already held.
@@ -69,6 +69,10 @@ pub const EVERYTHING: u64 = u64::MAX;
 /// Tells up to which offset of the primary's replication stream the writes are safe. Held replies wait for
 /// that.
 ///
+/// A held reply may pass in two cases: [`Self::covered`] has reached the offset of its barrier and
+/// [`Self::is_leased`] is true after that was read, or a [`Self::confirm`] has succeeded that began after its
+/// barrier was answered.
+///
 /// The offsets are those of the primary's stream, so all trackers of one epoch agree on their meaning.
 pub trait DurabilityTracker: Send + Sync {
     /// Asks the primary for the end of its stream, after this call. The gate makes one such call at a time.
@@ -77,6 +81,14 @@ pub trait DurabilityTracker: Send + Sync {
 
     /// The offset up to which the stream is durable. When its sender is gone, every connection is cut.
     fn covered(&self) -> watch::Receiver<u64>;
+
+    /// Whether this node has a lease on the tracker's epoch now. It is cheap enough for each reply.
+    fn is_leased(&self) -> bool;
+
+    /// Ready when every other member has answered a question that was sent after this call: it follows the
+    /// primary in this lineage, and has applied the stream up to `offset`. The call waits for a member that is
+    /// only behind, fails soon when one cannot confirm, and limits its own duration.
+    fn confirm(&self, offset: u64) -> BoxFuture<'static, io::Result<()>>;
 
     /// Whether these bytes of the target need not be held, because they say nothing of its data.
     fn needs_none(&self, said: &[u8]) -> bool;

@@ -1,7 +1,7 @@
 //! The gate holds each reply until its writes are durable. The test plays the target and the durability
 //! tracker.
 
-use crate::common::tracker::{BarrierReply, ManualTracker};
+use crate::common::tracker::{BarrierReply, ConfirmationReply, ManualTracker};
 use crate::common::{TestGate, eventually, held_upstream_to, read_to_the_end, soon, upstream_to};
 use primacy_gate::StreamEnd;
 use std::io;
@@ -78,6 +78,10 @@ impl HeldFixture {
 
     async fn barrier(&mut self) -> BarrierReply {
         soon("a barrier", self.questions.recv()).await.unwrap()
+    }
+
+    async fn confirmation(&self) -> ConfirmationReply {
+        soon("a confirmation", self.tracker.confirmations.lock().await.recv()).await.unwrap()
     }
 
     async fn client_hears(&mut self, expected: &[u8]) {
@@ -297,4 +301,30 @@ async fn a_client_that_does_not_read_does_not_delay_other_clients() {
     scene.target.shutdown().await.unwrap();
     assert_eq!(read_to_the_end(&mut scene.client).await.len(), said);
     answering.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_lease_a_reply_needs_a_confirmation_that_began_after_its_barrier() {
+    let mut scene = HeldFixture::new().await;
+    scene.target_says(b"write").await;
+    scene.barrier().await.send(Ok(StreamEnd::At(100))).unwrap();
+    scene.tracker.is_leased.store(false, Ordering::SeqCst);
+    let (offset, first) = scene.confirmation().await;
+    assert_eq!(offset, 100);
+    scene.tracker.cover_up_to(100);
+    first.send(Err(io::Error::other("a standby is down"))).unwrap();
+    let (_, second) = scene.confirmation().await;
+    scene.client_hears_nothing();
+
+    scene.target_says(b"read").await;
+    scene.barrier().await.send(Ok(StreamEnd::At(100))).unwrap();
+    second.send(Ok(())).unwrap();
+    scene.client_hears(b"write").await;
+    // The offset is covered and confirmed, but by questions from before this reply.
+    let (_, third) = scene.confirmation().await;
+    scene.client_hears_nothing();
+
+    scene.tracker.is_leased.store(true, Ordering::SeqCst);
+    scene.client_hears(b"read").await;
+    drop(third);
 }

@@ -7,6 +7,7 @@ use crate::resp;
 use crate::settings::Settings;
 use crate::subscriptions::Subscriptions;
 use crate::{Cluster, Login};
+use primacy_core::State;
 use primacy_resp::{Decoder, Value};
 use primacy_runtime::{now, timeout, timeout_at};
 use std::io;
@@ -113,7 +114,14 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
 
     /// A subscriber that has missed news is cut off, so that it asks anew.
     fn hear(&mut self, news: Option<News>) {
-        let Some(News::Changes(changes)) = news else { return self.is_over = true };
+        let changes = match news {
+            Some(News::Changes(changes)) => changes,
+            Some(News::Doubt(groups)) => {
+                let sees = |state: &State| groups.iter().any(|group| self.login.sees(state, group));
+                return self.is_over = groups.is_empty() || self.cluster.state(sees);
+            }
+            None => return self.is_over = true,
+        };
         for (group, messages) in changes.iter() {
             if self.cluster.state(|state| self.login.sees(state, group)) {
                 let replies = messages.iter().flat_map(|message| self.subscriptions.deliver(message));
@@ -220,7 +228,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
     }
 
     fn subscribe(&mut self, is_pattern: bool, names: &[&str]) {
-        if let Some(doubt) = self.cluster.doubt() {
+        if let Some(doubt) = (Queries { cluster: self.cluster, login: &self.login }).doubt(None) {
             return self.end(&Value::error(&format!("ERR {doubt}")));
         }
         for name in names {

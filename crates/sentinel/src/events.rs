@@ -24,8 +24,9 @@ pub(crate) type Message = (&'static str, String);
 #[derive(Clone, Debug)]
 pub(crate) enum News {
     Changes(Arc<[(GroupName, Vec<Message>)]>),
-    /// This node may miss changes, so subscribers must go to another one.
-    Doubt,
+    /// This node may miss changes of these groups, so their subscribers must go to another one. Empty if it knows no
+    /// group.
+    Doubt(Arc<[GroupName]>),
 }
 
 /// The events of one node.
@@ -83,15 +84,20 @@ impl Events {
                 changes.extend(standbys(cluster, &mut told));
             }
             changes.retain(|(_, messages)| !messages.is_empty());
-            let news = match cluster.doubt() {
-                Some(_) => News::Doubt,
-                None if changes.is_empty() => continue,
-                None => News::Changes(changes.into()),
-            };
-            // It fails without a subscriber.
-            let _ = self.0.send(news);
+            let changes = (!changes.is_empty()).then(|| News::Changes(changes.into()));
+            for news in doubt(cluster, &told).into_iter().chain(changes) {
+                // It fails without a subscriber.
+                let _ = self.0.send(news);
+            }
         }
     }
+}
+
+fn doubt(cluster: &impl Cluster, told: &BTreeMap<GroupName, PublishedState>) -> Option<News> {
+    cluster.doubt()?;
+    let groups: Arc<[GroupName]> =
+        told.keys().filter(|group| !cluster.is_confirmed(group)).cloned().collect();
+    (told.is_empty() || !groups.is_empty()).then_some(News::Doubt(groups))
 }
 
 /// The events of standbys that have become usable or unusable.

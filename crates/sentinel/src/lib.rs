@@ -28,6 +28,10 @@ pub trait Cluster: Send + Sync {
     /// Why this node may not know the present primaries.
     fn doubt(&self) -> Option<String>;
 
+    /// Whether all standbys of a group have just confirmed its primary to this node. Then a doubt does not matter for
+    /// that group.
+    fn is_confirmed(&self, group: &GroupName) -> bool;
+
     /// Reads the committed state.
     fn state<R>(&self, read: impl FnOnce(&State) -> R) -> R;
 

@@ -55,11 +55,31 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             _ => {
                 self.hold(words.first().copied()).await;
                 // An old answer could send a client back to an old primary. An error sends it to the next node.
-                let kind = if subcommand == "ckquorum" { "NOQUORUM" } else { "ERR" };
-                let doubt = self.cluster.doubt().map(|doubt| Value::error(&format!("{kind} {doubt}")));
-                doubt.unwrap_or_else(|| self.read(subcommand, words))
+                let (kind, doubt) = match (subcommand, words) {
+                    // No failover is possible without a leader.
+                    ("ckquorum", _) => ("NOQUORUM", self.cluster.doubt()),
+                    (_, [name]) => ("ERR", self.doubt(Some(name))),
+                    _ => ("ERR", self.doubt(None)),
+                };
+                let refusal = doubt.map(|doubt| Value::error(&format!("{kind} {doubt}")));
+                refusal.unwrap_or_else(|| self.read(subcommand, words))
             }
         }
+    }
+
+    /// Why this node may not know the present primary of that group, or of one of all that the client sees. A list
+    /// without a group would say that it does not exist.
+    pub(crate) fn doubt(&self, name: Option<&str>) -> Option<String> {
+        let doubt = self.cluster.doubt()?;
+        let groups: Vec<GroupName> = self.cluster.state(|state| {
+            let own_name = |served: SentinelGroup<'_>| served.group.spec.name.clone();
+            match name {
+                Some(name) => self.one(state, name).map(own_name).into_iter().collect(),
+                None => self.all(state).map(own_name).collect(),
+            }
+        });
+        let is_confirmed = !groups.is_empty() && groups.iter().all(|group| self.cluster.is_confirmed(group));
+        (!is_confirmed).then_some(doubt)
     }
 
     /// Waits a moment while the group, or any group, is between two primaries.
@@ -218,7 +238,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
                 nodes.address.port
             ));
         }
-        if is_wanted("sentinel") && self.cluster.doubt().is_none() {
+        if is_wanted("sentinel") && self.doubt(None).is_none() {
             parts.push(self.cluster.state(|state| {
                 let mut text = format!(
                     "# Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\nsentinel_tilt_since_seconds:-1\r\nsentinel_running_scripts:0\r\nsentinel_scripts_queue_length:0\r\nsentinel_simulate_failure_flags:0\r\n",

@@ -3,6 +3,7 @@
 mod clients;
 mod former_primary;
 mod protocol;
+mod without_majority;
 
 use crate::harness::{self, GROUP, PATIENCE};
 use anyhow::{Result, ensure};

@@ -9,7 +9,7 @@ use primacy_runtime::watch;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
@@ -19,6 +19,9 @@ const PATIENCE: Duration = Duration::from_hours(1);
 /// A barrier that waits for the test's answer.
 pub type BarrierReply = oneshot::Sender<io::Result<StreamEnd>>;
 
+/// A confirmation that waits for the test's answer, and its offset.
+pub type ConfirmationReply = (u64, oneshot::Sender<io::Result<()>>);
+
 /// A tracker whose every answer comes from the test.
 pub struct ManualTracker {
     asked: mpsc::UnboundedSender<BarrierReply>,
@@ -26,6 +29,9 @@ pub struct ManualTracker {
     in_flight: Arc<AtomicUsize>,
     pub in_flight_max: Arc<AtomicUsize>,
     patience: Duration,
+    pub is_leased: AtomicBool,
+    confirming: mpsc::UnboundedSender<ConfirmationReply>,
+    pub confirmations: Mutex<mpsc::UnboundedReceiver<ConfirmationReply>>,
 }
 
 impl ManualTracker {
@@ -36,12 +42,16 @@ impl ManualTracker {
     pub fn patient_for(patience: Duration) -> (Arc<ManualTracker>, mpsc::UnboundedReceiver<BarrierReply>) {
         let (asked, questions) = mpsc::unbounded_channel();
         let covered = watch::channel(0).0;
+        let (confirming, confirmations) = mpsc::unbounded_channel();
         let steered = ManualTracker {
             asked,
             covered,
             in_flight: Arc::default(),
             in_flight_max: Arc::default(),
             patience,
+            is_leased: AtomicBool::new(true),
+            confirming,
+            confirmations: Mutex::new(confirmations),
         };
         (Arc::new(steered), questions)
     }
@@ -67,6 +77,16 @@ impl DurabilityTracker for ManualTracker {
 
     fn covered(&self) -> watch::Receiver<u64> {
         self.covered.subscribe()
+    }
+
+    fn is_leased(&self) -> bool {
+        self.is_leased.load(Ordering::SeqCst)
+    }
+
+    fn confirm(&self, offset: u64) -> BoxFuture<'static, io::Result<()>> {
+        let (answer, answered) = oneshot::channel();
+        let _ = self.confirming.send((offset, answer));
+        async move { answered.await.unwrap_or_else(|_| Err(io::Error::other("the test gave up"))) }.boxed()
     }
 
     fn needs_none(&self, said: &[u8]) -> bool {
@@ -126,6 +146,14 @@ impl DurabilityTracker for RedisTracker {
 
     fn covered(&self) -> watch::Receiver<u64> {
         self.covered.subscribe()
+    }
+
+    fn is_leased(&self) -> bool {
+        true
+    }
+
+    fn confirm(&self, _: u64) -> BoxFuture<'static, io::Result<()>> {
+        std::future::ready(Err(io::Error::other("there is no standby"))).boxed()
     }
 
     fn needs_none(&self, said: &[u8]) -> bool {

@@ -10,8 +10,8 @@ use futures::stream::FuturesUnordered;
 use metrics::gauge;
 use primacy_config::SentinelSection;
 use primacy_core::view::View;
-use primacy_core::{AccessRole, GroupName, Moment, Revision, Scope, State, Token};
-use primacy_runtime::{spawn, timeout, watch};
+use primacy_core::{AccessRole, GroupName, Moment, Revision, Scope, State, Token, confirmation};
+use primacy_runtime::{now, spawn, timeout, watch};
 use primacy_sentinel::{Cluster, Events, Login, Nodes, SwitchoverRefusal};
 use primacy_tls::Protocol;
 use primacy_wire::v1::admin_server::Admin;
@@ -81,6 +81,15 @@ impl Cluster for Listener {
     fn doubt(&self) -> Option<String> {
         let is_in_touch = self.api.consensus.staleness().is_some_and(|age| age <= self.config.stale_max);
         (!is_in_touch).then(|| "this node is out of touch with the leader; ask another one".to_owned())
+    }
+
+    fn is_confirmed(&self, group: &GroupName) -> bool {
+        let services = &self.api.services;
+        let until = services.cluster_view.with_own_answers(&services.consensus, group, |group, answers| {
+            let is_switching = group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes());
+            confirmation::until(group, answers).filter(|_| !is_switching)
+        });
+        until.flatten().is_some_and(|until| now() < until) && services.may_rely_on_standbys()
     }
 
     fn state<R>(&self, read: impl FnOnce(&State) -> R) -> R {

@@ -132,6 +132,7 @@ impl ClusterView {
     /// Takes in a report of this node's gates. True if it has news.
     pub(crate) fn note_gates(&self, group: &GroupName, report: &GateReport) -> bool {
         let mut view_state = self.lock();
+        let report = &report.clone().following(view_state.gates.get(group));
         let leader_state = view_state.leader_state.as_mut();
         if leader_state.is_some_and(|leader_state| leader_state.take_in_gates(self.me, group, report.clone()))
         {
@@ -504,6 +505,7 @@ fn nodes(consensus: &Consensus, voters: bool) -> BTreeMap<NodeId, SiteName> {
 mod in_step;
 mod leader_state;
 mod mirrors;
+mod own_answers;
 mod remote_copies;
 mod reports;
 

@@ -2,21 +2,26 @@
 //!
 //! The problem: this node's own witness leaves the stream in the kernel's buffers while no reply waits for
 //! it, and a held reply needs it at once. The idea: the gate tells this module which offset its replies wait
-//! for, and the module passes that on to the tail that it follows.
+//! for, and the module passes that on to the tail that it follows. If the copy stalls, the standbys raise the offset.
 
 use parking_lot::{Mutex, MutexGuard};
 use primacy_redis::Tail;
 use primacy_runtime::watch;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::Notify;
 
 /// The durable offset, which never falls.
 pub(super) struct DurableOffset {
     to: watch::Sender<u64>,
+    /// The same without the word of the standbys.
+    copied: AtomicU64,
     waiting: Mutex<Waiters>,
+    wanted_more: Notify,
 }
 
 #[derive(Default)]
 struct Waiters {
-    /// The last offset that a reply waited for.
+    /// The highest offset that a reply waited for.
     wanted: u64,
     /// The followed tail, while that is a tail of this node.
     tail: Option<Tail>,
@@ -24,7 +29,12 @@ struct Waiters {
 
 impl DurableOffset {
     pub(super) fn new() -> Self {
-        DurableOffset { to: watch::channel(0).0, waiting: Mutex::default() }
+        DurableOffset {
+            to: watch::channel(0).0,
+            copied: AtomicU64::new(0),
+            waiting: Mutex::default(),
+            wanted_more: Notify::new(),
+        }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
@@ -32,6 +42,27 @@ impl DurableOffset {
     }
 
     pub(super) fn raise(&self, to: u64) {
+        self.copied.fetch_max(to, Ordering::Relaxed);
+        self.raise_by_standbys(to);
+    }
+
+    /// Whether the stream is durable up to `offset` without the word of the standbys.
+    pub(super) fn is_copied(&self, offset: u64) -> bool {
+        self.copied.load(Ordering::Relaxed) >= offset
+    }
+
+    /// Waits until a reply waits for an offset that is not durable, and returns the highest one. For one caller.
+    pub(super) async fn lacking(&self) -> u64 {
+        loop {
+            let wanted = self.waiting().wanted;
+            if wanted > *self.to.borrow() {
+                return wanted;
+            }
+            self.wanted_more.notified().await;
+        }
+    }
+
+    pub(super) fn raise_by_standbys(&self, to: u64) {
         self.to.send_if_modified(|at| {
             let news = to > *at;
             *at = to.max(*at);
@@ -42,13 +73,14 @@ impl DurableOffset {
     /// Has the stream copied up to `offset` as soon as possible.
     pub(super) fn want(&self, offset: u64) {
         let mut waiting = self.waiting();
-        waiting.wanted = offset;
+        waiting.wanted = waiting.wanted.max(offset);
         let tail = waiting.tail.clone();
         drop(waiting);
         if let Some(tail) = tail {
             tail.want(offset);
             self.raise(tail.end());
         }
+        self.wanted_more.notify_one();
     }
 
     /// Follows a tail of this node until it is sealed. Another tail may go on from there.

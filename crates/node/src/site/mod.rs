@@ -8,7 +8,7 @@
 //! at once.
 //!
 //! This module must not decide which member is the primary. When a lease ends, it detaches the witness and closes
-//! gates, and never tells Redis to refuse writes: a failure of the coordinator nodes must not stop Redis.
+//! the gates for which the standbys do not confirm. It never tells Redis to refuse writes: a failure of the coordinator nodes must not stop Redis.
 
 mod ask;
 mod covered;
@@ -44,8 +44,8 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::lease;
-use primacy_core::view::GateReport;
-use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupName, Moment, NodeId, RepliesOn};
+use primacy_core::view::{AppliedRevision, GateReport};
+use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupName, Moment, NodeId, RepliesOn, Revision};
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
 use primacy_runtime::{now, spawn, wall, watch};
 use remote_copy::RemoteCopy;
@@ -223,13 +223,14 @@ impl SiteServices {
         let (mut has_other_tail, mut has_mirrors) = (false, false);
         for name in due {
             let at = now();
+            let look_at = self.gates.note_probes(self, name, at);
             let (mut witness_sessions, mut remote_copies) = (self.witness_sessions(), self.remote_copies());
             let found = self.consensus.read(|state| {
                 let group = state.groups.get(name)?;
                 has_other_tail |= self.reconcile_witness_session(&mut witness_sessions, name, group, at);
                 has_mirrors |= group.spec.is_kafka();
                 let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
-                Some((copy, group.epoch_last(), self.gates.follow(self, name, group, at)))
+                Some((copy, (group.epoch_last(), group.revision), self.gates.follow(self, name, group, at)))
             });
             if found.is_none() {
                 has_other_tail |= witness_sessions.remove(name).is_some();
@@ -246,15 +247,15 @@ impl SiteServices {
                 self.report_remote_copy(name, copy);
             }
             drop((witness_sessions, remote_copies));
-            let Some((_, epoch, leads)) = found else {
+            let Some((_, known, leads)) = found else {
                 self.gates.close(name);
                 self.cluster_view.forget_gates(name);
                 self.cluster_view.kafka.forget(name);
                 continue;
             };
             let is_told = self.gates.has(name) || changed.contains(name);
-            let again = (is_told && self.notify_gates(name, epoch, leads, at)).then(|| at.after(CLOSING));
-            timers.set(name, self.leases.next_end(name, at).into_iter().chain(again).min());
+            let again = (is_told && self.notify_gates(name, known, leads, at)).then(|| at.after(CLOSING));
+            timers.set(name, self.leases.next_end(name, at).into_iter().chain(again).chain(look_at).min());
         }
         if has_other_tail {
             self.notify_followers();
@@ -269,11 +270,18 @@ impl SiteServices {
         self.changed.send_modify(|n| *n += 1);
     }
 
-    /// Tells the leader the last epoch of a group, and whether its gates are open. Returns whether they are
+    /// Tells the leader the last epoch and the revision of a group, and whether its gates are open. Returns whether they are
     /// still closing.
-    fn notify_gates(&self, name: &GroupName, epoch: Epoch, leads: bool, at: Moment) -> bool {
+    fn notify_gates(
+        &self,
+        name: &GroupName,
+        (epoch, revision): (Epoch, Revision),
+        leads: bool,
+        at: Moment,
+    ) -> bool {
         let open = leads || self.gates.are_open(name);
-        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open }) {
+        let applied = Some(AppliedRevision { revision, since: now() });
+        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied }) {
             self.news.notify();
         }
         open && !leads
