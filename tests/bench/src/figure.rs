@@ -71,6 +71,8 @@ pub(crate) enum Goal {
     MaxAtMost(f64),
     /// Our median is not above this.
     MedianAtMost(f64),
+    /// Our median is not below this.
+    MedianAtLeast(f64),
     /// Our median is not above the first number, or at most the second number times the peer's median.
     MedianOrRatioAtMost(f64, f64),
 }
@@ -133,6 +135,7 @@ impl Figure {
             Goal::RatioAtMost(goal) => (self.ratio(), goal, false),
             Goal::MaxAtMost(goal) => (Some(self.ours.max()), goal, false),
             Goal::MedianAtMost(goal) => (Some(self.ours.median()), goal, false),
+            Goal::MedianAtLeast(goal) => (Some(self.ours.median()), goal, true),
             Goal::MedianOrRatioAtMost(goal, times) => {
                 let of_peer = self.peer.as_ref().map_or(0.0, |peer| times * peer.samples.median());
                 (Some(self.ours.median()), goal.max(of_peer), false)
@@ -151,6 +154,7 @@ impl Figure {
             Goal::RatioAtMost(goal) => format!("at most {} {peer}", Ratio(goal)),
             Goal::MaxAtMost(goal) => format!("never above {goal} {}", self.unit),
             Goal::MedianAtMost(goal) => format!("at most {goal} {}", self.unit),
+            Goal::MedianAtLeast(goal) => format!("at least {goal} {}", self.unit),
             Goal::MedianOrRatioAtMost(goal, times) => {
                 format!("at most {goal} {} or {} {peer}", self.unit, Ratio(times))
             }
@@ -244,6 +248,7 @@ mod tests {
         assert_eq!(verdict(&[1.0], &[], Goal::RatioAtMost(2.0)), Verdict::Unknown);
         assert_eq!(verdict(&[0.0], &[], Goal::MaxAtMost(0.0)), Verdict::Met);
         assert_eq!(verdict(&[1.0], &[], Goal::MaxAtMost(0.0)), Verdict::Missed { percent: f64::INFINITY });
+        assert_eq!(verdict(&[75.0], &[], Goal::MedianAtLeast(100.0)), Verdict::Missed { percent: 25.0 });
         let either = Goal::MedianOrRatioAtMost(5.0, 1.5);
         assert_eq!(verdict(&[4.0], &[1.0], either), Verdict::Met);
         assert_eq!(verdict(&[8.0], &[6.0], either), Verdict::Met);

@@ -85,16 +85,24 @@ enum Subject {
     /// A killed primary at distant sites, compared with Redis Sentinel.
     #[value(alias = "wan_failover")]
     WanFailover,
+    /// The same for a client of a gate that is far from the old and the new primary.
+    FarFailover,
     /// A frozen primary, compared with Redis Sentinel.
     Freeze,
     /// A primary whose site is cut off.
     Cut,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
+    /// Errors, closed connections and the pause in a switchover, compared with Valkey Sentinel.
+    SwitchoverConnections,
     /// Each client library of Sentinel, lookups and subscribers, compared with Redis Sentinel.
     Sentinel,
     /// A gate, compared with a direct connection.
     Gate,
+    /// The throughput of a default gate and of a byte relay, compared with HAProxy.
+    GateHaproxy,
+    /// Reads and writes through a gate that is far from the primary, compared with a direct connection.
+    FarGate,
     /// A witness, compared with a group without a witness.
     Witness,
     /// Replies that wait for another site.
@@ -173,11 +181,15 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Raft => raft::figures(binary, plan).await,
         Subject::Failover => failover::figures(binary, plan).await,
         Subject::WanFailover => wan_failover::figures(binary, plan),
+        Subject::FarFailover => wan_failover::far_figures(binary, plan),
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
         Subject::Switchover => switchover::figures(binary, plan).await,
+        Subject::SwitchoverConnections => Box::pin(switchover::connections::figures(binary, plan)).await,
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,
         Subject::Gate => gate::figures(binary, plan).await,
+        Subject::GateHaproxy => gate::haproxy::figures(binary, plan).await,
+        Subject::FarGate => site::far::figures(binary, plan),
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
         Subject::Site => site::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,

@@ -7,7 +7,7 @@ use crate::closed_loop::Bounds;
 /// The size of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// Rounds of commits and of reads for each side.
+    /// Rounds of each side for rates, and for switchovers with many connections.
     pub(crate) rate_rounds: usize,
     pub(crate) rate_bounds: Bounds,
     /// Killed leaders for each side.
@@ -16,7 +16,7 @@ pub(crate) struct Plan {
     pub(crate) failover_rounds: usize,
     /// Killed primaries at distant sites. The peer has half as many.
     pub(crate) wan_failover_rounds: usize,
-    /// Frozen primaries for each side and setting.
+    /// Frozen primaries for each side and setting, and killed ones for clients of a far gate.
     pub(crate) freeze_rounds: usize,
     /// Cut-off primaries for each number of members.
     pub(crate) cut_rounds: usize,

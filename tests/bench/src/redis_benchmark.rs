@@ -8,9 +8,9 @@ use std::time::Duration;
 const KEYS: u32 = 100_000;
 const DEADLINE: Duration = Duration::from_mins(2);
 
-/// The number of SETs, and how they are sent.
+/// The number of requests, and how they are sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SetLoad {
+pub(crate) struct Requests {
     pub(crate) clients: u32,
     pub(crate) pipeline: u32,
     pub(crate) requests: u32,
@@ -23,18 +23,28 @@ pub(crate) struct BenchmarkResult {
     pub(crate) p50_us: f64,
 }
 
-/// Sends the SETs to `address`, from a host of a WAN or from this machine.
+/// Sends SETs, see [`run`].
+pub(crate) async fn set(from: Option<&Host>, address: &str, sets: Requests) -> Result<BenchmarkResult> {
+    run(from, address, "SET", sets).await
+}
+
+/// Sends `command`, such as `GET`, to `address`, from a host of a WAN or from this machine.
 ///
 /// # Errors
 /// If the program is not installed, does not end in two minutes, or prints no result.
-pub(crate) async fn set(from: Option<&Host>, address: &str, sets: SetLoad) -> Result<BenchmarkResult> {
+pub(crate) async fn run(
+    from: Option<&Host>,
+    address: &str,
+    command: &str,
+    load: Requests,
+) -> Result<BenchmarkResult> {
     let program =
         on_path("redis-benchmark").context("redis-benchmark is not installed (Debian: redis-tools)")?;
     let workdir = Workdir::create()?;
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let text = format!(
-        "-h {host} -p {port} -t set -r {KEYS} -c {} -P {} -n {} --csv",
-        sets.clients, sets.pipeline, sets.requests
+        "-h {host} -p {port} -t {command} -r {KEYS} -c {} -P {} -n {} --csv",
+        load.clients, load.pipeline, load.requests
     );
     let spec = ProcessSpec {
         name: "redis-benchmark".to_owned(),
@@ -55,7 +65,7 @@ pub(crate) async fn set(from: Option<&Host>, address: &str, sets: SetLoad) -> Re
 fn read(said: &str) -> Result<BenchmarkResult> {
     let last = said.trim_end().lines().last().context("there is no output")?;
     let cells: Vec<&str> = last.split(',').map(|cell| cell.trim_matches('"')).collect();
-    let ["SET", per_second, _, _, p50_ms, ..] = cells[..] else { bail!("no result of SET") };
+    let [_, per_second, _, _, p50_ms, ..] = cells[..] else { bail!("there is no result") };
     Ok(BenchmarkResult { per_second: per_second.parse()?, p50_us: p50_ms.parse::<f64>()? * 1_000.0 })
 }
 
@@ -77,7 +87,7 @@ mod tests {
     async fn the_benchmark_measures_a_real_server() {
         let workdir = Workdir::create().unwrap();
         let server = RedisServer::start(RedisOptions::new("alone", workdir.path().join("a"))).await.unwrap();
-        let sets = SetLoad { clients: 2, pipeline: 1, requests: 1_000 };
+        let sets = Requests { clients: 2, pipeline: 1, requests: 1_000 };
         let served = set(None, server.address(), sets).await.unwrap();
         assert!(served.per_second > 10.0 && served.p50_us > 0.0, "{served:?}");
     }

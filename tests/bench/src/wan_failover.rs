@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use futures::future::try_join;
+use primacy_testbed::Node;
 use primacy_wan::Wan;
 use primacy_wire::v1::Transition;
 
 use crate::fault::{
-    Fault, FaultCosts, PrimacyDeployment, RTT, SentinelDeployment, Writers, cost, in_turns, over_a_wan,
-    site_of,
+    FailoverSystem, Fault, FaultCosts, PrimacyDeployment, RTT, SentinelDeployment, Writers, cost, in_turns,
+    over_a_wan, site_of,
 };
 use crate::figure::{Figure, Goal, Peer};
 use crate::phases::{Phases, last_transition};
@@ -30,10 +31,7 @@ pub(crate) fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 }
 
 async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
-    progress!("wan_failover: starting primacy and Redis Sentinel at three sites");
-    let (mut ours, mut peer) =
-        try_join(PrimacyDeployment::start_over(binary, wan, 3, "wan"), SentinelDeployment::start(Some(wan)))
-            .await?;
+    let (mut ours, mut peer) = start(binary, wan).await?;
     let (mut tally, mut of_peer, mut phases) =
         (FaultCosts::default(), FaultCosts::default(), Phases::default());
     let fault = format!("primary killed, sites {} ms apart", RTT.as_millis());
@@ -93,6 +91,59 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
         tally.lost_by_gate("wan_failover.lost_by_gate", &fault, sentinel(of_peer.lost()?))?,
         tally.lost_unreported("wan_failover.lost_unreported", &fault)?,
     ])
+}
+
+/// Measures the outage of clients whose gate is at the site of neither the old nor the new primary.
+pub(crate) fn far_figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    over_a_wan(async |wan| measure_far(binary, plan, &wan).await)
+}
+
+async fn measure_far(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
+    let (mut ours, mut peer) = start(binary, wan).await?;
+    let fault = format!("primary killed, sites {} ms apart, far gate", RTT.as_millis());
+    let writers = Writers { gated: 16, far: true, patience: Duration::from_millis(500), ..Writers::steady() };
+    // Sentinel has one round, because it needs long until it can fail over again.
+    let (mut tally, mut of_peer, mut beside_gate) = (FaultCosts::default(), FaultCosts::default(), 0);
+    for round in 0..plan.freeze_rounds {
+        let (key, old) = (format!("far-failover-{round}"), ours.ready().await?);
+        let nodes = ours.deployment.cluster.nodes().iter().filter(|node| node.site() != site_of(&old));
+        let [next, far] = nodes.map(Node::id).collect::<Vec<_>>()[..] else {
+            bail!("there are not three sites")
+        };
+        ours.lead(next).await?;
+        let cost = if round == 0 {
+            let (cost, theirs) = in_turns(&mut ours, &mut peer, Fault::Kill, writers, &key).await?;
+            of_peer.add(theirs);
+            cost
+        } else {
+            cost(&mut ours, Fault::Kill, writers, &key).await?
+        };
+        progress!("{fault}: {cost}");
+        beside_gate += usize::from(site_of(&last_transition(&ours.deployment).await?.to) == ours.site(far)?);
+        tally.add(cost);
+    }
+    let sentinel = |samples| Some(Peer { name: "Sentinel", samples });
+    Ok(vec![
+        Figure {
+            name: "far_failover.first_ack",
+            title: format!("{fault}: time to the next acknowledged record"),
+            unit: "ms",
+            ours: tally.outage_gate()?,
+            peer: sentinel(of_peer.outage()?),
+            goal: Goal::MedianAtMost(300.0),
+            note: Some(format!(
+                "the leader is {PLACED}, where it moves by default; in {beside_gate} rounds the new primary was \
+                 beside the gate instead; direct clients {:.0} ms",
+                tally.outage()?.median()
+            )),
+        },
+        tally.lost_by_gate("far_failover.lost", &fault, sentinel(of_peer.lost()?))?,
+    ])
+}
+
+async fn start(binary: &Path, wan: &Wan) -> Result<(PrimacyDeployment, SentinelDeployment)> {
+    progress!("starting primacy and Redis Sentinel at three sites");
+    try_join(PrimacyDeployment::start_over(binary, wan, 3, "wan"), SentinelDeployment::start(Some(wan))).await
 }
 
 /// The rounds by the site of the leader.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use primacy_testbed::{Deployment, DeploymentOptions, RedisGroup, wait_for};
+use primacy_testbed::{Deployment, DeploymentOptions, Node, RedisGroup, wait_for};
 use primacy_wan::Wan;
 use primacy_wire::v1::loss::Amount;
 use primacy_wire::v1::{HistoryRequest, StatusRequest};
@@ -97,7 +97,7 @@ impl PrimacyDeployment {
 
     /// The ids of the nodes.
     pub(crate) fn nodes(&self) -> Vec<u64> {
-        self.deployment.cluster.nodes().iter().map(primacy_testbed::Node::id).collect()
+        self.deployment.cluster.nodes().iter().map(Node::id).collect()
     }
 
     /// The site of a node.
@@ -105,10 +105,15 @@ impl PrimacyDeployment {
         Ok(self.deployment.cluster.node(id)?.site())
     }
 
+    /// The node at a site.
+    pub(crate) fn node_at(&self, site: &str) -> Result<&Node> {
+        let node = self.deployment.cluster.nodes().iter().find(|node| node.site() == site);
+        node.with_context(|| format!("there is no node at {site}"))
+    }
+
     /// The gate at a site.
     pub(crate) fn gate_at(&self, site: &str) -> Result<&str> {
-        let node = self.deployment.cluster.nodes().iter().find(|node| node.site() == site);
-        node.and_then(|node| node.gate(self.deployment.group.name())).context("there is no gate")
+        self.node_at(site)?.gate(self.deployment.group.name()).context("there is no gate")
     }
 
     /// Each fault is measured as the first one. A switchover there and back ends the pause after repeated failovers.
@@ -173,6 +178,9 @@ impl FailoverSystem for PrimacyDeployment {
         // The nearest gate comes first, as for a client at the primary's site.
         let mut nodes: Vec<_> = cluster.nodes().iter().collect();
         nodes.sort_by_key(|node| node.site() != primary);
+        if writers.far {
+            nodes.drain(..nodes.len() - 1);
+        }
         let gates = nodes.iter().filter_map(|node| Some(node.gate(group.name())?.to_owned()));
         Workload::start(writers, key_prefix, locate, group.targets(), gates.collect())
     }

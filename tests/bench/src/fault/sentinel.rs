@@ -1,6 +1,7 @@
 //! Redis Sentinel with a careful configuration: three Sentinels, two replicas, quorum 2 and
 //! `down-after-milliseconds 1000`.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -25,22 +26,23 @@ pub(crate) struct SentinelDeployment {
 impl SentinelDeployment {
     /// Starts one server and one Sentinel at each of three sites of a WAN, or all of them on this machine.
     pub(crate) async fn start(wan: Option<&Wan>) -> Result<Self> {
+        Self::start_with(wan, None).await
+    }
+
+    /// The same with another program than the installed `redis-server`.
+    pub(crate) async fn start_with(wan: Option<&Wan>, program: Option<&Path>) -> Result<Self> {
         let workdir = Workdir::create()?;
         let dir = workdir.path();
-        let group = RedisGroup::start_replicating_over(
-            wan.map_or(&[], Wan::hosts),
-            GROUP,
-            &SITES,
-            dir,
-            SETTLE_DEADLINE,
-        )
-        .await?;
+        let hosts = wan.map_or(&[][..], Wan::hosts);
+        let group =
+            RedisGroup::start_replicating_over(hosts, program, GROUP, &SITES, dir, SETTLE_DEADLINE).await?;
         let primary = group.servers().next().context("the group has no server")?.address().to_owned();
         let mut sentinels = Vec::new();
         for site in SITES {
             let name = format!("sentinel-{site}");
             let mut options = SentinelOptions::new(&name, dir.join(&name), GROUP, &primary);
             options.down_after = DOWN_AFTER;
+            options.program = program.map(Path::to_owned);
             options.host = wan.map(|wan| wan.host(site).cloned()).transpose()?;
             sentinels.push(RedisSentinel::start(options).await?);
         }

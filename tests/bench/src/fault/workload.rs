@@ -21,6 +21,8 @@ pub(crate) struct Writers {
     pub(crate) pace: Option<Duration>,
     /// Writers through the gates, with one record a millisecond each. Without gates there are none.
     pub(crate) gated: u16,
+    /// Whether they use only the gate of the last site without the primary. The new primary is seldom there.
+    pub(crate) far: bool,
     /// Whether one further writer at each member tries to write there all the time. These writers detect two
     /// primaries at the same time.
     pub(crate) at_each: bool,
@@ -31,13 +33,20 @@ pub(crate) struct Writers {
 impl Writers {
     /// Four direct writers at full speed and four through the gates.
     pub(crate) fn at_full_speed() -> Self {
-        Self { direct: 4, pace: None, gated: 4, at_each: false, patience: Duration::from_millis(500) }
+        Self {
+            direct: 4,
+            pace: None,
+            gated: 4,
+            far: false,
+            at_each: false,
+            patience: Duration::from_millis(500),
+        }
     }
 
     /// A few thousand records a second, for long faults: faster writers would take too much of the machine.
     pub(crate) fn steady() -> Self {
         let pace = Some(Duration::from_millis(1));
-        Self { direct: 8, pace, gated: 4, at_each: false, patience: Duration::from_millis(200) }
+        Self { direct: 8, pace, gated: 4, far: false, at_each: false, patience: Duration::from_millis(200) }
     }
 }
 
@@ -73,6 +82,7 @@ impl Workload {
             // A gate far from the primary sends each write over the WAN.
             response_timeout: Duration::from_secs(2),
             key_prefix: format!("{key_prefix}-gate"),
+            through_gate: true,
             ..LoadOptions::default()
         };
         let gates = gates.into_iter().map(|address| Target::new("gate", address));

@@ -3,6 +3,7 @@
 //! Both sides have the same writers. Primacy is measured with two kinds of clients: clients that try the
 //! members in turn, as on the other side, and clients of the SDK.
 
+pub(crate) mod connections;
 mod raw;
 
 use std::path::Path;

@@ -4,9 +4,11 @@
 //! The clients are at the primary's site and use the gate there. The throughput cannot exceed the number of
 //! clients divided by the round-trip time, nor the throughput of a gate that waits for no other site.
 
+pub(crate) mod far;
+
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use futures::future::try_join;
 use primacy_testbed::{Host, wait_for};
 use primacy_wan::Wan;
@@ -17,7 +19,7 @@ use crate::fault::{
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
-use crate::redis_benchmark::{SetLoad, set};
+use crate::redis_benchmark::{Requests, set};
 
 const FEW: u32 = 32;
 const MANY: u32 = 512;
@@ -33,15 +35,10 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
     progress!("site: starting a deployment with durability site and one with durability local");
     let (mut far, mut plain) =
         Box::pin(try_join(start(binary, wan, "site"), start(binary, wan, "local"))).await?;
-    wait_for("another site to hold the stream", SETTLE_DEADLINE, async || {
-        let fence = far.deployment.fence().await?;
-        ensure!(fence["holder_node"].is_u64(), "{fence}");
-        Ok(())
-    })
-    .await?;
+    holder(&far).await?;
     let (far, plain) = (Gate::of(&mut far, wan).await?, Gate::of(&mut plain, wan).await?);
-    let few = SetLoad { clients: FEW, pipeline: 1, requests: FEW * plan.benchmark.far };
-    let many = SetLoad { clients: MANY, pipeline: 1, requests: MANY * plan.benchmark.far * 2 };
+    let few = Requests { clients: FEW, pipeline: 1, requests: FEW * plan.benchmark.far };
+    let many = Requests { clients: MANY, pipeline: 1, requests: MANY * plan.benchmark.far * 2 };
     let possible = f64::from(MANY) / RTT.as_secs_f64();
     let (mut p50_ms, mut ours, mut peer) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..plan.benchmark.rounds {
@@ -80,6 +77,15 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
 async fn start(binary: &Path, wan: &Wan, durability: &str) -> Result<PrimacyDeployment> {
     let setting = format!("durability = {durability:?}");
     PrimacyDeployment::start_with(options_over(binary, wan, &[&setting])).await
+}
+
+/// Waits for the remote copy, and returns the id of its node.
+async fn holder(ours: &PrimacyDeployment) -> Result<u64> {
+    wait_for("another site to hold the stream", SETTLE_DEADLINE, async || {
+        let fence = ours.deployment.fence().await?;
+        fence["holder_node"].as_u64().with_context(|| fence.to_string())
+    })
+    .await
 }
 
 /// The gate at the primary's site, and the host there. Clients on that host need no network between hosts.

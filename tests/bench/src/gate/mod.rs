@@ -5,6 +5,8 @@
 //! Many clients with a pipeline measure the throughput. One client without a pipeline measures the added
 //! latency, because the latency of many clients in a closed loop only reflects their throughput.
 
+pub(crate) mod haproxy;
+
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -13,15 +15,16 @@ use crate::fault::{FailoverSystem, PrimacyDeployment, options, site_of};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::{BenchmarkPlan, Plan};
 use crate::progress;
-use crate::redis_benchmark::{SetLoad, set};
-use primacy_testbed::Haproxy;
+use crate::redis_benchmark::{Requests, set};
+use primacy_testbed::{DeploymentOptions, Haproxy};
 
 /// The goals for one kind of replies.
 struct GateGoals {
     durability: &'static str,
     throughput: &'static str,
     throughput_min: f64,
-    beside_haproxy: &'static str,
+    /// None for the default, which [`haproxy`] compares.
+    beside_haproxy: Option<&'static str>,
     added: &'static str,
     added_us_max: f64,
 }
@@ -31,7 +34,7 @@ const PROMISES: [GateGoals; 2] = [
         durability: "async",
         throughput: "gate.async_throughput",
         throughput_min: 0.9,
-        beside_haproxy: "gate.async_beside_haproxy",
+        beside_haproxy: Some("gate.async_beside_haproxy"),
         added: "gate.async_added_p50",
         added_us_max: 60.0,
     },
@@ -39,7 +42,7 @@ const PROMISES: [GateGoals; 2] = [
         durability: "local",
         throughput: "gate.local_throughput",
         throughput_min: 0.75,
-        beside_haproxy: "gate.local_beside_haproxy",
+        beside_haproxy: None,
         added: "gate.local_added_p50",
         added_us_max: 300.0,
     },
@@ -52,6 +55,14 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         figures.extend(measure(binary, &promise, plan.benchmark).await?);
     }
     Ok(figures)
+}
+
+/// Only one standby, because on a small machine every further one takes CPU time from the measurement on both
+/// sides.
+fn small(binary: &Path, settings: &[&str]) -> DeploymentOptions {
+    let mut options = options(binary, settings);
+    options.member_sites = options.cluster.sites.iter().take(2).cloned().collect();
+    options
 }
 
 /// The measurements over one path to the server.
@@ -69,11 +80,11 @@ impl RouteSamples {
 
     async fn measure(&mut self, plan: BenchmarkPlan) -> Result<()> {
         let address = &self.address;
-        let many = SetLoad { clients: 50, pipeline: 16, requests: plan.pipelined };
+        let many = Requests { clients: 50, pipeline: 16, requests: plan.pipelined };
         self.per_second.push(set(None, address, many).await?.per_second);
-        let one = SetLoad { clients: 1, pipeline: 1, requests: plan.single };
+        let one = Requests { clients: 1, pipeline: 1, requests: plan.single };
         self.p50_us.push(set(None, address, one).await?.p50_us);
-        let plain = SetLoad { clients: 50, pipeline: 1, requests: plan.single * 4 };
+        let plain = Requests { clients: 50, pipeline: 1, requests: plan.single * 4 };
         self.p50_of_50_us.push(set(None, address, plain).await?.p50_us);
         Ok(())
     }
@@ -83,11 +94,7 @@ async fn measure(binary: &Path, promise: &GateGoals, plan: BenchmarkPlan) -> Res
     let GateGoals { durability, .. } = promise;
     progress!("gate: starting a deployment with durability {durability}");
     let setting = format!("durability = {durability:?}");
-    let mut options = options(binary, &[&setting]);
-    // Only one standby, because on a small machine every further one takes CPU time from the
-    // measurement on both sides.
-    options.member_sites = options.cluster.sites.iter().take(2).cloned().collect();
-    let mut ours = PrimacyDeployment::start_with(options).await?;
+    let mut ours = PrimacyDeployment::start_with(small(binary, &[&setting])).await?;
     let primary = ours.ready().await?;
     let direct = ours.deployment.group.member(&primary)?.address().to_owned();
     let haproxy = Haproxy::start(&direct).await?;
@@ -110,17 +117,13 @@ async fn measure(binary: &Path, promise: &GateGoals, plan: BenchmarkPlan) -> Res
     let added_many = samples(added(&by_gate.p50_of_50_us, &by_itself.p50_of_50_us))?;
     let added_by_haproxy = samples(added(&by_haproxy.p50_us, &by_itself.p50_us))?;
     let peer = Some(Peer { name: "a direct connection", samples: samples(by_itself.per_second)? });
-    let haproxy = Some(Peer { name: "HAProxy", samples: samples(by_haproxy.per_second)? });
-    Ok(vec![
-        Figure {
-            name: promise.beside_haproxy,
-            title: format!("gate, {durability}, and HAProxy: SET/s, 50 clients, pipeline 16"),
-            unit: "1/s",
-            ours: samples(by_gate.per_second.clone())?,
-            peer: haproxy,
-            goal: Goal::RatioAtLeast(1.0),
-            note: None,
-        },
+    let mut figures = Vec::new();
+    if let Some(name) = promise.beside_haproxy {
+        let title = format!("gate, {durability}, and HAProxy: SET/s, 50 clients, pipeline 16");
+        let figure = Figure::of(name, title, "1/s", by_gate.per_second.clone(), Goal::RatioAtLeast(1.0))?;
+        figures.push(figure.beside("HAProxy", by_haproxy.per_second));
+    }
+    figures.extend([
         Figure {
             name: promise.throughput,
             title: format!("gate, {durability}: SET/s, 50 clients, pipeline 16"),
@@ -143,5 +146,6 @@ async fn measure(binary: &Path, promise: &GateGoals, plan: BenchmarkPlan) -> Res
                 added_many.median()
             )),
         },
-    ])
+    ]);
+    Ok(figures)
 }
