@@ -318,3 +318,30 @@ async fn a_node_without_its_data_is_refused_under_its_old_id() {
     let log = node.process().log_tail(40);
     assert!(log.contains("new id"), "{log}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_is_no_candidate_while_a_node_may_not_know_of_it() {
+    let mut d = deployment().await;
+    at_rest(&d).await;
+    let file = d.groups_toml().unwrap();
+    let all = std::fs::read_to_string(&file).unwrap();
+    let (without_west, _) = all.rsplit_once("[[redis.member]]").unwrap();
+    std::fs::write(&file, without_west).unwrap();
+    ok(&d, &format!("apply -f {}", file.display())).await;
+    d.cluster.node(2).unwrap().kill().unwrap();
+    wait_leader(&d, Some(2)).await;
+    d.apply().await.unwrap().success().unwrap();
+
+    let reason = "west-a is new, and the gates of node 2 may not know of it";
+    wait_for("status to name the node", PATIENCE, async || {
+        let status = d.cli(["status", GROUP, "-o", "json"]).await?.stdout;
+        let check = d.cli(["switchover", GROUP, "--to", "west-a", "--dry-run", "-o", "json"]).await?;
+        ensure!(status.contains(reason), "{status}");
+        ensure!(format!("{}{}", check.stdout, check.stderr).contains(reason), "{check:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    d.cluster.node_mut(2).unwrap().restart(PATIENCE).await.unwrap();
+    can_go_to(&d, "west-a").await;
+}
