@@ -84,7 +84,8 @@ impl Application {
     /// Waits until each client has a round behind it. Until then a library may close connections, and
     /// Celery finds that its scripts are unknown.
     pub async fn has_started(&mut self) {
-        self.wait_until(|_, rounds| rounds.popped > 0 && rounds.received > 0).await;
+        // Loading Lettuce or Celery takes seconds of CPU time, and all libraries start at once.
+        self.wait_until(3 * PATIENCE, |_, rounds| rounds.popped > 0 && rounds.received > 0).await;
         let incidents = self.take_incidents();
         assert!(
             incidents.iter().all(|what| !what.starts_with("the gate")),
@@ -97,7 +98,10 @@ impl Application {
     pub async fn goes_on(&mut self) {
         self.check_output();
         let before = self.clients.clone();
-        self.wait_until(|client, rounds| rounds.popped.min(rounds.received) > before[client].sent + 1).await;
+        self.wait_until(PATIENCE, |client, rounds| {
+            rounds.popped.min(rounds.received) > before[client].sent + 1
+        })
+        .await;
         self.is_undisturbed();
     }
 
@@ -106,7 +110,7 @@ impl Application {
         // A client that has stopped may close its connections.
         self.is_undisturbed();
         File::create(self.dir.join("stop")).unwrap();
-        self.wait_until(|_, rounds| {
+        self.wait_until(PATIENCE, |_, rounds| {
             [rounds.sent, rounds.popped, rounds.received].iter().all(|last| Some(*last) == rounds.stopped)
         })
         .await;
@@ -120,8 +124,8 @@ impl Application {
         }
     }
 
-    async fn wait_until(&mut self, is_reached: impl Fn(&str, &Rounds) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+    async fn wait_until(&mut self, patience: Duration, is_reached: impl Fn(&str, &Rounds) -> bool) {
+        let deadline = Instant::now() + patience;
         self.check_output();
         while !self.clients.iter().all(|(client, rounds)| is_reached(client, rounds)) {
             assert!(Instant::now() < deadline, "stuck: {:?}, {:?}", self.clients, self.take_incidents());
