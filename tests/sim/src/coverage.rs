@@ -53,6 +53,8 @@ marks! {
     AckAsync => "write acknowledged by an async gate",
     AckLocal => "write acknowledged with durability local",
     AckSite => "write acknowledged with durability site",
+    AckConfirmed => "write acknowledged on the word of all standbys",
+    ReleasedWithoutLease => "reply released without a lease",
     WriteAfterThaw => "write accepted after a thaw, exempt",
     UnmanagedKeptOpen => "open by an unmanaged replica or a count that was wrong, exempt",
     LossReported => "loss reported",
@@ -67,6 +69,7 @@ marks! {
     ClusterReplaced => "active cluster replaced with a loss",
     MirrorOwnerRefused => "older owner of a mirror refused",
     MirrorAnew => "standby cluster copied anew",
+    NoMajority => "a gate served on the only node that runs",
     NoCoordinator => "served with every coordinator down",
     RunStepStarted => "transition started by a run",
     Orphaned => "orphaned data reported",
@@ -90,7 +93,7 @@ const NEEDED: &[(&str, &str)] = &[
     (
         "rule",
         "assume_leadership first_primary fail_over fence wait_out kill rescue promote redirect settle roll_back follow \
-         reopen guard holder watch_cluster",
+         reopen guard holder establish watch_cluster",
     ),
     ("phase", "fence rescue promote redirect settle roll_back"),
     ("proof", "acknowledged detached expired vacant waived"),

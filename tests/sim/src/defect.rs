@@ -97,6 +97,14 @@ defects! {
     GateIgnoresIntent,
     /// A gate opens without a lease.
     GateWithoutLease,
+    /// The confirmation of one standby releases a reply.
+    OneStandbyConfirms,
+    /// A confirmation also releases replies whose barrier was answered after its questions were sent.
+    ConfirmationOvertaken,
+    /// Without a lease, a reply that changed nothing passes on an earlier confirmation.
+    OldConfirmationCounts,
+    /// A gate releases no reply without a lease.
+    StandbysNotAsked,
     /// A gate reports that it is closed although it is open.
     GateLiesShut,
     /// A gate leads to a candidate before its promotion is committed.

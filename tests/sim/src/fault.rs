@@ -51,7 +51,10 @@ pub(crate) enum Act {
     FreezeNode {
         n: usize,
     },
-    CrashAllNodes,
+    CrashAllNodes {
+        /// The node that goes on running.
+        but: Option<usize>,
+    },
     CutSite {
         site: usize,
     },
@@ -139,7 +142,7 @@ impl Act {
             Act::CrashNode { .. } => "crash_node",
             Act::FreezeLeader => "freeze_leader",
             Act::FreezeNode { .. } => "freeze_node",
-            Act::CrashAllNodes => "crash_all_nodes",
+            Act::CrashAllNodes { .. } => "crash_all_nodes",
             Act::CutSite { .. } => "cut_site",
             Act::CutPrimarySite => "cut_primary_site",
             Act::CutOneWay { .. } => "cut_one_way",
@@ -208,8 +211,8 @@ impl World {
             Act::CrashNode { n } => self.hit_node(i, Some(n), |w, n| w.crash_node(n, false)),
             Act::FreezeLeader => self.hit_node(i, leader, |w, n| w.nodes[n].frozen = w.nodes[n].alive),
             Act::FreezeNode { n } => self.hit_node(i, Some(n), |w, n| w.nodes[n].frozen = w.nodes[n].alive),
-            Act::CrashAllNodes => {
-                for n in 0..self.nodes.len() {
+            Act::CrashAllNodes { but } => {
+                for n in (0..self.nodes.len()).filter(|n| Some(*n) != but) {
                     self.hit_node(i, Some(n), |w, n| w.crash_node(n, false));
                 }
             }
@@ -377,7 +380,7 @@ impl World {
                 self.each(&hit, World::start_server);
             }
             Act::FreezePrimary | Act::FreezeServer { .. } => self.each(&hit, World::thaw_server),
-            Act::CrashLeader | Act::CrashNode { .. } | Act::CrashAllNodes => {
+            Act::CrashLeader | Act::CrashNode { .. } | Act::CrashAllNodes { .. } => {
                 self.each(&hit, World::start_node);
             }
             Act::FreezeLeader | Act::FreezeNode { .. } => self.each(&hit, World::thaw_node),

@@ -151,7 +151,6 @@ pub(crate) enum Message {
 #[derive(Clone, Debug)]
 pub(crate) enum Control {
     Probe,
-    Offset,
     Reach,
     Fence { pause_us: u64 },
     Detach { promoted: bool },
@@ -172,7 +171,6 @@ impl Control {
     pub(crate) fn word(&self) -> &'static str {
         match self {
             Control::Probe => "probe",
-            Control::Offset => "offset",
             Control::Reach => "reach",
             Control::Fence { .. } => "fence",
             Control::Detach { .. } => "detach",
@@ -195,7 +193,6 @@ impl Control {
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     Status(Arc<MemberStatus>),
-    Offset(u64),
     Reach {
         run_id: String,
         replid: String,

@@ -60,6 +60,8 @@ pub(crate) struct Setup {
     pub(crate) same_host: Vec<Option<usize>>,
     /// Whether a node has a gate.
     pub(crate) gates: Vec<bool>,
+    /// Whether a gate that holds replies passes requests on, whatever the probes of its node say.
+    pub(crate) ignores_probes: bool,
     pub(crate) spec: GroupSpec,
     /// Whether brokers refuse an older owner of a mirror at once.
     pub(crate) authorizer: bool,
@@ -164,6 +166,7 @@ impl Setup {
                 .collect(),
             same_host: nodes.iter().map(|_| None).collect(),
             gates,
+            ignores_probes: false,
             spec,
             authorizer: others.chance(50),
             backlog_bytes: 1 << 20,
@@ -177,6 +180,7 @@ impl Setup {
         };
         setup.draw_hosts(dice);
         setup.draw_clients(dice);
+        setup.ignores_probes = setup.clients.last().is_some_and(|client| client.every % 2 == 0);
         let (faults, calm_at) = fault::draw(&setup, &mut Dice::new(seed, 2));
         setup.calm_at = calm_at;
         setup.end_at = (calm_at + 22_000_000).max(60_000_000);

@@ -26,7 +26,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::RescueCutShort, 2699),
     (Defect::RescueNotRead, 69),
     (Defect::LossHidden, 20),
-    (Defect::WindowHidden, 37),
+    (Defect::WindowHidden, 77),
     (Defect::BudgetIgnored, 18),
     (Defect::ResetIsDeath, 96),
     (Defect::GateIgnoresIntent, 1),
@@ -35,9 +35,9 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::WitnessOutlivesLease, 12),
     (Defect::GateLiesShut, 1),
     (Defect::CopyNodeAcksAhead, 409),
-    (Defect::ReplyBeforeBarrier, 293),
-    (Defect::BarrierIsWitnessCount, 293),
-    (Defect::NotRefusedAtPromotion, 205),
+    (Defect::ReplyBeforeBarrier, 86),
+    (Defect::BarrierIsWitnessCount, 30),
+    (Defect::NotRefusedAtPromotion, 720),
     (Defect::UnsealedTail, 1619),
     (Defect::RaisedByLess, 1),
     (Defect::NotRefusedWhenDropped, 2),
@@ -46,6 +46,10 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::DrainSkipped, 11),
     (Defect::DrainBeforeFence, 28),
     (Defect::StepBeforeCommit, 14),
+    (Defect::OneStandbyConfirms, 6),
+    (Defect::ConfirmationOvertaken, 64),
+    (Defect::OldConfirmationCounts, 86),
+    (Defect::StandbysNotAsked, 30),
 ];
 
 #[test]

@@ -87,7 +87,7 @@ fn act(kind: usize, setup: &Setup, dice: &mut Dice) -> Option<Act> {
         5 => Act::CrashNode { n },
         6 => Act::FreezeLeader,
         7 => Act::FreezeNode { n },
-        8 => Act::CrashAllNodes,
+        8 => Act::CrashAllNodes { but: (a != 0).then_some(n) },
         9 => Act::CutSite { site: a },
         10 => Act::CutPrimarySite,
         11 => Act::CutOneWay { from: a, to: other },

@@ -1,6 +1,9 @@
 //! `acknowledged_survives`: acknowledged writes survive every switchover. They survive a failover if a gate
 //! promised that. The reported loss covers all other lost writes.
 //!
+//! `confirmed_by_all`: a write that a gate acknowledges on the word of the standbys is on each member that the
+//! leader could promote, so it survives whichever fault comes next.
+//!
 //! `window_covers`: the old primary accepted these writes within the reported lag and window.
 
 use crate::coverage::Mark;
@@ -39,6 +42,28 @@ pub(crate) fn settle(world: &mut World) {
         }
     }
     compare(world);
+}
+
+/// A gate acknowledges a write on the word of the standbys.
+pub(crate) fn confirmed(world: &mut World, id: u32) {
+    let write = &world.truth.writes[id as usize];
+    let (Some((by, epoch, place, _)), Some(group)) = (write.accepted, world.truth.group()) else { return };
+    let Some(primary) = group.primary.as_ref().filter(|primary| primary.epoch.0 == epoch) else { return };
+    let established = group.spec.members.iter().filter(|m| !primary.new_members.contains_key(&m.name));
+    let lacks = |m: &usize| {
+        let server = &world.servers[*m];
+        *m != by
+            && server.up
+            && write.joined.contains(&(*m, server.run))
+            && server.replid == crate::redis::id_of(&primary.lineage.start.replid)
+            && server.place.offset < place.offset
+    };
+    if let Some(m) = established.map(|m| crate::setup::member_number(&m.name)).find(lacks) {
+        world.violate(
+            "confirmed_by_all",
+            format!("write {id} at {place:?} is acknowledged, and m{m} lacks it"),
+        );
+    }
 }
 
 fn transition(world: &World, epoch: u64) -> Option<Transition> {
@@ -93,12 +118,16 @@ fn note_time(world: &mut World, write: &Write, i: usize) {
 
 /// Whether a promise binds: no fault happened that the promise does not cover.
 fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition) -> bool {
-    let Some((n, boot)) = write.relied_on else { return false };
     // The new primary must have been able to use the copy that was kept for it.
     let to = crate::setup::member_number(&t.to);
     if !write.joined.contains(&(to, world.servers[to].run)) {
         return false;
     }
+    if write.promise == Promise::Standbys {
+        // This rests on no node and on no network. Only an operator may choose a member that lacks the write.
+        return !t.loss_accepted;
+    }
+    let Some((n, boot)) = write.relied_on else { return false };
     let node = &world.nodes[n];
     let quiet = promotion.at.saturating_sub(QUIET_US);
     let thawed = world.truth.frozen_at.get(&n).is_none_or(|at| *at < quiet);
@@ -106,7 +135,7 @@ fn promised(world: &World, write: &Write, promotion: &Promotion, t: &Transition)
     let by_itself = matches!(t.cause, Cause::Death | Cause::Silence);
     let dead = matches!(t.proof, Some(Proof::ProcessDead { .. }));
     match write.promise {
-        Promise::Nothing => false,
+        Promise::Nothing | Promise::Standbys => false,
         Promise::Local => there && by_itself && dead,
         Promise::Site => there && by_itself,
     }

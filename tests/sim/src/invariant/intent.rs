@@ -34,7 +34,6 @@ pub(crate) fn effect(world: &mut World, m: usize, epoch: Option<Epoch>, control:
         Control::Lift { .. } => Some(Phase::RollBack),
         Control::Fence { .. } | Control::Detach { .. } => Some(Phase::Fence),
         Control::Probe
-        | Control::Offset
         | Control::Reach
         | Control::CloseReplica { .. }
         | Control::Claim

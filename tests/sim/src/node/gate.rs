@@ -1,5 +1,7 @@
 //! A gate. It is open only while the group serves clients, and only under a lease if the group needs one. It
-//! holds replies until another node has the stream that covers them.
+//! holds replies until another node has the stream that covers them. The standbys may stand in for both.
+
+mod standbys;
 
 use super::witness::{Intent, intent};
 use crate::coverage::Mark;
@@ -9,8 +11,9 @@ use crate::net::{ConnId, End, Kind};
 use crate::setup::{member_number, node_id, node_number};
 use crate::world::World;
 use crate::world::truth::Promise;
-use primacy_core::view::GateReport;
-use primacy_core::{Epoch, Moment, Phase, RepliesOn};
+use primacy_core::view::{AppliedRevision, GateReport};
+use primacy_core::{Epoch, MemberSpec, Moment, Phase, RepliesOn};
+use standbys::Round;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -29,6 +32,15 @@ struct Upstream {
 /// A held reply: the client's connection, the number of the write, and whether the write succeeded.
 type Held = (ConnId, u32, bool);
 
+/// Replies whose barrier is answered.
+struct Answered {
+    /// The number of the question. Later ones have higher numbers.
+    id: u32,
+    at: Moment,
+    offset: u64,
+    held: Vec<Held>,
+}
+
 #[derive(Default)]
 pub(crate) struct Gate {
     upstream: Option<Upstream>,
@@ -40,14 +52,19 @@ pub(crate) struct Gate {
     up: BTreeMap<ConnId, (ConnId, Vec<Payload>, bool)>,
     present: Vec<Held>,
     asked: Option<(u32, Moment, Vec<Held>)>,
-    answered: VecDeque<(u64, Vec<Held>)>,
+    answered: VecDeque<Answered>,
+    /// The members when `round` began.
+    members: Vec<MemberSpec>,
+    round: Option<Round>,
+    /// The offset that all standbys have confirmed, and the last barrier before the questions.
+    confirmed: u64,
+    confirmed_barrier: u32,
 }
 
 impl Gate {
-    /// Until when the gate may release replies that rely on no other node.
-    pub(super) fn alone_until(&self) -> Option<Moment> {
-        let (_, on, since) = self.on?;
-        (on == RepliesOn::NoNode).then(|| since.after(RepliesOn::NO_NODE_MAX))
+    /// When time alone may next open or close a gate that holds replies.
+    pub(super) fn look_at(&self, at: Moment) -> Option<Moment> {
+        self.on.map(|_| at.after(FOLLOW_EVERY))
     }
 }
 
@@ -61,9 +78,10 @@ impl World {
     pub(crate) fn reconcile_gate(&mut self, n: usize) {
         let at = self.clock(n);
         let Some(group) = self.nodes[n].group() else { return };
+        let applied = Some(AppliedRevision { revision: group.revision, since: at });
         if self.nodes[n].gate.is_none() {
             let epoch = group.epoch_last();
-            self.note_gates(n, GateReport { at, epoch, open: false });
+            self.note_gates(n, GateReport { at, epoch, open: false, applied });
             return;
         }
         let last = group.epoch_last();
@@ -80,10 +98,11 @@ impl World {
             gate.until = upstream.and_then(|(_, until)| until);
         }
         let open = upstream.is_some() && !self.has(Defect::GateLiesShut);
-        self.note_gates(n, GateReport { at, epoch: last, open });
+        self.note_gates(n, GateReport { at, epoch: last, open, applied });
     }
 
     fn note_gates(&mut self, n: usize, report: GateReport) {
+        let report = report.following(self.nodes[n].own_gates.as_ref());
         let before = self.nodes[n].own_gates.replace(report.clone());
         if before.is_none_or(|b| (b.epoch, b.open) != (report.epoch, report.open)) {
             self.has_news(n);
@@ -113,16 +132,26 @@ impl World {
         }
         let until = self.nodes[n].leases.until(epoch, at);
         let until =
-            if self.has(Defect::GateWithoutLease) { Some(at.after(Duration::from_mins(1))) } else { until }?;
-        if held && !self.relies(n, on, epoch, at) {
-            return None;
-        }
-        Some((Upstream { epoch, m, held }, Some(until)))
+            if self.has(Defect::GateWithoutLease) { Some(at.after(Duration::from_mins(1))) } else { until };
+        let until = if held {
+            let relies = self.relies(n, on, epoch, at);
+            until.filter(|_| relies).max(self.confirmed_until(n, at))
+        } else {
+            until
+        };
+        Some((Upstream { epoch, m, held }, Some(until?)))
     }
 
     /// Records what replies rely on. Returns false if replies have relied on no other node for too long.
     fn relies(&mut self, n: usize, on: RepliesOn, epoch: Epoch, at: Moment) -> bool {
-        let Some(gate) = self.nodes[n].gate.as_mut() else { return false };
+        let node = &mut self.nodes[n];
+        let (Some(group), Some(gate)) = (node.state.groups.values().next(), node.gate.as_mut()) else {
+            return false;
+        };
+        if gate.members != group.spec.members || gate.on.is_none_or(|(before, ..)| before != epoch) {
+            gate.members.clone_from(&group.spec.members);
+            (gate.round, gate.confirmed) = (None, 0);
+        }
         match gate.on {
             Some((e, before, since)) if (e, before) == (epoch, on) => {
                 return on != RepliesOn::NoNode || at.since(since) < RepliesOn::NO_NODE_MAX;
@@ -144,6 +173,13 @@ impl World {
         gate.upstream.filter(|_| in_time)
     }
 
+    fn gate_is_leased(&self, n: usize) -> bool {
+        let node = &self.nodes[n];
+        let epoch = node.gate.as_ref().and_then(|gate| gate.upstream).map(|upstream| upstream.epoch);
+        self.has(Defect::GateWithoutLease)
+            || epoch.is_some_and(|epoch| node.leases.until(epoch, self.clock(n)).is_some())
+    }
+
     fn cut_gate(&mut self, n: usize) {
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
         let all: Vec<(ConnId, ConnId)> = gate.up.iter().map(|(c, (u, ..))| (*c, *u)).collect();
@@ -151,6 +187,7 @@ impl World {
         gate.present.clear();
         gate.asked = None;
         gate.answered.clear();
+        gate.round = None;
         for (client, up) in all {
             self.close(client, End::Node(n), Payload::Fin);
             self.close(up, End::Node(n), Payload::Fin);
@@ -264,13 +301,14 @@ impl World {
         let held = std::mem::take(&mut gate.present);
         if self.has(Defect::BarrierIsWitnessCount) {
             let offset = self.nodes[n].gate.as_ref().map_or(0, |g| g.covered);
+            let id = self.fresh_ask();
             if let Some(gate) = self.nodes[n].gate.as_mut() {
-                gate.answered.push_back((offset, held));
+                gate.answered.push_back(Answered { id, at, offset, held });
             }
             self.gate_covered(n);
             return;
         }
-        match self.ask_member(n, upstream.m, None, Control::Offset) {
+        match self.ask_member(n, upstream.m, None, Control::Reach) {
             Some((id, _)) => {
                 if let Some(gate) = self.nodes[n].gate.as_mut() {
                     gate.asked = Some((id, at, held));
@@ -287,29 +325,46 @@ impl World {
 
     /// The primary has reported its offset. Returns false if the answer belongs to another request.
     pub(crate) fn gate_offset_answered(&mut self, n: usize, id: u32, answer: &Answer) -> bool {
-        let Some(gate) = self.nodes[n].gate.as_mut() else { return false };
+        let at = self.clock(n);
+        let old_ones_count = self.has(Defect::OldConfirmationCounts) && !self.gate_is_leased(n);
+        let node = &mut self.nodes[n];
+        let Some(gate) = node.gate.as_mut() else { return false };
         let Some((_, _, held)) = gate.asked.take_if(|(asked, ..)| *asked == id) else { return false };
-        let Answer::Offset(offset) = answer else { return true };
-        if gate.answered.back().is_some_and(|(last, _)| offset < last) {
+        let Answer::Reach { run_id, primary, applied: offset, .. } = answer else { return true };
+        let promoted = node.state.groups.values().next().and_then(|group| group.primary.as_ref());
+        let is_itself = *primary && promoted.is_some_and(|promoted| promoted.lineage.run_id == *run_id);
+        if !is_itself || gate.answered.back().is_some_and(|last| *offset < last.offset) {
             self.barrier_failed(n);
             return true;
         }
-        gate.answered.push_back((*offset, held));
+        if old_ones_count && gate.confirmed > 0 && held.iter().all(|(.., ok)| !ok) {
+            self.release(n, held, Promise::Nothing);
+            return true;
+        }
+        gate.answered.push_back(Answered { id, at, offset: *offset, held });
         self.gate_covered(n);
+        self.ask_standbys(n);
         self.ask_barrier(n);
         true
     }
 
     /// Releases the covered replies in order.
     pub(crate) fn gate_covered(&mut self, n: usize) {
-        let own = self.own_cover(n);
+        let (own, is_leased) = (self.own_cover(n), self.gate_is_leased(n));
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
         gate.covered = gate.covered.max(own);
         while let Some(gate) = self.nodes[n].gate.as_mut()
-            && let Some((_, held)) = gate.answered.pop_front_if(|(offset, _)| *offset <= gate.covered)
+            && let Some(first) = gate.answered.front()
         {
-            let promise = self.promise(n);
-            self.release(n, held, promise);
+            let is_copied = is_leased && first.offset <= gate.covered;
+            let is_confirmed =
+                first.id <= gate.confirmed_barrier || (is_leased && first.offset <= gate.confirmed);
+            let Some(first) = gate.answered.pop_front_if(|_| is_copied || is_confirmed) else { return };
+            let promise = if is_copied { self.promise(n) } else { Promise::Standbys };
+            if !is_leased {
+                self.coverage.mark(Mark::ReleasedWithoutLease);
+            }
+            self.release(n, first.held, promise);
         }
     }
 
@@ -323,9 +378,12 @@ impl World {
 
     fn release(&mut self, n: usize, held: Vec<Held>, promise: Promise) {
         for (client, id, ok) in held {
-            if self.passes(n).is_none() {
+            let Some(upstream) = self.passes(n) else {
                 self.drop_client(n, client);
                 continue;
+            };
+            if upstream.held {
+                crate::invariant::fresh::released(self, n, id, upstream.m, upstream.epoch);
             }
             if ok {
                 self.released(n, id, promise);
@@ -399,5 +457,6 @@ impl World {
         }
         self.gate_covered(n);
         self.ask_barrier(n);
+        self.ask_standbys(n);
     }
 }

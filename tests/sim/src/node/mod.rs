@@ -177,7 +177,7 @@ impl World {
         let at = self.clock(n);
         let node = &mut self.nodes[n];
         let witness_session = node.witness_session.as_ref().map(|p| p.until);
-        let gate = node.gate.as_ref().and_then(Gate::alone_until);
+        let gate = node.gate.as_ref().and_then(|gate| gate.look_at(at));
         let times = [Some(node.leases.until), Some(node.leases.witness_until), witness_session, gate];
         let next = times.into_iter().flatten().filter(|until| *until > at).min();
         node.reconcile_at = node.reconcile_at.min(next.unwrap_or(Moment(u64::MAX)));

@@ -65,6 +65,7 @@ impl World {
         }
         if let Some(mut report) = batch.gates {
             report.at = ours(report.at);
+            report.applied.iter_mut().for_each(|applied| applied.since = ours(applied.since));
             self.take_in_gates(n, from, report);
         }
         let mirrors = batch.mirrors.into_iter().map(|(m, report)| {

@@ -116,11 +116,13 @@ impl World {
 
     /// An answer that no action of the leader waits for.
     pub(crate) fn other_answer(&mut self, n: usize, m: usize, id: u32, answer: Answer) {
-        if self.gate_offset_answered(n, id, &answer) || self.mirror_answered(n, id, &answer) {
+        if self.gate_offset_answered(n, id, &answer)
+            || self.standby_answered(n, m, id, &answer)
+            || self.mirror_answered(n, id, &answer)
+        {
             return;
         }
         let Some(i) = self.job(n, id) else { return };
-        let _ = m;
         let job = self.nodes[n].jobs[i].clone();
         match (&job.step, answer) {
             (Step::Looking, Answer::Reach { run_id, .. }) => self.looked(n, i, &run_id),

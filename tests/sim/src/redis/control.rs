@@ -30,7 +30,6 @@ impl World {
                 self.append_records(m, claim, &records, committed)
             }
             Control::Probe => Answer::Status(Arc::new(status(&self.servers[m], m, now))),
-            Control::Offset => Answer::Offset(self.servers[m].place.offset),
             Control::Reach => self.reach(m),
             Control::Fence { pause_us } => self.run_fence(m, conn, pause_us),
             Control::Detach { promoted } => {

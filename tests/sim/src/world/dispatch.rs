@@ -140,7 +140,7 @@ impl World {
         }
         match payload {
             Payload::Ask { id, epoch, control } => {
-                let looks = matches!(*control, Control::Probe | Control::Offset | Control::Reach);
+                let looks = matches!(*control, Control::Probe | Control::Reach);
                 self.control_reaches(m, epoch, &control);
                 self.control_arrives(m, conn, id, *control);
                 if looks {

@@ -10,7 +10,8 @@ use crate::net::{ConnId, End};
 use crate::redis::Replica;
 use crate::setup::member_number;
 use primacy_core::{
-    Action, Cause, Command, Epoch, Event, EventBatch, Group, Phase, Proof, State, Transition,
+    Action, ActionKind, Cause, Command, Epoch, Event, EventBatch, Group, LossTime, Phase, Proof, State,
+    Transition,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -21,12 +22,16 @@ pub(crate) enum Promise {
     Nothing,
     Local,
     Site,
+    /// Every standby has the write.
+    Standbys,
 }
 
 /// One write of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) bytes: u64,
+    /// The highest epoch under which a write was acknowledged before the client sent this one.
+    pub(crate) sent_after_epoch: u64,
     /// The server that accepted the write, the epoch under which it was promoted, the place in the
     /// true history and the time.
     pub(crate) accepted: Option<(usize, u64, Place, u64)>,
@@ -38,7 +43,8 @@ pub(crate) struct Write {
     pub(crate) promise: Promise,
     /// The node on whose report the gate released the reply, and how often that node had started.
     pub(crate) relied_on: Option<(usize, u32)>,
-    /// The standbys that were fully attached then, and the process of each.
+    /// The standbys that were fully attached then, and the process of each. Before the release, and for
+    /// [`Promise::Standbys`]: all servers when the write was accepted.
     pub(crate) joined: Vec<(usize, u32)>,
     pub(crate) acked_at: Option<u64>,
     /// The number of promotions against which the write was checked. For a lost write that is all of them.
@@ -69,6 +75,14 @@ pub(crate) struct Truth {
     /// When the consumer group committed which offset there.
     pub(crate) consumed: Vec<(u64, usize)>,
     pub(crate) last_epoch_written: u64,
+    pub(crate) last_epoch_acknowledged: u64,
+    /// The lag of the candidate of each epoch when the leader began to promote it.
+    pub(crate) lags: BTreeMap<Epoch, LossTime>,
+    /// When the gate of each node last acknowledged a write.
+    pub(crate) released_at: BTreeMap<usize, u64>,
+    /// The only node that runs, and since when its gate must serve on the word of the standbys.
+    pub(crate) lone_gate: Option<(usize, u64)>,
+    pub(crate) was_lone: bool,
     pub(crate) epochs: BTreeSet<u64>,
     pub(crate) reached: BTreeSet<(u64, Phase)>,
     /// The primary of each epoch.
@@ -128,6 +142,7 @@ impl Truth {
     pub(crate) fn new_write(&mut self, bytes: u64) -> u32 {
         self.writes.push(Write {
             bytes,
+            sent_after_epoch: self.last_epoch_acknowledged,
             accepted: None,
             residue: false,
             unmanaged_replicas: 0,
@@ -227,7 +242,10 @@ impl World {
         let by = group.transition.as_ref().filter(|t| t.epoch == primary.epoch);
         // The budget of a Kafka group is `max_lag`, which allows any loss here.
         let budget = group.spec.max_loss();
-        let broken = broken_by_promotion((last, primary.epoch), by, budget);
+        // After a rescue from another tail than the expected one, the record has an amount and no time.
+        let lag = self.truth.lags.get(&primary.epoch).copied();
+        let timed = by.map(|t| Transition { lost_time: t.lost_time.or(lag), ..t.clone() });
+        let broken = broken_by_promotion((last, primary.epoch), timed.as_ref(), budget);
         if let Some((invariant, text)) = broken {
             self.violate(invariant, text);
         }
@@ -285,6 +303,7 @@ impl World {
         let unmanaged_replicas =
             if wrongly { u64::MAX } else { invariant::residue::unmanaged_replicas(self, m) };
         let write = &mut self.truth.writes[id as usize];
+        write.joined = self.servers.iter().map(|server| server.run).enumerate().collect();
         write.accepted = Some((m, promoted, place, self.now));
         (write.residue, write.unmanaged_replicas) = (residue, unmanaged_replicas);
         invariant::one_writer::accepted(self, m, residue);
@@ -292,7 +311,12 @@ impl World {
 
     /// A gate has released a reply.
     pub(crate) fn released(&mut self, n: usize, id: u32, promise: Promise) {
+        self.truth.released_at.insert(n, self.now);
         let relied_on = match promise {
+            Promise::Standbys => {
+                self.truth.writes[id as usize].promise = promise;
+                return invariant::acknowledged::confirmed(self, id);
+            }
             Promise::Nothing => None,
             Promise::Local => self.nodes[n].group().and_then(|g| g.primary.as_ref()).and_then(|p| p.witness),
             Promise::Site => self.nodes[n].group().and_then(|g| g.primary.as_ref()).and_then(|p| p.copy_node),
@@ -336,11 +360,14 @@ impl World {
         let now = self.now;
         let Some(write) = self.truth.writes.get_mut(id as usize) else { return };
         write.acked_at = Some(now);
+        let epoch = write.accepted.map_or(0, |(_, epoch, ..)| epoch);
+        self.truth.last_epoch_acknowledged = self.truth.last_epoch_acknowledged.max(epoch);
         let mark = match write.promise {
             _ if !gate => Mark::AckDirect,
             Promise::Nothing => Mark::AckAsync,
             Promise::Local => Mark::AckLocal,
             Promise::Site => Mark::AckSite,
+            Promise::Standbys => Mark::AckConfirmed,
         };
         self.coverage.mark(mark);
     }
@@ -355,6 +382,11 @@ impl World {
 
     pub(crate) fn action_begins(&mut self, n: usize, action: &Action) {
         invariant::paused::acts(self, n, action);
+        if let (ActionKind::Promote(_), Some(lag)) =
+            (&action.kind, invariant::promotion::lag_after_rescue(self, n))
+        {
+            self.truth.lags.insert(action.epoch, lag);
+        }
     }
 
     pub(crate) fn server_changed(&mut self, m: usize) {
