@@ -78,6 +78,8 @@ fn hex(bytes: &[u8]) -> String {
 const CONTROL_RIGHTS: &str = "resetkeys resetchannels ~primacy:fence-probe -@all +auth +ping +info +del +replicaof +psync +replconf \
      +config|get +config|set +client|setname +client|list +client|kill +client|pause +client|unpause \
      +acl|setuser +acl|getuser +pubsub|numsub +role +@scripting -eval -evalsha -script";
+/// The further rights of the control user, with which gates learn the commands and carry scripts over.
+pub(crate) const GATE_RIGHTS: [&str; 2] = ["+command", "+script|load"];
 /// The commands that a replica sends to its source.
 const REPLICATION_RIGHTS: &str = "resetkeys resetchannels -@all +auth +ping +psync +replconf";
 /// The commands that are taken from applications: each can undo a fence, or make a client a replica that
@@ -211,7 +213,8 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
         lines.add("# or set password_file in node.toml, and these lines come complete.");
     }
     let control = &secrets.username;
-    let rights = format!("user {control} on {} {CONTROL_RIGHTS}", hashes_or(control, &str::to_owned));
+    let (hashes, for_gates) = (hashes_or(control, &str::to_owned), GATE_RIGHTS.join(" "));
+    let rights = format!("user {control} on {hashes} {CONTROL_RIGHTS} {for_gates}");
     lines.line("Primacy itself: probes and actions.", &rights);
     for member in &spec.members {
         let user = replication_user(&member.name);

@@ -28,6 +28,7 @@ mod probe;
 mod reply;
 mod resources;
 mod sentinels;
+mod server;
 mod stale_replicas;
 mod stray_writers;
 mod trial;
@@ -43,6 +44,7 @@ pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::Writes;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
+pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
 pub use witness::{
     Read, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

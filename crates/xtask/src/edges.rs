@@ -29,6 +29,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("gate", &["core", "runtime", "resp"]),
     ("kafka", &["core", "runtime"]),
     ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
+    ("redis-gate", &["core", "runtime", "resp", "gate", "redis"]),
     ("sentinel", &["core", "runtime", "resp"]),
     ("config", &["core", "runtime", "tls", "redis", "kafka"]),
     (
@@ -45,6 +46,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "gate",
             "kafka",
             "kafka-gate",
+            "redis-gate",
             "sentinel",
         ],
     ),
@@ -61,7 +63,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
     (
         "fuzz",
-        &["core", "runtime", "wire", "storage", "resp", "redis", "sentinel", "kafka", "kafka-gate", "config"],
+        &["core", "runtime", "wire", "storage", "resp", "redis", "sentinel", "kafka", "kafka-gate", "redis-gate", "config"],
     ),
     ("xtask", &[]),
 ];

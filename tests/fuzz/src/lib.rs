@@ -9,6 +9,7 @@ mod kafka;
 mod messages;
 mod records;
 mod redis;
+mod redis_gate;
 mod resp;
 mod sentinel;
 
@@ -17,5 +18,6 @@ pub use kafka::{kafka_batch, kafka_gate};
 pub use messages::messages;
 pub use records::records;
 pub use redis::redis;
+pub use redis_gate::redis_gate;
 pub use resp::resp;
 pub use sentinel::sentinel;

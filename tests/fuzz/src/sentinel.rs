@@ -9,6 +9,10 @@ use primacy_sentinel::{Cluster, Events, Login, Nodes, SwitchoverRefusal};
 struct Empty;
 
 impl Cluster for Empty {
+    fn is_confirmed(&self, _: &primacy_core::GroupName) -> bool {
+        false
+    }
+
     fn doubt(&self) -> Option<String> {
         None
     }

@@ -7,7 +7,9 @@ mod kafka_inputs;
 
 use primacy_config::GroupsFile;
 use primacy_core::{Command, State, WallTime};
-use primacy_fuzz::{configuration, kafka_batch, kafka_gate, messages, records, redis, resp, sentinel};
+use primacy_fuzz::{
+    configuration, kafka_batch, kafka_gate, messages, records, redis, redis_gate, resp, sentinel,
+};
 use primacy_wire::{encode_command, encode_state};
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -87,6 +89,13 @@ proptest! {
     }
 
     #[test]
+    fn damaged_requests_pass_a_gate_to_redis_the_same_in_any_reads(damage in damage()) {
+        let valid = b"*4\r\n$5\r\nHELLO\r\n$1\r\n3\r\n$7\r\nSETNAME\r\n$1\r\na\r\nSUBSCRIBE a b\r\n\r\nMULTI\n\
+                      *3\r\n$5\r\nBLPOP\r\n$1\r\na\r\n$3\r\n1.5\r\nXREAD BLOCK 5 STREAMS a $\r\nCLIENT TRACKING ON\r\n";
+        redis_gate(&damaged(&valid.repeat(2), damage));
+    }
+
+    #[test]
     fn damaged_requests_of_sentinel_clients_cause_no_panic(damage in damage()) {
         let valid = b"*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\nAUTH a bcde\r\n*2\r\n$8\r\nSENTINEL\r\n$7\r\nMASTERS\r\nINFO all\r\n\
                       PSUBSCRIBE [-+]s*\r\nSENTINEL CONFIG GET *\r\nCOMMAND INFO a\r\nPUNSUBSCRIBE\r\n";
@@ -116,6 +125,7 @@ proptest! {
         messages(&bytes);
         records(&bytes);
         resp(&bytes);
+        redis_gate(&bytes);
         configuration(&String::from_utf8_lossy(&bytes));
     }
 }

@@ -35,6 +35,8 @@ mod read_tail;
 mod settings;
 mod tune;
 
+pub(crate) use settings::PROBE_KEY;
+
 pub use read_tail::MemberReach;
 
 use crate::link::{AskError, DialError, Link, Session};
@@ -42,7 +44,6 @@ use crate::{Links, reply};
 use primacy_core::{Action, ActionKind, Address, MemberName, Moment, Outcome, Promotion, PromotionResult};
 use primacy_runtime::now;
 use redis::{Pipeline, Value};
-pub(crate) use settings::PROBE_KEY;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;

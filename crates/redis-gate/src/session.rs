@@ -1,0 +1,319 @@
+//! The record of a session: what a client has set at its server, and how to set that at another one.
+
+use crate::commands::{Channels, Class, Kind, Setting, Verb};
+use crate::reply::Outcome;
+use crate::request::{Origin, Part, Request, words};
+use bytes::Bytes;
+use primacy_resp::command;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use zeroize::Zeroizing;
+
+/// A longer transaction cannot move.
+const TRANSACTION_BYTES_MAX: usize = 8 << 20;
+/// A session with more calls of `CLIENT TRACKING ON` cannot move.
+const TRACKING_MAX: usize = 64;
+/// Its subscriber gets the invalidations of other connections, which name it by its id at one server.
+const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+const SUBSCRIBE: [(Channels, &str); 3] =
+    [(Channels::Names, "SUBSCRIBE"), (Channels::Patterns, "PSUBSCRIBE"), (Channels::Shards, "SSUBSCRIBE")];
+
+#[derive(Clone, Default)]
+pub(crate) struct Session {
+    /// Rises with each change of the [`Greeting`].
+    pub(crate) version: u64,
+    pub(crate) is_resp3: bool,
+    pub(crate) has_quit: bool,
+    /// `AUTH` with its arguments.
+    login: Zeroizing<Vec<u8>>,
+    settings: BTreeMap<Setting, Vec<u8>>,
+    tracking: Vec<Bytes>,
+    subscriptions: [BTreeSet<Vec<u8>>; 3],
+    watch: Watch,
+    /// `CLIENT CACHING`, while it applies to the next command.
+    caching: Option<Bytes>,
+    transaction: Option<Transaction>,
+    /// Whether the record lacks something.
+    is_incomplete: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Watch {
+    #[default]
+    None,
+    Open,
+    /// It was sent on a connection that has ended.
+    Lost,
+}
+
+#[derive(Clone)]
+struct Transaction {
+    requests: Vec<Request>,
+    bytes: usize,
+    kind: Kind,
+}
+
+/// The commands that a new connection begins with.
+pub(crate) struct Greeting {
+    pub(crate) bytes: Zeroizing<Vec<u8>>,
+    /// The first ones must succeed. A server of another version may refuse the rest.
+    pub(crate) required: usize,
+    pub(crate) commands: usize,
+}
+
+/// The state of a session if the requests that were sent succeed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Outlook {
+    /// The greatest kind in the open transaction.
+    pub(crate) transaction: Option<Kind>,
+    pub(crate) watch: Watch,
+    pub(crate) is_subscribed: bool,
+    pub(crate) is_tracking: bool,
+    pub(crate) is_caching: bool,
+    is_resp3: bool,
+    is_incomplete: bool,
+}
+
+impl Outlook {
+    pub(crate) fn note(&mut self, class: Class) {
+        self.is_caching = class.verb == Some(Verb::Caching);
+        self.is_resp3 &= !matches!(class.verb, Some(Verb::Hello | Verb::Reset));
+        match (class.verb, &mut self.transaction) {
+            (Some(Verb::Reset), _) | (Some(Verb::Exec | Verb::Discard), Some(_)) => {
+                (self.transaction, self.watch) = (None, Watch::None);
+            }
+            (_, Some(kind)) => *kind = class.kind.max(*kind),
+            (Some(Verb::Multi), None) => self.transaction = Some(Kind::Query),
+            (Some(Verb::Watch), None) if self.watch == Watch::None => self.watch = Watch::Open,
+            (Some(Verb::Unwatch), None) => self.watch = Watch::None,
+            (Some(Verb::Subscribe(_)), None) => self.is_subscribed = true,
+            (Some(Verb::Tracking), None) => self.is_tracking = true,
+            (_, None) => {}
+        }
+    }
+
+    /// Whether a command of the gate would change nothing here.
+    pub(crate) fn allows_probe(self) -> bool {
+        self.transaction.is_none() && (self.is_resp3 || !self.is_subscribed) && !self.is_caching
+    }
+
+    /// Whether the session has state that only the primary knows.
+    pub(crate) fn needs_primary(self) -> bool {
+        !self.allows_probe()
+            || self.is_subscribed
+            || self.is_tracking
+            || self.is_incomplete
+            || self.watch != Watch::None
+    }
+
+    /// Whether the gate can still pair requests and replies after this one.
+    pub(crate) fn can_follow(self, class: Class) -> bool {
+        let changes_replies =
+            matches!(class.verb, Some(Verb::Auth | Verb::Hello | Verb::Subscribe(_) | Verb::Unsubscribe(_)));
+        // Redis 7.0 puts a message to the client itself in the middle of the reply to `EXEC`.
+        let hears_itself = class.kind == Kind::Publish && self.is_subscribed;
+        class.kind != Kind::Raw && !(self.transaction.is_some() && (changes_replies || hears_itself))
+    }
+}
+
+impl Session {
+    /// Takes in how a request of the client has ended.
+    pub(crate) fn apply(&mut self, request: &Request, outcome: Outcome) {
+        let verb = request.class.verb;
+        match (verb, outcome, &mut self.transaction) {
+            (_, Outcome::Queued, Some(open))
+            | (Some(Verb::Multi | Verb::Watch), Outcome::Failed, Some(open)) => {
+                self.is_incomplete |= !open.push(request) && request.class.is_followed();
+            }
+            (Some(Verb::Exec), _, Some(_)) | (Some(Verb::Discard), Outcome::Done, Some(_)) => {
+                let ran =
+                    self.transaction.take().filter(|_| verb == Some(Verb::Exec) && outcome == Outcome::Done);
+                let changes = ran.iter().flat_map(|ran| &ran.requests);
+                changes
+                    .filter(|queued| queued.class.verb != Some(Verb::Multi))
+                    .for_each(|queued| self.change(queued));
+                (self.watch, self.caching) = (Watch::None, None);
+            }
+            // The error may not come again at the next server, and `EXEC` must fail there too.
+            (_, Outcome::Failed, Some(open)) => {
+                open.push(&Request::own(command(&["GET"]), Origin::Silent));
+            }
+            (_, Outcome::Failed, None) => self.caching = None,
+            (_, Outcome::Done | Outcome::Nil | Outcome::Queued, _) => self.change(request),
+        }
+    }
+
+    fn change(&mut self, request: &Request) {
+        if request.class.verb != Some(Verb::Multi) {
+            self.caching = None;
+        }
+        let Some(verb) = request.class.verb else { return };
+        let word_is =
+            |at, text: &[u8]| words(&request.bytes).nth(at).is_some_and(|w| w.eq_ignore_ascii_case(text));
+        match verb {
+            Verb::Auth => self.log_in(request.bytes.to_vec()),
+            Verb::Hello => self.hello(&request.bytes),
+            Verb::Set(setting) => self.set(setting, request.bytes.to_vec()),
+            Verb::SetInfo if word_is(2, b"lib-name") => self.set(Setting::Library, request.bytes.to_vec()),
+            Verb::SetInfo => self.set(Setting::LibraryVersion, request.bytes.to_vec()),
+            Verb::Tracking if word_is(2, b"off") => self.tracking.clear(),
+            Verb::Tracking if self.tracking.contains(&request.bytes) => {}
+            Verb::Tracking if self.tracking.len() == TRACKING_MAX => self.is_incomplete = true,
+            Verb::Tracking => self.tracking.push(Bytes::copy_from_slice(&request.bytes)),
+            Verb::Caching => self.caching = Some(request.bytes.clone()),
+            Verb::Subscribe(sort) => {
+                self.subscriptions[sort as usize].extend(words(&request.bytes).skip(1).map(<[u8]>::to_vec));
+            }
+            Verb::Unsubscribe(sort) if words(&request.bytes).nth(1).is_none() => {
+                self.subscriptions[sort as usize].clear();
+            }
+            Verb::Unsubscribe(sort) => {
+                for name in words(&request.bytes).skip(1) {
+                    self.subscriptions[sort as usize].remove(name);
+                }
+            }
+            Verb::Watch if self.watch == Watch::None => self.watch = Watch::Open,
+            Verb::Unwatch => self.watch = Watch::None,
+            Verb::Multi => {
+                self.transaction = Some(Transaction { requests: Vec::new(), bytes: 0, kind: Kind::Query })
+            }
+            Verb::Reset => *self = Session { version: self.version + 1, ..Session::default() },
+            Verb::Quit => self.has_quit = true,
+            Verb::Watch
+            | Verb::Exec
+            | Verb::Discard
+            | Verb::Wait
+            | Verb::Monitor
+            | Verb::Eval
+            | Verb::EvalSha
+            | Verb::ScriptLoad
+            | Verb::ScriptFlush => {}
+        }
+    }
+
+    fn hello(&mut self, request: &[u8]) {
+        let mut words = words(request).skip(1);
+        let Some(protocol) = words.next() else { return };
+        self.is_resp3 = protocol == b"3";
+        self.version += 1;
+        while let Some((option, first)) = words.next().zip(words.next()) {
+            if option.eq_ignore_ascii_case(b"auth") {
+                self.log_in(command(&[b"AUTH", first, words.next().unwrap_or_default()]));
+            } else {
+                self.set(Setting::Name, command(&[b"CLIENT", &b"SETNAME"[..], first]));
+            }
+        }
+    }
+
+    fn log_in(&mut self, command: Vec<u8>) {
+        self.login = Zeroizing::new(command);
+        self.version += 1;
+    }
+
+    fn set(&mut self, setting: Setting, command: Vec<u8>) {
+        if self.settings.get(&setting) != Some(&command) {
+            self.settings.insert(setting, command);
+            self.version += 1;
+        }
+    }
+
+    /// The number of frames that confirm a request.
+    pub(crate) fn confirmations(&self, request: &Request) -> usize {
+        match (request.class.verb, words(&request.bytes).skip(1).count()) {
+            (Some(Verb::Unsubscribe(sort)), 0) => self.subscriptions[sort as usize].len().max(1),
+            (_, names) => names.max(1),
+        }
+    }
+
+    pub(crate) fn outlook(&self) -> Outlook {
+        Outlook {
+            transaction: self.transaction.as_ref().map(|open| open.kind),
+            watch: self.watch,
+            is_subscribed: self.is_subscribed(),
+            is_tracking: !self.tracking.is_empty(),
+            is_caching: self.caching.is_some(),
+            is_resp3: self.is_resp3,
+            is_incomplete: self.is_incomplete,
+        }
+    }
+
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.subscriptions.iter().any(|names| !names.is_empty())
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// The memory of the open transaction.
+    pub(crate) fn weight_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |open| open.bytes.min(TRANSACTION_BYTES_MAX))
+    }
+
+    /// Whether it can be restored on another connection.
+    pub(crate) fn can_move(&self) -> bool {
+        let redirects = |on: &Bytes| words(on).any(|word| word.eq_ignore_ascii_case(b"redirect"));
+        !self.is_incomplete
+            && self.transaction.as_ref().is_none_or(|open| open.bytes <= TRANSACTION_BYTES_MAX)
+            && !self.tracking.iter().any(redirects)
+            && (self.is_resp3 || !self.subscriptions[Channels::Names as usize].contains(INVALIDATIONS))
+    }
+
+    /// Notes that its connection to the primary has ended. Returns the push that empties the client's cache.
+    pub(crate) fn leave(&mut self) -> &'static [u8] {
+        if self.watch == Watch::Open {
+            self.watch = Watch::Lost;
+        }
+        if self.is_resp3 && !self.tracking.is_empty() { b">2\r\n$10\r\ninvalidate\r\n_\r\n" } else { b"" }
+    }
+
+    pub(crate) fn greeting(&self) -> Greeting {
+        let hello = if self.is_resp3 { command(&["HELLO", "3"]) } else { Vec::new() };
+        let first = [&*self.login, &hello].into_iter().filter(|command| !command.is_empty());
+        let commands: Vec<&[u8]> = first.chain(self.settings.values()).map(Vec::as_slice).collect();
+        let optional = self.settings.range(Setting::Name..).count();
+        let bytes = Zeroizing::new(commands.concat());
+        Greeting { bytes, required: commands.len() - optional, commands: commands.len() }
+    }
+
+    /// The requests that follow the greeting at the primary. A standby would pass on the wrong messages, and refuse the
+    /// writes of a transaction.
+    pub(crate) fn restoration(&self) -> VecDeque<Request> {
+        let restore = |bytes: Bytes, verb| {
+            Request::new(
+                bytes,
+                Class { verb: Some(verb), ..Class::of(Kind::Session) },
+                Part::Whole,
+                Origin::Restore,
+            )
+        };
+        let mut requests: VecDeque<_> =
+            self.tracking.iter().map(|on| restore(on.clone(), Verb::Tracking)).collect();
+        for (sort, name) in SUBSCRIBE {
+            let names = self.subscriptions[sort as usize].iter().map(Vec::as_slice);
+            let words: Vec<&[u8]> = [name.as_bytes()].into_iter().chain(names).collect();
+            requests
+                .extend((words.len() > 1).then(|| restore(command(&words).into(), Verb::Subscribe(sort))));
+        }
+        requests.extend(self.caching.clone().map(|caching| restore(caching, Verb::Caching)));
+        if let Some(open) = &self.transaction {
+            requests.push_back(restore(command(&["MULTI"]).into(), Verb::Multi));
+            requests.extend(
+                open.requests.iter().map(|queued| Request::own(queued.bytes.clone(), Origin::Silent)),
+            );
+        }
+        requests
+    }
+}
+
+impl Transaction {
+    /// Returns whether it had room to keep the request.
+    fn push(&mut self, request: &Request) -> bool {
+        self.kind = self.kind.max(request.class.kind);
+        let bytes =
+            if request.part == Part::Whole { request.bytes.len() + size_of::<Request>() } else { usize::MAX };
+        self.bytes = self.bytes.saturating_add(bytes);
+        let has_room = self.bytes <= TRANSACTION_BYTES_MAX;
+        self.requests.extend(has_room.then(|| request.clone()));
+        has_room
+    }
+}

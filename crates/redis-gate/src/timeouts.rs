@@ -1,0 +1,91 @@
+//! The timeouts of blocking commands. A command that is sent again keeps the rest of its timeout.
+
+use crate::request::words;
+use std::time::Duration;
+
+/// Where a command has its timeout.
+#[derive(Clone, Copy)]
+pub(crate) enum Place {
+    FirstInSeconds,
+    LastInSeconds,
+    LastInMilliseconds,
+    /// In milliseconds, behind the option `BLOCK`. Options begin at this word.
+    BehindBlock(usize),
+}
+
+pub(crate) const COMMANDS: [(&str, Place); 12] = [
+    ("blpop", Place::LastInSeconds),
+    ("brpop", Place::LastInSeconds),
+    ("brpoplpush", Place::LastInSeconds),
+    ("blmove", Place::LastInSeconds),
+    ("bzpopmin", Place::LastInSeconds),
+    ("bzpopmax", Place::LastInSeconds),
+    ("blmpop", Place::FirstInSeconds),
+    ("bzmpop", Place::FirstInSeconds),
+    ("wait", Place::LastInMilliseconds),
+    ("waitaof", Place::LastInMilliseconds),
+    ("xread", Place::BehindBlock(1)),
+    ("xreadgroup", Place::BehindBlock(4)),
+];
+
+/// Redis rounds a shorter timeout in seconds down to 0, which means for ever.
+const REST_LEAST_MS: f64 = 2.0;
+
+/// Whether the command blocks only with the option `BLOCK`, and does not have it.
+pub(crate) fn lacks_block_option(request: &[u8]) -> bool {
+    matches!(place(request), Some(Place::BehindBlock(first)) if behind_block(request, first).is_none())
+}
+
+/// The request with what is left of its timeout after `waited`; none if it has no timeout.
+pub(crate) fn shortened(request: &[u8], waited: Duration) -> Option<Vec<u8>> {
+    let mut words: Vec<&[u8]> = words(request).collect();
+    let (at, unit_ms) = match place(request)? {
+        Place::FirstInSeconds => (1, 1e3),
+        Place::LastInSeconds => (words.len() - 1, 1e3),
+        Place::LastInMilliseconds => (words.len() - 1, 1.0),
+        Place::BehindBlock(first) => (behind_block(request, first)?, 1.0),
+    };
+    let timeout: f64 = str::from_utf8(words.get(at)?).ok()?.parse().ok().filter(|timeout| *timeout > 0.0)?;
+    let rest_ms = (timeout * unit_ms - waited.as_secs_f64() * 1e3).ceil().max(REST_LEAST_MS);
+    let rest = (rest_ms / unit_ms).to_string();
+    words[at] = rest.as_bytes();
+    Some(primacy_resp::command(&words))
+}
+
+fn place(request: &[u8]) -> Option<Place> {
+    let command = words(request).next()?;
+    COMMANDS.iter().find(|(name, _)| command.eq_ignore_ascii_case(name.as_bytes())).map(|(_, place)| *place)
+}
+
+fn behind_block(request: &[u8], first: usize) -> Option<usize> {
+    let mut options = words(request).skip(first).take_while(|word| !word.eq_ignore_ascii_case(b"streams"));
+    options.position(|word| word.eq_ignore_ascii_case(b"block")).map(|at| first + at + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_keeps_the_rest_of_its_timeout() {
+        let encode = |text: &str| primacy_resp::command(&text.split(' ').collect::<Vec<_>>());
+        for (request, rest) in [
+            ("BLPOP a b 5", Some("BLPOP a b 3.5")),
+            ("blmpop 1 1 a LEFT", Some("blmpop 0.002 1 a LEFT")),
+            (
+                "XREADGROUP GROUP block c BLOCK 2000 STREAMS a >",
+                Some("XREADGROUP GROUP block c BLOCK 500 STREAMS a >"),
+            ),
+            ("WAIT 1 1600", Some("WAIT 1 100")),
+            ("BLPOP a 0", None),
+            ("BLPOP a soon", None),
+            ("XREAD BLOCK", None),
+        ] {
+            assert_eq!(
+                shortened(&encode(request), Duration::from_millis(1_500)),
+                rest.map(encode),
+                "{request}"
+            );
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The gate that reads commands, before real servers. The tests take the steps of the leader.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod client;
+mod failover;
+mod held;
+mod memory;
+mod reads;
+mod same_bytes;
+mod scene;
+mod switchover;

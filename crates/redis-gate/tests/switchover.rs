@@ -1,0 +1,198 @@
+//! A switchover shows in no reply.
+
+use crate::client::{CLOSED, eventually};
+use crate::scene::{ASYNC, FAR, NEAR, SESSION, Scene, ask};
+use primacy_redis_gate::Stage;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant};
+
+const INCREMENT: &str = "return~redis.call('INCR',KEYS[1])";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_keeps_its_login_settings_transaction_and_scripts() {
+    for setup in [NEAR, FAR, ASYNC, SESSION] {
+        let mut scene = Scene::start(setup).await;
+        let (mut client, mut spoiled, mut watching) =
+            (scene.client().await, scene.client().await, scene.client().await);
+        let hash = scene.client().await.ask(&format!("SCRIPT LOAD {INCREMENT}")).await;
+        assert_eq!(
+            client.ask("HELLO 3 AUTH app secret SETNAME till; SELECT 3; MULTI; INCR a").await,
+            "(map); OK; OK; QUEUED"
+        );
+        assert_eq!(spoiled.ask("MULTI; INCR b; NONSENSE").await, "OK; QUEUED; -ERR");
+        assert_eq!(watching.ask("WATCH c; GET c").await, "OK; nil");
+        for _ in 0..2 {
+            ask(&scene.standby, "SCRIPT FLUSH").await;
+            scene.switch_over().await;
+        }
+        assert_eq!(
+            client.ask(&format!("EVALSHA {hash} 1 a; EXEC; ACL WHOAMI; CLIENT GETNAME")).await,
+            "QUEUED; [1 2]; app; till"
+        );
+        assert_eq!(client.ask("CONFIG GET port").await, "(map)");
+        assert_eq!(ask(&scene.primary, "SELECT 3; GET a").await, "OK; 2");
+        assert_eq!(spoiled.ask("EXEC; GET b").await, "-EXECABORT; nil");
+        assert_eq!(
+            watching.ask("MULTI; INCR c; EXEC; WATCH c; MULTI; INCR c; EXEC").await,
+            "OK; QUEUED; nil; OK; OK; QUEUED; [1]"
+        );
+        assert_eq!(scene.gate.stats().cut_total, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_meet_the_fence_run_once_and_in_order() {
+    let script = format!("EVAL {INCREMENT} 1");
+    let pipelines = [
+        ("INCR a; GET a; NONSENSE; INCR a".to_owned(), "1; 1; -ERR; 2"),
+        ("MULTI; INCR b; INCR b; EXEC; GET b".to_owned(), "OK; QUEUED; QUEUED; [1 2]; 2"),
+        (format!("{script} c; GET c"), "1; 1"),
+        ("INCR d; EVAL return~redis.call('GET',KEYS[1]) 1 d".to_owned(), "1; 1"),
+        (format!("MULTI; {script} e; EXEC"), "OK; QUEUED; [1]"),
+        ("PUBLISH news 1".to_owned(), "1"),
+        ("AUTH limited secret; PUBLISH news 1".to_owned(), "OK; 1"),
+        ("INCR f; SELECT 1; INCR f; PUBLISH other 1".to_owned(), "1; OK; 1; 0"),
+    ];
+    for setup in [NEAR, FAR, ASYNC, SESSION] {
+        let mut scene = Scene::start(setup).await;
+        let mut subscriber = scene.client().await;
+        assert_eq!(subscriber.ask("SUBSCRIBE news").await, "[subscribe news 1]");
+        scene.fence().await;
+        let mut clients = Vec::new();
+        for (commands, _) in &pipelines {
+            clients.push(scene.client().await);
+            clients.last_mut().unwrap().send(commands).await;
+        }
+        scene.wait_blocked(6).await;
+        scene.finish_switchover().await;
+        for (client, (commands, replies)) in clients.iter_mut().zip(&pipelines) {
+            assert_eq!(client.replies(commands.split("; ").count()).await, *replies, "{commands}");
+        }
+        assert_eq!(subscriber.replies(2).await, "[message news 1]; [message news 1]");
+        assert!(subscriber.is_silent().await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gate_that_hears_of_the_switchover_last_shows_no_old_data_and_no_error() {
+    for setup in [NEAR, FAR] {
+        let mut scene = Scene::start(setup).await;
+        scene.fence().await;
+        scene.promote(true).await;
+        scene.demote().await;
+        scene.lift().await;
+        ask(&scene.standby, "REPLICAOF 127.0.0.1 1").await;
+        ask(&scene.primary, "SET a 1").await;
+        let (mut reader, mut script, mut writer) =
+            (scene.client().await, scene.client().await, scene.client().await);
+        reader.send("GET a").await;
+        script.send("EVAL return~redis.call('GET','a') 0").await;
+        writer.send("INCR b").await;
+        assert!(reader.is_silent().await && script.is_silent().await && writer.is_silent().await);
+        scene.lead(Stage::Open(None));
+        assert_eq!([reader.reply().await, script.reply().await, writer.reply().await], ["1", "1", "1"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_without_a_lease_does_not_pass_because_the_next_primary_has_its_offset() {
+    for setup in [NEAR, FAR] {
+        let mut scene = Scene::start(setup).await;
+        let mut reader = scene.client().await;
+        scene.tracker.is_leased.store(false, SeqCst);
+        scene.fence().await;
+        scene.promote(true).await;
+        scene.lift().await;
+        ask(&scene.primary, "SET a 1").await;
+        reader.send("GET a").await;
+        assert!(reader.is_silent().await);
+        scene.lead(Stage::Open(None));
+        assert_eq!(reader.reply().await, "1");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_shows_in_no_reply_and_a_lasting_refusal_does() {
+    let scene = Scene::start(FAR).await;
+    let (mut client, mut watching) = (scene.client().await, scene.client().await);
+    watching.ask("WATCH b").await;
+    scene.fence().await;
+    client.send("INCR a; GET a").await;
+    assert!(client.is_silent().await);
+    scene.announce(true);
+    scene.open().await;
+    assert_eq!(client.replies(2).await, "1; 1");
+    assert_eq!(watching.ask("MULTI; INCR b; EXEC").await, "OK; QUEUED; [1]");
+    scene.fence().await;
+    assert_eq!(client.ask("INCR a; GET a").await, "-NOREPLICAS; 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscribers_get_each_message_once_and_caches_are_emptied() {
+    let mut scene = Scene::start(NEAR).await;
+    let (mut old, mut new, mut publisher) =
+        (scene.client().await, scene.client().await, scene.client().await);
+    old.ask("SUBSCRIBE gone news; PSUBSCRIBE n*; UNSUBSCRIBE gone").await;
+    old.reply().await;
+    new.ask("HELLO 3; SUBSCRIBE news; CLIENT TRACKING ON").await;
+    for round in 0..3 {
+        assert_eq!(publisher.ask(&format!("PUBLISH news {round}; PUBLISH gone 1")).await, "3; 0");
+        scene.switch_over().await;
+        assert_eq!(old.replies(2).await, format!("[message news {round}]; [pmessage n* news {round}]"));
+        assert_eq!(new.replies(2).await, format!("[message news {round}]; [invalidate nil]"));
+    }
+    assert_eq!(new.ask("GET a").await, "nil");
+    publisher.ask("SET a 1").await;
+    assert_eq!(new.reply().await, "[invalidate [a]]");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_command_goes_on_with_the_rest_of_its_timeout() {
+    let mut scene = Scene::start(FAR).await;
+    let (mut waiting, mut limited, mut reading) =
+        (scene.client().await, scene.client().await, scene.client().await);
+    waiting.send("BLPOP list 0; INCR a").await;
+    reading.send("XREAD BLOCK 0 STREAMS log 0").await;
+    let began = Instant::now();
+    limited.send("BLPOP other 4").await;
+    scene.wait_blocked(3).await;
+    eventually("half of the timeout", async || began.elapsed() > Duration::from_secs(2)).await;
+    scene.switch_over().await;
+    ask(&scene.primary, "RPUSH list x; XADD log 1-1 a b").await;
+    assert_eq!(waiting.replies(2).await, "[list x]; 1");
+    assert_eq!(reading.reply().await, "[[log [[1-1 [a b]]]]]");
+    assert_eq!(limited.reply().await, "nil");
+    assert!(
+        (Duration::from_secs(4)..Duration::from_secs(6)).contains(&began.elapsed()),
+        "{:?}",
+        began.elapsed()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_counts_the_writes_that_went_to_the_old_primary() {
+    let mut scene = Scene::start(NEAR).await;
+    let mut client = scene.client().await;
+    client.ask("SET a 1").await;
+    scene.switch_over().await;
+    scene.drain().await;
+    scene.standby.freeze().unwrap();
+    assert_eq!(client.ask("WAIT 1 50").await, "0");
+    scene.standby.thaw().unwrap();
+    assert_eq!(client.ask("WAIT 1 0").await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_cannot_move_is_closed() {
+    let mut scene = Scene::start(NEAR).await;
+    let mut clients = Vec::new();
+    ask(&scene.standby, "ACL DELUSER limited").await;
+    for commands in ["MONITOR", "CLIENT REPLY ON", "SUBSCRIBE __redis__:invalidate", "AUTH limited secret"] {
+        clients.push(scene.client().await);
+        assert!(!clients.last_mut().unwrap().ask(commands).await.starts_with('-'), "{commands}");
+    }
+    scene.switch_over().await;
+    for mut client in clients {
+        while client.reply().await != CLOSED {}
+    }
+}

@@ -1,0 +1,163 @@
+//! What gates ask a member: where its data stands, whether it accepts writes, and which commands it has.
+
+use crate::actions::PROBE_KEY;
+use crate::conf::GATE_RIGHTS;
+use crate::info::{self, Replication};
+use crate::link::{Link, Session, log_in};
+use crate::{Links, reply};
+use parking_lot::Mutex;
+use primacy_core::view::MemberRole;
+use primacy_core::{Address, GroupName, MemberName};
+use primacy_runtime::now;
+use redis::{Pipeline, Value};
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The time for a connection, and for a short answer.
+const WITHIN: Duration = Duration::from_secs(1);
+/// The time for the table of commands, or for a gate's scripts.
+const LONG_WITHIN: Duration = Duration::from_secs(5);
+const NAME: &str = "primacy-gate";
+
+/// One member. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Server {
+    link: Arc<Link>,
+    /// The run id, and the connection over which it came.
+    process: Arc<Mutex<(Weak<Session>, Arc<str>)>>,
+}
+
+/// Where the data of a member stands.
+#[derive(Clone, Debug)]
+pub struct ServerPosition {
+    /// Its role, with its source.
+    pub role: MemberRole,
+    /// The id of the history that it holds.
+    pub replid: String,
+    /// The id of the history that this one continues.
+    pub previous_replid: Option<String>,
+    /// How far it has applied that history.
+    pub applied_bytes: u64,
+    /// Whether it takes a full copy.
+    pub is_syncing: bool,
+    /// The process that answered.
+    pub run_id: Arc<str>,
+}
+
+/// A command of a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommandInfo {
+    /// In lower case. A subcommand is `object|freq`.
+    pub name: String,
+    /// Whether it has the flag `readonly`.
+    pub is_read_only: bool,
+    /// Whether it has the flag `blocking`.
+    pub may_block: bool,
+}
+
+impl Server {
+    /// Short questions use the member's control connection.
+    pub fn new(links: &Links, group: &GroupName, member: &MemberName, address: &Address) -> Server {
+        Server { link: links.link(group, member, address), process: Arc::default() }
+    }
+
+    /// The member's address.
+    pub fn address(&self) -> &Address {
+        self.link.address()
+    }
+
+    /// Its position at some moment after this call. Fails after two seconds at most.
+    pub async fn position(&self) -> io::Result<ServerPosition> {
+        let session = self.link.session(WITHIN).await.map_err(failed)?;
+        let (connection, mut run_id) = self.process.lock().clone();
+        let is_known = std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session));
+        let mut question = redis::pipe();
+        if !is_known {
+            question.cmd("INFO").arg("server");
+        }
+        question.cmd("INFO").arg("replication");
+        let mut answers = session.ask_until(&question, now().after(WITHIN)).await.map_err(failed)?;
+        let answer = answers.pop().unwrap_or(Value::Nil);
+        if let Some(server) = answers.pop() {
+            run_id =
+                info::Server::parse(reply::text(&server).ok_or_else(|| unexpected(&server))?).run_id.into();
+            *self.process.lock() = (Arc::downgrade(&session), run_id.clone());
+        }
+        let found = reply::text(&answer).and_then(Replication::parse).ok_or_else(|| unexpected(&answer))?;
+        Ok(ServerPosition {
+            role: found.role,
+            replid: found.replid,
+            previous_replid: found.replid2,
+            applied_bytes: found.applied_bytes,
+            is_syncing: found.syncing,
+            run_id,
+        })
+    }
+
+    /// Whether it refuses a write because it is fenced, or lacks replicas.
+    pub async fn is_fenced(&self) -> io::Result<bool> {
+        let (session, mut write) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
+        write.cmd("DEL").arg(PROBE_KEY);
+        let answers = session.ask_until(&write, now().after(WITHIN)).await.map_err(failed)?;
+        Ok(answers.iter().filter_map(reply::refusal).any(|no| matches!(&*no.code, "NOREPLICAS" | "READONLY")))
+    }
+
+    /// Its commands and subcommands, those of modules included.
+    pub async fn commands(&self) -> io::Result<Vec<CommandInfo>> {
+        let answer = self.ask_apart(redis::pipe().cmd("COMMAND")).await?.pop().unwrap_or(Value::Nil);
+        let commands = reply::items(&answer).ok_or_else(|| unexpected(&answer))?;
+        let subcommands = commands.iter().filter_map(|command| reply::items(reply::items(command)?.get(9)?));
+        Ok(commands.iter().chain(subcommands.flatten()).filter_map(command_info).collect())
+    }
+
+    /// Loads scripts, so that `EVALSHA` finds them.
+    pub async fn load_scripts(&self, bodies: &[impl AsRef<[u8]>]) -> io::Result<()> {
+        let mut loads = redis::pipe();
+        for body in bodies {
+            loads.cmd("SCRIPT").arg("LOAD").arg(body.as_ref());
+        }
+        let answers = self.ask_apart(&loads).await?;
+        answers
+            .iter()
+            .find(|answer| reply::refusal(answer).is_some())
+            .map_or(Ok(()), |no| Err(unexpected(no)))
+    }
+
+    /// Asks over a connection of its own, so that no probe or promotion waits behind a long message. A control user
+    /// that lacks the rights of gates gets them.
+    async fn ask_apart(&self, commands: &Pipeline) -> io::Result<Vec<Value>> {
+        let (access, deadline) = (self.link.access(), now().after(LONG_WITHIN));
+        let session = log_in(self.address(), &access, NAME, WITHIN).await.map_err(failed)?;
+        let answers = session.ask_until(commands, deadline).await.map_err(failed)?;
+        let lacks_right = answers.iter().filter_map(reply::refusal).any(|refused| refused.code == "NOPERM");
+        let Some(user) = access.own_user().filter(|_| lacks_right) else { return Ok(answers) };
+        let mut grant = redis::pipe();
+        grant.cmd("ACL").arg("SETUSER").arg(user).arg(&GATE_RIGHTS);
+        session.ask_until(&grant, deadline).await.map_err(failed)?;
+        session.ask_until(commands, deadline).await.map_err(failed)
+    }
+}
+
+fn command_info(command: &Value) -> Option<CommandInfo> {
+    let [name, _arity, flags, ..] = reply::items(command)? else { return None };
+    let flags = reply::items(flags)?;
+    let has = |wanted| flags.iter().any(|flag| reply::text(flag) == Some(wanted));
+    let name = reply::text(name)?.to_ascii_lowercase();
+    Some(CommandInfo { name, is_read_only: has("readonly"), may_block: has("blocking") })
+}
+
+fn unexpected(answer: &Value) -> io::Error {
+    failed(reply::refusal(answer).map_or_else(|| "the answer has another form".to_owned(), |no| no.line))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
+fn failed(why: impl ToString) -> io::Error {
+    io::Error::other(why.to_string())
+}
+
+/// The offset in a primary's answer to `ROLE`; none in any other reply.
+pub fn offset_in_role(reply: &[u8]) -> Option<u64> {
+    let digits = reply.strip_prefix(b"*3\r\n$6\r\nmaster\r\n:")?.split(|byte| *byte == b'\r').next()?;
+    info::offset(str::from_utf8(digits).ok()?)
+}
