@@ -117,6 +117,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         set_aside: 0,
         record,
     };
+    lag_standby(&world, &act_run.record).await?;
     // The transition that set the group up must not count as a loss.
     act_run.run_checks(&world, &clients, &[]).await?;
     while act_run.violations.is_empty() && Instant::now() < options.until {
@@ -160,6 +161,17 @@ async fn warm_up(clients: &Clients, record: &Record) -> Result<()> {
         .await?;
     }
     converges::gates_serve(record, Duration::from_mins(1)).await
+}
+
+/// A standby normally has a write before the clients beside it have the reply, and few faults change that. So
+/// each act begins with a standby that falls behind by more than `stale_max`.
+async fn lag_standby(world: &World, record: &Record) -> Result<()> {
+    let primary = world.d.primary().await?.member;
+    let site = (0..SITES.len()).rfind(|site| Some(World::member(*site)) != primary).context("no standby")?;
+    let mark = record.begin("lagging standby", Some(site), "redis: applies nothing");
+    levels::hold_back(world.d.group.member(&World::member(site))?.address(), STALE_MAX * 3 / 2).await?;
+    record.end(mark);
+    Ok(())
 }
 
 /// An act in progress.

@@ -18,13 +18,13 @@ use crate::history::{self, Access, Entry, GateId, KEY, Level, Operation, Reply};
 use crate::record::Record;
 use crate::world::{AddressBook, World};
 
-/// The share of writes, for each client of a gate. The second client seldom waits for a write of its own, so
-/// it reads on while the group has no primary.
-const WRITE_SHARES: [f64; 2] = [0.4, 0.02];
+/// The share of writes, for each client of a gate. The last client never waits for a write of its own, so it
+/// reads on while its gate cannot reach a primary.
+const WRITE_SHARES: [f64; 3] = [0.4, 0.2, 0.0];
 /// The number of clients.
 pub(crate) const CLIENTS: usize = SITES.len() * Level::ALL.len() * WRITE_SHARES.len();
 const PIPELINE_MAX: usize = 5;
-const PAUSE_MS_MAX: u64 = 120;
+const PAUSE_MS_MAX: u64 = 180;
 const RETRY: Duration = Duration::from_millis(100);
 /// Longer than a gate lets a request wait for a primary, and longer than any fault.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -40,6 +40,16 @@ pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
             }
         }
     }
+}
+
+/// Has a standby apply nothing for a time, and returns afterwards. It answers reads, and its link stays up.
+pub(crate) async fn hold_back(standby: &str, time: Duration) -> Result<()> {
+    let mut connection = Connection::open(standby).await?;
+    connection.send(&history::encode(&["CLIENT", "PAUSE", &time.as_millis().to_string(), "WRITE"])).await?;
+    let reply = connection.receive().await?;
+    ensure!(reply == ["+OK"], "{standby} cannot be paused: {reply:?}");
+    sleep(time).await;
+    Ok(())
 }
 
 /// The numbers of the writes in the stream of a server, in order.

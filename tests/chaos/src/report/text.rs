@@ -89,6 +89,8 @@ fn describe_level(text: &mut String, act: &Act, level: Level) {
     let all = || act.recorded.history.iter().filter(|operation| operation.gate.level == level);
     let done =
         |access| all().filter(|operation| operation.access == access && operation.done().is_some()).count();
+    let waits = all().filter_map(|operation| Some(operation.reply.as_ref()?.0 - operation.sent));
+    let longest = waits.max().unwrap_or_default();
     let mut errors: BTreeMap<&str, u64> = BTreeMap::new();
     for operation in all() {
         if let Some((_, Reply::Error(error))) = &operation.reply {
@@ -97,7 +99,8 @@ fn describe_level(text: &mut String, act: &Act, level: Level) {
     }
     let _ = writeln!(
         text,
-        "  {level:11} {} writes, {} reads ({} or more by standbys), {} without a reply, errors {errors:?}",
+        "  {level:11} {} writes, {} reads ({} or more by standbys), {} without a reply, errors {errors:?}, \
+         longest wait {longest:.1?}",
         done(Access::Write),
         done(Access::Read),
         act.local_reads.count(level),
