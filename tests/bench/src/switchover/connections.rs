@@ -39,7 +39,7 @@ const PEER: &str = "Valkey Sentinel";
 struct Noticed {
     /// Replies that were errors.
     errors: u32,
-    /// Connections that ended, or did not answer.
+    /// Connections that ended.
     closed: u32,
     /// The longest time from the first attempt at a write to its acknowledgement.
     pause: Duration,
@@ -177,5 +177,8 @@ async fn client(
 }
 
 async fn connect(locate: &dyn Locate) -> Result<MultiplexedConnection> {
-    RedisAddress::new(locate.locate(None).await?.address).connect().await
+    let mut connection = RedisAddress::new(locate.locate(None).await?.address).connect().await?;
+    // A long wait is a pause, and must not count as a closed connection.
+    connection.set_response_timeout(SETTLE_DEADLINE);
+    Ok(connection)
 }
