@@ -107,8 +107,21 @@ fn read_common(section: &mut Section<'_>, kind: &str, failover: FailoverMode) ->
         rpo: section.optional("rpo", |v| rpo(v, kind)),
         after: section.optional("after", names).unwrap_or_default(),
         priority: section.optional("priority", |v| integer(v, 0, u64::from(u32::MAX))).unwrap_or(0) as u32,
+        failback_ms: section.optional("failback", failback).flatten(),
     };
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
+}
+
+fn failback(value: &Value) -> Result<Option<u64>, ValueError> {
+    if value.as_str() == Some("off") {
+        return Ok(None);
+    }
+    match duration(value, "\"10m\"")?.as_millis() as u64 {
+        ..1_000 => {
+            Err(ValueError::new("it is shorter than a second", "write a longer time, such as \"10m\""))
+        }
+        ms => Ok(Some(ms)),
+    }
 }
 
 fn rpo(value: &Value, kind: &str) -> Result<primacy_core::Rpo, ValueError> {

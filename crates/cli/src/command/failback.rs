@@ -6,7 +6,8 @@ use primacy_wire::v1;
 
 /// Moves a group back to its most preferred healthy member
 ///
-/// This is a switchover, with the same checks, to the member with the highest priority.
+/// This is a switchover, with the same checks, to the member with the highest priority. With
+/// failback = "10m" in groups.toml, a group returns by itself.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy failback features --dry-run

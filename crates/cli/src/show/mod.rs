@@ -9,6 +9,7 @@ pub(crate) mod access;
 pub(crate) mod adoption;
 pub(crate) mod apply;
 pub(crate) mod audit;
+pub(crate) mod away;
 pub(crate) mod cluster;
 pub(crate) mod event;
 pub(crate) mod export;

@@ -1,6 +1,7 @@
 //! The status of the nodes, the groups and their members.
 
 use super::Stamp;
+use super::away::AwayReport;
 use super::cluster::ClusterReport;
 use super::fence::FenceReport;
 use super::group::{GroupReport, REASON_WIDTH};
@@ -56,6 +57,8 @@ pub(crate) struct GroupStatusReport {
     pub(crate) blocked: Option<BlockedReport>,
     /// None while nothing is waited for.
     pub(crate) wait: Option<WaitReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) away: Option<AwayReport>,
     /// What else is worth knowing, such as weaker settings and missing sites.
     pub(crate) notes: Vec<String>,
     pub(crate) hooks: Vec<HookReport>,
@@ -113,6 +116,9 @@ impl StatusReport {
                 }
             }
             status.outlook.iter_mut().for_each(OutlookReport::rest);
+            if let Some(away) = &mut status.away {
+                away.returns_in_ms = away.returns_in_ms.map(|_| 0);
+            }
             if let Some(wait) = &mut status.wait {
                 (wait.for_ms, wait.left_ms) = (0, None);
             }
@@ -173,6 +179,7 @@ impl GroupStatusReport {
         [words]
             .into_iter()
             .chain(lost)
+            .chain(self.away.iter().map(|away| wrapped(&away.words(&self.group.group), REASON_WIDTH)))
             .chain(self.mirror_words())
             .chain(self.hooks.iter().filter_map(HookReport::notice))
             .chain(self.outlook.iter().flat_map(OutlookReport::notices))
@@ -329,6 +336,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
                 for_ms: wait.for_ms,
                 left_ms: wait.left_ms,
             }),
+            away: status.away.map(Into::into),
             notes: status.notes,
             hooks: HookReport::all(status.hooks),
             outlook: status.outlook.map(Into::into),
@@ -427,6 +435,7 @@ mod tests {
             members,
             fence,
             wait: None,
+            away: None,
             transition: None,
             paused: None,
             blocked: None,

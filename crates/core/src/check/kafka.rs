@@ -7,7 +7,7 @@ use super::endpoint::{failover_to, origin, switchover_to};
 use super::{CheckResults, Checklist, Refusal, Request};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
-use crate::view::{MirrorItem, MirrorMode, MirrorReport};
+use crate::view::{MirrorItem, MirrorReport};
 use crate::{Estimate, Loss, MemberName, MirrorEngine, Primary, Rejoin, StartTransition};
 
 /// The largest lag at the start of a switchover. The mirror must catch up while the gates are closed.
@@ -119,11 +119,7 @@ fn live_mirror<'a>(list: &mut Checklist, c: &Context<'a>, to: &MemberName) -> Op
         list.check("mirror", false, detail);
         return None;
     }
-    let is_live = |report: &MirrorReport| {
-        let is_fresh = report.sampled_at.is_some_and(|at| c.now.since(at) <= kafka::FRESH);
-        report.running && report.mode != MirrorMode::Connecting && is_fresh
-    };
-    let live = kafka::mirror(c.group, to, c.view).filter(|(_, report)| is_live(report));
+    let live = kafka::mirror(c.group, to, c.view).filter(|(_, report)| kafka::is_live(report, c.now));
     let detail = match live {
         Some((node, _)) => format!("n{node} mirrors to {to}"),
         None => format!("no node mirrors to {to} at the moment; `primacy status {name}` says why"),

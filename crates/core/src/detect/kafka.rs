@@ -2,7 +2,7 @@
 //! lack, and whether a mirror may still write.
 
 use super::{Health, Verdict, candidates, current, of_primary, verdict};
-use crate::view::{ConnectFailure, MirrorEnding, MirrorReport, Reach, View, of_group};
+use crate::view::{ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Reach, View, of_group};
 use crate::{
     Entrance, Epoch, Estimate, Finding, Group, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, Moment,
     NodeId, Primary, Transition,
@@ -26,6 +26,12 @@ const PROBED_EVERY: Duration = Duration::from_millis(200);
 /// The report of the node that runs the mirror into a standby. Without one, the report with the latest sample.
 pub fn mirror<'a>(group: &Group, member: &MemberName, view: &'a View) -> Option<(NodeId, &'a MirrorReport)> {
     reports(group, member, view).max_by_key(|(_, r)| (r.running, r.sampled_at, r.at))
+}
+
+/// Whether a mirror follows the active cluster.
+pub(crate) fn is_live(report: &MirrorReport, now: Moment) -> bool {
+    let is_fresh = report.sampled_at.is_some_and(|at| now.since(at) <= FRESH);
+    report.running && report.mode != MirrorMode::Connecting && is_fresh
 }
 
 /// Why no other cluster can be made active, with the remedy: the clients do not come through gates.

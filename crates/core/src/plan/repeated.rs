@@ -43,6 +43,8 @@ pub fn failover_pause(group: &Group, view: &View, now: Moment) -> Option<Failove
 
 fn in_a_row(group: &Group) -> u32 {
     let served = group.newest_first().filter(|t| t.phase == Phase::Settle);
+    // An automatic failback does not end the row: no person has looked at the cause.
+    let served = served.filter(|t| !(t.cause == Cause::Failback && t.is_by_rule()));
     let (mut count, mut next) = (0, None);
     for t in served {
         let is_close = next.is_none_or(|next: crate::WallTime| next.since(t.started_at) < ROW_ENDS_AFTER);

@@ -243,8 +243,9 @@ fn alert_transition(t: &Transition, draft: &mut Draft) {
     };
     let from = t.from.as_ref().map_or("", |from| from.as_str());
     let cost = || format!("{:.0} ms without writes, {}", t.outage_ms().unwrap_or(0.0), t.lost);
-    let summary =
-        format!("{from} to {} ({}): {}", t.to, t.cause.word(), t.failure.clone().unwrap_or_else(cost));
+    let cause =
+        if t.cause == Cause::Failback && t.is_by_rule() { "automatic failback" } else { t.cause.word() };
+    let summary = format!("{from} to {} ({cause}): {}", t.to, t.failure.clone().unwrap_or_else(cost));
     draft.alert(name, Some(&t.group), (severity, "event"), summary);
 }
 

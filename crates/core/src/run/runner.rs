@@ -81,6 +81,9 @@ impl Runner {
         }
         begin_steps(&mut run, draft);
         if run.count(StepState::Moving) == 0 {
+            if run.request.kind == RunKind::Evacuation && !must_roll_back {
+                keep_away(facts, &run.request.subject, &mut draft.progress.evacuated);
+            }
             super::end(run, draft);
         } else {
             draft.progress.run = Some(run);
@@ -172,6 +175,19 @@ fn note_move(request: &RunRequest, step: &RunStep, evacuated: &mut Vec<Evacuated
             site: request.subject.clone(),
             member: step.from.clone(),
         });
+    }
+}
+
+/// A group that had left its home at `site` before the evacuation must not fail back to it. A return brings it back.
+fn keep_away(facts: &Facts<'_>, site: &str, evacuated: &mut Vec<EvacuatedGroup>) {
+    for group in facts.state.groups.values().filter(|group| group.spec.policy.failback_ms.is_some()) {
+        let is_known = evacuated.iter().any(|one| one.group == group.spec.name && one.site == site);
+        let home = group.away_from().filter(|home| home.site.as_str() == site && !is_known);
+        evacuated.extend(home.map(|home| EvacuatedGroup {
+            group: group.spec.name.clone(),
+            site: site.to_owned(),
+            member: Some(home.name.clone()),
+        }));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{GroupName, Rpo};
 
-/// The demands on a group. No plan reads them.
+/// The demands on a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// Whether a second person must approve what can lose data: `approvals = 2`.
@@ -15,4 +15,6 @@ pub struct Policy {
     pub after: Vec<GroupName>,
     /// An evacuation begins with the highest, and so do many failovers at once.
     pub priority: u32,
+    /// The group returns to its home once that has been healthy for so long.
+    pub failback_ms: Option<u64>,
 }

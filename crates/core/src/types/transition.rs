@@ -21,7 +21,7 @@ pub enum Cause {
     Refusal,
     /// An operator requested it.
     Operator,
-    /// An operator requested the member with the highest priority.
+    /// The group returns to the member with the highest priority, by request or by its key `failback`.
     Failback,
 }
 
@@ -39,12 +39,16 @@ impl Cause {
         }
     }
 
-    /// Whether a rule started it and not an operator.
+    /// Whether only a rule has this cause. A failback may also be a rule's: see [`Transition::is_by_rule`].
     pub fn automatic(self) -> bool {
         match self {
             Cause::Initial | Cause::Death | Cause::Silence | Cause::Demotion | Cause::Refusal => true,
             Cause::Operator | Cause::Failback => false,
         }
+    }
+
+    pub(crate) fn is_by_rule(self, requested_by: Option<&str>) -> bool {
+        self.automatic() || (self == Cause::Failback && requested_by.is_none())
     }
 }
 
@@ -197,6 +201,11 @@ pub struct Transition {
 }
 
 impl Transition {
+    /// Whether a rule started it, and not an operator.
+    pub fn is_by_rule(&self) -> bool {
+        self.cause.is_by_rule(self.requested_by.as_deref())
+    }
+
     /// Milliseconds from the first sign of trouble to the intent.
     pub fn detected_ms(&self) -> f64 {
         self.started_at.since(self.detected_at).as_secs_f64() * 1_000.0

@@ -23,6 +23,7 @@ const WITHOUT_KAFKA_TRANSITIONS: [&str; 2] = ["", "0.1.0"];
 pub(super) const WITHOUT_AUDIT: [&str; 3] = ["", "0.1.0", "0.2.0"];
 const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
 const WITHOUT_HIDDEN_FILLERS: [&str; 4] = WITHOUT_TIME_BUDGETS;
+const WITHOUT_FAILBACK: [&str; 4] = WITHOUT_TIME_BUDGETS;
 
 /// Each node that runs reports to a new leader within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
@@ -104,6 +105,26 @@ impl Versions {
             }
             sleep(REPORTED_WITHIN / 50).await;
         }
+    }
+
+    /// Refuses a new `failback` until every node has reported a version that knows it. An older node drops the key, so
+    /// the group would stay away while that node leads.
+    pub(super) async fn check_failback(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        let is_new = |group: &&GroupSpec| {
+            group.policy.failback_ms.is_some()
+                && !self.is_committed_as(&group.name, |kept| kept.policy.failback_ms.is_some())
+        };
+        let group = groups.iter().find(is_new)?;
+        let until = now().after(REPORTED_WITHIN);
+        while self.old_node(&WITHOUT_FAILBACK, true).is_some() && now() < until {
+            sleep(REPORTED_WITHIN / 50).await;
+        }
+        let node = self.old_node(&WITHOUT_FAILBACK, true)?;
+        Some(Problem {
+            key: format!("{}.{}.failback", group.kind, group.name),
+            reason: format!("n{node} has not reported a version that knows this key"),
+            remedy: "start, upgrade or remove that node first".to_owned(),
+        })
     }
 
     /// An older node would store the former default in place of a budget in time. So `auto` becomes that default

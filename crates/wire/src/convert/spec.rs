@@ -155,6 +155,7 @@ impl From<&Policy> for v1::Policy {
             rpo: policy.rpo.map(|rpo| rpo.to_string()),
             after: texts(&policy.after),
             priority: policy.priority,
+            failback_ms: policy.failback_ms,
             ..Self::default()
         }
     }
@@ -170,6 +171,7 @@ impl TryFrom<v1::Policy> for Policy {
             rpo: policy.rpo.map(|rpo| parsed(&rpo, "rpo")).transpose()?,
             after: each_parsed(&policy.after, "after")?,
             priority: policy.priority,
+            failback_ms: policy.failback_ms,
         })
     }
 }

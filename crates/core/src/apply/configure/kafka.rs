@@ -2,7 +2,7 @@
 
 use super::{invalid, of, of_member};
 use crate::apply::Rejected;
-use crate::{Durability, Entrance, FailoverMode, GroupSpec, KafkaSpec, Probe};
+use crate::{Durability, Entrance, FailoverMode, GroupSpec, KafkaSpec, MirrorEngine, Probe};
 
 pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSpec) -> Result<(), Rejected> {
     for m in &spec.members {
@@ -31,6 +31,12 @@ pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSp
         let remedy =
             "write failover = \"manual\", or connect the clients to gates and write entrance = \"gate\"";
         return Err(invalid(of(spec, ".failover"), reason, remedy));
+    }
+    let can_switch = (mirror.entrance, mirror.engine) == (Entrance::Gate, MirrorEngine::Builtin);
+    if spec.policy.failback_ms.is_some() && !can_switch {
+        let reason = "a switchover needs gates and the built-in mirror";
+        let remedy = "remove the key, or write entrance = \"gate\" and mirror = \"builtin\"";
+        return Err(invalid(of(spec, ".failback"), reason, remedy));
     }
     if mirror.topics.is_empty() {
         let reason = "no topic is mirrored";

@@ -45,6 +45,7 @@ impl Api {
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &named, operation.action)?;
         problems.extend(self.versions.check_keys(&groups, requester.within).await);
         problems.extend(self.versions.check_sentinel_name(&groups).await);
+        problems.extend(self.versions.check_failback(&groups).await);
         problems.extend(unfit);
         let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
         problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));

@@ -56,12 +56,16 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
             policy.rpo.map(|rpo| rpo.to_string()),
             after,
             Some(policy.priority.to_string()),
+            Some(policy.failback_ms.map_or_else(|| "off".to_owned(), time)),
         ]
         .map(|value| value.unwrap_or_else(none))
     };
     let values = objectives(&known.spec).into_iter().zip(objectives(wanted));
     lines.extend(changed(
-        ["rto", "rpo", "after", "priority"].into_iter().zip(values).map(|(key, (a, b))| (key, a, b)),
+        ["rto", "rpo", "after", "priority", "failback"]
+            .into_iter()
+            .zip(values)
+            .map(|(key, (a, b))| (key, a, b)),
     ));
     lines.extend(mirror_lines(known.spec.mirror(), wanted.mirror()));
     lines.extend(member_lines(&known.spec, wanted));

@@ -7,7 +7,7 @@ mod refusals;
 use crate::api::answer::{self, Freshness};
 use crate::api::{Api, refuse};
 use primacy_core::detect::{self, Health, Verdict};
-use primacy_core::plan::{self, Wait};
+use primacy_core::plan::{self, Away, Failback, Wait};
 use primacy_core::record::Outlook;
 use primacy_core::view::{Facts, MemberRole, MemberStatus, View, of_group};
 use primacy_core::{
@@ -31,10 +31,11 @@ impl Api {
                 let status = |group| {
                     let wait = plan::wait(group, view, at, wall).filter(|_| leads);
                     let status = GroupView { group, view, at }.status(state.revision, fresh);
-                    let outlook = Outlook::of(&Facts { state, view, now: at, wall }, group, &times, &trends)
-                        .filter(|_| leads)
-                        .map(Into::into);
-                    v1::GroupStatus { wait: wait.map(|wait| wait_status(wait, at)), outlook, ..status }
+                    let facts = Facts { state, view, now: at, wall };
+                    let outlook =
+                        Outlook::of(&facts, group, &times, &trends).filter(|_| leads).map(Into::into);
+                    let away = plan::away(&facts, group).map(|away| away_status(away, leads, at));
+                    v1::GroupStatus { wait: wait.map(|wait| wait_status(wait, at)), outlook, away, ..status }
                 };
                 wanted.map(status).collect::<Vec<_>>()
             })
@@ -56,6 +57,19 @@ fn wait_status(wait: Wait, at: Moment) -> v1::WaitStatus {
         for_ms: at.since(wait.since).as_millis() as u64,
         left_ms: wait.until.map(|until| until.since(at).as_millis() as u64),
     }
+}
+
+fn away_status(Away { home, failback }: Away<'_>, leads: bool, at: Moment) -> v1::AwayStatus {
+    let (returns_in_ms, waits_because) = match failback {
+        Failback::Off => (None, None),
+        Failback::Waits(_) | Failback::At(_) | Failback::Now(_) if !leads => {
+            (None, Some("no leader answers".to_owned()))
+        }
+        Failback::Waits(why) => (None, Some(why)),
+        Failback::At(due) => (Some(due.since(at).as_millis() as u64), None),
+        Failback::Now(_) => (Some(0), None),
+    };
+    v1::AwayStatus { home: home.name.to_string(), returns_in_ms, waits_because }
 }
 
 /// A group with the view of its members.
@@ -95,6 +109,7 @@ impl GroupView<'_> {
             fence: group.primary.as_ref().map(|primary| self.fence(primary)),
             wait: None,
             outlook: None,
+            away: None,
             hooks: Vec::new(),
         }
     }

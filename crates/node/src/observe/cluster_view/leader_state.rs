@@ -181,6 +181,7 @@ impl LeaderState {
         self.view.growth.retain(|g, _| known(g));
         self.view.unlinked.retain(|(g, _), _| known(g));
         self.view.turns.retain(|g, _| known(g));
+        self.view.homes.retain(|g, _| known(g));
         self.view.busy.retain(|(g, _), _| known(g));
         self.view.rates.retain(|(g, _), _| known(g));
         self.view.primary_since.retain(|g, _| known(g));

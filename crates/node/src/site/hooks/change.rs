@@ -28,6 +28,8 @@ pub(super) struct Change {
     sentinel_name: String,
     pub(super) epoch: u64,
     cause: &'static str,
+    /// Empty if a rule started the change.
+    requested_by: String,
     pub(super) from: Option<Server>,
     pub(super) to: Server,
 }
@@ -50,6 +52,7 @@ impl Change {
             sentinel_name: group.spec.sentinel_name().to_owned(),
             epoch: Change::epoch_of(group)?,
             cause: promotion.map_or("", |promotion| promotion.cause.word()),
+            requested_by: promotion.and_then(|promotion| promotion.requested_by.clone()).unwrap_or_default(),
             from: told.cloned().filter(is_other).or_else(replaced).filter(is_other),
             to,
         })
@@ -68,6 +71,7 @@ impl Change {
             ("GROUP", self.group.clone()),
             ("EPOCH", self.epoch.to_string()),
             ("CAUSE", self.cause.to_owned()),
+            ("REQUESTED_BY", self.requested_by.replace('\0', "")),
             ("NODE_ID", node.id.0.to_string()),
             ("NODE_SITE", node.site.to_string()),
             ("NODE_ROLE", role(leads).to_owned()),
