@@ -1,6 +1,6 @@
 //! Three sites on this machine: a cluster of nodes, and one Redis group that it controls.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -247,18 +247,26 @@ async fn configure(
     for (_, options) in members {
         options.config = match config {
             MemberConfig::Lines(lines) => lines.clone(),
-            MemberConfig::Printed => {
-                let args = ["redis-conf", "--group", group, "--member", &options.name, "-f"].map(Into::into);
-                let args = args.into_iter().chain([path.clone().into_os_string()]);
-                let output = cluster.cli().run(args.chain(cluster.user_args())).await?.success()?;
-                output.stdout.lines().map(str::to_owned).collect()
-            }
+            MemberConfig::Printed => printed_config(cluster, &path, group, &options.name).await?,
         };
     }
     Ok(())
 }
 
-fn write_groups_toml(workdir: &Workdir, text: &str) -> Result<PathBuf> {
+/// The lines that `primacy redis-conf` prints for a member.
+pub(crate) async fn printed_config(
+    cluster: &Cluster,
+    groups: &Path,
+    group: &str,
+    member: &str,
+) -> Result<Vec<String>> {
+    let args = ["redis-conf", "--group", group, "--member", member, "-f"].map(Into::into);
+    let args = args.into_iter().chain([groups.as_os_str().to_owned()]);
+    let output = cluster.cli().run(args.chain(cluster.user_args())).await?.success()?;
+    Ok(output.stdout.lines().map(str::to_owned).collect())
+}
+
+pub(crate) fn write_groups_toml(workdir: &Workdir, text: &str) -> Result<PathBuf> {
     let path = workdir.path().join("groups.toml");
     std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)

@@ -2,7 +2,7 @@
 
 use super::{json, report_when};
 use crate::harness::{self, BINARY, PATIENCE};
-use primacy_config::{GroupsFile, NodeConfig};
+use primacy_config::{GroupsFile, NodeConfig, Reads};
 use primacy_core::Rpo;
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Cli, Deployment, Load, LoadOptions, RedisAddress, Target, Workdir};
@@ -35,6 +35,9 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
             text.lines().skip(3).take_while(|line| !line.is_empty()).map(str::to_owned).collect();
         (options.group, options.cluster.gates) = (name.clone(), vec![name.clone()]);
         (options.cluster.profile, options.cluster.hosts) = ("continent".to_owned(), wan.hosts().to_vec());
+        if node.gates[0].reads == Reads::Session {
+            options.cluster.gate_lines = vec!["reads = \"session\"".to_owned()];
+        }
         let d = Deployment::start_serving(options).await.unwrap();
         let gate = Target::new("gate", d.cluster.node(2).unwrap().gate(&name).unwrap());
         let options = LoadOptions {
@@ -84,10 +87,42 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
 
 #[test]
 fn each_scenario_keeps_its_objectives_when_its_main_site_is_lost() {
-    for (scenario, writers, pace_ms) in
-        [("trading", 16, 1), ("recommendation", 16, 1), ("smart-city", 64, 100), ("model-serving", 8, 1)]
-    {
+    for (scenario, writers, pace_ms) in [
+        ("trading", 16, 1),
+        ("recommendation", 16, 1),
+        ("smart-city", 64, 100),
+        ("model-serving", 8, 1),
+        ("active-active", 16, 1),
+    ] {
         lose_the_main_site(scenario, writers, Duration::from_millis(pace_ms));
+    }
+}
+
+#[tokio::test]
+async fn active_active_gives_each_site_a_group_and_a_server_and_a_gate_for_all() {
+    let (dir, cli) = (
+        Workdir::create().unwrap(),
+        Cli { binary: BINARY.into(), endpoints: vec!["127.0.0.1:1".into()], login: vec![] },
+    );
+    json(&cli, &format!("init --scenario active-active {SITES} --dir {}", dir.path().display()))
+        .await
+        .unwrap();
+    let groups = GroupsFile::load(&dir.path().join("groups.toml")).unwrap();
+    assert_eq!(groups.len(), 3);
+    for (group, site) in groups.iter().zip(["east", "north", "west"]) {
+        assert_eq!((group.home().unwrap().site.as_str(), group.policy.failback_ms), (site, Some(600_000)));
+        let node = NodeConfig::load(&dir.path().join(site).join("node.toml")).unwrap();
+        let gates: Vec<_> = node.gates.iter().map(|gate| (&gate.group, gate.reads)).collect();
+        assert_eq!(gates, groups.iter().map(|group| (&group.name, Reads::Session)).collect::<Vec<_>>());
+        for (name, port) in [("users-north", 6380), ("users-west", 6381)] {
+            let conf =
+                std::fs::read_to_string(dir.path().join(format!("{site}/servers/{name}.conf"))).unwrap();
+            assert!(
+                conf.starts_with(&format!("# Primacy: group {name}, member {site}-a")),
+                "setup reads that line"
+            );
+            assert!(conf.contains("\nrequirepass ") && conf.ends_with(&format!("\nport {port}\n")));
+        }
     }
 }
 

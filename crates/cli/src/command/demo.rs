@@ -23,6 +23,9 @@ pub(crate) struct DemoArgs {
     /// Show a group of two real Kafka clusters instead: clients follow switchovers and a failover
     #[arg(long)]
     kafka: bool,
+    /// Show applications at three distant sites instead: each site has a group, and one site is cut off
+    #[arg(long, conflicts_with = "kafka")]
+    active_active: bool,
 }
 
 /// If set, the testbed keeps its directories and names them in the log.
@@ -32,7 +35,13 @@ pub(crate) async fn run(args: DemoArgs, screen: Screen) -> Result<(), Failure> {
     if args.keep && std::env::var_os(KEEP).is_none() {
         return Err(again_with_keep());
     }
-    if args.kafka { crate::demo::run_kafka(screen).await } else { crate::demo::run(screen).await }
+    if args.kafka {
+        crate::demo::run_kafka(screen).await
+    } else if args.active_active {
+        crate::demo::run_active_active(screen).await
+    } else {
+        crate::demo::run(screen).await
+    }
 }
 
 /// Replaces this process by the same command with the variable set: a running process cannot change its

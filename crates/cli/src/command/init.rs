@@ -67,7 +67,13 @@ enum Scenario {
     SmartCity,
     /// Features in Redis, and a model endpoint that follows them.
     ModelServing,
+    /// One Redis group for each site, at home there and readable at every site.
+    ActiveActive,
 }
+
+/// The ports of the first Redis group. Each further group has the next ones.
+const SERVER_PORT: u16 = 6379;
+const GATE_PORT: u16 = 6400;
 
 fn site(text: &str) -> Result<(SiteName, Address), String> {
     let (site, host) = text.split_once('=').ok_or("write SITE=HOST, such as east=10.0.0.1")?;
@@ -87,6 +93,11 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
         return Err(
             Failure::usage("the directory admin is for the authority").remedy("give that site another name")
         );
+    }
+    let sites_max = usize::from(GATE_PORT - SERVER_PORT);
+    if args.scenario == Some(Scenario::ActiveActive) && names.len() > sites_max {
+        return Err(Failure::usage("the ports of the servers would reach those of the gates")
+            .remedy(format!("name at most {sites_max} sites")));
     }
     let (word, profile) = match args.rtt.as_millis() {
         0..=5 => ("lan", Profile::Lan),
@@ -119,12 +130,26 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
 }
 
 impl InitArgs {
-    fn groups(&self) -> String {
-        let (name, seconds, rpo) = match self.scenario {
-            Some(Scenario::Trading) => ("orders", 10, Rpo::Bytes(0)),
-            Some(Scenario::Recommendation | Scenario::ModelServing) => ("features", 10, Rpo::Ms(1_000)),
-            None => ("features", 10, Rpo::Bytes(0)),
-            Some(Scenario::SmartCity) => ("devices", 30, Rpo::Ms(5_000)),
+    /// The names of the Redis groups. The n-th is at home at the n-th site.
+    fn redis_groups(&self) -> Vec<String> {
+        let name = match self.scenario {
+            Some(Scenario::Trading) => "orders",
+            Some(Scenario::Recommendation | Scenario::ModelServing) | None => "features",
+            Some(Scenario::SmartCity) => "devices",
+            Some(Scenario::ActiveActive) => {
+                return self.sites.iter().map(|(site, _)| format!("users-{site}")).collect();
+            }
+        };
+        vec![name.to_owned()]
+    }
+
+    fn redis_group(&self, n: u16, name: &str) -> String {
+        let (seconds, rpo) = match self.scenario {
+            Some(Scenario::Trading) | None => (10, Rpo::Bytes(0)),
+            Some(Scenario::Recommendation | Scenario::ModelServing | Scenario::ActiveActive) => {
+                (10, Rpo::Ms(1_000))
+            }
+            Some(Scenario::SmartCity) => (30, Rpo::Ms(5_000)),
         };
         let (rto, rpo) = (
             humantime::format_duration(self.rto.unwrap_or(Duration::from_secs(seconds))),
@@ -137,31 +162,47 @@ impl InitArgs {
         } else {
             "\"local\"  # replies wait for no other site; the loss of a site loses the writes on their way"
         };
-        let approvals = if self.scenario == Some(Scenario::Trading) {
-            "approvals  = 2        # a loss or a lower setting needs two users; needs [tls]\n"
-        } else {
-            ""
+        let own = match self.scenario {
+            Some(Scenario::Trading) => {
+                "approvals  = 2        # a loss or a lower setting needs two users; needs [tls]\n"
+            }
+            Some(Scenario::ActiveActive) => {
+                "failback   = \"10m\"    # the group returns to its home once that has been healthy for so long\n"
+            }
+            Some(Scenario::Recommendation | Scenario::SmartCity | Scenario::ModelServing) | None => "",
         };
-        let redis = format!(
-            "# Clients write through the gate at their site, port 6400. A member at each site keeps a standby when one is lost.\n\
+        format!(
+            "# Clients write through the gate at their site, port {}. A member at each site keeps a standby when one is lost.\n\
              [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
-             {approvals}{}",
-            self.members("redis", self.sites.len(), |at| format!("address  = \"{}\"", at(6379)))
-        );
+             {own}{}",
+            GATE_PORT + n,
+            self.members("redis", self.sites.len(), n, |at| format!(
+                "address  = \"{}\"",
+                at(SERVER_PORT + n)
+            ))
+        )
+    }
+
+    fn groups(&self) -> String {
+        let redis: Vec<String> =
+            (0..).zip(self.redis_groups()).map(|(n, name)| self.redis_group(n, &name)).collect();
+        let redis = redis.join("\n");
         let more = match self.scenario {
             Some(Scenario::SmartCity) => format!(
                 "\n# Clients bootstrap at the gates, port 9100.\n[[kafka]]\nname     = \"events\"\ntopics   = [\".*\"]\nrto      = \"30s\"\nrpo      = \"5s\"\n\
                  failover = \"automatic\"\n{}",
-                self.members("kafka", 2, |at| format!("bootstrap = [\"{}\"]", at(9092)))
+                self.members("kafka", 2, 0, |at| format!("bootstrap = [\"{}\"]", at(9092)))
             ),
             Some(Scenario::ModelServing) => format!(
                 "\n# Clients call the gates, port 8400.\n[[endpoint]]\nname  = \"model\"\nrto   = \"10s\"\nafter = [\"features\"]  # an evacuation moves its data first\n{}",
-                self.members("endpoint", self.sites.len(), |at| format!(
+                self.members("endpoint", self.sites.len(), 0, |at| format!(
                     "address  = \"{}\"\nprobe    = \"http:/healthz\"",
                     at(8000)
                 ))
             ),
-            Some(Scenario::Trading | Scenario::Recommendation) | None => String::new(),
+            Some(Scenario::Trading | Scenario::Recommendation | Scenario::ActiveActive) | None => {
+                String::new()
+            }
         };
         let grant = if self.no_tls {
             ""
@@ -173,15 +214,21 @@ impl InitArgs {
         )
     }
 
-    fn members(&self, kind: &str, count: usize, lines: impl Fn(&dyn Fn(u16) -> String) -> String) -> String {
-        let member = |(n, (site, at)): (usize, &(SiteName, Address))| {
+    fn members(
+        &self,
+        kind: &str,
+        count: usize,
+        home: u16,
+        lines: impl Fn(&dyn Fn(u16) -> String) -> String,
+    ) -> String {
+        let member = |(n, (site, at)): (u16, &(SiteName, Address))| {
             let (lines, priority) =
-                (lines(&|port| Address { port, ..at.clone() }.authority()), if n == 0 { 100 } else { 50 });
+                (lines(&|port| Address { port, ..at.clone() }.authority()), if n == home { 100 } else { 50 });
             format!(
                 "\n[[{kind}.member]]\nname     = \"{site}-a\"\nsite     = \"{site}\"\n{lines}\npriority = {priority}\n"
             )
         };
-        self.sites.iter().take(count).enumerate().map(member).collect::<Vec<_>>().concat()
+        (0..).zip(&self.sites).take(count).map(member).collect::<Vec<_>>().concat()
     }
 
     /// Refuses an objective that these groups would miss.
@@ -223,17 +270,26 @@ impl InitArgs {
         });
         let gate =
             |group: &str, port| format!("\n[[gate]]\ngroup  = \"{group}\"\nlisten = \"{any}:{port}\"\n");
-        let gates = match self.scenario {
-            Some(Scenario::Trading) => gate("orders", 6400),
-            Some(Scenario::SmartCity) => format!(
-                "{}{}ports  = \"9200-9215\"\nannounce = \"{}\"\n",
-                gate("devices", 6400),
-                gate("events", 9100),
-                at.host
-            ),
-            Some(Scenario::ModelServing) => gate("features", 6400) + &gate("model", 8400),
-            Some(Scenario::Recommendation) | None => gate("features", 6400),
+        let reads = match self.scenario {
+            Some(Scenario::ActiveActive) => {
+                "reads  = \"session\"  # the member at this site answers reads; keep each client at one gate\n"
+            }
+            Some(
+                Scenario::Trading | Scenario::Recommendation | Scenario::SmartCity | Scenario::ModelServing,
+            )
+            | None => "",
         };
+        let redis = (GATE_PORT..).zip(self.redis_groups()).map(|(port, group)| gate(&group, port) + reads);
+        let more = match self.scenario {
+            Some(Scenario::SmartCity) => {
+                format!("{}ports  = \"9200-9215\"\nannounce = \"{}\"\n", gate("events", 9100), at.host)
+            }
+            Some(Scenario::ModelServing) => gate("model", 8400),
+            Some(Scenario::Trading | Scenario::Recommendation | Scenario::ActiveActive) | None => {
+                String::new()
+            }
+        };
+        let gates: String = redis.chain([more]).collect();
         let tls = if self.no_tls {
             String::new()
         } else {

@@ -7,6 +7,7 @@
 //!
 //! This module must not know how Primacy decides. It uses the SDK like any client.
 
+mod active_active;
 mod kafka;
 mod locate;
 mod redis;
@@ -22,16 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Runs the demo and prints its report. Fails when the report has a problem.
 pub(crate) async fn run(screen: Screen) -> Result<(), Failure> {
     check_redis().await?;
-    let interrupted = interrupted()?;
-    let timeline = Timeline::new(screen);
-    // Dropping the demo ends every process and removes every file that it started, even if it is
-    // interrupted.
-    let rows = tokio::select! {
-        told = self::redis::run(&timeline) => told,
-        () = interrupted => return Err(Failure::failed("interrupted: everything that was started has ended")),
-    };
-    timeline.end();
-    let rows = rows.map_err(|error| Failure::failed(format!("the demo cannot go on: {error:#}")))?;
+    let rows = perform(screen, self::redis::run).await?;
     let problems = verdict::problems(&rows);
     if screen.json() {
         screen.object(&verdict::DemoReport::new(&rows, &problems))?;
@@ -49,20 +41,39 @@ pub(crate) async fn run_kafka(screen: Screen) -> Result<(), Failure> {
             format!("the demo needs a real Kafka, and {} is not there", KafkaVersion::V4_1.number());
         return Err(Failure::failed(message).remedy("run scripts/demo --kafka, which installs it"));
     }
-    let interrupted = interrupted()?;
-    let timeline = Timeline::new(screen);
-    let report = tokio::select! {
-        told = kafka::run(&timeline) => told,
-        () = interrupted => return Err(Failure::failed("interrupted: everything that was started has ended")),
-    };
-    timeline.end();
-    let report = report.map_err(|error| Failure::failed(format!("the demo cannot go on: {error:#}")))?;
+    let report = perform(screen, kafka::run).await?;
     if screen.json() {
         screen.object(&report)?;
     } else {
         screen.write(&report.text(screen))?;
     }
     report.problem().map_or(Ok(()), |problem| Err(Failure::failed(problem)))
+}
+
+/// Runs the demo of three active sites. Fails when the report has a problem.
+pub(crate) async fn run_active_active(screen: Screen) -> Result<(), Failure> {
+    check_redis().await?;
+    let report = perform(screen, active_active::run).await?;
+    if screen.json() {
+        screen.object(&report)?;
+    } else {
+        screen.write(&report.text(screen))?;
+    }
+    if report.passed { Ok(()) } else { Err(Failure::failed(report.problems.join("\n  "))) }
+}
+
+/// Dropping a demo ends every process and removes every file that it started, even if it is interrupted.
+async fn perform<T>(
+    screen: Screen,
+    demo: impl AsyncFnOnce(&Timeline) -> anyhow::Result<T>,
+) -> Result<T, Failure> {
+    let (interrupted, timeline) = (interrupted()?, Timeline::new(screen));
+    let told = tokio::select! {
+        told = Box::pin(demo(&timeline)) => told,
+        () = interrupted => return Err(Failure::failed("interrupted: everything that was started has ended")),
+    };
+    timeline.end();
+    told.map_err(|error| Failure::failed(format!("the demo cannot go on: {error:#}")))
 }
 
 /// Checks for redis-server first, so that the demo does not fail after it has started the nodes.

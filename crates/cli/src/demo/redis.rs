@@ -337,12 +337,12 @@ fn load_options(deployment: &Deployment) -> LoadOptions {
 }
 
 /// A random password for the Redis servers of the demo. They listen only on loopback, for under a minute.
-fn password() -> String {
+pub(super) fn password() -> String {
     use std::hash::{BuildHasher, RandomState};
     format!("{:016x}{:016x}", RandomState::new().hash_one(1), RandomState::new().hash_one(2))
 }
 
-fn in_ms(duration: Duration) -> f64 {
+pub(super) fn in_ms(duration: Duration) -> f64 {
     crate::show::ms(duration.as_micros() as u64)
 }
 

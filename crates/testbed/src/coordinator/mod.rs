@@ -19,6 +19,7 @@ pub use certificates::Certificates;
 pub use node::Node;
 
 use crate::cli::Cli;
+use crate::distance::Distance;
 use crate::host::Host;
 use crate::redis_address::Credentials;
 use crate::wait::wait_for;
@@ -55,6 +56,9 @@ pub struct ClusterOptions {
     pub sentinel: bool,
     /// The groups that have a gate at each node.
     pub gates: Vec<String>,
+    /// Further lines for the `[[gate]]` of each entry of `gates`, in the same order. A group that `gates` names
+    /// twice has two gates at each node.
+    pub gate_lines: Vec<String>,
     /// The Kafka groups that have a gate at each node, each with further lines for its `[[gate]]`.
     pub kafka_gates: Vec<(String, String)>,
     /// Environment variables for all nodes.
@@ -66,6 +70,8 @@ pub struct ClusterOptions {
     pub data_dirs: Vec<(u64, PathBuf)>,
     /// The hosts of a WAN. Each site has one of its name. All nodes run on 127.0.0.1 when empty.
     pub hosts: Vec<Host>,
+    /// Instead of `hosts`: the relay through which the nodes reach each other.
+    pub distance: Option<Distance>,
 }
 
 impl ClusterOptions {
@@ -83,11 +89,13 @@ impl ClusterOptions {
             node_toml: String::new(),
             sentinel: false,
             gates: Vec::new(),
+            gate_lines: Vec::new(),
             kafka_gates: Vec::new(),
             env: Vec::new(),
             node_env: Vec::new(),
             data_dirs: Vec::new(),
             hosts: Vec::new(),
+            distance: None,
         }
     }
 
@@ -261,7 +269,11 @@ impl Cluster {
         node_toml::write(&dir, &text, &tls.unwrap_or_default())?;
         self.certificates().map(|certificates| certificates.create_node(&dir)).transpose()?;
         let spec = Node::spec(&options.binary, peer.id, dir, env);
-        self.nodes.push(Node::spawn(peer, Ports { http, tails, sentinel, gates }, spec, host)?);
+        let node = Node::spawn(peer, Ports { http, tails, sentinel, gates }, spec, host)?;
+        if let Some(distance) = &options.distance {
+            distance.place(node.site(), node.process(), node.address())?;
+        }
+        self.nodes.push(node);
         Ok(())
     }
 

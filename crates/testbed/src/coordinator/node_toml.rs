@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::ClusterOptions;
-use crate::ports;
+use crate::{Distance, ports};
 
 const PASSWORD_FILE: &str = "redis.password";
 /// The ports of a Kafka gate for brokers.
@@ -60,8 +60,13 @@ impl NodeText<'_> {
         let ClusterOptions { name, profile, timings, leader_moves, redis, data_dirs, .. } = self.options;
         let elsewhere = data_dirs.iter().find(|(of, _)| of == id);
         let data_dir = elsewhere.map_or_else(|| "data".into(), |(_, dir)| dir.to_string_lossy());
+        let reached_at = |address: &str| match self.options.distance {
+            Some(_) => Distance::front(address),
+            None => address.to_owned(),
+        };
+        let advertise = reached_at(address);
         let mut text = format!(
-            "[node]\nid = {id}\nsite = {site:?}\ndata_dir = {data_dir:?}\nlisten = {address:?}\nadvertise = {address:?}\n\
+            "[node]\nid = {id}\nsite = {site:?}\ndata_dir = {data_dir:?}\nlisten = {address:?}\nadvertise = {advertise:?}\n\
              http = {http:?}\nwitness = {tails:?}\n{sentinel}\n[cluster]\nname = {name:?}\nprofile = {profile:?}\n",
             http = self.http,
             tails = self.tails,
@@ -75,6 +80,7 @@ impl NodeText<'_> {
             let _ = writeln!(text, "{key} = {value:?}");
         }
         for Peer { id, site, address } in self.founding {
+            let address = reached_at(address);
             let _ = write!(text, "\n[[cluster.peer]]\nid = {id}\nsite = {site:?}\naddress = {address:?}\n");
         }
         if let Some(credentials) = redis {
@@ -84,8 +90,11 @@ impl NodeText<'_> {
                 "\n[redis.default]\nusername = {username:?}\npassword_file = {PASSWORD_FILE:?}\n"
             );
         }
-        for (group, listen) in self.gates {
+        for (index, (group, listen)) in self.gates.iter().enumerate() {
             let _ = write!(text, "\n[[gate]]\ngroup = {group:?}\nlisten = {listen:?}\n");
+            if let Some(lines) = self.options.gate_lines.get(index) {
+                let _ = writeln!(text, "{lines}");
+            }
             if let Some((_, lines)) = self.options.kafka_gates.iter().find(|(of, _)| of == group) {
                 let (first, last) = ports::free_range(KAFKA_PORTS)?.into_inner();
                 let host = listen.rsplit_once(':').map_or("", |(host, _)| host);

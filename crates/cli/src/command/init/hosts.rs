@@ -39,7 +39,7 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
             file(&format!("{site}/redis.password"), &format!("{of_nodes}\n"), SECRET),
             file(&format!("{site}/setup"), include_str!("setup.sh"), 0o755),
         ]);
-        for spec in specs.iter().filter(|spec| spec.is_redis()) {
+        for (n, spec) in specs.iter().filter(|spec| spec.is_redis()).enumerate() {
             for member in spec.members.iter().filter(|member| member.site == *site) {
                 let lines =
                     redis_conf(spec, &member.name, &secrets).map_err(|e| Failure::usage(e.to_string()))?;
@@ -47,8 +47,14 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
                     "{}# The other sites connect to this server.\nbind * -::*\n",
                     require_password(&of_applications)
                 );
-                files.push(file(&format!("{site}/redis.conf"), &own, SECRET));
-                files.push(file(&format!("{site}/primacy.conf"), &lines, SECRET));
+                // The first group takes the server of the package. `setup` creates one for each further group.
+                if n == 0 {
+                    files.push(file(&format!("{site}/redis.conf"), &own, SECRET));
+                    files.push(file(&format!("{site}/primacy.conf"), &lines, SECRET));
+                } else {
+                    let whole = format!("{lines}{own}port {}\n", member.address.port);
+                    files.push(file(&format!("{site}/servers/{}.conf", spec.name), &whole, SECRET));
+                }
             }
         }
     }

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the files of this directory, prepares the Redis or Valkey server of this host, and starts the node.
+# Installs the files of this directory, prepares the Redis or Valkey servers of this host, and starts the node.
 # Run it as root, after the package of Primacy is installed. It can be run again.
 set -eu
 cd "$(dirname "$0")"
@@ -62,8 +62,45 @@ if ! grep -qxF "include $included" "$conf"; then
     { cat redis.conf && echo "include $included"; } >>"$conf"
     systemctl restart "$unit"
 fi
-install -d "/etc/systemd/system/$unit.service.d"
-primacy redis-conf --systemd -c /etc/primacy/node.toml >"/etc/systemd/system/$unit.service.d/primacy.conf"
+
+# add_drop_in UNIT CONF: lets the unit move the primary of the group in CONF away before its server stops.
+add_drop_in() {
+    install -d "/etc/systemd/system/$1.service.d"
+    primacy redis-conf --systemd -c /etc/primacy/node.toml --group "$(sed -n '1s/^# Primacy: group \([^,]*\),.*/\1/p' "$2")" \
+        >"/etc/systemd/system/$1.service.d/primacy.conf"
+}
+add_drop_in "$unit" primacy.conf
+set -- "$unit"
+
+# Each further group has a server of its own, with its data in /var/lib/NAME.
+for file in servers/*.conf; do
+    [ -e "$file" ] || continue
+    name=$server-$(basename "$file" .conf)
+    [ -e "/etc/$server/$name.conf" ] || install -m 640 -g "$server" "$file" "/etc/$server/$name.conf"
+    cat >"/etc/systemd/system/$name.service" <<EOF
+[Unit]
+Description=$name, a member of a group of Primacy
+After=network.target
+
+[Service]
+ExecStart=$(command -v "$server-server") /etc/$server/$name.conf
+User=$server
+StateDirectory=$name
+StateDirectoryMode=0750
+WorkingDirectory=/var/lib/$name
+Restart=always
+LimitNOFILE=65535
+NoNewPrivileges=true
+PrivateTmp=true
+ProtectHome=true
+ProtectSystem=strict
+
+[Install]
+WantedBy=multi-user.target
+EOF
+    add_drop_in "$name" "$file"
+    set -- "$@" "$name"
+done
 systemctl daemon-reload
-systemctl enable --quiet --now "$unit" primacy
+systemctl enable --quiet --now "$@" primacy
 echo "The node runs. When all hosts are set up: primacy status --as-node /etc/primacy/node.toml"
