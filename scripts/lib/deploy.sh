@@ -34,6 +34,21 @@ build_image() {
     return "$status"
 }
 
+# lint_local_reads CHART: whether the gates get their keys, and the Service keeps a client at one gate where it must.
+lint_local_reads() {
+    local line rendered values=tests/deploy/values/local-reads.yaml
+    rendered=$(helm template primacy "$1" --values "$values") || return 1
+    for line in 'reads  = "session"' 'stale_max = "2s"' 'reads  = "eventual"' 'sessionAffinity: ClientIP' PreferClose; do
+        grep -qF "$line" <<<"$rendered" || { warn "the chart lacks $line with $values" && return 1; }
+    done
+    rendered=$(helm template primacy "$1") || return 1
+    if grep -q sessionAffinity <<<"$rendered" ||
+        helm template primacy "$1" --values "$values" --set service.type=LoadBalancer &>/dev/null; then
+        warn "the chart must keep clients at one gate only for session reads, and refuse a Service that cannot"
+        return 1
+    fi
+}
+
 # lint_deploy: runs all lints, also after one has failed. False on any finding.
 lint_deploy() {
     local status=0 values scratch version
@@ -51,6 +66,7 @@ lint_deploy() {
         helm lint --quiet --strict "$scratch/chart" --values "$values" || status=1
         helm template primacy "$scratch/chart" --values "$values" >/dev/null || status=1
     done
+    lint_local_reads "$scratch/chart" || status=1
     sed "s|=primacy |=$PRIMACY_BINARY |" deploy/systemd/primacy.service >"$scratch/primacy.service"
     ! systemd-analyze verify --man=false "$scratch/primacy.service" 2>&1 | grep primacy.service || status=1
     systemd-analyze security --offline=true --threshold=29 "$scratch/primacy.service" | tail -n 1 || status=1

@@ -42,6 +42,9 @@ redis:
     tag: "9.1"
     pullPolicy: IfNotPresent
   group: features
+  # `reads` and `stale_max` of its gates: strong, session or eventual. Empty: the default of the node.
+  reads: ""
+  staleMax: ""
   # Keys of the group in groups.toml.
   settings: |
     durability = "site"
@@ -53,7 +56,7 @@ redis:
 
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
-# Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215".
+# Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads and staleMax.
 gates: []
 # Further sections of node.toml, such as [kafka.default] or [[webhook]].
 nodeToml: ""

@@ -59,6 +59,16 @@ imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 {{ toJson (list (printf "node-%s.%s.primacy" .node.id .root.Values.clusterName) .node.host "localhost") }}
 {{- end }}
 
+{{/* The lines of a gate for its reads. */}}
+{{- define "primacy.reads" -}}
+{{- with .reads }}
+reads  = {{ quote . }}
+{{- end }}
+{{- with .staleMax }}
+stale_max = {{ quote . }}
+{{- end }}
+{{- end }}
+
 {{- define "primacy.nodeToml" -}}
 [node]
 data_dir    = "/var/lib/primacy"
@@ -98,12 +108,14 @@ password_file = "/etc/primacy/secret/redis.password"
 [[gate]]
 group  = {{ quote .Values.redis.group }}
 listen = "0.0.0.0:6400"
+{{- include "primacy.reads" .Values.redis }}
 {{- end }}
 {{- range .Values.gates }}
 
 [[gate]]
 group  = {{ quote .group }}
 listen = "0.0.0.0:{{ int .port }}"
+{{- include "primacy.reads" . }}
 {{- with .brokerPorts }}
 ports    = {{ quote . }}
 announce = "{host}"

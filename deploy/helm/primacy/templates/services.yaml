@@ -1,4 +1,8 @@
 {{- $name := include "primacy.name" . }}
+{{- $reads := list (ternary .Values.redis.reads "" .Values.redis.enabled) }}
+{{- range .Values.gates }}
+{{- $reads = append $reads .reads }}
+{{- end }}
 # The gates of all ready pods.
 apiVersion: v1
 kind: Service
@@ -8,6 +12,18 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
+  {{- if has "session" $reads }}
+  {{- if and (ne .Values.service.type "ClusterIP") (not .Values.localSite) }}
+  {{- fail "service.type: a client outside the cluster may reach several gates, and reads: session needs one; use ClusterIP, or strong or eventual reads" }}
+  {{- end }}
+  # A gate knows only the writes that it has acknowledged itself.
+  sessionAffinity: ClientIP
+  sessionAffinityConfig: {clientIP: {timeoutSeconds: 86400}}
+  {{- end }}
+  {{- if and (or (has "session" $reads) (has "eventual" $reads)) (semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version) }}
+  # The gate in the client's zone, while it is ready.
+  trafficDistribution: PreferClose
+  {{- end }}
   selector: {{- include "primacy.selector" . | nindent 4 }}
   ports:
     {{- if .Values.redis.enabled }}
