@@ -8,7 +8,8 @@
 //! at once.
 //!
 //! This module must not decide which member is the primary. When a lease ends, it detaches the witness and closes
-//! the gates for which the standbys do not confirm. It never tells Redis to refuse writes: a failure of the coordinator nodes must not stop Redis.
+//! the gates for which the standbys do not confirm. It never tells Redis to refuse writes: a failure of the
+//! coordinator nodes must not stop Redis.
 
 mod ask;
 mod covered;
