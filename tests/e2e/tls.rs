@@ -49,6 +49,15 @@ impl Certificates {
         )
     }
 
+    /// The keys of a gate that ends TLS, and reads at its own site.
+    fn gate_keys(&self) -> String {
+        let Certificates { authority, certificate, key } = self;
+        format!(
+            "reads = \"session\"\ncert_file = {certificate:?}\nkey_file = {key:?}\nclient_ca_file = {authority:?}\n\
+             member_cert_file = {certificate:?}\nmember_key_file = {key:?}\n"
+        )
+    }
+
     fn redis_conf(&self, port: u16) -> String {
         let Certificates { authority, certificate, key } = self;
         format!(
@@ -61,6 +70,7 @@ struct Servers {
     cluster: Cluster,
     /// For this test each server also has a port without TLS.
     members: Vec<RedisServer>,
+    certificates: Certificates,
     _dir: Workdir,
 }
 
@@ -71,7 +81,8 @@ impl Servers {
         let password = dir.path().join("redis.password");
         std::fs::write(&password, "secret").unwrap();
         let mut options = ClusterOptions::new(BINARY);
-        options.node_toml = certificates.node_toml(password.to_str().unwrap());
+        options.gates = vec![GROUP.to_owned()];
+        options.node_toml = certificates.gate_keys() + &certificates.node_toml(password.to_str().unwrap());
         let cluster = Cluster::start(options).await.unwrap();
 
         let sites = [("east", 100), ("north", 90), ("west", 80)].map(|(s, p)| (s, p, ports::free().unwrap()));
@@ -98,13 +109,26 @@ impl Servers {
             options.config.push(certificates.redis_conf(port));
             members.push(RedisServer::start(options).await.unwrap());
         }
-        let servers = Servers { cluster, members, _dir: dir };
+        let servers = Servers { cluster, members, certificates, _dir: dir };
         servers.ok(&["apply", "-f", file.to_str().unwrap()]).await;
         servers
     }
 
     async fn ok(&self, words: &[&str]) -> String {
         self.cluster.cli().run(words).await.unwrap().success().unwrap().stdout
+    }
+
+    /// What `redis-cli` prints for a command through the gate of a node.
+    async fn through_gate(&self, node: u64, command: &str, shows_certificate: bool) -> String {
+        let Certificates { authority, certificate, key } = &self.certificates;
+        let (host, port) = self.cluster.node(node).unwrap().gate(GROUP).unwrap().split_once(':').unwrap();
+        let mut client = tokio::process::Command::new("redis-cli");
+        client.args(["-h", host, "-p", port, "--tls", "--cacert", authority]).kill_on_drop(true);
+        if shows_certificate {
+            client.args(["--cert", certificate, "--key", key]);
+        }
+        let output = tokio::time::timeout(PATIENCE, client.args(command.split(' ')).output()).await;
+        String::from_utf8(output.unwrap().unwrap().stdout).unwrap()
     }
 
     /// Waits until the witness has all that the primary has written so far.
@@ -146,7 +170,7 @@ impl Servers {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tail_is_rescued_over_tls() {
+async fn a_gate_ends_tls_and_a_tail_is_rescued_over_tls() {
     let mut servers = Servers::start().await;
     let east = servers.settled("").await;
     assert_eq!(east.name(), "east-a");
@@ -156,7 +180,26 @@ async fn a_tail_is_rescued_over_tls() {
     })
     .await
     .unwrap();
-    servers.ok(&switchover).await;
+    let (popped, ()) = tokio::join!(servers.through_gate(3, "BLPOP jobs 0", true), async {
+        wait_for("the client to block", PATIENCE, async || {
+            ensure!(east.info_field("blocked_clients").await? == "1");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        servers.ok(&switchover).await;
+        assert_eq!(servers.through_gate(1, "RPUSH jobs one two", true).await, "2\n");
+    });
+    assert_eq!(popped, "jobs\none\n");
+    assert_eq!(servers.through_gate(3, "LLEN jobs", false).await, "");
+    wait_for("a read of the standby", PATIENCE, async || {
+        assert_eq!(servers.through_gate(3, "LLEN jobs", true).await, "1\n");
+        let stats: String = redis::cmd("INFO").arg("commandstats").query_async(&mut servers.members[2].connection().await?).await?;
+        ensure!(stats.contains("cmdstat_llen"));
+        Ok(())
+    })
+    .await
+    .unwrap();
     let north = servers.settled("east-a").await;
     // The tail begins where the witness attaches.
     servers.wait_for_witness(north).await;

@@ -3,34 +3,45 @@
 use super::Problem;
 use super::credentials::{file_of, tls, warn_if_open};
 use super::node::socket;
-use super::section::{Findings, Section, ValueError, boolean, integer, parsed, string};
+use super::section::{Findings, Section, ValueError, boolean, duration, integer, parsed, string, word};
 use super::text;
-use primacy_core::{Address, GroupKind, GroupName};
+use primacy_core::{Address, GroupKind, GroupName, GroupSpec};
 use rustls::sign::CertifiedKey;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use toml::Value;
 
 /// The most connections of a gate, unless `connections_max` is set.
 const CONNECTIONS_MAX: u64 = 10_000;
 
+/// How far behind a local read may be, unless `stale_max` is set.
+const STALE_MAX: Duration = Duration::from_secs(1);
+/// Below this, the gate would do little else than measure the standby.
+const STALE_MAX_LEAST: Duration = Duration::from_millis(100);
+
 /// The most ports of a gate for Kafka.
 const PORTS_MAX: usize = 1_024;
 
 /// Each key that needs another one.
-const NEEDS: [(&str, &str); 9] = [
+const NEEDS: [(&str, &str); 11] = [
     ("ports", "announce"),
     ("announce", "ports"),
-    ("cert_file", "ports"),
     ("cert_file", "key_file"),
     ("key_file", "cert_file"),
     ("client_ca_file", "cert_file"),
     ("broker_cert_file", "ports"),
     ("broker_cert_file", "broker_key_file"),
     ("broker_key_file", "broker_cert_file"),
+    ("member_cert_file", "cert_file"),
+    ("member_cert_file", "member_key_file"),
+    ("member_key_file", "member_cert_file"),
 ];
+
+/// The keys of a gate that reads the commands of Redis.
+const REDIS_KEYS: [&str; 3] = ["reads", "stale_max", "member_cert_file"];
 
 /// A TCP port that leads to the primary of a group.
 #[derive(Clone, Debug)]
@@ -43,8 +54,29 @@ pub struct GateConfig {
     pub proxy_protocol: bool,
     /// The most clients at a time. Further ones are refused.
     pub connections_max: usize,
+    /// Whether a gate to Redis passes bytes on without reading them: `relay = "bytes"`.
+    pub relays_bytes: bool,
+    /// Which member answers the reads of a gate to Redis.
+    pub reads: Reads,
+    /// How far behind the primary a read of a standby may be.
+    pub stale_max: Duration,
+    /// TLS towards clients.
+    pub tls: Option<Arc<rustls::ServerConfig>>,
+    /// The certificate that brokers or Redis servers see on the connections of clients.
+    pub upstream_certificate: Option<Arc<CertifiedKey>>,
     /// Set for a gate to a Kafka group.
     pub kafka: Option<KafkaGateConfig>,
+}
+
+/// What a read through a gate to Redis sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reads {
+    /// Every acknowledged write.
+    Strong,
+    /// Every write that this gate has acknowledged.
+    Session,
+    /// Data that is at most `stale_max` behind.
+    Eventual,
 }
 
 /// What a gate to a Kafka group needs besides.
@@ -54,10 +86,6 @@ pub struct KafkaGateConfig {
     pub ports: RangeInclusive<u16>,
     /// The host that clients are told to connect to.
     pub announce: String,
-    /// TLS towards clients.
-    pub tls: Option<Arc<rustls::ServerConfig>>,
-    /// The certificate that brokers see on the connections of clients.
-    pub broker_certificate: Option<Arc<CertifiedKey>>,
 }
 
 impl GateConfig {
@@ -71,14 +99,16 @@ impl GateConfig {
     pub fn is_same_gate(&self, other: &GateConfig) -> bool {
         let of = |gate: &GateConfig| {
             let kafka = gate.kafka.as_ref().map(|kafka| (kafka.ports.clone(), kafka.announce.clone()));
-            (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, kafka)
+            let redis = (gate.relays_bytes, gate.reads, gate.stale_max);
+            (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
         of(self) == of(other)
     }
 
-    /// The key for which clients of such a group could not use this gate.
-    pub fn unusable_for(&self, kind: &GroupKind) -> Option<Problem> {
-        let group = &self.group;
+    /// The key for which clients of this group could not use this gate.
+    pub fn unusable_for(&self, spec: &GroupSpec) -> Option<Problem> {
+        let (group, kind) = (&self.group, &spec.kind);
+        let speaks_tls = spec.members.iter().all(|member| member.address.tls);
         let (key, reason, remedy) = match (kind, &self.kafka) {
             (GroupKind::Redis(_) | GroupKind::Kafka(_), _) if self.proxy_protocol => (
                 "proxy_protocol",
@@ -101,6 +131,22 @@ impl GateConfig {
                 format!("it is set, and {group} is no Kafka group"),
                 "remove ports and announce from the gate in node.toml",
             ),
+            (GroupKind::Endpoint, None) if self.reads != Reads::Strong || self.tls.is_some() => (
+                if self.tls.is_some() { "cert_file" } else { "reads" },
+                format!("it is set, and a gate to the endpoints of {group} passes bytes on as they are"),
+                "remove the key from node.toml",
+            ),
+            (GroupKind::Redis(_), None)
+                if self.reads != Reads::Strong && speaks_tls && self.tls.is_none() =>
+            {
+                (
+                    "reads",
+                    format!(
+                        "the servers of {group} speak TLS, and a gate that passes TLS on cannot see a read"
+                    ),
+                    "add cert_file and key_file to the gate in node.toml, so that it ends TLS itself",
+                )
+            }
             (GroupKind::Kafka(_), Some(_)) | (GroupKind::Redis(_) | GroupKind::Endpoint, None) => {
                 return None;
             }
@@ -116,19 +162,54 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let listen = section.required("listen", "listen = \"0.0.0.0:6400\"", socket);
     let proxy_protocol = section.optional("proxy_protocol", boolean).unwrap_or(false);
     let connections_max = section.optional("connections_max", |v| integer(v, 1, 1_000_000));
-    let kafka = read_kafka(&section, base, warned);
+    let relays = [("commands", false), ("bytes", true)];
+    let relays_bytes = section.optional("relay", |v| word(v, &relays)).unwrap_or(false);
+    let levels = [("strong", Reads::Strong), ("session", Reads::Session), ("eventual", Reads::Eventual)];
+    let reads = section.optional("reads", |v| word(v, &levels)).unwrap_or(Reads::Strong);
+    let stale_max = section.optional("stale_max", stale_max).unwrap_or(STALE_MAX);
+    let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
+    let (tls, upstream_certificate) = read_tls(&section, base, warned);
+    check_keys(&section, relays_bytes);
     section.finish();
-    let connections_max = connections_max.unwrap_or(CONNECTIONS_MAX) as usize;
-    Some(GateConfig { group: group?, listen: listen?, proxy_protocol, connections_max, kafka })
+    Some(GateConfig {
+        group: group?,
+        listen: listen?,
+        proxy_protocol,
+        connections_max: connections_max.unwrap_or(CONNECTIONS_MAX) as usize,
+        relays_bytes,
+        reads,
+        stale_max,
+        tls,
+        upstream_certificate,
+        kafka: ports.zip(announce).map(|(ports, announce)| KafkaGateConfig { ports, announce }),
+    })
 }
 
-fn read_kafka(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<KafkaGateConfig> {
+/// Refuses keys that lack another one, or have no effect beside another one.
+fn check_keys(section: &Section<'_>, relays_bytes: bool) {
     let given = |key: &str| section.names().any(|name| name == key);
     for (has, lacks) in NEEDS.into_iter().filter(|(has, lacks)| given(has) && !given(lacks)) {
         let remedy = format!("add {lacks}, or remove {has}");
         section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
     }
-    let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
+    let (further, reason, other) = match (given("ports"), relays_bytes) {
+        (true, _) => ("relay", "it is for gates to Redis, and ports makes this a gate to Kafka", "ports"),
+        (false, true) => {
+            ("cert_file", "with relay = \"bytes\" the gate reads nothing that it passes on", "relay")
+        }
+        (false, false) => return,
+    };
+    for key in REDIS_KEYS.into_iter().chain([further]).filter(|key| given(key)) {
+        section.wrong(key, ValueError::new(reason, format!("remove {key}, or {other}")));
+    }
+}
+
+/// TLS towards clients, and the certificate for the servers.
+fn read_tls(
+    section: &Section<'_>,
+    base: &Path,
+    warned: &Findings,
+) -> (Option<Arc<rustls::ServerConfig>>, Option<Arc<CertifiedKey>>) {
     let pem = |v: &Value| text::read_pem(&file_of(v, base)?);
     let certificate = |chain: &'static str, key: &'static str| {
         let chain = section.optional(chain, |v| tls::chain(&pem(v)?));
@@ -142,11 +223,16 @@ fn read_kafka(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<K
         let roots = clients.clone().unwrap_or_else(rustls::RootCertStore::empty);
         tls::server(&roots, &shown, clients.is_some()).map_err(|wrong| section.wrong("key_file", wrong)).ok()
     });
-    let broker_certificate = certificate("broker_cert_file", "broker_key_file").and_then(|shown| {
-        tls::certified(shown).map_err(|wrong| section.wrong("broker_key_file", wrong)).ok()
-    });
-    let (tls, broker_certificate) = (tls.map(Arc::new), broker_certificate.map(Arc::new));
-    Some(KafkaGateConfig { ports: ports?, announce: announce?, tls, broker_certificate })
+    let certified =
+        |chain, key| tls::certified(certificate(chain, key)?).map_err(|wrong| section.wrong(key, wrong)).ok();
+    let for_brokers = certified("broker_cert_file", "broker_key_file");
+    let upstream = certified("member_cert_file", "member_key_file").or(for_brokers);
+    (tls.map(Arc::new), upstream.map(Arc::new))
+}
+
+fn stale_max(value: &Value) -> Result<Duration, ValueError> {
+    let too_short = || ValueError::new("it is below 100ms", "write \"100ms\" or more, or reads = \"strong\"");
+    Some(duration(value, "\"1s\"")?).filter(|max| *max >= STALE_MAX_LEAST).ok_or_else(too_short)
 }
 
 /// Reads `"9200-9215"`, or a single port.

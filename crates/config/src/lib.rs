@@ -23,7 +23,7 @@ mod webhook;
 
 pub use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
-pub use gate::{GateConfig, KafkaGateConfig};
+pub use gate::{GateConfig, KafkaGateConfig, Reads};
 pub use groups::GroupsFile;
 pub use groups::problem_of;
 pub use hook::Hook;

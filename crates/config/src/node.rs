@@ -222,7 +222,7 @@ impl NodeConfig {
     pub fn unusable_gates(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let of_gate = |(n, gate): (usize, &GateConfig)| {
             let group = groups.iter().find(|group| group.name == gate.group)?;
-            let Problem { key, reason, remedy } = gate.unusable_for(&group.kind)?;
+            let Problem { key, reason, remedy } = gate.unusable_for(group)?;
             Some(Problem { key: format!("gate[{n}].{key}"), reason, remedy })
         };
         self.gates.iter().enumerate().filter_map(of_gate).collect()

@@ -44,9 +44,12 @@ pub struct Counters {
     pub sent_bytes: AtomicU64,
     /// See [`GateStats::received_bytes_total`].
     pub received_bytes: AtomicU64,
-    pub(crate) held_bytes: AtomicU64,
-    pub(crate) barriers: AtomicU64,
-    pub(crate) barriers_failed: AtomicU64,
+    /// See [`GateStats::held_bytes`].
+    pub held_bytes: AtomicU64,
+    /// See [`GateStats::barriers_total`].
+    pub barriers: AtomicU64,
+    /// See [`GateStats::barriers_failed_total`].
+    pub barriers_failed: AtomicU64,
 }
 
 impl Counters {

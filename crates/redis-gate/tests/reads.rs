@@ -65,15 +65,12 @@ async fn a_standby_of_a_primary_that_may_be_replaced_becomes_stale() {
     let scene = Scene::start(eventual(Duration::from_millis(500))).await;
     let mut client = scene.client().await;
     scene.tracker.is_leased.store(false, SeqCst);
+    let before = scene.gate.reads_total(ReadReason::Stale);
     eventually("stale_max", async || {
-        let before = scene.gate.reads_total(ReadReason::Stale);
         client.send("GET a").await;
-        client.is_silent().await
-            || client.reply().await.is_empty()
-            || scene.gate.reads_total(ReadReason::Stale) > before
+        scene.gate.reads_total(ReadReason::Stale) > before
     })
     .await;
-    assert!(scene.gate.reads_total(ReadReason::Stale) > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

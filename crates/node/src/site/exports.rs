@@ -50,17 +50,16 @@ pub async fn list(node: &NodeConfig, group: &GroupName) -> io::Result<Vec<Export
 /// The node has no gate to the group; the first batch that is not acknowledged.
 pub async fn replay(node: &NodeConfig, group: &GroupName, file: &mut ExportFile) -> Result<(), ReplayError> {
     let mut gates = node.gates.iter().filter(|gate| gate.group == *group);
-    let (port, gate) =
-        gates.find_map(|gate| Some((gate.listen.port(), gate.kafka.as_ref()?))).ok_or_else(|| {
-            LinkError::Configuration(format!(
-                "this node has no [[gate]] with ports to {group}, which a replay needs"
-            ))
-        })?;
+    let (gate, kafka) = gates.find_map(|gate| Some((gate, gate.kafka.as_ref()?))).ok_or_else(|| {
+        LinkError::Configuration(format!(
+            "this node has no [[gate]] with ports to {group}, which a replay needs"
+        ))
+    })?;
     let own = node.kafka.of(group);
     let logins = std::iter::once(own.sasl.clone()).chain(own.writers.iter().cloned().map(Some)).map(|sasl| {
         let tls = own.tls.clone().filter(|_| gate.tls.is_some());
         Cluster::new(ClusterAccess {
-            bootstrap: vec![authority(&gate.announce, port.into())],
+            bootstrap: vec![authority(&kafka.announce, gate.listen.port().into())],
             security: Security { tls, sasl, writers: Vec::new() },
             client_id: "primacy-replay".to_owned(),
             continuity: None,

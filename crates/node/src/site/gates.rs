@@ -1,9 +1,9 @@
 //! The gates of this node: where each leads, and what its replies wait for.
 //!
 //! A gate is open only while the group serves: it is closed from the start of a transition until the new
-//! primary accepts writes. A gate needs a lease if it holds replies, or if it is the only fence, as for
-//! endpoints and Kafka. A Redis gate that passes replies at once needs none: the fence quorum protects it, and a
-//! failure of the coordinator nodes must not stop clients.
+//! primary accepts writes. A gate needs a lease if it is the only fence, as for endpoints and Kafka. A gate
+//! that holds replies needs a lease, or the confirmations of all standbys. A Redis gate that passes replies at
+//! once needs neither: the fence quorum protects it, and a failure of the coordinator nodes must not stop clients.
 //!
 //! When a transition begins, a held reply may be the only copy of an element that a client popped from the
 //! old primary. So the gate passes on a held reply once the new primary is known to have its writes. After a
@@ -13,37 +13,33 @@
 mod copy;
 mod entrance;
 mod kafka;
+mod redis;
 mod replies;
+mod standbys;
+mod tls;
+mod tracker;
 
-use super::covered::DurableOffset;
 use super::{Intent, SiteServices, intent};
 use crate::StartError;
 use crate::node::listen;
-use copy::Source;
 pub(crate) use entrance::Entrance;
 use entrance::{Listeners, Relay};
-use futures::future::BoxFuture;
 use metrics::{counter, gauge};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use primacy_config::NodeConfig;
-use primacy_core::{Epoch, Group, GroupName, Moment, Phase, Proof, RepliesOn, Transition};
-use primacy_gate::{DurabilityTracker, EVERYTHING, NewScanner, RelayMode, StreamEnd, Upstream};
-use primacy_redis::StreamOffset;
-use primacy_runtime::{Task, spawn, watch};
+use primacy_core::{Group, GroupName, Moment, Phase, RepliesOn};
+use primacy_gate::{NewScanner, RelayMode, Upstream};
+use primacy_redis_gate::{ReadReason, Stage};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use tracker::Trackers;
 
-/// Held replies time out after 15 s. This bounds the wait for the primary's answer about its stream, and the
-/// wait until the stream is durable up to there: several times what a change of witness takes.
-const HELD_MAX: Duration = Duration::from_secs(15);
 /// The gates of a node.
 #[derive(Default)]
 pub(crate) struct Gates {
     entrances: Mutex<BTreeMap<GroupName, Vec<Arc<Entrance>>>>,
-    followed: Mutex<BTreeMap<GroupName, ReplyWait>>,
+    trackers: Trackers,
 }
 
 /// Where the gates of a group lead.
@@ -52,35 +48,6 @@ enum Destination {
     /// Away from the old primary, which another member replaces. Held replies may still pass.
     Away(RelayMode),
     Nowhere,
-}
-
-/// What the replies of a group wait for. When it changes, the new tracker takes over the held replies.
-struct ReplyWait {
-    epoch: Epoch,
-    on: RepliesOn,
-    since: Moment,
-    tracker: Arc<dyn DurabilityTracker>,
-    covered: Arc<DurableOffset>,
-    /// The replication id of the history that the offsets belong to.
-    replid: String,
-    /// `None` once the primary is lost. From then on the next primary's history decides which replies are
-    /// durable.
-    following: Option<Task<()>>,
-}
-
-impl ReplyWait {
-    /// Marks as durable what the next primary has, if it continues the same history.
-    fn hand_over(&self, group: &Group) {
-        let Some(primary) = group.primary.as_ref().filter(|p| p.epoch != self.epoch) else { return };
-        if primary.lineage.previous.as_ref() != Some(&self.replid) {
-            return;
-        }
-        // In a switchover the old primary is fenced, and the new one is promoted only after it has read the
-        // last byte.
-        let is_complete = |t: &Transition| t.planned && matches!(t.proof, Some(Proof::Acknowledged { .. }));
-        let has_all = group.promotion().is_some_and(is_complete);
-        self.covered.raise(if has_all { EVERYTHING } else { primary.lineage.start.offset_bytes });
-    }
 }
 
 impl Gates {
@@ -161,6 +128,14 @@ impl Gates {
                 counter!("primacy_gate_received_bytes_total", &labels).absolute(stats.received_bytes_total);
                 counter!("primacy_gate_barriers_total", &labels).absolute(stats.barriers_total);
                 counter!("primacy_gate_barriers_failed_total", &labels).absolute(stats.barriers_failed_total);
+                if let Relay::Redis(gate) = &*entrance.relay() {
+                    counter!("primacy_gate_moved_total", &labels).absolute(gate.moved_total());
+                    for (reason, to, word) in ReadReason::ALL {
+                        let labels =
+                            [&labels[..], &[("to", to.to_owned()), ("reason", word.to_owned())]].concat();
+                        counter!("primacy_gate_reads_total", &labels).absolute(gate.reads_total(reason));
+                    }
+                }
             }
         }
     }
@@ -170,7 +145,7 @@ impl Gates {
         for entrance in self.of(group) {
             entrance.close();
         }
-        self.followed().remove(group);
+        self.forget_tracker(group);
     }
 
     /// Whether anything may still pass through the group's gates on this node.
@@ -188,15 +163,24 @@ impl Gates {
     ) -> bool {
         let entrances = self.of(name);
         if entrances.is_empty() {
-            self.followed().remove(name);
+            self.forget_tracker(name);
             return false;
         }
         self.hand_over(name, group);
         let way = self.way(services, name, group, at);
         let mut leads = false;
         for entrance in entrances {
-            match (&entrance.relay, &way) {
-                _ if entrance.is_ended() || entrance.is_unusable(group) => entrance.close(),
+            if entrance.is_ended() || entrance.is_unusable(group) {
+                entrance.close();
+                continue;
+            }
+            entrance.fit(group, &services.latest());
+            match (&*entrance.relay(), &way) {
+                (Relay::Redis(gate), _) => {
+                    let route = self.route(services, group, at);
+                    gate.lead(route.as_ref());
+                    leads |= route.is_some_and(|route| matches!(route.stage, Stage::Open(_)));
+                }
                 (Relay::Kafka(gate), _) if entrance.is_draining() && intent(group) != Intent::Unplanned => {
                     gate.pause();
                 }
@@ -214,7 +198,7 @@ impl Gates {
         leads
     }
 
-    /// Where the gates to Redis or an endpoint lead.
+    /// Where the gates lead that pass bytes on.
     fn way(&self, services: &Arc<SiteServices>, name: &GroupName, group: &Group, at: Moment) -> Destination {
         let held = group.spec.holds_replies();
         match intent(group) {
@@ -248,8 +232,8 @@ impl Gates {
         let primary = group.primary.as_ref()?;
         let target = group.spec.member(&primary.member)?;
         let (until, hold) = if group.spec.gates_need_lease() {
-            let until = services.leases.until(name, primary.epoch, at)?;
-            (Some(until), if held { Some(self.tracker(services, name, group, at)?) } else { None })
+            let hold = if held { Some(self.tracker(services, name, group, at)?) } else { None };
+            (Some(self.until(services, name, group, at)?), hold)
         } else {
             (None, None)
         };
@@ -257,98 +241,5 @@ impl Gates {
         let is_readable = group.spec.is_redis() && !target.tls;
         let scanner = is_readable.then_some(replies::scanner as NewScanner);
         Some(Upstream { epoch, target, until, hold, passing: RelayMode::All, scanner })
-    }
-
-    /// Once another primary has taken over, decides which replies of the old one are durable.
-    fn hand_over(&self, name: &GroupName, group: &Group) {
-        if let Some(followed) = self.followed().get(name) {
-            followed.hand_over(group);
-        }
-    }
-
-    /// From now on only the next primary's history makes replies durable.
-    fn stop_following(&self, name: &GroupName) {
-        if let Some(followed) = self.followed().get_mut(name) {
-            followed.following = None;
-        }
-    }
-
-    fn followed(&self) -> MutexGuard<'_, BTreeMap<GroupName, ReplyWait>> {
-        self.followed.lock()
-    }
-
-    /// What replies wait for under the current epoch. `None` when there has been no copy of the stream
-    /// for too long.
-    fn tracker(
-        &self,
-        services: &Arc<SiteServices>,
-        name: &GroupName,
-        group: &Group,
-        at: Moment,
-    ) -> Option<Arc<dyn DurabilityTracker>> {
-        let primary = group.primary.as_ref()?;
-        let member = group.spec.member(&primary.member)?;
-        let (epoch, on) = (primary.epoch, group.replies_on());
-        let mut followed = self.followed();
-        let is_same = |f: &&ReplyWait| (f.epoch, f.on) == (epoch, on) && f.following.is_some();
-        if let Some(known) = followed.get(name).filter(is_same) {
-            let waiting = known.on == RepliesOn::NoNode && at.since(known.since) >= RepliesOn::NO_NODE_MAX;
-            return (!waiting).then(|| known.tracker.clone());
-        }
-        let covered = Arc::new(DurableOffset::new());
-        let tracker = ReplyTracker {
-            offset: StreamOffset::new(
-                &services.links,
-                name,
-                &member.name,
-                &member.address,
-                &primary.lineage.run_id,
-                HELD_MAX,
-            ),
-            covered: covered.clone(),
-        };
-        let source = Source { services: Arc::downgrade(services), group: name.clone(), epoch, on };
-        let following = Some(spawn(source.follow(covered.clone())));
-        let tracker: Arc<dyn DurabilityTracker> = Arc::new(tracker);
-        let replid = primary.lineage.start.replid.clone();
-        let known = ReplyWait { epoch, on, since: at, tracker: tracker.clone(), covered, replid, following };
-        followed.insert(name.clone(), known);
-        Some(tracker)
-    }
-}
-
-/// Holds replies until another node has the stream that carries their writes.
-struct ReplyTracker {
-    offset: StreamOffset,
-    /// Shared with the task that follows the copy: it outlives that task for as long as a gate uses it.
-    covered: Arc<DurableOffset>,
-}
-
-impl DurabilityTracker for ReplyTracker {
-    fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
-        let offset = self.offset.clone();
-        Box::pin(async move {
-            match offset.ask().await {
-                Ok(offset) => Ok(StreamEnd::At(offset)),
-                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(StreamEnd::Busy),
-                Err(error) => Err(error),
-            }
-        })
-    }
-
-    fn covered(&self) -> watch::Receiver<u64> {
-        self.covered.subscribe()
-    }
-
-    fn needs_none(&self, said: &[u8]) -> bool {
-        replies::says_nothing_of_data(said)
-    }
-
-    fn want(&self, offset: u64) {
-        self.covered.want(offset);
-    }
-
-    fn patience(&self) -> Duration {
-        HELD_MAX
     }
 }

@@ -138,6 +138,10 @@ fn describe() {
     describe_counter!("primacy_gate_sent_bytes_total", Unit::Bytes, "Bytes towards the primary.");
     describe_counter!("primacy_gate_received_bytes_total", Unit::Bytes, "Bytes towards clients.");
     describe_counter!("primacy_gate_barriers_total", "How often a primary was asked for its offset.");
+    describe_counter!(
+        "primacy_gate_confirmations_total",
+        "How often all standbys stood in for a lease or a copy."
+    );
     describe_counter!("primacy_gate_barriers_failed_total", "How often it did not say.");
     describe_mirrors();
     describe_security();

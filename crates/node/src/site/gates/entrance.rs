@@ -1,12 +1,13 @@
 //! One gate of this node: its ports, and its relay.
 
-use super::kafka;
+use super::{kafka, redis};
 use crate::StartError;
-use parking_lot::Mutex;
-use primacy_config::GateConfig;
+use parking_lot::{Mutex, MutexGuard};
+use primacy_config::{GateConfig, NodeConfig};
 use primacy_core::{Group, GroupName, Moment};
 use primacy_gate::{Gate, GateOptions, GateStats, RelayMode, Upstream};
 use primacy_kafka_gate::KafkaGate;
+use primacy_redis_gate::RedisGate;
 use primacy_runtime::watch;
 use std::collections::BTreeMap;
 use std::io;
@@ -32,7 +33,7 @@ const QUIET_ENDPOINT: Duration = Duration::from_secs(1);
 pub(crate) struct Entrance {
     pub(super) config: GateConfig,
     reported: Once,
-    pub(super) relay: Relay,
+    relay: Mutex<Relay>,
     /// Copies of its listeners, for a gate that replaces it at the same address. Empty once it drains.
     listeners: Mutex<Listeners>,
     is_ended: AtomicBool,
@@ -42,10 +43,11 @@ pub(super) type Listeners = BTreeMap<SocketAddr, Arc<std::net::TcpListener>>;
 
 pub(super) enum Relay {
     Tcp(TcpGate),
+    Redis(RedisGate),
     Kafka(KafkaGate),
 }
 
-/// A gate to Redis or an endpoint.
+/// A gate that passes bytes on, to Redis or an endpoint.
 pub(super) struct TcpGate {
     upstream: watch::Sender<Option<Upstream>>,
     gate: Gate,
@@ -71,12 +73,38 @@ impl Entrance {
                 Relay::Kafka(KafkaGate::spawn(listener, brokers, options))
             }
         };
-        let (config, listeners) = (config.clone(), Mutex::new(own));
+        let (config, relay, listeners) = (config.clone(), Mutex::new(relay), Mutex::new(own));
         Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended: AtomicBool::new(false) })
     }
 
     pub(crate) fn group(&self) -> &GroupName {
         &self.config.group
+    }
+
+    pub(super) fn relay(&self) -> MutexGuard<'_, Relay> {
+        self.relay.lock()
+    }
+
+    /// Takes the relay that the group needs. Only the group says whether its members are Redis servers, and speak TLS.
+    pub(super) fn fit(&self, group: &Group, node: &NodeConfig) {
+        let reads_commands = redis::reads_commands(&self.config, group);
+        let mut relay = self.relay();
+        match (&*relay, reads_commands) {
+            (Relay::Redis(gate), true) => return gate.renew_tls(redis::tls(node, &self.config)),
+            (Relay::Kafka(_), _) | (Relay::Tcp(_), false) => return,
+            (Relay::Redis(_), false) | (Relay::Tcp(_), true) => {}
+        }
+        let Some(listener) = self.listeners.lock().get(&self.config.listen).cloned() else { return };
+        match listener.try_clone().and_then(TcpListener::from_std) {
+            Ok(listener) if reads_commands => {
+                let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
+                *relay = Relay::Redis(RedisGate::spawn(listener, options, tls));
+            }
+            Ok(listener) => *relay = Relay::Tcp(TcpGate::open(&self.config, listener)),
+            Err(error) => {
+                error!(group = %self.group(), %error, "the gate cannot use its port; raise the limit of open files");
+            }
+        }
     }
 
     pub(super) fn listeners(&self) -> Listeners {
@@ -86,8 +114,9 @@ impl Entrance {
     /// Closes its ports, and takes no further request on a connection whose last one has its reply.
     pub(crate) fn drain(&self, is_redis: bool, rtt: Duration) {
         self.listeners.lock().clear();
-        match &self.relay {
+        match &*self.relay() {
             Relay::Tcp(tcp) => tcp.gate.drain(rtt + if is_redis { QUIET_REDIS } else { QUIET_ENDPOINT }),
+            Relay::Redis(gate) => gate.drain(),
             Relay::Kafka(gate) => gate.drain(),
         }
     }
@@ -97,8 +126,9 @@ impl Entrance {
     }
 
     pub(crate) fn is_drained(&self) -> bool {
-        match &self.relay {
+        match &*self.relay() {
             Relay::Tcp(tcp) => tcp.gate.connections() == 0,
+            Relay::Redis(gate) => gate.stats().open == 0,
             Relay::Kafka(gate) => gate.is_closed(),
         }
     }
@@ -115,8 +145,7 @@ impl Entrance {
 
     /// Whether the clients of the group could not use this gate.
     pub(super) fn is_unusable(&self, group: &Group) -> bool {
-        let Some(primacy_config::Problem { key, reason, remedy }) =
-            self.config.unusable_for(&group.spec.kind)
+        let Some(primacy_config::Problem { key, reason, remedy }) = self.config.unusable_for(&group.spec)
         else {
             return false;
         };
@@ -128,22 +157,25 @@ impl Entrance {
     }
 
     pub(super) fn close(&self) {
-        match &self.relay {
+        match &*self.relay() {
             Relay::Tcp(gate) => gate.lead(None),
+            Relay::Redis(gate) => gate.close(),
             Relay::Kafka(gate) => gate.lead(None),
         }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        match &self.relay {
+        match &*self.relay() {
             Relay::Tcp(tcp) => tcp.gate.is_closed(),
+            Relay::Redis(gate) => gate.is_closed(),
             Relay::Kafka(gate) => gate.is_closed(),
         }
     }
 
     pub(super) fn stats(&self) -> GateStats {
-        match &self.relay {
+        match &*self.relay() {
             Relay::Tcp(tcp) => tcp.gate.stats(),
+            Relay::Redis(gate) => gate.stats(),
             Relay::Kafka(gate) => gate.stats(),
         }
     }

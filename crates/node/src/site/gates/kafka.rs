@@ -3,15 +3,12 @@
 //! A gate opens as soon as the promotion is committed and it has a lease. In a switchover it pauses, so that
 //! clients get the answers to their writes, and keep their connections if the switchover is rolled back.
 
+use super::tls::for_clients;
 use crate::credentials::cluster_access;
 use crate::site::{Intent, SiteServices, intent};
 use primacy_config::{GateConfig, NodeConfig};
 use primacy_core::{Group, Moment};
 use primacy_kafka_gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
-use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, SignatureScheme};
-use std::sync::Arc;
 
 /// The options of a gate, if it is one for Kafka.
 pub(super) fn options(config: &GateConfig) -> Option<KafkaGateOptions> {
@@ -25,20 +22,12 @@ pub(super) fn options(config: &GateConfig) -> Option<KafkaGateOptions> {
 }
 
 /// The certificates of a gate in the last node.toml.
-fn tls(node: &NodeConfig, opened_as: &GateConfig) -> Option<GateTls> {
+fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
     let config = node.gates.iter().find(|gate| gate.is_same_gate(opened_as)).unwrap_or(opened_as);
-    let kafka = config.kafka.as_ref()?;
-    // The node's own certificate would give the node's rights to every client, and so would a resumed session.
-    let for_clients = |own: &Arc<ClientConfig>| {
-        let mut tls = ClientConfig::clone(own);
-        tls.client_auth_cert_resolver = Arc::new(Certificate(kafka.broker_certificate.clone()));
-        tls.resumption = Resumption::disabled();
-        Arc::new(tls)
-    };
-    Some(GateTls {
-        clients: kafka.tls.clone(),
-        brokers: node.kafka.of(&config.group).tls.as_ref().map(for_clients),
-    })
+    GateTls {
+        clients: config.tls.clone(),
+        brokers: node.kafka.of(&config.group).tls.as_ref().map(|own| for_clients(own, config)),
+    }
 }
 
 /// Makes a gate match the state of its group. Returns whether it leads to the active cluster.
@@ -73,22 +62,8 @@ fn route(config: &GateConfig, services: &SiteServices, group: &Group, at: Moment
     Some(Route {
         epoch: primary.epoch,
         cluster,
-        tls: tls(&node, config)?,
+        tls: tls(&node, config),
         until,
         tags_producers: shared.tags_producers(),
     })
-}
-
-/// The certificate that brokers get, if any.
-#[derive(Debug)]
-struct Certificate(Option<Arc<CertifiedKey>>);
-
-impl ResolvesClientCert for Certificate {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.0.clone()
-    }
-
-    fn has_certs(&self) -> bool {
-        self.0.is_some()
-    }
 }

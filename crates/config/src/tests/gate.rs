@@ -1,0 +1,43 @@
+//! `[[gate]]` for Redis.
+
+use super::NODE;
+use crate::{GroupsFile, NodeConfig, Problems, Reads};
+use std::path::Path;
+use std::time::Duration;
+
+fn parse(lines: &str) -> Result<NodeConfig, Problems> {
+    let text = format!("{NODE}[[gate]]\ngroup = \"shop\"\nlisten = \"0.0.0.0:6400\"\n{lines}");
+    NodeConfig::parse(&text, Path::new(""))
+}
+
+#[test]
+fn keys_without_an_effect_are_refused() {
+    let gate = parse("").unwrap().gates.remove(0);
+    assert_eq!(
+        (gate.reads, gate.stale_max, gate.relays_bytes),
+        (Reads::Strong, Duration::from_secs(1), false)
+    );
+    assert!(!gate.is_same_gate(&parse("reads = 'session'").unwrap().gates[0]));
+    for (lines, key) in [
+        ("reads = 'local'", "reads"),
+        ("stale_max = '10ms'", "stale_max"),
+        ("reads = 'session'\nrelay = 'bytes'", "reads"),
+        ("reads = 'session'\nports = '9200'\nannounce = 'kafka'", "reads"),
+    ] {
+        let keys: Vec<_> = parse(lines).unwrap_err().0.into_iter().map(|problem| problem.key).collect();
+        assert_eq!(keys, [format!("gate[0].{key}")], "{lines}");
+    }
+}
+
+#[test]
+fn local_reads_need_commands_that_the_gate_can_read() {
+    let node = parse("reads = 'eventual'").unwrap();
+    for (kind, scheme, problems) in [("redis", "", 0), ("redis", "rediss://", 1), ("endpoint", "", 1)] {
+        let member = |site| {
+            format!("[[{kind}.member]]\nname = '{site}'\nsite = '{site}'\naddress = '{scheme}{site}:1'\n")
+        };
+        let groups =
+            GroupsFile::parse(&format!("[[{kind}]]\nname = 'shop'\n{}{}", member("east"), member("west")));
+        assert_eq!(node.unusable_gates(&groups.unwrap()).len(), problems, "{kind} {scheme}");
+    }
+}

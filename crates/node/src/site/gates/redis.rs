@@ -1,0 +1,74 @@
+//! The gates of this node that read the commands of Redis.
+
+use super::Gates;
+use super::tls::for_clients;
+use super::tracker::has_all;
+use crate::site::{Intent, SiteServices, intent};
+use primacy_config::{GateConfig, NodeConfig, Reads};
+use primacy_core::{Group, MemberSpec, Moment, Phase};
+use primacy_redis::Server;
+use primacy_redis_gate::{GateTls, LocalReads, RedisGateOptions, Route, Stage};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long requests wait for a primary: longer than a failover that waits out a silent one.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Whether a gate reads the commands of its clients. It cannot read TLS that it passes on.
+pub(super) fn reads_commands(config: &GateConfig, group: &Group) -> bool {
+    let member = group.primary_member().or(group.spec.members.first());
+    let passes_tls_on = config.tls.is_none() && member.is_some_and(|member| member.address.tls);
+    group.spec.is_redis() && !config.relays_bytes && !passes_tls_on
+}
+
+pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
+    let (follows_all_connections, stale_max) = (config.reads == Reads::Session, config.stale_max);
+    RedisGateOptions {
+        name: format!("{}@{}", config.group, config.listen),
+        connections_max: config.connections_max,
+        local_reads: (config.reads != Reads::Strong)
+            .then_some(LocalReads { follows_all_connections, stale_max }),
+        wait_max: WAIT_MAX,
+    }
+}
+
+/// The certificates of a gate in the last node.toml.
+pub(super) fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
+    let config = node.gates.iter().find(|gate| gate.is_same_gate(opened_as)).unwrap_or(opened_as);
+    let members = node.redis.of(&config.group).tls.as_ref().map(|own| for_clients(&own.client, config));
+    GateTls { clients: config.tls.clone(), members }
+}
+
+impl Gates {
+    /// None while the group has no primary.
+    pub(super) fn route(&self, services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Route> {
+        let (name, primary, member) = (&group.spec.name, group.primary.as_ref()?, group.primary_member()?);
+        let server = |member: &MemberSpec| Server::new(&services.links, name, &member.name, &member.address);
+        let (intent, site) = (intent(group), &services.config.node.site);
+        let tracker =
+            if intent == Intent::Unplanned { None } else { self.tracker(services, name, group, at) };
+        let stage = match &group.transition {
+            Some(t) if intent != Intent::None => group.spec.member(&t.to).map_or(Stage::Closed, |next| {
+                Stage::Leaving { next: server(next), is_planned: intent == Intent::Planned }
+            }),
+            Some(t) if t.phase == Phase::Redirect => Stage::Opening,
+            Some(_) | None if group.spec.gates_need_lease() => {
+                self.until(services, name, group, at).map_or(Stage::Closed, |until| Stage::Open(Some(until)))
+            }
+            Some(_) | None => Stage::Open(None),
+        };
+        let standbys = || group.spec.members.iter().filter(|other| other.name != member.name);
+        Some(Route {
+            epoch: primary.epoch,
+            lineage: primary.lineage.clone(),
+            has_all: has_all(group),
+            primary: server(member),
+            is_far: member.site != *site,
+            standbys: standbys().map(server).collect(),
+            local_standby: standbys().find(|other| other.site == *site && member.site != *site).map(server),
+            tracker,
+            holds_replies: group.spec.holds_replies(),
+            stage,
+        })
+    }
+}
