@@ -303,7 +303,7 @@ mod tests {
         );
         let fails = |n: usize| {
             move |c: &mut [ClientRecord], _: &mut [GroupRecord]| {
-                c[n].exchanges[1].reply = Reply::Failed("EOF".into())
+                c[n].exchanges[1].reply = Reply::Failed("EOF".into());
             }
         };
         assert_eq!([1, 3].map(|n| problems(Phase::CutOff, fails(n))), ["", ""]);
