@@ -10,7 +10,7 @@ const DEADLINE: Duration = Duration::from_mins(2);
 
 /// The number of requests, and how they are sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Requests {
+pub(crate) struct BenchmarkLoad {
     pub(crate) clients: u32,
     pub(crate) pipeline: u32,
     pub(crate) requests: u32,
@@ -24,7 +24,7 @@ pub(crate) struct BenchmarkResult {
 }
 
 /// Sends SETs, see [`run`].
-pub(crate) async fn set(from: Option<&Host>, address: &str, sets: Requests) -> Result<BenchmarkResult> {
+pub(crate) async fn set(from: Option<&Host>, address: &str, sets: BenchmarkLoad) -> Result<BenchmarkResult> {
     run(from, address, "SET", sets).await
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(
     from: Option<&Host>,
     address: &str,
     command: &str,
-    load: Requests,
+    load: BenchmarkLoad,
 ) -> Result<BenchmarkResult> {
     let program =
         on_path("redis-benchmark").context("redis-benchmark is not installed (Debian: redis-tools)")?;
@@ -87,7 +87,7 @@ mod tests {
     async fn the_benchmark_measures_a_real_server() {
         let workdir = Workdir::create().unwrap();
         let server = RedisServer::start(RedisOptions::new("alone", workdir.path().join("a"))).await.unwrap();
-        let sets = Requests { clients: 2, pipeline: 1, requests: 1_000 };
+        let sets = BenchmarkLoad { clients: 2, pipeline: 1, requests: 1_000 };
         let served = set(None, server.address(), sets).await.unwrap();
         assert!(served.per_second > 10.0 && served.p50_us > 0.0, "{served:?}");
     }

@@ -12,7 +12,7 @@ use crate::fault::{FailoverSystem, PrimacyDeployment, options};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
-use crate::redis_benchmark::{Requests, set};
+use crate::redis_benchmark::{BenchmarkLoad, set};
 use crate::usage::cpu_time;
 
 /// Measures the throughput with and without a pipeline, and the CPU time of the primary itself. On a machine
@@ -35,7 +35,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
             plan.pipelined,
         ),
     ] {
-        let sets = Requests { clients: 50, pipeline, requests };
+        let sets = BenchmarkLoad { clients: 50, pipeline, requests };
         figures.extend(compare(names, [with, without, replica], sets, plan.rounds).await?);
     }
     Ok(figures)
@@ -61,7 +61,7 @@ struct ServerSamples {
 }
 
 impl ServerSamples {
-    async fn measure(&mut self, server: &RedisServer, sets: Requests) -> Result<()> {
+    async fn measure(&mut self, server: &RedisServer, sets: BenchmarkLoad) -> Result<()> {
         let pid = server.process().pid();
         let before = cpu_time(pid)?;
         self.per_second.push(set(None, server.address(), sets).await?.per_second);
@@ -74,7 +74,7 @@ impl ServerSamples {
 async fn compare(
     names: [&'static str; 3],
     servers: [&RedisServer; 3],
-    sets: Requests,
+    sets: BenchmarkLoad,
     rounds: usize,
 ) -> Result<[Figure; 3]> {
     let mut served = [ServerSamples::default(), ServerSamples::default(), ServerSamples::default()];

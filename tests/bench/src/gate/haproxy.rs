@@ -11,7 +11,7 @@ use crate::fault::{FailoverSystem, PrimacyDeployment, site_of};
 use crate::figure::{Figure, Goal};
 use crate::plan::Plan;
 use crate::progress;
-use crate::redis_benchmark::{Requests, run};
+use crate::redis_benchmark::{BenchmarkLoad, run};
 
 const CLIENTS: u32 = 50;
 const GOAL: Goal = Goal::RatioAtLeast(0.9);
@@ -38,7 +38,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for (command, pipeline, names) in LOADS {
         let count = if pipeline == 1 { plan.benchmark.single * 3 } else { plan.benchmark.pipelined };
-        let requests = Requests { clients: CLIENTS, pipeline, requests: count };
+        let requests = BenchmarkLoad { clients: CLIENTS, pipeline, requests: count };
         let mut rates = [vec![], vec![], vec![]];
         for round in 0..plan.rate_rounds {
             // Each path comes first in turn.

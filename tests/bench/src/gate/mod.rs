@@ -15,7 +15,7 @@ use crate::fault::{FailoverSystem, PrimacyDeployment, options, site_of};
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::{BenchmarkPlan, Plan};
 use crate::progress;
-use crate::redis_benchmark::{Requests, set};
+use crate::redis_benchmark::{BenchmarkLoad, set};
 use primacy_testbed::{DeploymentOptions, Haproxy};
 
 /// The goals for one kind of replies.
@@ -80,11 +80,11 @@ impl RouteSamples {
 
     async fn measure(&mut self, plan: BenchmarkPlan) -> Result<()> {
         let address = &self.address;
-        let many = Requests { clients: 50, pipeline: 16, requests: plan.pipelined };
+        let many = BenchmarkLoad { clients: 50, pipeline: 16, requests: plan.pipelined };
         self.per_second.push(set(None, address, many).await?.per_second);
-        let one = Requests { clients: 1, pipeline: 1, requests: plan.single };
+        let one = BenchmarkLoad { clients: 1, pipeline: 1, requests: plan.single };
         self.p50_us.push(set(None, address, one).await?.p50_us);
-        let plain = Requests { clients: 50, pipeline: 1, requests: plan.single * 4 };
+        let plain = BenchmarkLoad { clients: 50, pipeline: 1, requests: plan.single * 4 };
         self.p50_of_50_us.push(set(None, address, plain).await?.p50_us);
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::fault::{
 use crate::figure::{Figure, Goal, Peer, Samples};
 use crate::plan::Plan;
 use crate::progress;
-use crate::redis_benchmark::{Requests, set};
+use crate::redis_benchmark::{BenchmarkLoad, set};
 
 const FEW: u32 = 32;
 const MANY: u32 = 512;
@@ -37,8 +37,8 @@ async fn measure(binary: &Path, plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {
         Box::pin(try_join(start(binary, wan, "site"), start(binary, wan, "local"))).await?;
     holder(&far).await?;
     let (far, plain) = (Gate::of(&mut far, wan).await?, Gate::of(&mut plain, wan).await?);
-    let few = Requests { clients: FEW, pipeline: 1, requests: FEW * plan.benchmark.far };
-    let many = Requests { clients: MANY, pipeline: 1, requests: MANY * plan.benchmark.far * 2 };
+    let few = BenchmarkLoad { clients: FEW, pipeline: 1, requests: FEW * plan.benchmark.far };
+    let many = BenchmarkLoad { clients: MANY, pipeline: 1, requests: MANY * plan.benchmark.far * 2 };
     let possible = f64::from(MANY) / RTT.as_secs_f64();
     let (mut p50_ms, mut ours, mut peer) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..plan.benchmark.rounds {

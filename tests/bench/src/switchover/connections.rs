@@ -10,12 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use futures::future::try_join;
-use futures::{StreamExt, TryStreamExt};
-use primacy_testbed::load::{SentinelLocate, StaticLocate};
-use primacy_testbed::{Locate, RedisAddress, RedisServer, Target, valkey_server, wait_for};
+use futures::future::{try_join, try_join_all};
+use primacy_testbed::{RedisAddress, RedisServer, valkey_server, wait_for};
 use primacy_wire::v1::admin_client::AdminClient;
 use redis::aio::MultiplexedConnection;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval_at, sleep};
 
@@ -26,8 +25,8 @@ use crate::plan::Plan;
 use crate::progress;
 
 const CONNECTIONS: u32 = 1_000;
-/// More would overflow the backlog of a listener.
-const CONNECTING_MAX: usize = 50;
+/// More could overflow the backlog of a listener, and a client would wait a second for its next attempt.
+static CONNECTING: Semaphore = Semaphore::const_new(100);
 const PACE: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_millis(10);
 /// A client ends after this time in any case.
@@ -43,6 +42,14 @@ struct Noticed {
     closed: u32,
     /// The longest time from the first attempt at a write to its acknowledgement.
     pause: Duration,
+}
+
+/// How clients find the primary.
+enum Route {
+    /// The address of a gate.
+    Gate(String),
+    /// A connection to a Sentinel, on which no client waits for another one, and the name of the group.
+    Sentinel(MultiplexedConnection, String),
 }
 
 /// Measures both sides in turns.
@@ -83,7 +90,7 @@ async fn switch_ours(ours: &mut PrimacyDeployment) -> Result<Noticed> {
     let cluster = &ours.deployment.cluster;
     let leader = cluster.node(cluster.leader().await?)?.address();
     let mut admin = AdminClient::connect(format!("http://{leader}")).await?;
-    let gate = StaticLocate::new([Target::new("gate", ours.gate_at(site_of(&old))?)]);
+    let gate = Route::Gate(ours.gate_at(site_of(&old))?.to_owned());
     under_load(Arc::new(gate), switchover(&mut admin, ours.group().name(), next_of(&names, &old)?)).await
 }
 
@@ -99,16 +106,15 @@ async fn switch_peer(peer: &mut SentinelDeployment) -> Result<Noticed> {
         .await?;
         peer.settled(&old).await.map(drop)
     };
-    under_load(Arc::new(SentinelLocate::new(&group, sentinels.clone())), change).await
+    under_load(Arc::new(Route::Sentinel(sentinel.clone(), group.clone())), change).await
 }
 
 /// Runs `change` once all clients have written, and returns when each has written again afterwards.
-async fn under_load(locate: Arc<dyn Locate>, change: impl Future<Output = Result<()>>) -> Result<Noticed> {
-    let connecting = futures::stream::iter(0..CONNECTIONS).map(|_| connect(&*locate));
-    let connections: Vec<_> = connecting.buffer_unordered(CONNECTING_MAX).try_collect().await?;
+async fn under_load(route: Arc<Route>, change: impl Future<Output = Result<()>>) -> Result<Noticed> {
+    let connections = try_join_all((0..CONNECTIONS).map(|_| connect(&route))).await?;
     let (progress, mut clients) = (Arc::new(Progress::default()), JoinSet::new());
     for (number, connection) in (0..).zip(connections) {
-        clients.spawn(client(number, connection, locate.clone(), progress.clone()));
+        clients.spawn(client(number, connection, route.clone(), progress.clone()));
     }
     wait_for("all clients to write", SETTLE_DEADLINE, async || {
         let warm = progress.warm.load(Ordering::Relaxed);
@@ -138,7 +144,7 @@ struct Progress {
 async fn client(
     number: u32,
     connection: MultiplexedConnection,
-    locate: Arc<dyn Locate>,
+    route: Arc<Route>,
     progress: Arc<Progress>,
 ) -> Result<Noticed> {
     let (mut open, mut noticed, began) = (Some(connection), Noticed::default(), Instant::now());
@@ -155,7 +161,7 @@ async fn client(
                 sleep(RETRY).await;
             }
             if open.is_none() {
-                open = connect(&*locate).await.ok();
+                open = connect(&route).await.ok();
             }
             let Some(connection) = &mut open else { continue };
             match redis::cmd("SET").arg(number).arg(attempt).exec_async(connection).await {
@@ -176,8 +182,18 @@ async fn client(
     }
 }
 
-async fn connect(locate: &dyn Locate) -> Result<MultiplexedConnection> {
-    let mut connection = RedisAddress::new(locate.locate(None).await?.address).connect().await?;
+async fn connect(route: &Route) -> Result<MultiplexedConnection> {
+    let address = match route {
+        Route::Gate(address) => address.clone(),
+        Route::Sentinel(sentinel, group) => {
+            let words = ["get-master-addr-by-name", group];
+            let (host, port): (String, u16) =
+                redis::cmd("SENTINEL").arg(&words).query_async(&mut sentinel.clone()).await?;
+            format!("{host}:{port}")
+        }
+    };
+    let _turn = CONNECTING.acquire().await?;
+    let mut connection = RedisAddress::new(address).connect().await?;
     // A long wait is a pause, and must not count as a closed connection.
     connection.set_response_timeout(SETTLE_DEADLINE);
     Ok(connection)
