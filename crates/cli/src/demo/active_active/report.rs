@@ -104,10 +104,10 @@ impl ActiveActiveDemoReport {
         let spans: Vec<_> = phases.iter().zip(ends).map(|((phase, from), to)| (*phase, *from..to)).collect();
         let (mut sites, mut problems) = (Vec::new(), Vec::new());
         for (phase, span) in &spans {
-            for site in 0..SITES.len() {
-                let row = DemoSiteReport::of(*phase, span, site, clients, groups);
-                problems.extend(row.problem_of_latency(*phase));
-                sites.push(row);
+            sites
+                .extend((0..SITES.len()).map(|site| DemoSiteReport::of(*phase, span, site, clients, groups)));
+            if matches!(phase, Phase::AtHome | Phase::HomeAgain) {
+                problems.extend(clients.iter().filter_map(|client| client.problem_of_latency(*phase, span)));
             }
             problems.extend(clients.iter().filter_map(|client| client.problem_in(*phase, span)));
         }
@@ -144,8 +144,9 @@ impl ActiveActiveDemoReport {
         let verdict = if self.passed {
             screen.tone(
                 Tone::Good,
-                "Reads and writes at home were local, and each group had one writer at a time. Only the site that was cut off\n\
-                 and its group had errors, and the failback caused none. No more was lost than reported.",
+                "Each site read every group and wrote its own without a round trip, and each group had one writer at a time.\n\
+                 Only the site that was cut off and its group had errors, and the failback caused none.\n\
+                 No more was lost than reported.",
             )
         } else {
             screen.tone(Tone::Bad, "Not everything was as promised.")
@@ -189,27 +190,32 @@ impl DemoSiteReport {
             writer_of: (0..groups.len()).filter(is_writer).map(group_of).collect(),
         }
     }
-
-    /// A local request is a round trip faster than a write to another site. A busy machine slows both down.
-    fn problem_of_latency(&self, phase: Phase) -> Option<String> {
-        let is_faster = |ms: &Option<f64>| {
-            ms.zip(self.other_write_ms).is_some_and(|(ms, far)| ms < far - in_ms(RTT) / 2.0)
-        };
-        let is_local = [self.read_ms, self.own_write_ms].iter().all(is_faster);
-        let must_be = matches!(phase, Phase::AtHome | Phase::HomeAgain);
-        (must_be && !is_local).then(|| {
-            format!(
-                "{}: at {}, reads or writes to its own group were not a round trip faster than other writes; \
-                 the machine may be overloaded",
-                self.phase, self.site
-            )
-        })
-    }
 }
 
 impl ClientRecord {
     fn within(&self, span: &Range<Instant>) -> impl Iterator<Item = &Exchange> {
         self.exchanges.iter().filter(move |one| span.contains(&one.at))
+    }
+
+    /// A request that is faster than a round trip has not waited for another site. The fastest one counts, because a
+    /// busy machine slows the others down.
+    fn problem_of_latency(&self, phase: Phase, span: &Range<Instant>) -> Option<String> {
+        let has_local = |is_meant: fn(&Reply) -> bool| {
+            self.within(span).any(|one| is_meant(&one.reply) && one.took < RTT)
+        };
+        let what = if !has_local(|reply| *reply == Reply::Found) {
+            "read from"
+        } else if self.site == self.group && !has_local(|reply| matches!(reply, Reply::Written(_))) {
+            "write to"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "{}: at {}, no {what} {} was faster than a round trip; the machine may be overloaded",
+            phase.words(),
+            SITES[self.site],
+            group_of(self.group)
+        ))
     }
 
     fn problem_in(&self, phase: Phase, span: &Range<Instant>) -> Option<String> {
@@ -294,7 +300,7 @@ mod tests {
         assert_eq!(problems(Phase::AtHome, |_, _| {}), "");
         assert!(
             problems(Phase::AtHome, |c, _| c[4].exchanges[0].took = RTT)
-                .contains("at north, reads or writes")
+                .contains("at north, no write to users-north")
         );
         assert!(problems(Phase::CutOff, |_, g| g[0].has_overlap = true).contains("two members"));
         assert!(
