@@ -7,8 +7,9 @@
 
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::{Mutex, RwLock};
+use primacy_core::Moment;
 use primacy_gate::{Counters, DurabilityTracker, StreamEnd, add};
-use primacy_runtime::{sleep, watch};
+use primacy_runtime::{now, sleep, watch};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -30,6 +31,8 @@ pub(crate) struct Durability {
     answered_bytes: AtomicU64,
     /// The last generation that may pass.
     released: AtomicU64,
+    /// Since when barriers fail; 0 while they do not.
+    failing_since_us: AtomicU64,
     handover: OnceLock<Handover>,
 }
 
@@ -60,6 +63,8 @@ pub(crate) enum Wait {
     Covered(u64),
 }
 
+type WaitFor = fn(u64) -> Wait;
+
 #[derive(Default)]
 struct State {
     /// The last generation that has ended, and the last one that needs a barrier.
@@ -82,6 +87,7 @@ impl Durability {
             answered: AtomicU64::new(0),
             answered_bytes: AtomicU64::new(0),
             released: AtomicU64::new(0),
+            failing_since_us: AtomicU64::new(0),
             handover: OnceLock::new(),
         }
     }
@@ -111,6 +117,11 @@ impl Durability {
     /// Whether an offset alone can release a reply now.
     pub(crate) fn releases_offsets(&self) -> bool {
         !self.holds_replies() || self.source.read().tracker.is_leased()
+    }
+
+    /// Since when the promoted process is gone, or no primary.
+    pub(crate) fn failing_since(&self) -> Option<Moment> {
+        Some(Moment(self.failing_since_us.load(Ordering::SeqCst))).filter(|since| since.0 > 0)
     }
 
     /// The highest offset that a barrier has found.
@@ -174,7 +185,7 @@ impl Durability {
 
     /// Returns when there is another tracker.
     async fn follow(&self, tracker: Arc<dyn DurabilityTracker>, counters: &Counters) {
-        let (mut covered, mut told_bytes, mut is_failing) = (tracker.covered(), 0, false);
+        let (mut covered, mut told_bytes) = (tracker.covered(), 0);
         let mut barrier: Option<BoxFuture<'static, (u64, io::Result<StreamEnd>)>> = None;
         let mut confirmation: Option<BoxFuture<'static, Option<u64>>> = None;
         while Arc::ptr_eq(&tracker, &self.tracker()) {
@@ -202,8 +213,9 @@ impl Durability {
                 biased;
                 Some((generation, answer)) = OptionFuture::from(barrier.as_mut()) => {
                     barrier = None;
-                    add(&counters.barriers_failed, usize::from(answer.is_err() && !is_failing));
-                    is_failing = answer.is_err();
+                    add(&counters.barriers_failed, usize::from(answer.is_err() && self.failing_since().is_none()));
+                    let since = answer.is_err().then(|| self.failing_since().unwrap_or_else(now));
+                    self.failing_since_us.store(since.map_or(0, |since| since.0), Ordering::SeqCst);
                     if let Ok(StreamEnd::At(offset)) = answer {
                         self.note_answer(generation, offset);
                     }
@@ -235,7 +247,7 @@ impl Durability {
     }
 
     fn wake(&self, state: &mut State, covered_bytes: u64) {
-        let reached: [(fn(u64) -> Wait, u64); 3] = [
+        let reached: [(WaitFor, u64); 3] = [
             (Wait::Answered, self.answered.load(Ordering::SeqCst)),
             (Wait::Released, self.released.load(Ordering::SeqCst)),
             (Wait::Covered, covered_bytes),

@@ -22,11 +22,14 @@ use tokio_rustls::TlsConnector;
 /// How long connecting may take: two lost packets, which TCP sends again after one second and three.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 
+/// The stream, and what connecting took.
+type Opened = Result<(Box<dyn Stream>, Duration), OpenError>;
+
 pub(crate) struct Link {
     pub(crate) address: Address,
     /// The version of the session that the server has.
     pub(crate) version: u64,
-    opening: Option<BoxFuture<'static, Result<(Box<dyn Stream>, Duration), OpenError>>>,
+    opening: Option<BoxFuture<'static, Opened>>,
     /// None while it connects.
     pub(crate) stream: Option<Box<dyn Stream>>,
     pub(crate) unsent: Buffer,
@@ -95,11 +98,7 @@ impl Link {
     }
 }
 
-async fn open(
-    address: &Address,
-    tls: Option<Arc<ClientConfig>>,
-    greeting: &Greeting,
-) -> Result<(Box<dyn Stream>, Duration), OpenError> {
+async fn open(address: &Address, tls: Option<Arc<ClientConfig>>, greeting: &Greeting) -> Opened {
     let began = now();
     let socket = connect_tcp(&address.authority()).await?;
     let round_trip = now().since(began);

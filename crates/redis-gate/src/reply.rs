@@ -86,6 +86,11 @@ pub(crate) fn is_early_error(reply: &[u8], kind: Kind) -> bool {
     errors.any(|error| reply.starts_with(error.as_bytes()))
 }
 
+/// Whether this is `NOREPLICAS` without the place in a script at which it arose.
+pub(crate) fn is_bare_refusal(reply: &[u8]) -> bool {
+    reply.strip_prefix(b"-").and_then(|error| error.strip_prefix(NO_REPLICAS)) == Some(b".\r\n")
+}
+
 /// Whether this is a replica's answer to `ROLE` or `HELLO`.
 pub(crate) fn shows_replica(reply: &[u8]) -> bool {
     reply.starts_with(b"*5\r\n") || contains(reply, b"\r\nrole\r\n$7\r\nreplica\r\n")

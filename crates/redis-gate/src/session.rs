@@ -136,6 +136,8 @@ impl Session {
             // The error may not come again at the next server, and `EXEC` must fail there too.
             (_, Outcome::Failed, Some(open)) => {
                 open.push(&Request::own(command(&["GET"]), Origin::Silent));
+                // That failure comes before a conflict.
+                self.watch = Watch::None;
             }
             (_, Outcome::Failed, None) => self.caching = None,
             (_, Outcome::Done | Outcome::Nil | Outcome::Queued, _) => self.change(request),
@@ -174,7 +176,7 @@ impl Session {
             Verb::Watch if self.watch == Watch::None => self.watch = Watch::Open,
             Verb::Unwatch => self.watch = Watch::None,
             Verb::Multi => {
-                self.transaction = Some(Transaction { requests: Vec::new(), bytes: 0, kind: Kind::Query })
+                self.transaction = Some(Transaction { requests: Vec::new(), bytes: 0, kind: Kind::Query });
             }
             Verb::Reset => *self = Session { version: self.version + 1, ..Session::default() },
             Verb::Quit => self.has_quit = true,

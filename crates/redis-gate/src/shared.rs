@@ -65,6 +65,13 @@ pub(crate) struct View {
     pub(crate) is_ended: bool,
 }
 
+impl View {
+    /// Since when the gate is closed, or its primary is lost without a successor.
+    pub(crate) fn without_primary_since(&self) -> Option<Moment> {
+        self.closed_since.or_else(|| self.primary.as_ref()?.durability.failing_since())
+    }
+}
+
 pub(crate) struct Shared {
     pub(crate) options: RedisGateOptions,
     pub(crate) tls: Mutex<GateTls>,

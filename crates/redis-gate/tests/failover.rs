@@ -1,8 +1,9 @@
 //! A failover closes only connections with a write whose outcome is unknown.
 
 use crate::client::CLOSED;
-use crate::scene::{FAR, NEAR, Scene, ask};
+use crate::scene::{FAR, NEAR, Scene, Setup, ask};
 use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_subscribers_and_blocked_clients_live_on_and_an_unknown_write_is_not_sent_again() {
@@ -71,4 +72,17 @@ async fn another_process_at_the_primarys_address_acknowledges_nothing() {
     client.send("SET a 2").await;
     scene.wait_held(5).await;
     assert!(client.is_silent().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_primary_without_a_successor_closes_the_gate_until_the_next_one() {
+    let mut scene = Scene::start(Setup { wait_max: Duration::from_millis(500), ..NEAR }).await;
+    let mut subscriber = scene.client().await;
+    subscriber.ask("SUBSCRIBE news").await;
+    scene.primary.kill().unwrap();
+    assert_eq!(subscriber.reply().await, CLOSED);
+    assert_eq!(scene.client().await.reply().await, CLOSED);
+    assert_eq!(scene.gate.stats().refused_total, 1);
+    scene.fail_over().await;
+    assert_eq!(scene.client().await.ask("INCR a").await, "1");
 }

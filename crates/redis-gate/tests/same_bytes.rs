@@ -46,7 +46,7 @@ const MOVABLE: [&str; 36] = [
     "PUBLISH nobody 1",
     "RPUSH list message; LRANGE list -3 -1",
     "SUBSCRIBE a b; PSUBSCRIBE a*; PING",
-    "UNSUBSCRIBE; PUNSUBSCRIBE",
+    "UNSUBSCRIBE a; UNSUBSCRIBE; PUNSUBSCRIBE",
 ];
 const OTHERS: [&str; 8] = [
     "WATCH a",

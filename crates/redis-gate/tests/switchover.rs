@@ -19,7 +19,7 @@ async fn a_session_keeps_its_login_settings_transaction_and_scripts() {
             client.ask("HELLO 3 AUTH app secret SETNAME till; SELECT 3; MULTI; INCR a").await,
             "(map); OK; OK; QUEUED"
         );
-        assert_eq!(spoiled.ask("MULTI; INCR b; NONSENSE").await, "OK; QUEUED; -ERR");
+        assert_eq!(spoiled.ask("WATCH b; MULTI; INCR b; NONSENSE").await, "OK; OK; QUEUED; -ERR");
         assert_eq!(watching.ask("WATCH c; GET c").await, "OK; nil");
         for _ in 0..2 {
             ask(&scene.standby, "SCRIPT FLUSH").await;
@@ -49,6 +49,8 @@ async fn requests_that_meet_the_fence_run_once_and_in_order() {
         (format!("{script} c; GET c"), "1; 1"),
         ("INCR d; EVAL return~redis.call('GET',KEYS[1]) 1 d".to_owned(), "1; 1"),
         (format!("MULTI; {script} e; EXEC"), "OK; QUEUED; [1]"),
+        (format!("{script} g; EVAL return~redis.call('GET',KEYS[1]) 1 g"), "1; 1"),
+        ("EVAL #!lua\nreturn~redis.call('INCR',KEYS[1]) 1 h".to_owned(), "1"),
         ("PUBLISH news 1".to_owned(), "1"),
         ("AUTH limited secret; PUBLISH news 1".to_owned(), "OK; 1"),
         ("INCR f; SELECT 1; INCR f; PUBLISH other 1".to_owned(), "1; OK; 1; 0"),
@@ -63,7 +65,7 @@ async fn requests_that_meet_the_fence_run_once_and_in_order() {
             clients.push(scene.client().await);
             clients.last_mut().unwrap().send(commands).await;
         }
-        scene.wait_blocked(6).await;
+        scene.wait_blocked(7).await;
         scene.finish_switchover().await;
         for (client, (commands, replies)) in clients.iter_mut().zip(&pipelines) {
             assert_eq!(client.replies(commands.split("; ").count()).await, *replies, "{commands}");
@@ -128,6 +130,22 @@ async fn a_rollback_shows_in_no_reply_and_a_lasting_refusal_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_has_begun_is_not_sent_again() {
+    let scene = Scene::start(NEAR).await;
+    let (mut client, mut subscriber) = (scene.client().await, scene.client().await);
+    subscriber.ask("SUBSCRIBE news").await;
+    let lie = "redis.call('INCR','a')~return~{err=\"READONLY~You~can't~write~against~a~read~only~replica.\"}";
+    assert_eq!(client.ask(&format!("EVAL {lie} 0; GET a")).await, "-READONLY; 1");
+    ask(&scene.primary, "CONFIG SET min-replicas-to-write 9").await;
+    for call in ["call", "pcall"] {
+        let script = format!("redis.call('PUBLISH','news','{call}')~return~redis.{call}('INCR','a')");
+        assert_eq!(client.ask(&format!("EVAL {script} 0")).await, "-NOREPLICAS");
+        assert_eq!(subscriber.reply().await, format!("[message news {call}]"));
+    }
+    assert!(subscriber.is_silent().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn subscribers_get_each_message_once_and_caches_are_emptied() {
     let mut scene = Scene::start(NEAR).await;
     let (mut old, mut new, mut publisher) =
@@ -173,6 +191,8 @@ async fn a_blocked_command_goes_on_with_the_rest_of_its_timeout() {
 async fn wait_counts_the_writes_that_went_to_the_old_primary() {
     let mut scene = Scene::start(NEAR).await;
     let mut client = scene.client().await;
+    let mut listener = scene.client().await;
+    listener.ask("PSUBSCRIBE *").await;
     client.ask("SET a 1").await;
     scene.switch_over().await;
     scene.drain().await;
@@ -180,6 +200,7 @@ async fn wait_counts_the_writes_that_went_to_the_old_primary() {
     assert_eq!(client.ask("WAIT 1 50").await, "0");
     scene.standby.thaw().unwrap();
     assert_eq!(client.ask("WAIT 1 0").await, "1");
+    assert!(listener.is_silent().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -232,6 +232,7 @@ fn gated(d: &Deployment) -> Load {
         pace: Some(Duration::from_millis(1)),
         duration_max: Duration::from_mins(3),
         key_prefix: "gated".to_owned(),
+        through_gate: true,
         // A gate at another site sends each write over the WAN, and each reply waits for the witness.
         response_timeout: Duration::from_secs(2),
         retry_pause: Duration::from_millis(5),

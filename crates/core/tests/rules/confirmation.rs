@@ -162,7 +162,7 @@ fn switched(durability: Durability, planned: bool) -> Scene {
     (t.planned, t.proof) = (planned, Some(Proof::Acknowledged { code: "NOREPLICAS".to_owned() }));
     scene.view.phase_since.insert(scene.name(), ago(100));
     scene.answers("east", NOW, |s| {
-        (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, FENCED_MIN_REPLICAS)
+        (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, FENCED_MIN_REPLICAS);
     });
     scene
 }

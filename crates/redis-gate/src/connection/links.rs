@@ -1,6 +1,7 @@
 //! Opens the connections of one client to the primary, to the standby, and to the next primary.
 
 use super::{Connection, Life};
+use crate::commands::Kind;
 use crate::link::{Link, OpenError};
 use crate::shared::ReadReason;
 use crate::standby::Standby;
@@ -34,8 +35,9 @@ pub(super) struct PrimaryLink {
     pub(super) owes_probe: bool,
     /// Whether the next probe must show a replica, also to a user that may not run `ROLE`.
     pub(super) owes_role: bool,
-    /// Whether a probe was sent, and no write since.
+    /// Whether a probe was sent, and the kind of the last request since then that may have an effect.
     pub(super) is_probed: bool,
+    pub(super) unprobed: Option<Kind>,
     /// Whether a piece of a long request was sent last.
     pub(super) is_inside_request: bool,
     /// Whether `WAIT` would not count the writes of the client, because they went over another connection.
@@ -114,6 +116,7 @@ impl Connection {
             Poll::Ready(Err(OpenError::Unreachable(error))) => {
                 tracing::debug!(gate = self.shared.options.name, %error, "the gate cannot reach the primary");
                 add(&self.shared.counters.unreachable, 1);
+                primary.durability.enlist();
                 (self.link.link, self.retry_at) = (None, self.now.after(PRIMARY_PAUSE));
             }
             Poll::Ready(Err(OpenError::Refused(why))) => {

@@ -50,7 +50,7 @@ const IDLE_ENTRIES_MAX: usize = 32;
 
 /// Whether a request could get an answer, now or after a short wait.
 pub(crate) fn may_serve(view: &View, options: &RedisGateOptions, at: Moment) -> bool {
-    let is_overdue = view.closed_since.is_some_and(|since| at.since(since) >= options.wait_max);
+    let is_overdue = view.without_primary_since().is_some_and(|since| at.since(since) >= options.wait_max);
     !view.is_ended && (!is_overdue || view.standby.as_ref().is_some_and(|standby| standby.check(at).is_ok()))
 }
 
@@ -97,6 +97,8 @@ struct Held {
     refusal: Option<Refusal>,
     /// Whether its bytes were dropped, so that it cannot pass.
     is_dropped: bool,
+    /// Whether it counts as refused if its probe shows a replica: a message that reached no subscriber, or the `READONLY` of a script.
+    is_redone_at_replica: bool,
     /// Whether its request has run at the primary, and touched data. Only such replies wait to become durable.
     shows_data: bool,
     /// The end of the stream after it, and before it. The latter is the maximum if the server was a replica by then.

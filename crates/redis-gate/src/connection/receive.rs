@@ -158,7 +158,7 @@ impl Connection {
     fn take_reply(&mut self, request: Request, from: Member, is_whole: bool) {
         let (reply, class) = (self.reply(), request.class);
         let mut outcome = reply::outcome(reply, self.seen.is_in_transaction());
-        let refusal = match (from, outcome) {
+        let mut refusal = match (from, outcome) {
             // The primary may have the script, the module or the user that the standby lacks.
             (Member::Standby, Outcome::Failed)
                 if class.kind != Kind::Session && !reply.starts_with(b"-WRONGTYPE") =>
@@ -173,6 +173,13 @@ impl Connection {
             }
             (Member::Primary | Member::Standby, _) => None,
         };
+        // A script may return any error, and may have published before it was refused.
+        let is_of_script = class.kind == Kind::Script && !reply.starts_with(b"-EXECABORT");
+        let is_redone_at_replica = class.kind == Kind::Publish
+            || refusal.take_if(|refusal| is_of_script && *refusal == Refusal::Demoted).is_some();
+        refusal.take_if(|refusal| {
+            is_of_script && *refusal == Refusal::Fenced && !self.may_repeat_script(&request)
+        });
         let has_run = match outcome {
             Outcome::Done | Outcome::Nil => true,
             Outcome::Queued => false,
@@ -198,9 +205,23 @@ impl Connection {
         self.link.refuses_probes &= !matches!(class.verb, Some(Verb::Auth | Verb::Hello | Verb::Reset));
         let is_hidden = refusal.is_some() && (from == Member::Standby || self.hides(refusal, &request));
         self.hold(Some(request), outcome, refusal.filter(|_| is_hidden), shows_data);
+        if let Some(held) = self.held.back_mut() {
+            held.is_redone_at_replica = is_redone_at_replica && is_whole;
+        }
         if from == Member::Primary && matches!(refusal, Some(Refusal::Demoted | Refusal::Redirect)) {
             self.link.offset = Some(u64::MAX);
         }
+    }
+
+    /// Whether a script that answers `NOREPLICAS` is sent again: the server has not begun it, or a switch is under way.
+    fn may_repeat_script(&self, request: &Request) -> bool {
+        let declares_flags = || match ScriptUse::of(request) {
+            Some(used) => self.shared.scripts.lock().may_declare_flags(&used),
+            None => request.class.verb != Some(Verb::Exec),
+        };
+        self.view.closed_since.is_some()
+            || !self.is_current()
+            || (reply::is_bare_refusal(self.reply()) && declares_flags())
     }
 
     /// Whether the client should not see this refusal of the primary.
@@ -256,17 +277,16 @@ impl Connection {
             return;
         }
         self.link.offset = if is_replica { Some(u64::MAX) } else { offset.max(self.link.offset) };
-        for held in self.held.iter_mut().rev().take_while(|held| held.offset.is_none()) {
+        let first = self.held.iter().rposition(|held| held.offset.is_some()).map_or(0, |last| last + 1);
+        let mut was_replica = false;
+        for held in self.held.range_mut(first..) {
             held.offset = offset;
+            held.offset_before = if was_replica { Some(u64::MAX) } else { held.offset_before };
             let Some(request) = held.request.as_mut().filter(|request| request.is_probed) else { continue };
             request.is_probed = false;
-            // The fence delayed it until the server was a replica. No subscriber is there any more.
-            if is_replica
-                && request.class.kind == Kind::Publish
-                && request.part == Part::Whole
-                && !self.is_raw
-            {
+            if is_replica && held.is_redone_at_replica && request.part == Part::Whole && !self.is_raw {
                 (held.refusal, self.is_refused) = (Some(Refusal::Demoted), true);
+                was_replica |= request.class.kind == Kind::Script;
             }
         }
         if offset.is_none() {
@@ -291,6 +311,7 @@ impl Connection {
             outcome,
             refusal,
             is_dropped: refusal == Some(Refusal::Redirect),
+            is_redone_at_replica: false,
             shows_data,
             offset: None,
             offset_before: self.link.offset,

@@ -22,7 +22,7 @@ const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(3);
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 /// A command without a reply for this long, and for two round trips, is blocked.
 const BLOCKED_AFTER: Duration = Duration::from_millis(20);
-/// How often a connection looks whether the standby that it waits for still answers.
+/// How often a connection looks whether the member that it waits for still answers.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Connection {
@@ -327,7 +327,7 @@ impl Connection {
     fn is_overdue(&mut self) -> bool {
         let wait_max = self.shared.options.wait_max;
         let is_stalled = !self.held.is_empty() || (self.sent.is_empty() && !self.waiting.is_empty());
-        if let Some(since) = self.view.closed_since {
+        if let Some(since) = self.view.without_primary_since() {
             // An element that a blocking command takes now would reach no client.
             if self.has_client_ended && self.waiting.iter().any(|request| request.class.blocks) {
                 return true;
@@ -339,6 +339,9 @@ impl Connection {
                     return true;
                 }
             }
+        }
+        if self.link.ended_before.is_some() && self.view.without_primary_since().is_none() {
+            self.has_come(self.now.after(LOOK_EVERY));
         }
         if !is_stalled {
             let is_repeated =
@@ -361,6 +364,7 @@ impl Held {
             outcome: Outcome::Done,
             refusal: None,
             is_dropped: false,
+            is_redone_at_replica: false,
             shows_data: false,
             offset: None,
             offset_before: None,

@@ -184,18 +184,23 @@ impl Connection {
             self.link.owes_role |= may_be_delayed;
             // If the write before a delayed command is refused, this offset shows whether that command had an effect.
             let is_behind_write =
-                !self.link.is_probed && (!self.sent.is_empty() || self.link.offset.is_none());
+                !self.sent.is_empty() && self.link.unprobed.is_some_and(|kind| kind != class.kind);
             let ends_probes = class.blocks || !after.allows_probe() || request.part == Part::Piece;
             let may_be_last = matches!(class.verb, Some(Verb::Quit | Verb::Auth | Verb::Hello | Verb::Reset));
-            if (may_be_delayed && is_behind_write) || (self.link.owes_probe && (ends_probes || may_be_last)) {
+            if (may_be_delayed && (is_behind_write || !self.link.is_probed))
+                || (self.link.owes_probe && (ends_probes || may_be_last))
+            {
                 self.probe();
             }
             if class.verb == Some(Verb::Wait) && std::mem::take(&mut self.link.lacks_writes) {
-                self.send_own(Request::own(command(&["PUBLISH", "primacy:wait", ""]), Origin::Restore));
+                // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
+                for words in [&["PING"][..], &["SPUBLISH", "primacy:wait", ""]] {
+                    self.send_own(Request::own(command(words), Origin::Silent));
+                }
             }
         }
         self.link.is_inside_request = request.part == Part::Piece;
-        self.link.is_probed &= class.kind != Kind::Write;
+        self.link.unprobed = Some(class.kind).filter(|kind| !kind.is_repeatable()).or(self.link.unprobed);
         self.has_written |= !class.kind.is_repeatable();
         request.is_probed = ((wants_probes && !self.link.refuses_probes) || may_be_delayed)
             && class.kind.shows_data()
@@ -208,7 +213,7 @@ impl Connection {
     }
 
     fn probe(&mut self) {
-        (self.link.owes_probe, self.link.is_probed) = (false, true);
+        (self.link.owes_probe, self.link.is_probed, self.link.unprobed) = (false, true, None);
         // Every user may run `HELLO`, which tells the role and no offset.
         if std::mem::take(&mut self.link.owes_role)
             && (self.link.refuses_probes || self.link.offset.is_none())
