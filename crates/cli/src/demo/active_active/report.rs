@@ -11,6 +11,9 @@ use serde::Serialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+/// The cut may take back writes from so long before it: the `rpo` of the scenario.
+const RPO: Duration = Duration::from_secs(1);
+
 /// A part of the demo. A request belongs to the phase in which it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -222,9 +225,10 @@ impl ClientRecord {
         if phase.is_disturbed() && [self.site, self.group].contains(&CUT) {
             return None;
         }
+        let is_on_its_way = |at: Instant| phase == Phase::AtHome && self.group == CUT && at + RPO >= span.end;
         let problem = self.within(span).find_map(|one| match &one.reply {
             Reply::Failed(error) => Some(format!("failed: {error}")),
-            Reply::Written(key) if self.lost.contains(key) => {
+            Reply::Written(key) if self.lost.contains(key) && !is_on_its_way(one.at) => {
                 Some("was acknowledged, and is missing".to_owned())
             }
             Reply::Written(_) | Reply::Found | Reply::Missed(_) => None,
@@ -332,6 +336,7 @@ mod tests {
             }
         };
         assert_eq!(problems(Phase::Failover, loses(27)), "");
+        assert_eq!(problems(Phase::AtHome, loses(27)), "", "it was on its way when the site was cut off");
         assert_eq!(problems(Phase::Failover, loses(26)), "users-east: more was lost than reported");
         assert!(problems(Phase::Failback, loses(27)).contains("is missing"));
     }
