@@ -7,7 +7,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use primacy_redis::Tail;
 use primacy_runtime::watch;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 /// The durable offset, which never falls.
@@ -15,6 +15,7 @@ pub(super) struct DurableOffset {
     to: watch::Sender<u64>,
     /// The same without the word of the standbys.
     copied: AtomicU64,
+    counts_copy: AtomicBool,
     waiting: Mutex<Waiters>,
     wanted_more: Notify,
 }
@@ -32,6 +33,7 @@ impl DurableOffset {
         DurableOffset {
             to: watch::channel(0).0,
             copied: AtomicU64::new(0),
+            counts_copy: AtomicBool::new(true),
             waiting: Mutex::default(),
             wanted_more: Notify::new(),
         }
@@ -42,8 +44,16 @@ impl DurableOffset {
     }
 
     pub(super) fn raise(&self, to: u64) {
-        self.copied.fetch_max(to, Ordering::Relaxed);
-        self.raise_by_standbys(to);
+        self.copied.fetch_max(to, Ordering::SeqCst);
+        if self.counts_copy.load(Ordering::SeqCst) {
+            self.raise_by_standbys(to);
+        }
+    }
+
+    /// Sets whether the copy makes the stream durable. It does not while no standby could continue from it.
+    pub(super) fn count_copy(&self, counts: bool) {
+        self.counts_copy.store(counts, Ordering::SeqCst);
+        self.raise(self.copied.load(Ordering::SeqCst));
     }
 
     /// Whether the stream is durable up to `offset` without the word of the standbys.
@@ -125,6 +135,17 @@ impl Drop for Registration<'_> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_copy_that_no_standby_could_use_covers_nothing() {
+        let covered = DurableOffset::new();
+        covered.count_copy(false);
+        covered.raise(9);
+        covered.raise_by_standbys(4);
+        assert_eq!(*covered.subscribe().borrow(), 4);
+        covered.count_copy(true);
+        assert_eq!(*covered.subscribe().borrow(), 9);
+    }
 
     #[tokio::test]
     async fn a_tail_is_followed_until_it_is_sealed() {

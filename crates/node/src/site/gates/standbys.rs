@@ -4,7 +4,9 @@
 
 use crate::site::SiteServices;
 use crate::site::covered::DurableOffset;
+use futures::StreamExt;
 use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
 use metrics::{Counter, counter};
 use primacy_core::confirmation::{self, StandbyAnswer};
 use primacy_core::{Group, GroupName, MemberName, MemberSpec, Primary};
@@ -18,6 +20,10 @@ use std::time::Duration;
 const HESITATION: Duration = Duration::from_millis(20);
 /// The time in which all standbys must have caught up.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(3);
+/// How long replies wait for the first standby of a new primary. A replica tries to connect once a second.
+const JOINS_WITHIN: Duration = Duration::from_secs(2);
+/// A member that does not answer within this time and two round trips is not waited for.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(250);
 /// The first pause before a standby that is behind is asked again. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_micros(500);
 /// Also the pause after a standby could not confirm.
@@ -69,6 +75,33 @@ impl Standbys {
         }
         self.confirmed.increment(1);
         Ok(offsets.into_iter().min().unwrap_or(offset))
+    }
+
+    /// Waits until a standby that may be promoted holds the primary's lineage, or none is about to.
+    pub(super) async fn wait_for_first(&self) {
+        let may_be_promoted =
+            |name: &MemberName| self.members.iter().any(|m| m.name == *name && m.priority > 0);
+        let candidates = self.servers.iter().flatten().filter(|(name, _)| may_be_promoted(name));
+        let mut joining: FuturesUnordered<_> = candidates.map(|(_, server)| self.joins(server)).collect();
+        // Replies go on in either case, as for a primary that has lost its standbys.
+        let _ = timeout(JOINS_WITHIN, async { while joining.next().await == Some(false) {} }).await;
+    }
+
+    async fn joins(&self, server: &Server) -> bool {
+        let (mut pause, mut failures) = (PAUSE_MIN, 0);
+        // A leader closes the control connections of other nodes before it acts, so one failure says nothing.
+        while failures < 2 {
+            match timeout(ANSWERS_WITHIN + self.hesitation, server.position()).await {
+                Ok(Ok(position)) if position.is_syncing => return false,
+                Ok(Ok(position)) if position.replid == self.primary.lineage.start.replid => return true,
+                Ok(Ok(_)) => failures = 0,
+                Ok(Err(_)) => failures += 1,
+                Err(_) => return false,
+            }
+            sleep(pause).await;
+            pause = (PAUSE_MAX / 4).min(pause * 2);
+        }
+        false
     }
 
     /// Raises `covered` by confirmations whenever the copy of the stream stalls. Never returns.

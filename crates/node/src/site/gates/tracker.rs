@@ -63,7 +63,7 @@ impl ReplyWait {
         if primary.lineage.previous.as_ref() != Some(&self.replid) {
             return;
         }
-        self.tracker.covered.raise(if has_all(group) {
+        self.tracker.covered.raise_by_standbys(if has_all(group) {
             EVERYTHING
         } else {
             primary.lineage.start.offset_bytes
@@ -175,10 +175,19 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
     let source = Source { services: Arc::downgrade(services), group: name.clone(), epoch, on };
     let (covered, standbys, is_held) =
         (tracker.covered.clone(), tracker.standbys.clone(), group.spec.holds_replies());
+    // The tail of a new lineage rescues nothing until a standby has joined that lineage.
+    let is_new = group.transition.as_ref().is_some_and(|t| t.epoch == epoch && t.from.is_some());
+    covered.count_copy(!is_new);
     let following = spawn(async move {
+        let joining = async {
+            if is_new {
+                standbys.wait_for_first().await;
+                covered.count_copy(true);
+            }
+        };
         if is_held {
             tokio::select! {
-                () = source.follow(covered.clone()) => {}
+                ((), ()) = futures::future::join(joining, source.follow(covered.clone())) => {}
                 () = standbys.stand_in(&covered) => {}
             }
         }
