@@ -68,7 +68,9 @@ pub(crate) struct View {
 impl View {
     /// Since when the gate is closed, or its primary is lost without a successor.
     pub(crate) fn without_primary_since(&self) -> Option<Moment> {
-        self.closed_since.or_else(|| self.primary.as_ref()?.durability.failing_since())
+        // A gate that holds no replies serves also where its node cannot log in.
+        let holding = self.primary.as_ref().filter(|primary| primary.durability.holds_replies());
+        self.closed_since.or_else(|| holding?.durability.failing_since())
     }
 }
 

@@ -6,6 +6,8 @@
 //!
 //! All sent requests are at one member, so replies come in the order of the requests.
 
+mod end;
+mod held;
 mod links;
 mod receive;
 mod recover;
@@ -15,11 +17,11 @@ mod send;
 use crate::buffer::{Buffer, poll_read};
 use crate::link::Link;
 use crate::primary::Primary;
-use crate::reply::{Outcome, Refusal};
 use crate::request::{Request, RequestReader};
 use crate::route::RedisGateOptions;
 use crate::session::{Outlook, Session};
 use crate::shared::{Shared, View};
+use held::Held;
 use links::{PrimaryLink, StandbyLink};
 use primacy_core::Moment;
 use primacy_gate::{ConnectionSlot, add, keep_alive};
@@ -45,6 +47,8 @@ const SHARE_BYTES: usize = 64 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// How long the gate reads on after its last reply. Unread bytes would cause a reset, which may overtake that reply.
 const LINGER: Duration = Duration::from_millis(200);
+/// How often a connection looks whether the member that it waits for still answers.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// An idle connection keeps room for so many entries in each queue.
 const IDLE_ENTRIES_MAX: usize = 32;
 
@@ -85,26 +89,6 @@ pub(crate) async fn serve(socket: TcpStream, shared: Arc<Shared>, id: u64, _slot
 enum Member {
     Primary,
     Standby,
-}
-
-/// A reply or a push that has not passed yet.
-struct Held {
-    /// None for a push.
-    request: Option<Request>,
-    bytes: usize,
-    outcome: Outcome,
-    /// Set while the gate means to send the request again.
-    refusal: Option<Refusal>,
-    /// Whether its bytes were dropped, so that it cannot pass.
-    is_dropped: bool,
-    /// Whether it counts as refused if its probe shows a replica: a message that reached no subscriber, or the `READONLY` of a script.
-    is_redone_at_replica: bool,
-    /// Whether its request has run at the primary, and touched data. Only such replies wait to become durable.
-    shows_data: bool,
-    /// The end of the stream after it, and before it. The latter is the maximum if the server was a replica by then.
-    offset: Option<u64>,
-    offset_before: Option<u64>,
-    generation: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,12 +3,12 @@
 //! A request is sent again only if it certainly had no effect: it writes nothing, the server refused it, or it ran behind
 //! the end of the stream that the next primary has. The one exception is a command that was blocked (ADR 0066).
 
+use super::held::{Held, is_void};
 use super::links::PrimaryLink;
 use super::receive::{Course, Frame};
-use super::{Connection, Held, Life, Member, may_serve};
+use super::{Connection, LOOK_EVERY, Life, Member};
 use crate::commands::Verb;
 use crate::durability::{Handover, Wait};
-use crate::reply::Outcome;
 use crate::request::{Origin, Part, Request};
 use primacy_core::Moment;
 use primacy_gate::add;
@@ -22,8 +22,6 @@ const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(3);
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 /// A command without a reply for this long, and for two round trips, is blocked.
 const BLOCKED_AFTER: Duration = Duration::from_millis(20);
-/// How often a connection looks whether the member that it waits for still answers.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Connection {
     pub(super) fn recover(&mut self, cx: &Context<'_>) {
@@ -33,9 +31,9 @@ impl Connection {
         if self.sent_to == Member::Standby && !(self.sent.is_empty() && self.held.is_empty()) {
             return self.recover_at_standby();
         }
-        let Some(primary) = self.primary.clone() else {
-            (self.primary, self.has_progressed) =
-                (self.view.primary.clone(), self.has_progressed || self.view.primary.is_some());
+        let Some(primary) = &self.primary else {
+            self.primary.clone_from(&self.view.primary);
+            self.has_progressed |= self.primary.is_some();
             return;
         };
         if let Some(handover) = primary.durability.handover() {
@@ -282,108 +280,4 @@ impl Connection {
         self.seen = self.told.clone();
         (self.is_refused, self.has_progressed) = (false, true);
     }
-
-    /// Closes the connection against the will of both sides.
-    pub(super) fn cut(&mut self, life: Life) {
-        add(&self.shared.counters.cut, usize::from(self.life == Life::Open));
-        (self.life, self.has_progressed) = (self.life.max(life), true);
-        self.subscriber = None;
-        self.ask_barrier();
-    }
-
-    /// Ends a connection that is done, or has waited for too long. `is_client_slow`: it does not take its replies.
-    pub(super) fn end_when_due(&mut self, is_client_slow: bool) {
-        let is_idle = self.waiting.is_empty() && self.sent.is_empty() && self.held.is_empty();
-        let has_all = is_idle && self.frame.course == Course::Collected;
-        let is_over = match self.life {
-            Life::Open if self.is_raw => self.view.is_draining && has_all,
-            Life::Open => has_all && (self.has_client_ended || self.is_drained()),
-            Life::Closing => self.held.front().is_none_or(|held| held.refusal.is_some() || held.is_dropped),
-            Life::Flushing => false,
-        };
-        if is_over {
-            (self.life, self.has_progressed) = (Life::Flushing, true);
-        }
-        if self.life != Life::Open {
-            (self.link.link, self.standby_link.link, self.next_link) = (None, None, None);
-        }
-        // A client that sends a long pipeline before it reads would wait for the gate, and the gate for the client.
-        if is_client_slow
-            && self.life == Life::Open
-            && !self.is_raw
-            && !self.has_request_room()
-            && !self.has_reply_room()
-        {
-            if self.sent_to == Member::Standby && !self.sent.is_empty() {
-                self.note_end(Member::Standby);
-            }
-            self.stop_following();
-        }
-        if self.life != Life::Flushing && self.is_overdue() {
-            self.cut(Life::Flushing);
-        }
-    }
-
-    fn is_overdue(&mut self) -> bool {
-        let wait_max = self.shared.options.wait_max;
-        let is_stalled = !self.held.is_empty() || (self.sent.is_empty() && !self.waiting.is_empty());
-        if let Some(since) = self.view.without_primary_since() {
-            // An element that a blocking command takes now would reach no client.
-            if self.has_client_ended && self.waiting.iter().any(|request| request.class.blocks) {
-                return true;
-            }
-            if self.has_come(since.after(wait_max)) {
-                let needs_primary = self.outlook.needs_primary()
-                    || (self.sent_to == Member::Primary && !self.sent.is_empty());
-                if needs_primary || !may_serve(&self.view, &self.shared.options, self.now) {
-                    return true;
-                }
-            }
-        }
-        if self.link.ended_before.is_some() && self.view.without_primary_since().is_none() {
-            self.has_come(self.now.after(LOOK_EVERY));
-        }
-        if !is_stalled {
-            let is_repeated =
-                |first: &Request| first.sent_at < Some(first.sent_last_at) && !first.class.blocks;
-            self.stalled_since = self.stalled_since.filter(|_| self.sent.iter().take(2).any(is_repeated));
-            return false;
-        }
-        let patience =
-            self.primary.as_ref().filter(|_| !self.held.is_empty()).map(|primary| primary.patience);
-        let since = *self.stalled_since.get_or_insert(self.now);
-        self.has_come(since.after(patience.unwrap_or(wait_max)))
-    }
-}
-
-impl Held {
-    fn push(bytes: usize) -> Held {
-        Held {
-            request: None,
-            bytes,
-            outcome: Outcome::Done,
-            refusal: None,
-            is_dropped: false,
-            is_redone_at_replica: false,
-            shows_data: false,
-            offset: None,
-            offset_before: None,
-            generation: None,
-        }
-    }
-
-    /// Whether its request certainly had no effect.
-    fn is_repeatable(&self, handover: Option<Handover>) -> bool {
-        self.request.as_ref().is_none_or(|request| {
-            let is_harmless = request.class.kind.is_repeatable() || !self.shows_data;
-            request.part == Part::Whole
-                && (is_harmless || self.refusal.is_some() || is_void(self.offset_before, handover))
-        })
-    }
-}
-
-/// Whether a request that ran behind this offset changed nothing that the next primary has.
-fn is_void(offset_before: Option<u64>, handover: Option<Handover>) -> bool {
-    let end_bytes = handover.filter(|handover| handover.is_complete).and_then(|handover| handover.end_bytes);
-    offset_before >= Some(end_bytes.unwrap_or(u64::MAX))
 }
