@@ -116,7 +116,7 @@ fn every_bad_key_of_an_endpoint_group_is_named() {
             (
                 "down_after",
                 "max_loss",
-                "endpoint.model.max_loss: there is no such key; remove it; known here: after, approvals, down_after, failover, member, name, priority, rpo, rto",
+                "endpoint.model.max_loss: there is no such key; remove it; known here: after, approvals, down_after, failback, failover, member, name, priority, rpo, rto",
             ),
             (
                 "10.0.0.2:8000",
