@@ -63,7 +63,19 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
     (
         "fuzz",
-        &["core", "runtime", "wire", "storage", "resp", "redis", "sentinel", "kafka", "kafka-gate", "redis-gate", "config"],
+        &[
+            "core",
+            "runtime",
+            "wire",
+            "storage",
+            "resp",
+            "redis",
+            "sentinel",
+            "kafka",
+            "kafka-gate",
+            "redis-gate",
+            "config",
+        ],
     ),
     ("xtask", &[]),
 ];

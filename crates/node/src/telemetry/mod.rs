@@ -134,8 +134,13 @@ fn describe() {
     describe_counter!("primacy_gate_accepted_total", "Connections that a gate let through.");
     describe_counter!("primacy_gate_refused_total", "Connections that a gate refused.");
     describe_counter!("primacy_gate_unreachable_total", "Connections whose target could not be reached.");
-    describe_counter!("primacy_gate_cut_total", "Connections closed because the primary changed.");
-    describe_counter!("primacy_gate_sent_bytes_total", Unit::Bytes, "Bytes towards the primary.");
+    describe_counter!(
+        "primacy_gate_cut_total",
+        "Connections that a gate closed against the will of both sides."
+    );
+    describe_counter!("primacy_gate_moved_total", "Connections that outlived a primary.");
+    describe_counter!("primacy_gate_reads_total", "Reads by the member that got them, and the reason.");
+    describe_counter!("primacy_gate_sent_bytes_total", Unit::Bytes, "Bytes towards members.");
     describe_counter!("primacy_gate_received_bytes_total", Unit::Bytes, "Bytes towards clients.");
     describe_counter!("primacy_gate_barriers_total", "How often a primary was asked for its offset.");
     describe_counter!(
