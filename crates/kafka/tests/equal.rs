@@ -15,9 +15,10 @@ use rdkafka::{Offset, TopicPartitionList};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_and_quotas_are_equal_and_an_expired_tail_is_no_exact_zero() {
     let pair = Pair::start().await;
+    // Quotas belong to the whole cluster. The mirrors below run in both directions, and would copy this one back.
+    a_quota_comes_and_goes(&pair).await;
     tokio::join!(
         small_transactions_share_batches(&pair),
-        a_quota_comes_and_goes(&pair),
         the_lost_tail_has_expired(&pair),
         a_topic_that_was_deleted_after_a_failover_is_no_loss(&pair)
     );
