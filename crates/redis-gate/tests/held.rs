@@ -18,7 +18,7 @@ async fn replies_that_show_a_write_wait_until_it_is_durable() {
         scene.wait_held(5).await;
         assert_eq!(reader.ask("PING; SELECT 0").await, "PONG; OK");
         reader.send("GET a").await;
-        let end: u64 = scene.primary.info_field("master_repl_offset").await.unwrap().parse().unwrap();
+        let end = scene.primary.replication().await.unwrap().offset_bytes;
         scene.tracker.covered.send(end - 1);
         assert!(writer.is_silent().await && reader.is_silent().await);
         scene.tracker.covered.send(end);

@@ -218,15 +218,10 @@ impl Scene {
 }
 
 async fn wait_attached(primary: &RedisServer, standby: &RedisServer) {
-    let position = async |server: &RedisServer| {
-        let info = server.info().await.unwrap();
-        (info["master_replid"].clone(), info["master_repl_offset"].clone(), info.get("slave0").cloned())
-    };
     eventually("the standby to have all", async || {
         // A primary streams to a new replica only after its first acknowledgement.
-        let (of_primary, of_standby) = (position(primary).await, position(standby).await);
-        (of_primary.0, of_primary.1) == (of_standby.0, of_standby.1)
-            && of_primary.2.is_some_and(|line| line.contains("online"))
+        let (sent, applied) = (primary.replication().await.unwrap(), standby.replication().await.unwrap());
+        (sent.replid, sent.offset_bytes) == (applied.replid, applied.offset_bytes) && sent.has_online_replica
     })
     .await;
 }
@@ -254,10 +249,11 @@ async fn route_to(
     let [covers, is_leased, confirms] = [true, true, false].map(AtomicBool::new);
     let tracker = Arc::new(Tracker { offset, covered: watch::channel(0).0, covers, is_leased, confirms });
     let offset_bytes = info["second_repl_offset"].parse::<u64>().map_or(0, |next| next - 1);
-    let start = Position { replid: info["master_replid"].clone(), offset_bytes };
+    let stream = primary.replication().await.unwrap();
+    let start = Position { replid: stream.replid, offset_bytes };
     let route = Route {
         epoch,
-        lineage: Lineage { run_id, start, previous: Some(info["master_replid2"].clone()) },
+        lineage: Lineage { run_id, start, previous: Some(stream.previous_replid) },
         has_all: false,
         primary: server(links, primary),
         is_far: false,

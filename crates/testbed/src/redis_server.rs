@@ -178,6 +178,31 @@ impl RedisServer {
     pub async fn info_field(&self, field: &str) -> Result<String> {
         self.info().await?.remove(field).ok_or_else(|| anyhow!("{} has no field {field} in INFO", self.name))
     }
+
+    /// Its place in the replication stream.
+    pub async fn replication(&self) -> Result<Replication> {
+        let info = self.info().await?;
+        let field = |name: &str| info.get(name).with_context(|| format!("{} has no field {name}", self.name));
+        Ok(Replication {
+            replid: field("master_replid")?.clone(),
+            previous_replid: field("master_replid2")?.clone(),
+            offset_bytes: field("master_repl_offset")?.parse()?,
+            has_online_replica: info.get("slave0").is_some_and(|line| line.contains("online")),
+        })
+    }
+}
+
+/// What `INFO` says about a server's replication stream.
+#[derive(Clone, Debug)]
+pub struct Replication {
+    /// The id of the stream.
+    pub replid: String,
+    /// The id of the stream that this one continues; zeros if there is none.
+    pub previous_replid: String,
+    /// The end of the stream.
+    pub offset_bytes: u64,
+    /// Whether the server's first replica has loaded its copy.
+    pub has_online_replica: bool,
 }
 
 /// The program that is both server and Sentinel.
