@@ -12,11 +12,9 @@
 )]
 
 mod adoption;
-mod alerts;
 mod bad_input;
 mod busy;
 mod by_hand;
-mod canary;
 mod endpoint;
 mod failback;
 mod failover;
@@ -34,7 +32,6 @@ mod nodes;
 mod power_cut;
 mod recovery;
 mod redis_gate;
-mod report;
 mod security;
 mod sentinel;
 mod service;

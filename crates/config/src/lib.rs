@@ -5,7 +5,6 @@
 //! that this version does not have are refused, so that no accepted setting is without effect. This crate
 //! opens no connection.
 
-mod canary;
 mod credentials;
 mod gate;
 mod groups;
@@ -22,7 +21,6 @@ mod timings;
 mod tls;
 mod webhook;
 
-pub use canary::CanaryLogin;
 pub use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
 pub use gate::{GateConfig, KafkaGateConfig, Reads};
@@ -36,9 +34,9 @@ pub use problem::{Problem, Problems};
 pub use sentinel::SentinelSection;
 pub use settings::FileSettings;
 pub use timings::lease_arithmetic;
-pub use tls::RENEW_BEFORE;
+pub use tls::{RENEW_BEFORE, of_node as tls_of_node};
 pub use tls::{TlsFiles, TlsMode, TlsSection};
-pub use webhook::{HttpServer, Proxy, Webhook, WebhookFormat};
+pub use webhook::Webhook;
 
 #[cfg(test)]
 mod tests;

@@ -20,18 +20,16 @@ pub(crate) const CHECK: Check = Check {
 const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("resp", &[]),
-    ("canary-protocol", &[]),
-    ("canary", &["canary-protocol"]),
     ("runtime", &["core"]),
     ("wire", &["core"]),
     ("tls", &["core"]),
     ("storage", &["core", "runtime", "wire"]),
     ("consensus", &["core", "runtime", "wire", "storage"]),
-    ("redis", &["core", "runtime", "resp", "tls"]),
+    ("redis", &["core", "runtime", "resp"]),
     ("gate", &["core", "runtime", "resp"]),
-    ("kafka", &["core", "runtime", "tls"]),
-    ("kafka-gate", &["core", "runtime", "gate", "kafka", "tls"]),
-    ("redis-gate", &["core", "runtime", "resp", "gate", "redis", "tls"]),
+    ("kafka", &["core", "runtime"]),
+    ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
+    ("redis-gate", &["core", "runtime", "resp", "gate", "redis"]),
     ("sentinel", &["core", "runtime", "resp"]),
     ("config", &["core", "runtime", "tls", "redis", "kafka"]),
     (
@@ -50,7 +48,6 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "kafka-gate",
             "redis-gate",
             "sentinel",
-            "canary-protocol",
         ],
     ),
     ("client", &["core", "wire", "tls"]),
@@ -95,10 +92,9 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
         "sled" => package == "storage",
         "redis-protocol" => package == "resp" && dev,
         "redis" => {
-            matches!(package, "redis" | "client" | "testbed" | "bench" | "canary")
+            matches!(package, "redis" | "client" | "testbed" | "bench")
                 || dev && matches!(package, "cli" | "wan")
         }
-        "rdkafka" => dev || package == "canary",
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),
         _ if library.starts_with("tonic") => !matches!(package, "core" | "runtime" | "storage" | "redis"),
         _ => true,
@@ -194,8 +190,6 @@ mod tests {
             "node: openraft-rt-tokio",
             "node: dev sled",
             "node: redis",
-            "node: primacy-canary",
-            "testbed: rdkafka",
             "resp: redis-protocol",
             "storage: tonic-types",
             "runtime: dev tonic",

@@ -2,7 +2,6 @@
 
 mod drain;
 mod groups_file;
-mod refound;
 mod rejoin;
 mod reload;
 

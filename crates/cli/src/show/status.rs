@@ -176,10 +176,8 @@ impl GroupStatusReport {
                 member.member, member.health
             )
         });
-        let outage = self.outlook.iter().flat_map(|outlook| &outlook.outage);
-        outage
-            .map(|outage| wrapped(&outage.words(self.group.reason.as_deref()), REASON_WIDTH))
-            .chain([words])
+        [words]
+            .into_iter()
             .chain(lost)
             .chain(self.away.iter().map(|away| wrapped(&away.words(&self.group.group), REASON_WIDTH)))
             .chain(self.mirror_words())

@@ -6,7 +6,6 @@ mod leadership;
 mod membership;
 mod mesh;
 mod partitions;
-mod refound;
 mod restart;
 mod succession;
 mod support;

@@ -70,7 +70,6 @@ struct Rules {
     protocol: Protocol,
     tls: Option<TlsSection>,
     hosts: Arc<NodeHosts>,
-    clients: Arc<super::clients::Clients>,
     slots: Arc<Slots>,
     handshakes: Mutex<Rate>,
     /// Held while a client's handshake computes.
@@ -97,9 +96,7 @@ impl ConnectionAcceptor {
         let (slots, handshakes) =
             (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
         let computing = tokio::sync::Mutex::default();
-        let clients = api.guard.clients.clone();
-        let rules =
-            Arc::new(Rules { port, silence, protocol, tls, hosts, clients, slots, handshakes, computing });
+        let rules = Arc::new(Rules { port, silence, protocol, tls, hosts, slots, handshakes, computing });
         Self { listener, rules, handshaking: FuturesUnordered::new() }
     }
 
@@ -188,7 +185,7 @@ async fn handshake(
     let secured = timeout(HANDSHAKE_WITHIN, handshake).await;
     let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
-    let certified = secured.peer().and_then(|peer| Some((rules.clients.identify(&peer, tls)?, peer.ends_at)));
+    let certified = secured.peer().and_then(|peer| Some((peer.identity(&tls.names)?, peer.ends_at)));
     connection(Box::new(secured), true, certified)
 }
 
@@ -304,7 +301,6 @@ mod tests {
             protocol: Protocol::Other,
             tls: None,
             hosts: Arc::default(),
-            clients: Arc::default(),
             slots: Slots::new(limits::Bounds { all, one }),
             handshakes: Mutex::new(Rate::new(limits::HANDSHAKES)),
             computing: tokio::sync::Mutex::default(),

@@ -12,7 +12,6 @@
 //! coordinator nodes must not stop Redis.
 
 mod ask;
-pub(crate) mod canary;
 mod covered;
 mod drain;
 mod early_leases;
@@ -283,8 +282,7 @@ impl SiteServices {
     ) -> bool {
         let open = leads || self.gates.are_open(name);
         let applied = Some(AppliedRevision { revision, since: now() });
-        let shut_since = (!leads && self.gates.has(name)).then_some(at);
-        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied, shut_since }) {
+        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied }) {
             self.news.notify();
         }
         open && !leads

@@ -4,7 +4,6 @@
 //! and its error names the field that is missing or impossible.
 
 mod admin;
-mod archive;
 mod command;
 mod event;
 mod group;
@@ -12,7 +11,6 @@ pub(crate) mod hindrance;
 mod journal;
 mod outlook;
 mod proof;
-mod refounding;
 mod spec;
 mod state;
 mod transition;
@@ -28,10 +26,7 @@ use std::str::FromStr;
 
 /// The format of `Command` and `State` that this program writes. Raise it when an older node would misread a
 /// change.
-pub const FORMAT: u32 = 4;
-
-/// The format of the audit trail and the journal without an archive, which version 0.3.0 understands too.
-const FORMAT_ADMIN: u32 = 3;
+pub const FORMAT: u32 = 3;
 
 /// The format of what versions before 0.3.0 understand too. They must read it during an upgrade.
 const FORMAT_COMMON: u32 = 2;

@@ -33,7 +33,6 @@ pub(crate) struct Recovery {
     run_started: Notify,
     contact: Mutex<Contact>,
     trends: Mutex<Trends>,
-    pub(crate) series: Arc<super::series::Series>,
 }
 
 impl Recovery {
@@ -46,7 +45,6 @@ impl Recovery {
             run_started: Notify::new(),
             contact: Mutex::default(),
             trends: Mutex::default(),
-            series: Arc::default(),
         }
     }
 
@@ -55,7 +53,7 @@ impl Recovery {
         let contact = async {
             loop {
                 if self.consensus.staleness().is_some_and(|age| age <= Contact::GAP_MAX / 4) {
-                    self.note_contact();
+                    self.contact.lock().note(now(), wall());
                 }
                 sleep(CONTACT_EVERY).await;
             }
@@ -104,16 +102,6 @@ impl Recovery {
 
     pub(crate) fn trends(&self) -> Trends {
         self.trends.lock().clone()
-    }
-
-    fn note_contact(&self) {
-        let leadership = self.consensus.leadership().borrow().clone();
-        if leadership.leading || leadership.leader.is_none() {
-            self.contact.lock().note(now(), wall());
-        } else {
-            let watched_in = self.consensus.read(|state| state.admin.journal.progress.watched_in);
-            self.contact.lock().note_other_leader(now(), wall(), watched_in == leadership.term);
-        }
     }
 
     fn keeps_journal(&self) -> bool {
