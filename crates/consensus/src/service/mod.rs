@@ -127,8 +127,12 @@ impl Link for Service {
         self.answer_vote(request, |core, mut request| async move {
             // A promise to a leader whose process is gone no longer binds this node.
             request.leadership_transfer |= core.promised_leader_is_gone().await;
-            if !request.leadership_transfer {
-                core.check_may_vote()?;
+            // After a first vote this node follows no leader, and its promise from before a restart stays void.
+            if !request.leadership_transfer
+                && let Err(refusal) = core.check_may_vote()
+                && core.leader_gone().await.is_none()
+            {
+                return Err(refusal);
             }
             core.raft.vote(request).await.map_err(stopped)
         })

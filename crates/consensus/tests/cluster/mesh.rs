@@ -9,6 +9,7 @@ use primacy_runtime::watch;
 use primacy_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tonic::Status;
 
 type Cuts = BTreeSet<(u64, u64)>;
@@ -19,12 +20,14 @@ pub(crate) struct Mesh {
     cuts: watch::Sender<Cuts>,
     /// How often all idle connections were ended.
     idle_closes: watch::Sender<u64>,
-    /// From which node to which one an idle connection was ever opened.
+    /// From which node to which one an idle connection was opened.
     idle_opened: Arc<Mutex<BTreeSet<(u64, u64)>>>,
     /// Whether requests with entries are delayed. Heartbeats pass.
     entries_held: watch::Sender<bool>,
     /// The node whose process exits, and the nodes whose connections it has accepted since.
     exiting: Arc<Mutex<(u64, BTreeSet<u64>)>>,
+    /// Whether the next vote that is granted is lost on its way.
+    loses_vote: Arc<AtomicBool>,
 }
 
 impl Mesh {
@@ -36,6 +39,7 @@ impl Mesh {
             entries_held: watch::channel(false).0,
             idle_opened: Arc::default(),
             exiting: Arc::default(),
+            loses_vote: Arc::default(),
         }
     }
 
@@ -49,6 +53,7 @@ impl Mesh {
 
     pub(crate) fn leave(&self, id: u64) {
         self.services.lock().remove(&id);
+        self.idle_opened.lock().retain(|(from, _)| *from != id);
     }
 
     /// Cuts the nodes of `side` off from all other nodes, in both directions.
@@ -85,6 +90,10 @@ impl Mesh {
     /// Delays entries and lets heartbeats pass, as a slow disk would.
     pub(crate) fn hold_entries(&self) {
         self.entries_held.send(true);
+    }
+
+    pub(crate) fn lose_next_vote(&self) {
+        self.loses_vote.store(true, Ordering::SeqCst);
     }
 
     pub(crate) fn heal(&self) {
@@ -235,7 +244,16 @@ impl Link for MeshLink {
     }
 
     fn vote(&self, request: v1::VoteRequest) -> Reply<v1::VoteResponse> {
-        self.call(request, |link, request| link.vote(request))
+        let loses_vote = self.mesh.loses_vote.clone();
+        let answer = self.call(request, |link, request| link.vote(request));
+        async move {
+            let answer = answer.await?;
+            if answer.granted && loses_vote.swap(false, Ordering::SeqCst) {
+                return Err(Status::unavailable("the answer was lost"));
+            }
+            Ok(answer)
+        }
+        .boxed()
     }
 
     fn pre_vote(&self, request: v1::VoteRequest) -> Reply<v1::VoteResponse> {

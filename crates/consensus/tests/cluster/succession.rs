@@ -1,8 +1,12 @@
 //! The voters replace a leader whose process is gone without waiting for its lease.
 
 use crate::mesh::Mesh;
-use crate::support::{ClusterSetup, Node, eventually, leader, mark, propose};
-use primacy_consensus::{Config, Consensus, Timings};
+use crate::support::{ClusterSetup, Node, all_hold, eventually, leader, mark, propose};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use primacy_consensus::{Config, Consensus, Grpc, IdleConnection, Link, Peer, Plain, Timings, Transport};
+use primacy_wire::v1::IdentifyRequest;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// So long that no election by timeout happens within the deadlines below.
@@ -15,22 +19,76 @@ const SLOW: Timings = Timings {
 /// Well below `election_max + election_min`, the earliest election after a leader has fallen silent.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_secs(7);
 
-async fn started() -> (ClusterSetup, Vec<Node>) {
-    let site = ClusterSetup::new(3);
-    let mut nodes = Vec::new();
-    for id in 1..=3 {
-        let mut config = site.config(id);
-        config.timings = SLOW;
-        nodes.push(site.try_start(config).await.unwrap());
+async fn start(site: &ClusterSetup, id: u64) -> Node {
+    site.try_start(Config { timings: SLOW, ..site.config(id) }).await.unwrap()
+}
+
+async fn start_three(site: &ClusterSetup) -> Vec<Node> {
+    vec![start(site, 1).await, start(site, 2).await, start(site, 3).await]
+}
+
+async fn started() -> (ClusterSetup, Vec<Node>, IdleConnections) {
+    let idle = IdleConnections::default();
+    let counted = idle.clone();
+    let site = ClusterSetup::over(3, move |_| Arc::new(counted.clone()));
+    let nodes = start_three(&site).await;
+    (site, nodes, idle)
+}
+
+async fn started_in(mesh: &Mesh) -> (ClusterSetup, Vec<Node>) {
+    let carrier = mesh.clone();
+    let site = ClusterSetup::over(3, move |id| carrier.transport(id));
+    let nodes = start_three(&site).await;
+    for (id, node) in (1..).zip(&nodes) {
+        mesh.join(id, &node.consensus);
     }
     (site, nodes)
 }
 
+/// A voter without an idle connection to the leader cannot find it gone.
+async fn both_watch(idle_connections: impl Fn() -> usize) {
+    let both = async || (idle_connections() == 2).then_some(()).ok_or(idle_connections().to_string());
+    eventually("both idle connections", both).await;
+}
+
+/// The transport by gRPC, which counts the idle connections that each node has accepted. Each holds a reference.
+#[derive(Clone, Default)]
+struct IdleConnections([Arc<()>; 3]);
+
+impl IdleConnections {
+    fn to(&self, id: u64) -> usize {
+        Arc::weak_count(&self.0[id as usize - 1])
+    }
+}
+
+impl Transport for IdleConnections {
+    fn link(&self, peer: &Peer) -> Arc<dyn Link> {
+        Grpc(Arc::new(Plain)).link(peer)
+    }
+
+    fn idle_connection(&self, peer: &Peer) -> BoxFuture<'static, Option<IdleConnection>> {
+        let (all, peer) = (self.clone(), peer.clone());
+        async move {
+            let connection = Grpc(Arc::new(Plain)).idle_connection(&peer).await?;
+            // A server accepts in order. Any answer on a later connection shows that it has this one.
+            let _ = all.link(&peer).identify(IdentifyRequest::default()).await;
+            let counted = Arc::downgrade(&all.0[peer.id.0 as usize - 1]);
+            Some(connection.inspect(move |_| drop(counted)).boxed())
+        }
+        .boxed()
+    }
+
+    fn refuses_connections(&self, peer: &Peer) -> BoxFuture<'static, bool> {
+        Grpc(Arc::new(Plain)).refuses_connections(peer)
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_voters_replace_a_dead_leader_before_its_lease_ends() {
-    let (_site, mut nodes) = started().await;
+    let (_site, mut nodes, idle) = started().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
+    both_watch(|| idle.to(leading as u64 + 1)).await;
     let dead = nodes.remove(leading);
     let term = dead.term();
     dead.kill();
@@ -45,19 +103,32 @@ async fn the_voters_replace_a_dead_leader_before_its_lease_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_still_listens_while_it_exits_is_replaced_before_its_lease_ends() {
     let mesh = Mesh::new();
-    let carrier = mesh.clone();
-    let (site, mut nodes) = (ClusterSetup::over(3, move |id| carrier.transport(id)), Vec::new());
-    for id in 1..=3 {
-        let node = site.try_start(Config { timings: SLOW, ..site.config(id) }).await.unwrap();
-        mesh.join(id, &node.consensus);
-        nodes.push(node);
+    let (_site, nodes) = started_in(&mesh).await;
+    replace_leader(&mesh, nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_voters_replace_a_dead_leader_also_if_their_first_election_fails() {
+    let mesh = Mesh::new();
+    let (site, mut nodes) = started_in(&mesh).await;
+    let leading = leader(&nodes).await;
+    propose(&nodes[leading], 0).await;
+    all_hold(&nodes.iter().collect::<Vec<_>>(), &[0]).await;
+    for place in (0..3).filter(|place| *place != leading) {
+        let id = place as u64 + 1;
+        nodes.remove(place).shutdown().await;
+        mesh.leave(id);
+        nodes.insert(place, start(&site, id).await);
+        mesh.join(id, &nodes[place].consensus);
     }
+    mesh.lose_next_vote();
+    replace_leader(&mesh, nodes).await;
+}
+
+async fn replace_leader(mesh: &Mesh, mut nodes: Vec<Node>) {
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
-    eventually("both idle connections", async || {
-        (mesh.idle_connections(leading as u64 + 1) == 2).then_some(()).ok_or(String::new())
-    })
-    .await;
+    both_watch(|| mesh.idle_connections(leading as u64 + 1)).await;
     nodes.remove(leading).kill();
     mesh.exit_slowly(leading as u64 + 1);
     let next = tokio::time::timeout(BEFORE_ANY_TIMEOUT, leader(&nodes)).await;
@@ -69,11 +140,12 @@ async fn a_leader_that_still_listens_while_it_exits_is_replaced_before_its_lease
 /// election.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_candidate_with_a_shorter_log_does_not_delay_the_election() {
-    let (site, mut nodes) = started().await;
+    let (site, mut nodes, idle) = started().await;
     let mut ids = vec![1, 2, 3];
     for round in 1..=5 {
         let leading = leader(&nodes).await;
         propose(&nodes[leading], round * 1_000_000).await;
+        both_watch(|| idle.to(ids[leading])).await;
         let writers: Vec<_> =
             (0..16).map(|w| write_on(nodes[leading].consensus.clone(), round * 1_000_000 + w)).collect();
         propose(&nodes[leading], round * 1_000_000 + 500_000).await;
@@ -83,17 +155,8 @@ async fn a_candidate_with_a_shorter_log_does_not_delay_the_election() {
         let next = tokio::time::timeout(BEFORE_ANY_TIMEOUT, leader(&nodes)).await;
         assert!(nodes[next.expect("a leader before the lease ends")].term() > term);
         writers.iter().for_each(tokio::task::JoinHandle::abort);
-        let mut config = site.config(id);
-        config.timings = SLOW;
-        nodes.push(site.try_start(config).await.unwrap());
+        nodes.push(start(&site, id).await);
         ids.push(id);
-        // A voter that does not know the new leader yet cannot report it as gone.
-        let back = nodes.last().unwrap();
-        eventually("the restarted node to follow", async || {
-            let known = back.consensus.leadership().borrow().leader.clone();
-            known.filter(|leader| leader.term > term).map(drop).ok_or("no leader".to_owned())
-        })
-        .await;
     }
 }
 
@@ -108,7 +171,7 @@ fn write_on(consensus: Consensus, from: u64) -> tokio::task::JoinHandle<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_death_of_a_follower_does_not_depose_the_leader() {
-    let (_site, mut nodes) = started().await;
+    let (_site, mut nodes, _) = started().await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
     let term = nodes[leading].term();
