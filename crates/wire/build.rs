@@ -4,7 +4,8 @@
 use prost::Message;
 use std::{env, error::Error, fs, path::PathBuf};
 
-const PROTOS: [&str; 13] = [
+const PROTOS: &[&str] = &[
+    "primacy/v1/archive.proto",
     "primacy/v1/outlook.proto",
     "primacy/v1/recovery.proto",
     "primacy/v1/access.proto",
@@ -14,6 +15,7 @@ const PROTOS: [&str; 13] = [
     "primacy/v1/directory.proto",
     "primacy/v1/event.proto",
     "primacy/v1/raft.proto",
+    "primacy/v1/series.proto",
     "primacy/v1/site.proto",
     "primacy/v1/state.proto",
     "primacy/v1/storage.proto",

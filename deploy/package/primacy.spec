@@ -25,6 +25,7 @@ cp -a %{primacy_root}/. %{buildroot}
 %files
 %dir /etc/primacy
 /usr/bin/primacy
+/usr/bin/primacy-canary
 /usr/lib/systemd/system/primacy.service
 /usr/share/bash-completion/completions/primacy
 /usr/share/fish/vendor_completions.d/primacy.fish

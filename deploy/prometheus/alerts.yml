@@ -48,6 +48,15 @@ groups:
           summary: "Groups that wait for an operator: {{ $value }}."
           runbook_url: deploy/manual/alerts.md#primacygroupblocked
 
+      - alert: PrimacyGroupDown
+        expr: |
+          max by (job, group) (primacy_group_outage{state!="blocked"} and on (job, instance) primacy_node_ready == 1) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients of {{ $labels.group }} cannot write."
+          runbook_url: deploy/manual/alerts.md#primacygroupdown
+
       - alert: PrimacyGroupUnassigned
         expr: max by (job) (primacy_groups{state="unassigned"} and on (job, instance) primacy_node_ready == 1) > 0
         for: 2m
@@ -127,12 +136,13 @@ groups:
           summary: "A change of the primary of {{ $labels.group }} was rolled back."
           runbook_url: deploy/manual/alerts.md#primacytransitionrolledback
 
+      # The lost bytes are an upper bound, which is above 0 for an idle group too.
       - alert: PrimacyDataLost
         expr: |
           group by (job, group) (
-            increase(primacy_transition_lost_bytes_total[10m]) > 0
-            or primacy_transition_lost_bytes_total > 0
-              and count_over_time(primacy_transition_lost_bytes_total[10m])
+            increase(primacy_losses_total[10m]) > 0
+            or primacy_losses_total > 0
+              and count_over_time(primacy_losses_total[10m])
                 < on (job, instance) group_left sum by (job, instance) (count_over_time(primacy_build_info[10m]))
           )
         labels: {severity: critical}
@@ -220,12 +230,19 @@ groups:
       - alert: PrimacyWebhookFailing
         expr: |
           sum by (job, webhook) (increase(primacy_webhook_failures_total[15m])) > 0
-          and max by (job, webhook) (primacy_webhook_pending) > 0
+          and max by (job, webhook) (primacy_webhook_pending > 0 or primacy_webhook_failing > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Webhook {{ $labels.webhook }} does not accept alerts."
           runbook_url: deploy/manual/alerts.md#primacywebhookfailing
+
+      - alert: PrimacyWebhookDroppedAlerts
+        expr: sum by (job, webhook) (increase(primacy_webhook_dropped_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Webhook {{ $labels.webhook }} refused an alert for good."
+          runbook_url: deploy/manual/alerts.md#primacywebhookdroppedalerts
 
       - alert: PrimacyHookFailing
         expr: primacy_hook_failing > 0
@@ -253,6 +270,14 @@ groups:
         annotations:
           summary: "A certificate ends in {{ $value | humanizeDuration }}, and TLS then fails."
           runbook_url: deploy/manual/alerts.md#primacycertificateends
+
+      - alert: PrimacyTokenEndsSoon
+        expr: max by (job) (primacy_tokens_ending) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A token ends within 14 days."
+          runbook_url: deploy/manual/alerts.md#primacytokenendssoon
 
       - alert: PrimacyClusterOpen
         expr: max by (job) (primacy_cluster_open) == 1

@@ -120,6 +120,36 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyGroupUnassigned", alertstate="firing", severity="critical", job="primacy-a"}'
             value: 1
 
+  - name: the primary of a paused group is dead; a past outage, a node that is cut off and a blocked group do not count
+    interval: 1m
+    input_series:
+      - series: 'primacy_group_outage{job="primacy-a", instance="n1", group="features", state="paused"}'
+        values: 1x5
+      - series: 'primacy_group_outage{job="primacy-a", instance="n2", group="features", state="paused"}'
+        values: 1x5
+      - series: 'primacy_node_ready{job="primacy-a", instance="n1"}'
+        values: 1x5
+      - series: 'primacy_node_ready{job="primacy-a", instance="n2"}'
+        values: 1x5
+      - series: 'primacy_group_outage{job="primacy-b", instance="n1", group="features", state="paused"}'
+        values: 1 1 0x3
+      - series: 'primacy_node_ready{job="primacy-b", instance="n1"}'
+        values: 1x5
+      - series: 'primacy_group_outage{job="primacy-b", instance="n2", group="features", state="paused"}'
+        values: 1x5
+      - series: 'primacy_node_ready{job="primacy-b", instance="n2"}'
+        values: 1x4 0
+      - series: 'primacy_group_outage{job="primacy-c", instance="n1", group="features", state="blocked"}'
+        values: 1x5
+      - series: 'primacy_node_ready{job="primacy-c", instance="n1"}'
+        values: 1x5
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyGroupDown", alertstate="firing", severity="critical", job="primacy-a", group="features"}'
+            value: 1
+
   - name: a group stays paused; a short pause does not count
     interval: 1m
     input_series:
@@ -246,13 +276,15 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyTransitionRolledBack", alertstate="firing", severity="info", job="primacy-a", group="features"}'
             value: 1
 
-  - name: the first loss; a transition without loss does not count
+  - name: the first loss; the upper bound of an idle group does not count
     interval: 1m
     input_series:
       - series: 'primacy_transition_lost_bytes_total{job="primacy-a", instance="n1", group="features"}'
         values: _x25 4096x5
+      - series: 'primacy_losses_total{job="primacy-a", instance="n1", group="features"}'
+        values: _x25 1x5
       - series: 'primacy_transition_lost_bytes_total{job="primacy-b", instance="n1", group="features"}'
-        values: _x25 0x5
+        values: _x25 768x5
       - series: 'primacy_build_info{job="primacy-a", instance="n1"}'
         values: 1x30
       - series: 'primacy_build_info{job="primacy-b", instance="n1"}'
@@ -420,6 +452,36 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyWebhookFailing", alertstate="firing", severity="warning", job="primacy-a", webhook="pager"}'
             value: 1
 
+  - name: the heartbeat keeps failing while no alert waits
+    interval: 1m
+    input_series:
+      - series: 'primacy_webhook_failures_total{job="primacy-a", instance="n1", webhook="pager"}'
+        values: 1+2x10
+      - series: 'primacy_webhook_pending{job="primacy-a", instance="n1", webhook="pager"}'
+        values: 0x10
+      - series: 'primacy_webhook_failing{job="primacy-a", instance="n1", webhook="pager"}'
+        values: 1x10
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyWebhookFailing", alertstate="firing", severity="warning", job="primacy-a", webhook="pager"}'
+            value: 1
+
+  - name: an alert was given up
+    interval: 1m
+    input_series:
+      - series: 'primacy_webhook_dropped_total{job="primacy-a", instance="n1", webhook="pager"}'
+        values: 0x5 1x5
+      - series: 'primacy_webhook_dropped_total{job="primacy-b", instance="n1", webhook="pager"}'
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyWebhookDroppedAlerts", alertstate="firing", severity="warning", job="primacy-a", webhook="pager"}'
+            value: 1
+
   - name: a hook keeps failing; one whose retry succeeded does not count
     interval: 1m
     input_series:
@@ -464,6 +526,20 @@ tests:
         eval_time: 10m
         exp_samples:
           - labels: 'ALERTS{alertname="PrimacyCertificateEnds", alertstate="firing", severity="critical", job="primacy-a"}'
+            value: 1
+
+  - name: a token of one cluster ends soon
+    interval: 1m
+    input_series:
+      - series: 'primacy_tokens_ending{job="primacy-a", instance="n1"}'
+        values: 1x10
+      - series: 'primacy_tokens_ending{job="primacy-b", instance="n1"}'
+        values: 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyTokenEndsSoon", alertstate="firing", severity="warning", job="primacy-a"}'
             value: 1
 
   - name: nodes do not require TLS

@@ -70,6 +70,7 @@ class Hosts(unittest.TestCase):
         wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
         login = "--ca-file admin/ca.crt --cert-file admin/client-admin.crt --key-file admin/client-admin.key"
         sh(f"bin/primacy status --endpoints 10.0.0.1:7101 {login}", cwd=self.dir)
+        on("east", "primacy-canary --version")
         on("east", "zcat /usr/share/man/man1/primacy-serve.1.gz | grep -q SIGHUP; east/setup")
         writer = self.writer()
 

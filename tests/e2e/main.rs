@@ -12,9 +12,11 @@
 )]
 
 mod adoption;
+mod alerts;
 mod bad_input;
 mod busy;
 mod by_hand;
+mod canary;
 mod endpoint;
 mod failback;
 mod failover;
@@ -32,6 +34,7 @@ mod nodes;
 mod power_cut;
 mod recovery;
 mod redis_gate;
+mod report;
 mod security;
 mod sentinel;
 mod service;

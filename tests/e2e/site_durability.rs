@@ -169,7 +169,7 @@ async fn nothing_lost(d: &Deployment, load: Load) {
 #[test]
 fn without_a_node_for_the_remote_copy_the_gate_closes() {
     at_three_sites(async |wan, clients| {
-        let mut d = start(&wan, &[]).await;
+        let mut d = start(&wan, &["rto = \"2s\""]).await;
         harness::let_lead(&d, 1).await;
         wait_for_fence(&d, "a node for the remote copy", |fence| fence["holder_node"].is_u64()).await;
         let load = write(&d, &clients, 8);
@@ -198,8 +198,16 @@ fn without_a_node_for_the_remote_copy_the_gate_closes() {
         .await
         .unwrap();
         assert_eq!(d.fence().await.unwrap()["degraded"], false);
+        let status = harness::ok(&d, "status").await;
+        assert!(status.contains("blocked") && status.contains("outage: no writes"), "{status}");
         restart_standbys(&mut d).await;
         harness::writes_go_on(&load, 300).await;
+        let report: Value = serde_json::from_str(&harness::ok(&d, "report -o json").await).unwrap();
+        let group = &report["groups"][0];
+        assert!(
+            group["availability"]["down_ms"].as_f64() > Some(3_000.0) && group["rto_met"] == false,
+            "{group}"
+        );
         nothing_lost(&d, load).await;
     });
 }

@@ -6,8 +6,8 @@ use hyper_util::rt::TokioIo;
 use primacy_core::Address;
 use primacy_tls::Protocol;
 use primacy_wire::refusal::EMERGENCY;
+use std::fmt;
 use std::time::Duration;
-use std::{fmt, io};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -76,9 +76,7 @@ pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, Attemp
             let mut stream = BufReader::new(tls.connect(stream, &address.host, Protocol::Grpc).await?);
             // In TLS 1.3 the refusal of a certificate comes after the handshake, and HTTP/2 would hide its reason.
             match timeout(FIRST_BYTES_WITHIN, stream.fill_buf()).await {
-                Ok(Err(error)) => {
-                    Err(io::Error::other(format!("the node refuses your certificate: {error}")))
-                }
+                Ok(Err(error)) => Err(error),
                 Ok(Ok(_)) | Err(_) => Ok(TokioIo::new(stream)),
             }
         }

@@ -1,5 +1,6 @@
 //! The errors of the client, sorted by what a caller can do about them.
 
+use primacy_tls::explain;
 use primacy_wire::Refusal;
 use primacy_wire::refusal::LeaderHint;
 use tonic::{Code, ConnectError, Status};
@@ -177,16 +178,13 @@ fn of_transport(status: Status) -> AttemptError {
 /// The cause and the remedy, if TLS has failed. HTTP/2 keeps only the text of such an error.
 fn tls_failure(error: &str) -> Option<String> {
     let remedies = [
-        ("not valid for name", "ask the node by a name that its certificate has"),
+        (explain::WRONG_NAME, "ask the node by a name that its certificate has"),
         (
-            "invalid peer certificate",
-            "the certificate of the node is not trusted: is this the cluster's authority?",
+            explain::UNTRUSTED_PEER,
+            "name the cluster's authority, or give the node a certificate that is valid",
         ),
-        ("received fatal alert", "the node does not accept this client's certificate"),
-        (
-            "received corrupt message",
-            "the node speaks no TLS: give it [tls], or connect without an authority",
-        ),
+        (explain::REFUSED_BY_PEER, "use a valid certificate of an authority in the node's ca_file"),
+        (explain::NO_TLS, "give the node [tls], or connect without an authority"),
     ];
     remedies.iter().find(|(words, _)| error.contains(words)).map(|(_, remedy)| format!("{error}; {remedy}"))
 }

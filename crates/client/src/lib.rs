@@ -32,6 +32,7 @@ mod pool;
 mod recovery;
 #[cfg(feature = "redis")]
 mod redis_group;
+mod series;
 
 pub use admin::Admin;
 pub use builder::Builder;

@@ -249,7 +249,7 @@ fn ports(value: &Value) -> Result<RangeInclusive<u16>, ValueError> {
 }
 
 /// Reads a host name or an IP address that clients can connect to.
-fn host(value: &Value) -> Result<String, ValueError> {
+pub(super) fn host(value: &Value) -> Result<String, ValueError> {
     const EXAMPLE: &str = "\"kafka.east.example\"";
     let text = string(value, "a host", EXAMPLE)?;
     let bare = text.trim_start_matches('[').trim_end_matches(']');

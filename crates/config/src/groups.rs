@@ -8,8 +8,8 @@ use super::section::{
 use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::check_groups;
 use primacy_core::{
-    Address, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget, MemberName,
-    MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName, State,
+    Address, CanaryMode, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget,
+    MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName, State,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -108,6 +108,8 @@ fn read_common(section: &mut Section<'_>, kind: &str, failover: FailoverMode) ->
         after: section.optional("after", names).unwrap_or_default(),
         priority: section.optional("priority", |v| integer(v, 0, u64::from(u32::MAX))).unwrap_or(0) as u32,
         failback_ms: section.optional("failback", failback).flatten(),
+        // The canary has no client for endpoints.
+        canary: if kind == "endpoint" { CanaryMode::Off } else { super::canary::read_mode(section) },
     };
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
 }

@@ -12,6 +12,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::Path;
 use std::sync::Arc;
 
+pub(super) const MECHANISMS: [(&str, Mechanism); 3] = [
+    ("plain", Mechanism::Plain),
+    ("scram-sha-256", Mechanism::ScramSha256),
+    ("scram-sha-512", Mechanism::ScramSha512),
+];
+
 /// The security of connections by group.
 pub type KafkaAccess = ByGroup<Security>;
 
@@ -21,12 +27,7 @@ pub(super) fn read(section: &Section<'_>, base: &Path, warned: &Findings) -> Kaf
 
 fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Security {
     let given = |key: &str| section.names().any(|name| name == key);
-    let mechanisms = [
-        ("plain", Mechanism::Plain),
-        ("scram-sha-256", Mechanism::ScramSha256),
-        ("scram-sha-512", Mechanism::ScramSha512),
-    ];
-    let mechanism = section.optional("sasl", |v| word(v, &mechanisms));
+    let mechanism = section.optional("sasl", |v| word(v, &MECHANISMS));
     let username = read_username(&section);
     let password = read_password(&section, base, warned);
     for (has, lacks) in [("sasl", "username"), ("sasl", "password_file"), ("username", "sasl")] {

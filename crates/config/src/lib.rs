@@ -5,6 +5,7 @@
 //! that this version does not have are refused, so that no accepted setting is without effect. This crate
 //! opens no connection.
 
+mod canary;
 mod credentials;
 mod gate;
 mod groups;
@@ -21,6 +22,7 @@ mod timings;
 mod tls;
 mod webhook;
 
+pub use canary::CanaryLogin;
 pub use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
 pub use gate::{GateConfig, KafkaGateConfig, Reads};
@@ -34,9 +36,9 @@ pub use problem::{Problem, Problems};
 pub use sentinel::SentinelSection;
 pub use settings::FileSettings;
 pub use timings::lease_arithmetic;
-pub use tls::{RENEW_BEFORE, of_node as tls_of_node};
+pub use tls::RENEW_BEFORE;
 pub use tls::{TlsFiles, TlsMode, TlsSection};
-pub use webhook::Webhook;
+pub use webhook::{HttpServer, Proxy, Webhook, WebhookFormat};
 
 #[cfg(test)]
 mod tests;

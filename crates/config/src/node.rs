@@ -46,6 +46,8 @@ pub struct NodeConfig {
     pub webhooks: Vec<super::Webhook>,
     /// `[[hook]]`.
     pub hooks: Vec<super::Hook>,
+    /// `[canary.*]`.
+    pub canary: ByGroup<super::CanaryLogin>,
     /// Problems that do not stop the node but should be corrected.
     pub warnings: Vec<Problem>,
 }
@@ -168,6 +170,7 @@ impl NodeConfig {
             root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
         let webhooks = super::webhook::read_all(&root, base, &warned);
         let hooks = super::hook::read_all(&root, base, &warned);
+        let canary = super::canary::read(&root, base, &warned);
         root.finish();
         if let (Some(node), Some(cluster)) = (&node, &cluster) {
             check_self(&findings, node, cluster);
@@ -188,6 +191,7 @@ impl NodeConfig {
             gates,
             webhooks,
             hooks,
+            canary,
             warnings: warned.into_vec(),
         })
     }

@@ -5,7 +5,7 @@ use super::section::{Findings, Section, ValueError, string, word};
 use super::{Problem, text};
 use primacy_core::NodeId;
 use primacy_runtime::wall;
-use primacy_tls::{NodeNames, Pems, Tls, Unusable};
+use primacy_tls::{ClientName, NodeNames, Pems, Tls, Unusable};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -71,12 +71,14 @@ pub struct TlsSection {
     pub files: TlsFiles,
     /// The names that mark the certificates of nodes.
     pub names: NodeNames,
+    /// Which name in the certificate of a client is its identity.
+    pub client_name: ClientName,
     /// The certificates in use.
     pub present: Tls,
 }
 
 /// Checks the files of a node.
-pub fn of_node(pems: &Pems, node: NodeId, names: &NodeNames) -> Result<Tls, Unusable> {
+fn of_node(pems: &Pems, node: NodeId, names: &NodeNames) -> Result<Tls, Unusable> {
     let tls = Tls::new(pems, wall())?;
     tls.check_node(node, names, wall()).map(|()| tls)
 }
@@ -113,6 +115,13 @@ pub(super) fn read(
         (file("ca_file", "ca.crt"), file("cert_file", "node-1.crt"), file("key_file", "node-1.key"));
     let crl = section.optional("crl_file", |v| file_of(v, base));
     let names = names(&section, own.map_or("cluster", |(_, cluster)| cluster));
+    let client_names = [
+        ("common_name", ClientName::CommonName),
+        ("subject", ClientName::Subject),
+        ("email", ClientName::Email),
+    ];
+    let client_name =
+        section.optional("client_name", |v| word(v, &client_names)).unwrap_or(ClientName::CommonName);
     let checked = (|| {
         let (files, names) = (TlsFiles { ca: ca?, own: Some((cert?, key.clone()?)), crl }, names?);
         let node = own?.0;
@@ -123,7 +132,7 @@ pub(super) fn read(
             let reason = format!("it ends on {}, or its authority does", present.ends_at());
             warned.add(section.key("cert_file"), reason, "renew it: primacy cert create-node -c node.toml");
         }
-        Some(TlsSection { mode, node, files, names, present })
+        Some(TlsSection { mode, node, files, names, client_name, present })
     })();
     section.finish();
     checked

@@ -80,6 +80,9 @@ impl Core {
         let (term, quorum_at) =
             found.map_err(|leader: Option<LeaderHint>| ReadError::NotLeader { leader })?;
         let unavailable = |reason: &str| Err(ReadError::Unavailable { reason: reason.to_owned() });
+        if !self.is_open() {
+            return unavailable("this node has stopped taking part");
+        }
         if self.handing_over.load(Ordering::Acquire) == term.0 {
             return unavailable("this node is handing its leadership over");
         }

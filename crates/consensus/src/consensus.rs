@@ -70,6 +70,9 @@ impl Consensus {
         // Checked before anything is created on disk.
         config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;
         let (dir, cluster, node) = (config.data_dir.clone(), config.cluster.clone(), config.node);
+        if primacy_storage::is_shut_out(&dir) {
+            return Err(HaltReason::ShutOut { node }.into());
+        }
         let opened = primacy_runtime::blocking(move || primacy_storage::open(&dir, &cluster, node)).await;
         Self::start_on(config, transport, opened.map_err(|e| fatal(e.to_string()))??).await
     }
@@ -129,10 +132,13 @@ impl Consensus {
         Arc::new(Service::new(self.0.core.clone()))
     }
 
-    /// Opens the link to a node, so that an election finds it open.
+    /// Opens the link to a node, so that an election finds it open. Halts this node if the other one shows that the
+    /// cluster was founded anew without it.
     pub async fn open_link(&self, peer: &Peer) {
         // A node that is down is tried again at the next call.
-        let _ = self.0.core.identity.identify(peer).await;
+        if let Ok(answer) = self.0.core.identity.identify(peer).await {
+            self.0.core.heed(peer, &answer);
+        }
     }
 
     /// The id of this node's data directory.
@@ -162,6 +168,25 @@ impl Consensus {
     /// See [`ProposeError`]. The command may be committed only after [`ProposeError::OutcomeUnknown`].
     pub async fn propose(&self, command: Command, within: Duration) -> Result<CommitResult, ProposeError> {
         self.0.core.propose(Proposal::from(command), within).await
+    }
+
+    /// The term in which this node leads.
+    ///
+    /// # Errors
+    /// It does not lead.
+    pub fn leading_term(&self) -> Result<primacy_core::Term, ProposeError> {
+        self.0.core.leading_term()
+    }
+
+    /// As [`Consensus::propose`]. With a term, the command enters the log in that term or not at all.
+    pub async fn propose_in(
+        &self,
+        term: Option<primacy_core::Term>,
+        command: Command,
+        within: Duration,
+    ) -> Result<CommitResult, ProposeError> {
+        let term = term.map_or_else(|| self.leading_term(), Ok)?;
+        self.0.core.propose_in(term, Proposal::from(command), within).await
     }
 
     /// Reads the state as this node has applied it, which may be old. Keep `f` short: it blocks the

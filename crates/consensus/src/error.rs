@@ -48,6 +48,14 @@ pub enum HaltReason {
         /// This node.
         node: NodeId,
     },
+    /// The cluster was founded anew from another node.
+    #[error(
+        "the cluster was founded anew without node {node}; move its data directory away, and run: primacy cluster rejoin"
+    )]
+    ShutOut {
+        /// The former node.
+        node: NodeId,
+    },
     /// The disk or openraft failed.
     #[error("consensus stopped: {reason}")]
     Fatal {

@@ -31,6 +31,7 @@ mod network;
 mod promise;
 mod propose;
 mod reads;
+mod refound;
 mod service;
 mod succession;
 mod transfer;
@@ -42,8 +43,9 @@ pub use consensus::Consensus;
 pub use error::{ChangeError, HaltReason, LeaderHint, ProposeError, ReadError, StartError};
 pub use leadership::LeadershipView;
 pub use membership::{Member, Membership};
-pub use primacy_storage::{node_of, renumber};
+pub use primacy_storage::{SeriesStore, StorageError, archive, node_of, renumber};
 pub use propose::CommitResult;
+pub use refound::{NodeFinding, RefoundError, SurveyedNode, Survivor};
 pub use service::{ProvenNode, RaftService};
 pub use transport::{
     Dial, Grpc, IdleConnection, Link, Plain, Replies, Reply, Requests, Transport, connector,

@@ -41,8 +41,20 @@ impl Core {
         proposal: Proposal,
         within: Duration,
     ) -> Result<CommitResult, ProposeError> {
+        self.propose_in(self.leading_term()?, proposal, within).await
+    }
+
+    pub(crate) fn leading_term(&self) -> Result<Term, ProposeError> {
+        self.metrics(|m| self.leads(m)).ok_or_else(|| self.not_leader())
+    }
+
+    pub(crate) async fn propose_in(
+        &self,
+        term: Term,
+        proposal: Proposal,
+        within: Duration,
+    ) -> Result<CommitResult, ProposeError> {
         let deadline = primacy_runtime::now().after(within);
-        let term = self.metrics(|m| self.leads(m)).ok_or_else(|| self.not_leader())?;
         let mut pause = RETRY_FIRST;
         loop {
             match self.attempt(proposal.clone(), term, deadline).await {

@@ -1,7 +1,8 @@
 //! Two periodic tasks of the leader: it registers the data directories of the nodes, and finishes a
-//! membership change that an earlier leader began.
+//! membership change that an earlier leader began. It also starts the calls to the nodes that are shut out.
 
 use crate::context::{Core, peer};
+use crate::refound::shut_out;
 use crate::{LeadershipView, Peer};
 use openraft::ChangeMembers;
 use primacy_core::NodeId;
@@ -19,11 +20,15 @@ const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 
 /// Runs as long as the node does, but acts only on the leader.
 pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<LeadershipView>) {
+    let mut notifying = None;
     loop {
         if leadership.wait_for(|view| view.leading).await.is_err() {
             return;
         }
         if core.lease().is_ok() {
+            if notifying.is_none() && core.refounding_index() > 0 {
+                notifying = Some(primacy_runtime::spawn(shut_out::notify(core.clone())));
+            }
             core.register_nodes().await;
             core.finish_change().await;
             primacy_runtime::sleep(EVERY).await;

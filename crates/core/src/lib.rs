@@ -10,6 +10,8 @@
 
 pub mod apply;
 pub mod approval;
+pub mod archive;
+pub mod canary;
 pub mod check;
 pub mod confirmation;
 pub mod detect;
@@ -19,6 +21,7 @@ pub mod placement;
 pub mod plan;
 pub mod record;
 pub mod run;
+pub mod series;
 pub mod stale_replicas;
 pub mod stray_writers;
 pub mod tuning;

@@ -13,6 +13,8 @@
 //! while no group is in trouble, and only to a node that reaches every member that it reaches itself. The site of
 //! that node must have fewer primaries, or as many and more next candidates. The leader stays if the nodes at
 //! other sites are no majority: without its site they could not elect a leader anyway.
+//!
+//! An evacuated site may be switched off at any moment. So the leader leaves it in any case, and never moves there for a better place.
 
 use crate::detect::{Health, verdict};
 use crate::view::{Observation, View};
@@ -37,13 +39,17 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     }
     let site = view.nodes.get(&view.me)?;
     let elsewhere = view.nodes.values().filter(|at| *at != site).count();
-    if elsewhere * 2 <= view.nodes.len() {
+    let stays = elsewhere * 2 <= view.nodes.len() && !view.is_evacuated(site);
+    // A run would wait for the leases of this leader.
+    if stays || state.admin.journal.progress.run.is_some() {
         return None;
     }
-    let rank = |site: &SiteName| (primaries(state, site), Reverse(successors(state, site)));
+    let rank = |site: &SiteName| {
+        (view.is_evacuated(site), primaries(state, site), Reverse(successors(state, view, site)))
+    };
     let here = rank(site);
     let better = view.nodes.iter().map(|(id, site)| (rank(site), *id)).filter(|(rank, _)| *rank < here);
-    let better = better.filter(|(_, id)| !view.leaving.contains(id));
+    let better = better.filter(|((is_evacuated, ..), id)| !is_evacuated && !view.leaving.contains(id));
     let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
 }
@@ -75,8 +81,9 @@ fn who_reaches(needed: &[(&GroupName, &MemberName)], view: &View, now: Moment) -
     let reaches = |id: NodeId, (group, member): &(&GroupName, &MemberName)| {
         view.of(group, member).any(|(by, _, seen)| by == id && seen.status().is_some())
     };
-    let mut others = view.nodes.keys().copied().filter(|id| *id != view.me && view.is_heard(*id, now));
-    others.find(|id| needed.iter().all(|member| reaches(*id, member)))
+    let others = view.nodes.iter().filter(|(id, _)| **id != view.me && view.is_heard(**id, now));
+    let able = others.filter(|(id, _)| needed.iter().all(|member| reaches(**id, member)));
+    able.min_by_key(|(_, site)| view.is_evacuated(site)).map(|(id, _)| *id)
 }
 
 /// The present or next primary, which the leader makes accept writes.
@@ -135,12 +142,14 @@ fn primaries(state: &State, site: &SiteName) -> usize {
 }
 
 /// How many groups have the next member by priority at a site.
-fn successors(state: &State, site: &SiteName) -> usize {
+fn successors(state: &State, view: &View, site: &SiteName) -> usize {
     let at = |group: &&Group| {
         let primary = group.primary.as_ref().map(|p| &p.member);
         let others = group.spec.members.iter().filter(|m| Some(&m.name) != primary && m.priority > 0);
         // Among members of equal priority the first one in the file counts.
-        others.min_by_key(|m| Reverse(m.priority)).is_some_and(|member| member.site == *site)
+        others
+            .min_by_key(|m| (view.is_evacuated(&m.site), Reverse(m.priority)))
+            .is_some_and(|member| member.site == *site)
     };
     state.groups.values().filter(at).count()
 }

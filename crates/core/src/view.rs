@@ -1,6 +1,7 @@
 //! What the leader sees: the reports of all nodes. This is soft state and never in the log.
 
 mod busy;
+mod canary;
 mod cluster;
 mod condition;
 mod current;
@@ -17,6 +18,7 @@ mod turns;
 mod unlinked;
 
 pub use busy::BusyReport;
+pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
 pub use cluster::{ClusterStatus, PartitionList, Reset};
 pub use condition::{Condition, DataMark, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
@@ -214,6 +216,8 @@ pub struct View {
     pub learners: BTreeMap<NodeId, SiteName>,
     /// The nodes that are about to stop.
     pub leaving: BTreeSet<NodeId>,
+    /// The sites that are evacuated, by the committed state.
+    pub evacuated: BTreeSet<String>,
     /// When each node last reported to the leader, this node included.
     pub heard: BTreeMap<NodeId, Moment>,
     /// Since when this node has been awake without a gap. What arrived while it slept may not be read yet.
@@ -259,6 +263,8 @@ pub struct View {
     pub copy_node_since: BTreeMap<GroupName, Moment>,
     /// What nodes report of their gates, present or not.
     pub gates: BTreeMap<(GroupName, NodeId), GateReport>,
+    /// What nodes report of their canaries.
+    pub canaries: BTreeMap<(GroupName, NodeId), CanaryReport>,
     /// Since when a member has been missing from the primary's list of replicas.
     pub unattached: BTreeMap<(GroupName, MemberName), Moment>,
     /// When each action last worked. Earlier observations are out of date.
@@ -286,10 +292,16 @@ pub struct Facts<'a> {
 const GAP: Duration = Duration::from_millis(250);
 
 impl View {
-    /// Takes in how long the leases of earlier leaders may hold.
+    /// Takes in how long the leases of earlier leaders may hold, and which sites are evacuated.
     pub fn follow_leadership(&mut self, state: &State) {
         let longest = state.leadership.map_or(0, |l| l.lease_ttl_us);
         self.times.lease_ttl_before = Duration::from_micros(longest);
+        self.evacuated = crate::run::evacuated::sites(state);
+    }
+
+    /// Whether a site gets work only where no other site can do it.
+    pub fn is_evacuated(&self, site: &SiteName) -> bool {
+        self.evacuated.contains(site.as_str())
     }
 
     /// Remembers a lease for the witness. Two requests of one node may be answered at the same time, so

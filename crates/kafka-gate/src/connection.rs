@@ -93,7 +93,8 @@ async fn client_handshake(client: TcpStream, session: &Arc<Session>) -> io::Resu
     keep_alive(&client)?;
     let client = LeasedStream { stream: client, peer: Peer::Client, session: session.clone() };
     let Some(tls) = session.tls().clients else { return Ok(Box::new(client)) };
-    let handshake = timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(tls).accept(client)).await;
+    let handshake =
+        timeout(HANDSHAKE_WITHIN, primacy_tls::explained(TlsAcceptor::from(tls).accept(client))).await;
     Ok(Box::new(handshake.map_err(|_| io::ErrorKind::TimedOut)??))
 }
 

@@ -7,7 +7,6 @@ use primacy_config::{TlsMode, TlsSection};
 use primacy_consensus::{Consensus, Dial, Plain};
 use primacy_core::NodeId;
 use primacy_runtime::{Stream, now, timeout_at};
-use primacy_tls::Protocol;
 use std::io;
 use std::time::Duration;
 
@@ -44,9 +43,9 @@ impl Dial for Dialer {
             let node =
                 node.ok_or_else(|| io::Error::other(format!("no node of the cluster is at {address}")))?;
             // The handshake takes one more round trip.
-            let (name, deadline) = (tls.names.of(node), now().after(2 * within));
+            let deadline = now().after(2 * within);
             let handshake =
-                tls.present.connect(Plain.dial(None, &address, within).await?, &name, Protocol::Grpc);
+                tls.present.connect_node(Plain.dial(None, &address, within).await?, node, &tls.names);
             let error = match timeout_at(deadline, handshake).await.map_err(|_| io::ErrorKind::TimedOut)? {
                 Ok(stream) => return Ok(Box::new(stream) as Box<dyn Stream>),
                 Err(error) => error,

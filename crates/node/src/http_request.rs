@@ -1,25 +1,23 @@
 //! One HTTP request on a connection of its own.
 
 use hyper::http::request::Builder;
+use hyper::http::response::Parts;
 use primacy_runtime::Stream;
 use std::pin::pin;
 
 pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Sends the request, and returns the status of its answer.
-pub(crate) async fn status_of(
+/// Sends the request, and returns the status and the headers of its answer.
+pub(crate) async fn send(
     stream: Box<dyn Stream>,
     authority: &str,
     request: Builder,
     body: String,
-) -> Result<u16, Error> {
+) -> Result<Parts, Error> {
     let io = hyper_util::rt::TokioIo::new(stream);
     let (mut sender, connection) = hyper::client::conn::http1::handshake::<_, String>(io).await?;
-    let request = request
-        .header("host", authority)
-        .header("user-agent", "primacy")
-        .header("connection", "close")
-        .body(body)?;
+    let mut request = request.header("host", authority).header("connection", "close").body(body)?;
+    request.headers_mut().entry("user-agent").or_insert(hyper::header::HeaderValue::from_static("primacy"));
     let mut answer = pin!(sender.send_request(request));
     let mut connection = pin!(connection);
     let response = tokio::select! {
@@ -31,5 +29,5 @@ pub(crate) async fn status_of(
             answer.await?
         }
     };
-    Ok(response.status().as_u16())
+    Ok(response.into_parts().0)
 }

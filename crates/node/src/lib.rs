@@ -5,6 +5,8 @@
 //! - `site` runs witnesses, gates, mirrors and hooks.
 //! - `observe` probes members and nodes, and keeps what they answer.
 //!
+//! `archive` keeps the history that has left the state, for `api`.
+//!
 //! [`Node`] starts the parts, and stops them so that every primary goes on serving.
 //!
 //! This crate must not decide: `primacy_core` has the rules, `primacy_consensus` the agreement between nodes,
@@ -14,6 +16,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod api;
+mod archive;
 mod certificates;
 mod changes;
 mod credentials;
@@ -25,6 +28,7 @@ mod node;
 mod observe;
 mod open_files;
 mod peers;
+pub mod refound;
 mod reload;
 mod site;
 pub mod telemetry;
@@ -35,4 +39,5 @@ pub use node::{Node, RunError, StartError};
 pub use peers::{Channel, Peers};
 pub use primacy_consensus::{node_of, renumber};
 pub use reload::Reloader;
+pub use site::canary::find as find_canary;
 pub use site::exports;

@@ -130,7 +130,8 @@ impl Node {
             engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
             engine.tasks.add("health", spawn(api::follow_health(api.clone(), health)));
             engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
-            engine.tasks.add("certificates", spawn(certificates::follow(config.clone(), neighbours.clone())));
+            engine.tasks.add("clients", spawn(api::follow_clients(api.clone())));
+            engine.tasks.add("certificates", spawn(certificates::follow(&config, neighbours.clone())));
             engine.tasks.add(
                 "neighbours",
                 spawn(neighbours.clone().run(
@@ -142,7 +143,12 @@ impl Node {
             engine
                 .tasks
                 .add("stray writers", spawn(stray_writers::run(consensus.clone(), site.links.clone())));
+            let (series, dir) = (engine.recovery.series.clone(), config.node.data_dir.clone());
+            let series = series.keep(config.node.id, dir, consensus.clone(), site.peers.clone());
+            engine.tasks.add("series", spawn(series));
+            engine.tasks.add("canary", spawn(crate::site::canary::run(site.clone())));
             engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
+            engine.tasks.add("archive", spawn(api.archivist.clone().run()));
             engine.tasks.add("audit", spawn(api.clone().keep_trail()));
             if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
                 engine.tasks.add("sentinel", spawn(api::serve_sentinel(api.clone(), section, listener)));

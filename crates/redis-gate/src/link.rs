@@ -109,7 +109,7 @@ async fn open(address: &Address, tls: Option<Arc<ClientConfig>>, greeting: &Gree
         let tls =
             tls.ok_or_else(|| OpenError::Refused("node.toml has no ca_file for the group".to_owned()))?;
         let name = ServerName::try_from(address.host.clone()).map_err(io::Error::other)?;
-        Box::new(TlsConnector::from(tls).connect(name, socket).await?)
+        Box::new(primacy_tls::explained(TlsConnector::from(tls).connect(name, socket)).await?)
     } else {
         Box::new(socket)
     };

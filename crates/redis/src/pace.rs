@@ -78,6 +78,11 @@ impl Writes {
         }
     }
 
+    /// Whether so many bytes of a stream can be pings alone, which end soon after a primary has lost its replicas.
+    pub fn may_be_pings(bytes: u64) -> bool {
+        bytes.is_multiple_of(PING_BYTES) && bytes <= 60 * PING_BYTES
+    }
+
     /// Whether a client has written in the last ten seconds.
     pub fn go_on(self, at: Moment) -> bool {
         at < self.until

@@ -6,7 +6,7 @@ use crate::record::Fault;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 
-/// sled's cache of pages. Small, because this crate caches the latest entries itself.
+/// sled's cache of pages.
 const SLED_CACHE_BYTES: u64 = 8 << 20;
 
 /// The data file in a sled directory.
@@ -20,7 +20,7 @@ pub(crate) fn open_sled(dir: &Path) -> Result<sled::Db, StorageError> {
     guarded(&data_file(dir), "open", || config.open())
 }
 
-/// The only tree of the database.
+/// The only tree of a log of schema version 1.
 pub(crate) fn tree(db: &sled::Db, path: &Path) -> Result<sled::Tree, StorageError> {
     guarded(path, "open", || db.open_tree("log"))
 }

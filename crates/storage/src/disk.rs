@@ -1,5 +1,4 @@
-//! The interface between the log and its disk: files and sled in production, a simulated disk in a
-//! simulation.
+//! The interface between the log and its disk: files in production, a simulated disk in a simulation.
 //!
 //! The problem: what a crash destroys, and how long a sync takes, decides which elections and commits are
 //! possible. A real disk and a thread do not repeat that for a seed. The idea: the cache in memory, the

@@ -69,7 +69,7 @@ pub enum StorageError {
 
 impl StorageError {
     /// The cause without a remedy, for problems that the store repairs itself.
-    pub(crate) fn cause(&self) -> String {
+    pub fn cause(&self) -> String {
         match self {
             Self::Corrupt { path, reason, .. } => format!("{}: {reason}", path.display()),
             Self::Io { path, doing, source } => format!("{}: cannot {doing}: {source}", path.display()),

@@ -168,6 +168,16 @@ pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     }
 }
 
+/// A part of a file; none when the file does not exist.
+pub(crate) fn read_part(path: &Path, part: std::ops::Range<u64>) -> Result<Option<Vec<u8>>, StorageError> {
+    let mut content = vec![0; part.end.saturating_sub(part.start) as usize];
+    match File::open(path).and_then(|file| file.read_exact_at(&mut content, part.start)) {
+        Ok(()) => Ok(Some(content)),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(e).context(path, "read the file"),
+    }
+}
+
 /// Removes a directory and everything in it, if it exists.
 pub(crate) fn remove_tree(dir: &Path) -> Result<(), StorageError> {
     match fs::remove_dir_all(dir) {

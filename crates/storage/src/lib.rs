@@ -4,11 +4,13 @@
 //! never pass for a complete one. The idea: openraft's storage traits on append-only files, with one
 //! fdatasync before each acknowledgement. Each entry names the checksum of the entry before it, and the state
 //! that is written with the entries names both ends. A watermark file holds the number of the last
-//! acknowledged batch. sled holds a copy of the entries by index, for followers that lag; the copy is built
-//! again at each start. A simulation replaces the files by its own [`Disk`].
+//! acknowledged batch. A simulation replaces the files by its own [`Disk`].
+//!
+//! The [`archive`] holds the history that has left the replicated state.
 //!
 //! This crate must not know what commands mean: it stores them as bytes. Start with [`open`].
 
+pub mod archive;
 mod database;
 mod disk;
 mod engine;
@@ -22,8 +24,10 @@ mod owner;
 mod power_cut;
 mod proposal;
 mod record;
+mod refound;
 mod seam;
 mod segments;
+mod series;
 mod snapshot;
 mod type_config;
 
@@ -34,7 +38,9 @@ pub use open::{Store, open};
 pub use owner::{node_of, renumber};
 pub use proposal::{EncodedCommand, Proposal};
 pub use record::read_as_every_record;
+pub use refound::{is_shut_out, keep_copy, mark_shut_out};
 pub use seam::{SeamInstant, SeamRng, SeamRuntime, SeamWatch, SeamWatchReceiver, SeamWatchSender};
+pub use series::SeriesStore;
 pub use snapshot::SnapshotStore;
 pub use type_config::{
     ApplyResult, Entry, LogId, Membership, NodeInfo, Payload, SnapshotMeta, StoredMembership, TypeConfig,

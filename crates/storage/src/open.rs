@@ -5,17 +5,18 @@
 //! log/identity      the cluster and node of the log, and its schema version
 //! log/watermark     the number of the last acknowledged batch
 //! log/segments/     the log
-//! log/table/        a copy of the log in sled, built again at each start
 //! snapshot          the latest snapshot
+//! archive/          see [`crate::archive`]
 //! creating/         a log that is not complete yet
 //! ```
 //!
-//! In schema version 1 the log was in `log/sled/`, and `checking/` held a copy while it was checked.
+//! In schema version 1 the log was in `log/sled/`, and `checking/` held a copy while it was checked. Versions
+//! before 0.4.0 build a copy of the log in `log/table/` at each start.
 //!
 //! A new log is created in another directory and then renamed, so that there is either no log or a complete
 //! one. An existing log is read and checked completely before anything is changed.
 
-use crate::engine::{Chain, CheckedLog, Copier, Engine, Watermark, table};
+use crate::engine::{Chain, CheckedLog, Engine, Watermark};
 use crate::files::{self, Context, create_dir, remove_tree, rename, replace, sync_dir, sync_tree};
 use crate::format_1;
 use crate::log::{KEPT_ENTRIES, LogStore};
@@ -30,7 +31,6 @@ use primacy_core::NodeId;
 use primacy_wire::v1::StoredIdentity;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 
@@ -57,10 +57,9 @@ pub struct Store {
 pub fn open(dir: &Path, cluster: &str, node: NodeId) -> Result<Store, StorageError> {
     let places = Paths::new(dir);
     create_data_dir(dir)?;
-    let lock = Arc::new(files::lock(places.lock.clone())?);
+    let lock = files::lock(places.lock.clone())?;
     let ready = open_locked(&places, cluster, node)?;
-    let OpenDirectory { engine, copier, loaded, snapshots, store_id, fresh } = ready;
-    copier.start(lock.clone());
+    let OpenDirectory { engine, loaded, snapshots, store_id, fresh } = ready;
     let log = LogStore::start(engine, loaded, places.segments, lock)?;
     Ok(Store { log, snapshots, store_id, fresh })
 }
@@ -68,7 +67,6 @@ pub fn open(dir: &Path, cluster: &str, node: NodeId) -> Result<Store, StorageErr
 /// An open data directory whose log has no writer yet.
 pub(crate) struct OpenDirectory {
     pub(crate) engine: Engine,
-    copier: Copier,
     pub(crate) loaded: CheckedLog,
     pub(crate) snapshots: SnapshotStore,
     store_id: u64,
@@ -102,10 +100,10 @@ pub(crate) fn open_locked(
     watermark.raise(loaded.state.batch)?;
     watermark.sync()?;
     remove_tree(&places.sled)?;
-    let (changes, copier) = table(&places.table, loaded.first, replayed.entries);
-    let engine = Engine::new(segments, changes, &loaded, watermark);
+    remove_tree(&places.table)?;
+    let engine = Engine::new(segments, &loaded, watermark);
     let fresh = loaded.state.vote.is_none() && loaded.state.last.is_none() && snapshot.is_none();
-    Ok(OpenDirectory { engine, copier, loaded, snapshots, store_id: place.store_id, fresh })
+    Ok(OpenDirectory { engine, loaded, snapshots, store_id: place.store_id, fresh })
 }
 
 /// The paths in a data directory.
@@ -116,6 +114,7 @@ pub(crate) struct Paths {
     pub(crate) identity: PathBuf,
     watermark: PathBuf,
     pub(crate) segments: PathBuf,
+    /// The copy of the log that earlier versions leave behind.
     table: PathBuf,
     /// The log of schema version 1.
     pub(crate) sled: PathBuf,

@@ -1,9 +1,11 @@
 //! The stores, on a real disk.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod archive;
 mod common;
 mod damage;
 mod format_1;
 mod full_disk;
 mod model;
 mod openraft_suites;
+mod series;

@@ -8,6 +8,7 @@
 //! This crate must not know how Primacy decides. It starts the `primacy` binary, uses its files and its
 //! command line, and judges by what clients of Redis saw.
 
+mod alertmanager;
 mod binary;
 pub mod cli;
 pub mod coordinator;
@@ -34,6 +35,7 @@ mod spread;
 mod wait;
 mod workdir;
 
+pub use alertmanager::Alertmanager;
 pub use binary::on_path;
 pub use cli::{Cli, CliOutput};
 pub use coordinator::{Certificates, Cluster, ClusterOptions, Node};

@@ -1,7 +1,6 @@
 //! A small certificate authority for clusters that have none, and the secrets of tokens. Keys are ECDSA P-256.
 
-use crate::Unusable;
-use crate::material::certificates;
+use crate::{Certificate, Unusable, pem};
 use primacy_core::WallTime;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
@@ -9,8 +8,7 @@ use rcgen::{
     SerialNumber,
 };
 use ring::rand::{SystemRandom, generate};
-use rustls::pki_types::CertificateRevocationListDer;
-use rustls::pki_types::pem::PemObject;
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 use time::OffsetDateTime;
@@ -23,11 +21,14 @@ const BACKDATED: Duration = Duration::from_hours(1);
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// A file cannot be used.
-    #[error("{}", .0.reason)]
+    #[error(transparent)]
     File(#[from] Unusable),
     /// A key or a name cannot be used.
     #[error(transparent)]
     Content(#[from] rcgen::Error),
+    /// The certificate is of another authority, which has this name.
+    #[error("this authority has not issued it, but {0:?}; name the directory of that one: --dir")]
+    Foreign(String),
     /// Anything else.
     #[error("{0}")]
     Other(&'static str),
@@ -68,9 +69,17 @@ impl Authority {
 
     /// Reads an authority. Of several certificates, the one that belongs to the key counts.
     pub fn open(certificate: &str, key: &str) -> Result<Authority, IssueError> {
-        let key = KeyPair::from_pem(key)?;
-        for (der, read) in certificates("ca_file", certificate.as_bytes())? {
-            let Ok((_, parsed)) = X509Certificate::from_der(&der) else { continue };
+        let key = KeyPair::try_from(&pem::private_key(key.as_bytes())?).map_err(|_| {
+            IssueError::Other(
+                "the key of the authority must be ECDSA P-256 or P-384, RSA or Ed25519, in PKCS #8; \
+                 `openssl pkey -in OLD -out NEW` gives that format",
+            )
+        })?;
+        for der in pem::certificates("ca_file", certificate.as_bytes())? {
+            let (Ok((_, parsed)), Some(read)) = (X509Certificate::from_der(&der), Certificate::read(&der))
+            else {
+                continue;
+            };
             if parsed.public_key().subject_public_key.data.as_ref() == key.public_key_raw() {
                 let subject = parsed.subject().as_raw().to_vec();
                 return Ok(Authority {
@@ -108,33 +117,33 @@ impl Authority {
         })
     }
 
-    /// The list of revoked certificates in PEM: those of the list `before`, and the first one in `certificate`.
+    /// The lists of revoked certificates in PEM. The first is this authority's: all that its lists in `before` have, and
+    /// the certificate in `certificate`. The lists of other authorities follow unchanged.
     pub fn revoke(
         &self,
         before: Option<&str>,
         certificate: Option<&str>,
         now: WallTime,
     ) -> Result<String, IssueError> {
-        let mut serials = std::collections::BTreeSet::new();
-        if let Some(before) = before {
-            let damaged = || IssueError::Other("the list of revoked certificates is damaged");
-            let der =
-                CertificateRevocationListDer::from_pem_slice(before.as_bytes()).map_err(|_| damaged())?;
-            let (_, list) = CertificateRevocationList::from_der(&der).map_err(|_| damaged())?;
-            serials.extend(list.iter_revoked_certificates().map(|revoked| revoked.raw_serial().to_vec()));
+        let (mut serials, mut foreign) = (BTreeMap::new(), String::new());
+        if let Some(before) = before.map(str::as_bytes) {
+            for (der, text) in pem::lists(before)?.iter().zip(pem::list_texts(before)) {
+                match CertificateRevocationList::from_der(der) {
+                    Ok((_, list)) if list.issuer().as_raw() == self.subject => {
+                        serials.extend(list.iter_revoked_certificates().map(|revoked| {
+                            (revoked.raw_serial().to_vec(), revoked.revocation_date.to_datetime())
+                        }));
+                    }
+                    Ok(_) | Err(_) => foreign += &text,
+                }
+            }
         }
         if let Some(certificate) = certificate {
-            let all = certificates("cert_file", certificate.as_bytes())?;
-            let parsed = all.first().and_then(|(der, _)| X509Certificate::from_der(der).ok());
-            let ours =
-                parsed.filter(|(_, parsed)| parsed.issuer().as_raw() == self.subject && !parsed.is_ca());
-            serials.insert(
-                ours.ok_or(IssueError::Other("this authority has not issued it"))?.1.raw_serial().to_vec(),
-            );
+            serials.entry(self.serial_of(certificate)?).or_insert(date(now));
         }
-        let revoked = |serial| RevokedCertParams {
+        let revoked = |(serial, revocation_time)| RevokedCertParams {
             serial_number: SerialNumber::from(serial),
-            revocation_time: date(now),
+            revocation_time,
             reason_code: None,
             invalidity_date: None,
         };
@@ -146,7 +155,22 @@ impl Authority {
             revoked_certs: serials.into_iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        Ok(list.signed_by(&self.issuer)?.pem()?)
+        Ok(list.signed_by(&self.issuer)?.pem()? + &foreign)
+    }
+
+    /// The serial number of the first certificate in a file that is no authority.
+    fn serial_of(&self, file: &str) -> Result<Vec<u8>, IssueError> {
+        let all = pem::certificates("cert_file", file.as_bytes())?;
+        let mut parsed = all.iter().filter_map(|der| Some((der, X509Certificate::from_der(der).ok()?.1)));
+        let (der, own) = parsed
+            .find(|(_, parsed)| !parsed.is_ca())
+            .ok_or(IssueError::Other("it is an authority; remove it from ca_file instead"))?;
+        if own.issuer().as_raw() != self.subject {
+            return Err(IssueError::Foreign(
+                Certificate::read(der).map(|read| read.issuer).unwrap_or_default(),
+            ));
+        }
+        Ok(own.raw_serial().to_vec())
     }
 }
 

@@ -7,10 +7,19 @@
 //! This crate must not know files, ports or roles.
 
 mod certificate;
+pub mod explain;
 pub mod issue;
 mod material;
+mod node_check;
+mod pair;
+pub mod pem;
+mod revocations;
 mod stream;
+mod subject;
 
-pub use certificate::{Certificate, NodeNames};
+pub use certificate::{Certificate, ClientName, NodeNames};
+pub use explain::explained;
 pub use material::{Pems, Unusable};
+pub use pair::chain_of_key;
+pub use revocations::Revocations;
 pub use stream::{Protocol, Tls, TrustedStream};

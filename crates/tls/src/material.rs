@@ -1,19 +1,19 @@
 //! Checks a set of PEM files, and makes the configurations of rustls from it.
 
-use crate::Certificate;
+use crate::explain::of_own_certificate;
+use crate::revocations::Verifier;
+use crate::{Certificate, Revocations, chain_of_key, pem};
 use primacy_core::WallTime;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-
-const NAME_PEM: &str = "name a PEM file with -----BEGIN CERTIFICATE-----";
 
 /// The content of the files.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -58,56 +58,42 @@ pub(crate) struct TlsConfigs {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// When the own certificate ends, or an intermediate, or the last authority.
     pub(crate) ends_at: WallTime,
-    of_servers: Arc<WebPkiServerVerifier>,
-    of_clients: Arc<dyn ClientCertVerifier>,
+    pub(crate) verifier: Arc<Verifier>,
 }
 
 impl TlsConfigs {
-    pub(crate) fn new(pems: &Pems, now: WallTime) -> Result<TlsConfigs, Unusable> {
+    pub(crate) fn new(pems: &Pems, mut revoked: Revocations, now: WallTime) -> Result<TlsConfigs, Unusable> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let (roots, mut ends_at) = roots(&pems.ca, now)?;
-        let crls = pems.crl.as_deref().map(crls).transpose()?.unwrap_or_default();
-        let bad_list =
-            |e| Unusable::new("crl_file", format!("it is not usable: {e}"), "create the list anew");
-        let of_servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let of_servers =
-            of_servers.with_crls(crls.clone()).allow_unknown_revocation_status().build().map_err(bad_list)?;
-        let of_clients = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).with_crls(crls);
-        // A caller may have a token instead.
-        let of_clients =
-            of_clients.allow_unknown_revocation_status().allow_unauthenticated().build().map_err(bad_list)?;
-        let mismatch = |e: rustls::Error| {
-            Unusable::new(
-                "key_file",
-                format!("it does not work with the certificate: {e}"),
-                "name the key of that certificate",
-            )
+        let authorities = pem::certificates("ca_file", &pems.ca)?;
+        let (chain, key) = match &pems.own {
+            None => (Vec::new(), None),
+            Some((chain, key)) => {
+                let (chain, key) = (pem::certificates("cert_file", chain)?, pem::private_key(key)?);
+                (chain_of_key(chain, &key)?, Some(key))
+            }
         };
+        pems.crl.iter().try_for_each(|lists| revoked.add(lists, &[&authorities[..], &chain].concat()))?;
+        let (verifier, ends_at) = verifier(authorities, revoked, &provider, now)?;
+        let ends_at = ends_at.min(check_chain(&chain, now)?);
+        let unusable = |error: rustls::Error| of_own_certificate(&error);
         let client =
             ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
-        let client = client.map_err(mismatch)?.with_webpki_verifier(of_servers.clone());
-        let (mut client, server, chain) = match &pems.own {
-            None => (client.with_no_client_auth(), None, Vec::new()),
-            Some((certificate, key)) => {
-                let chain = certificates("cert_file", certificate)?;
-                for (_, certificate) in &chain {
-                    check_validity("cert_file", certificate, now)?;
-                    ends_at = ends_at.min(certificate.ends_at);
-                }
-                let (chain, key): (Vec<_>, _) =
-                    (chain.into_iter().map(|(der, _)| der).collect(), private_key(key)?);
+        let client = client.map_err(unusable)?.dangerous().with_custom_certificate_verifier(verifier.clone());
+        let (mut client, server) = match key {
+            None => (client.with_no_client_auth(), None),
+            Some(key) => {
                 let server =
                     ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-                let server = server.map_err(mismatch)?.with_client_cert_verifier(of_clients.clone());
-                let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(mismatch)?;
+                let server = server.map_err(unusable)?.with_client_cert_verifier(verifier.clone());
+                let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(unusable)?;
                 (server.session_storage, server.send_tls13_tickets) =
                     (Arc::new(NoServerSessionStorage {}), 0);
-                (client.with_client_auth_cert(chain.clone(), key).map_err(mismatch)?, Some(server), chain)
+                (client.with_client_auth_cert(chain.clone(), key).map_err(unusable)?, Some(server))
             }
         };
         // A resumed session would skip the check of the certificate.
         client.resumption = Resumption::disabled();
-        Ok(TlsConfigs { client, server, chain, ends_at, of_servers, of_clients })
+        Ok(TlsConfigs { client, server, chain, ends_at, verifier })
     }
 
     /// Checks the chain of a server with that name, or that of a client. A client may have none.
@@ -120,9 +106,9 @@ impl TlsConfigs {
         match (chain.split_first(), server) {
             (None, _) => Ok(()),
             (Some((own, rest)), Some(name)) => {
-                self.of_servers.verify_server_cert(own, rest, name, &[], at).map(drop)
+                self.verifier.verify_server_cert(own, rest, name, &[], at).map(drop)
             }
-            (Some((own, rest)), None) => self.of_clients.verify_client_cert(own, rest, at).map(drop),
+            (Some((own, rest)), None) => self.verifier.verify_client_cert(own, rest, at).map(drop),
         }
     }
 }
@@ -131,63 +117,41 @@ pub(crate) fn unix(at: WallTime) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_micros(at.0))
 }
 
-pub(crate) fn certificates(
-    key: &'static str,
-    pem: &[u8],
-) -> Result<Vec<(CertificateDer<'static>, Certificate)>, Unusable> {
-    let read = |der: Result<CertificateDer<'static>, _>| {
-        let der = der.ok()?;
-        Certificate::read(&der).map(|certificate| (der, certificate))
-    };
-    match CertificateDer::pem_slice_iter(pem).map(read).collect::<Option<Vec<_>>>() {
-        None => Err(Unusable::new(key, "a certificate in it is damaged", "copy the file again")),
-        Some(all) if all.is_empty() => {
-            let remedy = format!("{NAME_PEM}; `openssl x509 -inform der` converts a binary one");
-            Err(Unusable::new(key, "it holds no PEM certificate", remedy))
-        }
-        Some(all) => Ok(all),
+/// Also returns when the last authority ends. During a change of the authority the old one may have ended.
+fn verifier(
+    mut authorities: Vec<CertificateDer<'static>>,
+    revoked: Revocations,
+    provider: &Arc<CryptoProvider>,
+    now: WallTime,
+) -> Result<(Arc<Verifier>, WallTime), Unusable> {
+    let wrong =
+        |reason: String| Unusable::new("ca_file", reason, "name the certificate of the present authority");
+    authorities.retain(|authority| !revoked.contains(authority));
+    let last = authorities.iter().filter_map(|der| Certificate::read(der)).max_by_key(|read| read.ends_at);
+    let last = last.ok_or_else(|| wrong("each authority in it is revoked".to_owned()))?;
+    check_validity("ca_file", &last, now)?;
+    let mut roots = RootCertStore::empty();
+    for (der, n) in authorities.into_iter().zip(1..) {
+        roots.add(der).map_err(|_| wrong(format!("certificate {n} in it is malformed")))?;
     }
+    let (roots, unusable) = (Arc::new(roots), |_| wrong("it has no usable authority".to_owned()));
+    let of_servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
+        .build()
+        .map_err(unusable)?;
+    let of_clients =
+        WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build().map_err(unusable)?;
+    Ok((Arc::new(Verifier { of_servers, of_clients, revoked }), last.ends_at))
 }
 
-/// The authorities, and when the last of them ends. During a change of the authority the old one may have ended.
-fn roots(pem: &[u8], now: WallTime) -> Result<(Arc<RootCertStore>, WallTime), Unusable> {
-    let (mut roots, mut all) = (RootCertStore::empty(), certificates("ca_file", pem)?);
-    all.sort_by_key(|(_, certificate)| certificate.ends_at);
-    all.last().map_or(Ok(()), |(_, last)| check_validity("ca_file", last, now))?;
-    let ends_at = all.last().map(|(_, last)| last.ends_at).unwrap_or_default();
-    for (der, _) in all {
-        roots.add(der).map_err(|e| {
-            Unusable::new("ca_file", format!("a certificate in it is not usable: {e}"), NAME_PEM)
-        })?;
+/// Checks what each peer demands of the own chain, and returns when its first certificate ends.
+fn check_chain(chain: &[CertificateDer<'_>], now: WallTime) -> Result<WallTime, Unusable> {
+    let chain: Vec<Certificate> = chain.iter().filter_map(|der| Certificate::read(der)).collect();
+    chain.iter().try_for_each(|certificate| check_validity("cert_file", certificate, now))?;
+    if chain.first().is_some_and(|own| !own.may_be_client) {
+        let remedy = "have it issued with that usage; a node needs both serverAuth and clientAuth";
+        return Err(Unusable::new("cert_file", "it lacks the extended key usage clientAuth", remedy));
     }
-    Ok((Arc::new(roots), ends_at))
-}
-
-fn crls(pem: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, Unusable> {
-    let all = CertificateRevocationListDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| {
-        let remedy =
-            "name a PEM file with -----BEGIN X509 CRL-----; `openssl crl -inform der` converts a binary one";
-        Unusable::new("crl_file", "it holds no PEM list of revoked certificates", remedy)
-    })
-}
-
-fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
-    let is_encrypted = String::from_utf8_lossy(pem).contains("ENCRYPTED");
-    PrivateKeyDer::from_pem_slice(pem).ok().filter(|_| !is_encrypted).ok_or_else(|| {
-        if is_encrypted {
-            return Unusable::new(
-                "key_file",
-                "it has a passphrase",
-                "remove that: openssl pkey -in OLD -out NEW",
-            );
-        }
-        Unusable::new(
-            "key_file",
-            "it holds no PEM private key",
-            "name a PEM file with -----BEGIN PRIVATE KEY-----",
-        )
-    })
+    Ok(chain.iter().map(|certificate| certificate.ends_at).min().unwrap_or(WallTime(u64::MAX)))
 }
 
 fn check_validity(key: &'static str, certificate: &Certificate, now: WallTime) -> Result<(), Unusable> {

@@ -1,10 +1,10 @@
 //! Handshakes with the present files, and connections that end when their peer is no longer trusted.
 
-use crate::material::{TlsConfigs, unix};
-use crate::{Certificate, NodeNames, Pems, Unusable};
+use crate::explain::{ExplainedStream, UNTRUSTED_PEER, WRONG_NAME, explain};
+use crate::material::TlsConfigs;
+use crate::{Certificate, NodeNames, Pems, Revocations, Unusable, explained};
 use arc_swap::ArcSwap;
-use primacy_core::{Identity, NodeId, WallTime};
-use rustls::CertificateError;
+use primacy_core::{NodeId, WallTime};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Protocol {
 
 /// The present certificates of a node or a client. Clones share them.
 #[derive(Clone)]
-pub struct Tls(Arc<ArcSwap<TlsConfigs>>);
+pub struct Tls(pub(crate) Arc<ArcSwap<TlsConfigs>>);
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -47,44 +47,17 @@ impl Tls {
     /// # Errors
     /// The first file that is damaged, has expired, or does not belong to the others.
     pub fn new(pems: &Pems, now: WallTime) -> Result<Tls, Unusable> {
-        Ok(Tls(Arc::new(ArcSwap::from_pointee(TlsConfigs::new(pems, now)?))))
+        Tls::remembering(pems, Revocations::default(), now)
     }
 
-    /// Checks that the other nodes would accept the own certificate as that of `node`, in both directions.
-    ///
-    /// # Errors
-    /// What the certificate lacks.
-    pub fn check_node(&self, node: NodeId, names: &NodeNames, now: WallTime) -> Result<(), Unusable> {
-        let (material, name) = (self.0.load(), names.of(node));
-        let wrong = |reason: String, remedy: &str| Unusable::new("cert_file", reason, remedy);
-        let identity = material.chain.first().and_then(|own| Certificate::read(own)?.identity(names));
-        let server =
-            ServerName::try_from(name.clone()).ok().filter(|_| identity == Some(Identity::Node(node)));
-        let Some(server) = server else {
-            let whose =
-                identity.map_or_else(|| "of no single node".to_owned(), |other| format!("of {other}"));
-            let remedy = format!(
-                "it needs the DNS name {name}, and no other node's: run `primacy cert create-node`, or set tls.node_name"
-            );
-            return Err(wrong(format!("it is the certificate {whose}, and this is node {node}"), &remedy));
-        };
-        let verified = [Some(&server), None]
-            .into_iter()
-            .try_for_each(|as_server| material.verify(&material.chain, as_server, unix(now)));
-        verified.map_err(|error| match error {
-            rustls::Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            ) => wrong(
-                "no authority in ca_file has signed it".to_owned(),
-                "name the right ca_file, and put the intermediates behind the certificate in cert_file",
-            ),
-            rustls::Error::InvalidCertificate(CertificateError::Revoked) => {
-                wrong("it is revoked".to_owned(), "create a new one")
-            }
-            other => {
-                wrong(other.to_string(), "a node needs a certificate for both serverAuth and clientAuth")
-            }
-        })
+    /// As [`Tls::new`]. The certificates in `revoked` stay so, although no list names them any more.
+    pub fn remembering(pems: &Pems, revoked: Revocations, now: WallTime) -> Result<Tls, Unusable> {
+        Ok(Tls(Arc::new(ArcSwap::from_pointee(TlsConfigs::new(pems, revoked, now)?))))
+    }
+
+    /// The certificates that are revoked for good, one in each line, for [`Revocations::from_text`].
+    pub fn revocations_text(&self) -> String {
+        self.0.load().verifier.revoked.text()
     }
 
     /// Uses the files of `next` from now on.
@@ -110,8 +83,8 @@ impl Tls {
         let mut config =
             material.server.clone().ok_or_else(|| io::Error::other("there is no own certificate"))?;
         config.alpn_protocols = protocol.names();
-        let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
-        Ok(self.secured(stream.into(), None, material))
+        let stream = explained(TlsAcceptor::from(Arc::new(config)).accept(stream)).await?;
+        Ok(self.secured(stream.0.into(), None, material))
     }
 
     /// The handshake of a client. The server must have a certificate for `name`, a host name or an IP address.
@@ -128,8 +101,29 @@ impl Tls {
             (self.0.load_full(), ServerName::try_from(name.to_owned()).map_err(io::Error::other)?);
         let mut config = material.client.clone();
         config.alpn_protocols = protocol.names();
-        let stream = TlsConnector::from(Arc::new(config)).connect(name.clone(), stream).await?;
-        Ok(self.secured(stream.into(), Some(name), material))
+        let stream = explained(TlsConnector::from(Arc::new(config)).connect(name.clone(), stream)).await?;
+        Ok(self.secured(stream.0.into(), Some(name), material))
+    }
+
+    /// The handshake with another node. TLS alone would let a wildcard, or the names of several nodes, pass for it.
+    ///
+    /// # Errors
+    /// As [`Tls::connect`], or the certificate is not that of this one node.
+    pub async fn connect_node<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        node: NodeId,
+        names: &NodeNames,
+    ) -> io::Result<TrustedStream<S>> {
+        let name = names.of(node);
+        let stream = self.connect(stream, &name, Protocol::Grpc).await?;
+        if stream.peer().is_some_and(|peer| peer.nodes(names) == [node]) {
+            return Ok(stream);
+        }
+        let why = format!(
+            "{UNTRUSTED_PEER}: it is {WRONG_NAME} {name} alone: it has a wildcard, or other nodes' names"
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
 
     fn secured<S>(
@@ -138,13 +132,19 @@ impl Tls {
         server: Option<ServerName<'static>>,
         checked: Arc<TlsConfigs>,
     ) -> TrustedStream<S> {
-        TrustedStream { stream, server, opened_at: UnixTime::now(), checked, present: self.clone() }
+        TrustedStream {
+            stream: ExplainedStream(stream),
+            server,
+            opened_at: UnixTime::now(),
+            checked,
+            present: self.clone(),
+        }
     }
 }
 
 /// A connection after its handshake. Reads and writes fail once new files refuse its peer.
 pub struct TrustedStream<S> {
-    stream: TlsStream<S>,
+    stream: ExplainedStream<TlsStream<S>>,
     /// The name that the peer has proven, if it is the server.
     server: Option<ServerName<'static>>,
     opened_at: UnixTime,
@@ -160,14 +160,15 @@ impl<S> TrustedStream<S> {
     }
 
     fn chain(&self) -> &[CertificateDer<'static>] {
-        self.stream.get_ref().1.peer_certificates().unwrap_or_default()
+        self.stream.0.get_ref().1.peer_certificates().unwrap_or_default()
     }
 
     fn check(&mut self) -> io::Result<()> {
         let present = self.present.0.load();
         if !Arc::ptr_eq(&present, &self.checked) {
             // As of the handshake: a peer that has renewed its certificate since keeps its connection.
-            present.verify(self.chain(), self.server.as_ref(), self.opened_at).map_err(io::Error::other)?;
+            let verified = present.verify(self.chain(), self.server.as_ref(), self.opened_at);
+            verified.map_err(|error| io::Error::other(explain(&error)))?;
             self.checked = Arc::clone(&present);
         }
         Ok(())

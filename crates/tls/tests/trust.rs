@@ -1,9 +1,11 @@
 //! Which certificates are trusted, and for whom.
 #![allow(clippy::unwrap_used)]
 
+mod company;
+
 use primacy_core::{NodeId, WallTime};
 use primacy_tls::issue::{Authority, IssuedCertificate};
-use primacy_tls::{NodeNames, Pems, Protocol, Tls, TrustedStream};
+use primacy_tls::{ClientName, NodeNames, Pems, Protocol, Tls, TrustedStream};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -48,8 +50,8 @@ async fn connect(
     client: &Tls,
     server: &Tls,
 ) -> std::io::Result<(TrustedStream<DuplexStream>, TrustedStream<DuplexStream>)> {
-    let ((near, far), name) = (tokio::io::duplex(1 << 16), names().of(NodeId(1)));
-    tokio::try_join!(client.connect(near, &name, Protocol::Grpc), server.accept(far, Protocol::Grpc))
+    let ((near, far), names) = (tokio::io::duplex(1 << 16), names());
+    tokio::try_join!(client.connect_node(near, NodeId(1), &names), server.accept(far, Protocol::Grpc))
 }
 
 #[tokio::test]
@@ -67,7 +69,15 @@ async fn a_certificate_proves_one_identity_or_none() {
         (issue("both", &two), None),
     ] {
         let (_, accepted) = connect(&pki.tls(&own), &server).await.unwrap();
-        assert_eq!(accepted.peer().unwrap().identity(&names()).map(|i| i.to_string()).as_deref(), expected);
+        assert_eq!(
+            accepted
+                .peer()
+                .unwrap()
+                .identity(&names(), ClientName::CommonName)
+                .map(|i| i.to_string())
+                .as_deref(),
+            expected
+        );
     }
 }
 
@@ -76,11 +86,18 @@ async fn a_handshake_fails_for_a_wrong_authority_a_wrong_name_and_an_expired_cer
     let (pki, other) = (Pki::new(), Pki::new());
     let (then, [one, two]) = (now().before(3 * DAY), [1, 2].map(|id| pki.tls(&pki.node(id))));
     let expired = Tls::new(&pki.pems(&pki.authority.issue("old", &[], then, DAY).unwrap()), then).unwrap();
+    let named = |hosts: &[&str]| {
+        let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
+        pki.tls(&pki.authority.issue("a host", &hosts, now(), DAY).unwrap())
+    };
     for (client, server, why) in [
-        (&pki.tls(&other.node(2)), &one, "UnknownIssuer"),
-        (&two, &pki.tls(&other.node(1)), "UnknownIssuer"),
-        (&one, &two, "not valid for name"),
-        (&expired, &one, "expired"),
+        (&pki.tls(&other.node(2)), &one, "no trusted authority has signed it"),
+        (&two, &pki.tls(&other.node(1)), "no trusted authority has signed it"),
+        (&one, &two, "not valid for name node-1.prod.primacy, only for node-2.prod.primacy"),
+        (&two, &named(&["*.prod.primacy"]), "it has a wildcard"),
+        (&two, &named(&["*.prod.primacy", "node-2.prod.primacy"]), "it has a wildcard"),
+        (&two, &named(&["node-1.prod.primacy", "node-2.prod.primacy"]), "other nodes' names"),
+        (&expired, &one, &format!("has expired on {}", &then.after(DAY).to_string()[..19])),
     ] {
         let error = connect(client, server).await.err().unwrap().to_string();
         assert!(error.contains(why), "{why}: {error}");
@@ -98,7 +115,7 @@ async fn a_renewal_keeps_a_connection_and_a_revocation_ends_it() {
     let list = pki.authority.revoke(None, Some(&two.certificate), now()).unwrap();
     let list = pki.authority.revoke(Some(&list), Some(&pki.node(9).certificate), now()).unwrap();
     server.replace(&Tls::new(&Pems { crl: Some(list.into()), ..pki.pems(&pki.node(1)) }, now()).unwrap());
-    assert!(far.read_u8().await.unwrap_err().to_string().contains("Revoked"));
+    assert!(far.read_u8().await.unwrap_err().to_string().contains("is revoked"));
     assert!(connect(&pki.tls(&two), &server).await.is_err());
     assert!(connect(&pki.tls(&pki.node(2)), &server).await.is_ok());
 }

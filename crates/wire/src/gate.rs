@@ -16,6 +16,7 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
         open: report.open,
         revision: report.applied.map(|applied| applied.revision.0),
         revision_age_us: report.applied.map_or(0, |applied| now.since(applied.since).as_micros() as u64),
+        shut_for_us: report.shut_since.map(|since| now.since(since).as_micros() as u64),
     }
 }
 
@@ -28,5 +29,6 @@ pub fn from_wire(report: &v1::GateReport, sent: Moment) -> Result<(GroupName, Ga
     let at = sent.before(Duration::from_micros(report.age_us));
     let since = sent.before(Duration::from_micros(report.revision_age_us));
     let applied = report.revision.map(|revision| AppliedRevision { revision: Revision(revision), since });
-    Ok((group, GateReport { at, epoch: Epoch(report.epoch), open: report.open, applied }))
+    let shut_since = report.shut_for_us.map(|us| sent.before(Duration::from_micros(us)));
+    Ok((group, GateReport { at, epoch: Epoch(report.epoch), open: report.open, applied, shut_since }))
 }

@@ -8,6 +8,8 @@
 //!
 //! This crate must not know sockets, files or rules.
 
+pub mod archive;
+pub mod canary;
 mod convert;
 mod error;
 pub mod gate;

@@ -113,7 +113,7 @@ fn malformed_states_are_refused() {
         }],
     };
     refused::<_, State>(good.clone(), |s| s.format = 0, "format");
-    let error = refused::<_, State>(good.clone(), |s| s.format = 4, "format");
+    let error = refused::<_, State>(good.clone(), |s| s.format = primacy_wire::FORMAT + 1, "format");
     assert!(error.reason.contains("update this node"), "{error}");
     refused::<_, State>(good.clone(), |s| s.groups.push(group()), "groups[1].spec.name");
     refused::<_, State>(good.clone(), |s| s.groups[0].spec = None, "groups[0].spec");

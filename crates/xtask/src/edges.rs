@@ -20,16 +20,18 @@ pub(crate) const CHECK: Check = Check {
 const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("resp", &[]),
+    ("canary-protocol", &[]),
+    ("canary", &["canary-protocol"]),
     ("runtime", &["core"]),
     ("wire", &["core"]),
     ("tls", &["core"]),
     ("storage", &["core", "runtime", "wire"]),
     ("consensus", &["core", "runtime", "wire", "storage"]),
-    ("redis", &["core", "runtime", "resp"]),
+    ("redis", &["core", "runtime", "resp", "tls"]),
     ("gate", &["core", "runtime", "resp"]),
-    ("kafka", &["core", "runtime"]),
-    ("kafka-gate", &["core", "runtime", "gate", "kafka"]),
-    ("redis-gate", &["core", "runtime", "resp", "gate", "redis"]),
+    ("kafka", &["core", "runtime", "tls"]),
+    ("kafka-gate", &["core", "runtime", "gate", "kafka", "tls"]),
+    ("redis-gate", &["core", "runtime", "resp", "gate", "redis", "tls"]),
     ("sentinel", &["core", "runtime", "resp"]),
     ("config", &["core", "runtime", "tls", "redis", "kafka"]),
     (
@@ -48,6 +50,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "kafka-gate",
             "redis-gate",
             "sentinel",
+            "canary-protocol",
         ],
     ),
     ("client", &["core", "wire", "tls"]),
@@ -92,9 +95,10 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
         "sled" => package == "storage",
         "redis-protocol" => package == "resp" && dev,
         "redis" => {
-            matches!(package, "redis" | "client" | "testbed" | "bench")
+            matches!(package, "redis" | "client" | "testbed" | "bench" | "canary")
                 || dev && matches!(package, "cli" | "wan")
         }
+        "rdkafka" => dev || package == "canary",
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),
         _ if library.starts_with("tonic") => !matches!(package, "core" | "runtime" | "storage" | "redis"),
         _ => true,
@@ -190,6 +194,8 @@ mod tests {
             "node: openraft-rt-tokio",
             "node: dev sled",
             "node: redis",
+            "node: primacy-canary",
+            "testbed: rdkafka",
             "resp: redis-protocol",
             "storage: tonic-types",
             "runtime: dev tonic",

@@ -99,6 +99,7 @@ pub(crate) async fn is_registered(cluster: &Cluster, node: u64) -> bool {
         to_node: leader.place.node,
         from_store_id: 1,
         to_store_id: 0,
+        refounding_index: 0,
     };
     let service = leader.consensus.service();
     let asked = cluster.within(&leader, async move {

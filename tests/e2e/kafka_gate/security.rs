@@ -99,7 +99,7 @@ async fn clients_log_in_through_a_gate_with_mutual_tls_and_never_get_the_nodes_c
     node.restart(PATIENCE).await.unwrap();
     // The brokers refuse the gate, although the node has a certificate of its own.
     let refused = tool(&d, "refused", &right);
-    wait_logged(d.nodes.node(2).unwrap().process().log(), "received fatal alert").await;
+    wait_logged(d.nodes.node(2).unwrap().process().log(), primacy_tls::explain::REFUSED_BY_PEER).await;
     drop(refused);
 
     // The producer has logged in again several times by now.

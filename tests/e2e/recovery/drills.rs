@@ -119,9 +119,11 @@ async fn the_record_and_the_alerts_of_a_failover_outlast_the_loss_of_all_nodes()
     .await;
     let group = &after["groups"][0];
     assert_eq!(group["incidents"][0]["recovery_ms"], before["groups"][0]["incidents"][0]["recovery_ms"]);
+    // Without its witness and with one standby, the primary also refuses writes until the nodes are back.
+    let failovers = items(&group["outages"]).iter().filter(|outage| !items(&outage["epochs"]).is_empty());
     assert_eq!(
-        (&group["availability"]["failures"], &group["incidents"][0]["transition"]["cause"]),
-        (&1.into(), &"death".into()),
+        (failovers.count(), &group["incidents"][0]["transition"]["cause"]),
+        (1, &"death".into()),
         "{after}"
     );
     assert!(harness::ok(&d, "report --price-memory 4").await.contains("SHARE 78"));

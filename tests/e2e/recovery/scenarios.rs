@@ -81,6 +81,15 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
             Rpo::Ms(ms) => assert!(oldest <= Duration::from_millis(ms), "{oldest:?}"),
             Rpo::Bytes(max) | Rpo::Records(max) => assert!(lost.bytes() <= max, "{:?}", lost.records),
         }
+        if policy.rpo.is_some_and(Rpo::is_zero) {
+            let has_failover = |report: &serde_json::Value| report["groups"][0]["incidents"][0].is_object();
+            let report = report_when(&d.cluster.cli(), "the failover", has_failover).await;
+            let incident = &report["groups"][0]["incidents"][0];
+            assert!(
+                incident["gates"]["rpo_met"] == true && incident["direct"]["rpo_met"].is_null(),
+                "{incident}"
+            );
+        }
     })
     .unwrap();
 }

@@ -1,8 +1,9 @@
 //! `approvals = 2`.
 
-use super::{closed, objects, ok, person, refused};
+use super::{closed, objects, ok, person, refused, run};
 use crate::harness;
 use primacy_testbed::Cli;
+use std::net::TcpListener;
 
 /// Makes a request that must wait, and returns the command that approves it.
 async fn waits(cli: &Cli, words: &str) -> String {
@@ -41,6 +42,52 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     refused(&bob, &lowering, "bob lacks the role admin").await;
     ok(&alice, &lowering).await;
     assert!(ok(&admin, &apply("approvals = 2")).await.contains("nothing to change"));
+
+    // A group that is added while a request waits, or at the moment of its approval, is not removed by it.
+    let services = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let add = |name: &str, services: &[TcpListener]| {
+        let member = |(site, service): (&str, &TcpListener)| {
+            let address = service.local_addr().unwrap();
+            format!("[[endpoint.member]]\nname = {site:?}\nsite = {site:?}\naddress = \"{address}\"\n")
+        };
+        let members: String = ["east", "north"].into_iter().zip(services).map(member).collect();
+        let file = d.cluster.dir().join(format!("{name}.toml"));
+        std::fs::write(&file, format!("[[endpoint]]\nname = {name:?}\napprovals = 2\n{members}")).unwrap();
+        format!("apply -f {}", file.display())
+    };
+    let pruning = apply("approvals = 2\nmax_loss = \"any\"") + " --prune";
+    let approval = waits(&admin, &pruning).await;
+    ok(&alice, &add("payments", &services[..2])).await;
+    refused(&alice, &approval, "payments removed").await;
+    refused(&alice, &approval, "no request").await;
+    let (approval, adding) = (waits(&admin, &pruning).await, add("orders", &services[2..]));
+    assert!(ok(&alice, "approve").await.contains("payments"));
+    let (approved, _) = tokio::join!(run(&alice, &approval), ok(&admin, &adding));
+    let groups = ok(&admin, "groups").await;
+    assert!(
+        groups.contains("orders") && groups.contains("payments") != (approved.status == Some(0)),
+        "{groups}"
+    );
+
+    // The key of a node is no person, and neither is its token. What it grants is an emergency.
+    let config = d.cluster.node(1).unwrap().dir().join("node.toml");
+    let root = Cli { login: vec!["--as-node".into(), config.into()], ..d.cluster.cli() };
+    refused(&root, &apply(""), "the key of node 1 is none").await;
+    let token = d.cluster.dir().join("token");
+    std::fs::write(&token, ok(&root, "access token spare admin --valid 9d").await).unwrap();
+    let status = ok(&alice, "status").await;
+    assert!(
+        status.contains("emergency: node:1 ran settings") && status.contains("token:spare ends on"),
+        "{status}"
+    );
+    let ca = super::certificates(&d).path("ca.crt");
+    let spare = Cli {
+        login: vec!["--ca-file".into(), ca.into(), "--token-file".into(), token.into()],
+        ..d.cluster.cli()
+    };
+    let leader = d.cluster.node(d.cluster.leader().await.unwrap()).unwrap().address().to_owned();
+    refused(&Cli { endpoints: vec![leader], ..spare }, &apply(""), "token:spare, which the key of node 1")
+        .await;
 
     // An admin cannot make up a second person, or take the rule away.
     let grant = waits(&admin, "access grant mallory admin").await;

@@ -6,11 +6,12 @@ use anyhow::ensure;
 use primacy_client::v1;
 use primacy_testbed::{Certificates, Cli, Deployment, Load, LoadOptions, load::StaticLocate, wait_for};
 use primacy_tls::issue::Authority;
+use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_foreign_expired_misnamed_or_revoked_certificate_gets_nothing() {
-    let d = closed(|_| {}).await;
+    let mut d = closed(|_| {}).await;
     let (ours, admin) = (certificates(&d), d.cluster.cli());
     let with = |login| Cli { login, ..d.cluster.cli() };
     let ask = "groups --timeout 1s";
@@ -60,6 +61,7 @@ async fn a_foreign_expired_misnamed_or_revoked_certificate_gets_nothing() {
     })
     .await
     .unwrap();
+    let empty_list = read("ca.crl");
     ours.run(["revoke".into(), ours.path("client-bob.crt")]).unwrap();
     wait_for("every node to refuse the revoked certificate", PATIENCE, async || {
         ensure!(
@@ -72,6 +74,60 @@ async fn a_foreign_expired_misnamed_or_revoked_certificate_gets_nothing() {
     .await
     .unwrap();
     ok(&admin, ask).await;
+
+    persons_of_a_directory_are_told_apart(&d).await;
+
+    // An older list lets no certificate back in, not even after a restart.
+    let bob = Cli { endpoints: vec![d.cluster.node(1).unwrap().address().to_owned()], ..bob };
+    let is_refused = async || {
+        wait_for("node 1 to refuse it", PATIENCE, async || {
+            let output = run(&bob, ask).await;
+            ensure!(output.stderr.contains("certificate is revoked"), "{output:?}");
+            Ok(())
+        })
+        .await
+    };
+    is_refused().await.unwrap();
+    d.cluster.node(1).unwrap().process().terminate(PATIENCE).await.unwrap();
+    std::fs::write(ours.path("ca.crl"), empty_list).unwrap();
+    d.cluster.node_mut(1).unwrap().restart(PATIENCE).await.unwrap();
+    is_refused().await.unwrap();
+}
+
+/// The grant for `Users` is one that version 0.3.0 has advised.
+async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
+    let (ours, admin) = (certificates(d), d.cluster.cli());
+    let read = |name| std::fs::read_to_string(ours.path(name)).unwrap();
+    let issuer =
+        Issuer::from_ca_cert_pem(&read("ca.crt"), KeyPair::from_pem(&read("ca.key")).unwrap()).unwrap();
+    let leader = d.cluster.node(d.cluster.leader().await.unwrap()).unwrap().address().to_owned();
+    let below = |container: &str| {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(DnType::CommonName, container);
+        params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "Jo Smith");
+        std::fs::write(
+            ours.path(&format!("{container}.crt")),
+            params.signed_by(&key, &issuer).unwrap().pem(),
+        )
+        .unwrap();
+        std::fs::write(ours.path(&format!("{container}.key")), key.serialize_pem()).unwrap();
+        Cli { login: ours.login(container), endpoints: vec![leader.clone()], ..d.cluster.cli() }
+    };
+    ok(&admin, "access grant Users viewer").await;
+    let refusal = refused(&below("Users"), "groups", "the grant for Users does not count").await;
+    assert!(refusal.contains("primacy access grant 'Jo Smith' viewer"), "{refusal}");
+    admin.run(["access", "grant", "Jo Smith", "viewer"]).await.unwrap().success().unwrap();
+    ok(&below("Guests"), "groups").await;
+    wait_for("the warnings of `status`", PATIENCE, async || {
+        let status = ok(&admin, "status -o json").await;
+        ensure!(
+            status.contains("share the identity Jo Smith") && status.contains("access revoke Users"),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// Gives each node a new section `[tls]`. The leader hands over before its restart, as the manual says.

@@ -23,7 +23,9 @@ enum Who {
 }
 
 /// The least caller of each route.
-const ROUTES: [(Who, &str); 5] = [
+const ROUTES: [(Who, &str); 7] = [
+    (Who::Viewer, "Series/ReadSeries"),
+    (Who::Node, "Series/CopySeries"),
     (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /healthz /readyz"),
     (
         Who::Viewer,
@@ -41,7 +43,8 @@ const ROUTES: [(Who, &str); 5] = [
     ),
     (
         Who::Node,
-        "Raft/Append Raft/AppendOnce Raft/Vote Raft/PreVote Raft/InstallSnapshot Raft/TransferLeader Raft/Identify \
+        "Archive/StoreVolume Archive/FetchVolume Archive/CountMissing \
+         Raft/Append Raft/AppendOnce Raft/Vote Raft/PreVote Raft/InstallSnapshot Raft/TransferLeader Raft/Identify \
          Site/Report Site/Renew Site/Rescue Site/SealTail Site/FetchTail Site/WatchTail Site/Kill Site/Ping \
          Site/RecordRefusal",
     ),
@@ -145,6 +148,7 @@ async fn nobody_speaks_in_the_name_of_another() {
         to_node: 1,
         from_store_id: 1,
         to_store_id: 0,
+        refounding_index: 0,
     };
     let vote = v1::VoteRequest { header: Some(header), ..Default::default() };
     let voted = v1::raft_client::RaftClient::new(to(1, "node-2")).vote(vote).await.unwrap_err();

@@ -2,6 +2,7 @@
 
 mod drain;
 mod groups_file;
+mod refound;
 mod rejoin;
 mod reload;
 

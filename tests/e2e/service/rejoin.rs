@@ -1,14 +1,14 @@
 use super::*;
 use serde_json::Value;
 
-fn lose_data(d: &mut Deployment, id: u64) {
+pub(super) fn lose_data(d: &mut Deployment, id: u64) {
     let node = d.cluster.node_mut(id).unwrap();
     node.kill().unwrap();
     std::fs::remove_dir_all(node.dir().join("data")).unwrap();
     node.respawn().unwrap();
 }
 
-async fn voters_are(d: &Deployment, ids: [u64; 3]) {
+pub(super) async fn voters_are(d: &Deployment, ids: [u64; 3]) {
     wait_for("the voters", PATIENCE, async || {
         let status: Value =
             serde_json::from_str(&d.cli(["cluster", "status", "-o", "json"]).await?.success()?.stdout)?;

@@ -104,7 +104,7 @@ pub(crate) struct RetentionArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     days: Option<u64>,
 
-    /// The size of all entries, from 1MiB to 64MiB; at first 8MiB
+    /// The size that may wait outside the archive, from 1MiB to 64MiB; at first 8MiB
     #[arg(long, value_name = "SIZE")]
     size: Option<LossBudget>,
 

@@ -1,12 +1,11 @@
-use super::{Ask, failure_of, now_us, understood};
-use crate::args::duration;
+use super::{Ask, failure_of, records, understood};
 use crate::exit::Failure;
-use crate::show::audit::{AuditEntryReport, entries_text, verdicts, verdicts_text};
+use crate::show::audit::{AuditEntryReport, Chain, entries_text, verdicts, verdicts_text};
 use clap::Args;
 use primacy_client::Client;
 use primacy_core::{ActOutcome, AuditEntry, GroupName, WallTime};
 use primacy_wire::v1;
-use std::time::Duration;
+use std::collections::VecDeque;
 
 /// Lists who changed what, and who was refused
 ///
@@ -16,14 +15,19 @@ use std::time::Duration;
 #[command(after_long_help = "Examples:
   primacy audit --since 7d --group features
   primacy audit --by alice --refused
+  primacy audit --since 2026-01-01 --until 2026-04-01
   primacy audit -o json > audit.jsonl
   primacy audit --verify
 
 --verify exits with 1 when a chain is broken or differs, or a node does not answer.")]
 pub(crate) struct AuditArgs {
-    /// Only entries of this last period
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    since: Option<Duration>,
+    /// Only entries from then on: so long ago, or a date in UTC such as 2026-01-01
+    #[arg(long, value_name = "TIME", value_parser = records::time)]
+    since: Option<WallTime>,
+
+    /// Only entries up to then, in the same forms
+    #[arg(long, value_name = "TIME", value_parser = records::time)]
+    until: Option<WallTime>,
 
     /// Only what this identity requested or approved
     #[arg(long, value_name = "IDENTITY")]
@@ -46,7 +50,7 @@ pub(crate) struct AuditArgs {
     last: Option<usize>,
 
     /// Check the chain of every node instead
-    #[arg(long, conflicts_with_all = ["since", "by", "group", "action", "refused", "last"])]
+    #[arg(long, conflicts_with_all = ["since", "until", "by", "group", "action", "refused", "last"])]
     verify: bool,
 }
 
@@ -54,39 +58,80 @@ pub(crate) async fn run(args: AuditArgs, ask: &Ask) -> Result<(), Failure> {
     if args.verify {
         return verify(ask).await;
     }
-    let from = args.since.map_or(WallTime(0), |since| WallTime(now_us()).before(since));
-    let is_wanted = |AuditEntry { act, .. }: &&AuditEntry| {
-        act.at >= from
-            && args.by.as_ref().is_none_or(|by| *by == act.by || Some(by) == act.approved_by.as_ref())
-            && args.group.as_ref().is_none_or(|group| act.groups.contains(group))
-            && args.action.as_ref().is_none_or(|action| *action == act.action)
-            && (!args.refused || act.outcome == ActOutcome::Refused)
+    let since = args.since.unwrap_or_default();
+    records::check_period(since, args.until)?;
+    let request = v1::AuditRequest {
+        since_us: since.0,
+        until_us: args.until.map(|until| until.0),
+        group: args.group.as_ref().map(ToString::to_string),
+        by: args.by.clone(),
+        ..Default::default()
     };
-    let all = fetch(&ask.client, None).await?;
-    let wanted: Vec<AuditEntryReport> = all.iter().filter(is_wanted).map(Into::into).collect();
-    let shown = &wanted[args.last.map_or(0, |last| wanted.len().saturating_sub(last))..];
+    // An export is written as it arrives, because the trail may be larger than memory.
+    let is_export = ask.screen.json() && args.last.is_none();
+    let mut kept = VecDeque::new();
+    let take = |entry: AuditEntry| {
+        if args.wants(&entry) {
+            let entry = AuditEntryReport::from(&entry);
+            if is_export {
+                return Ok(ask.screen.object(&entry)?);
+            }
+            kept.push_back(entry);
+            kept.drain(..args.last.map_or(0, |last| kept.len().saturating_sub(last)));
+        }
+        Ok(())
+    };
+    let missing_until = fetch(&ask.client, request, None, take).await?;
     if ask.screen.json() {
-        return Ok(shown.iter().try_for_each(|entry| ask.screen.object(entry))?);
+        kept.iter().try_for_each(|entry| ask.screen.object(entry))?;
+    } else {
+        ask.screen.write(&entries_text(kept.make_contiguous(), ask.screen))?;
     }
-    Ok(ask.screen.write(&entries_text(shown, ask.screen))?)
+    missing_until.map_or(Ok(()), |until| {
+        Err(incomplete(until)
+            .remedy("start the nodes that are down, or copy the missing volumes from a backup"))
+    })
 }
 
-/// The trail of the leader, or the own copy of `node`.
-async fn fetch(client: &Client, node: Option<u64>) -> Result<Vec<AuditEntry>, Failure> {
-    let mut all: Vec<AuditEntry> = Vec::new();
+impl AuditArgs {
+    /// A leader of version 0.3.0 sends all entries.
+    fn wants(&self, AuditEntry { act, .. }: &AuditEntry) -> bool {
+        self.since.is_none_or(|since| act.at >= since)
+            && self.until.is_none_or(|until| act.at <= until)
+            && self.by.as_ref().is_none_or(|by| *by == act.by || Some(by) == act.approved_by.as_ref())
+            && self.group.as_ref().is_none_or(|group| act.groups.contains(group))
+            && self.action.as_ref().is_none_or(|action| *action == act.action)
+            && (!self.refused || act.outcome == ActOutcome::Refused)
+    }
+}
+
+fn incomplete(until: WallTime) -> Failure {
+    Failure::failed(format!(
+        "entries up to {until} are missing: no node that answers has their volume of the archive"
+    ))
+}
+
+/// Passes each entry of the leader's trail to `take`, or of the own copy of `node`. Returns the time up to which entries
+/// are missing, if there are any.
+async fn fetch(
+    client: &Client,
+    mut request: v1::AuditRequest,
+    node: Option<u64>,
+    mut take: impl FnMut(AuditEntry) -> Result<(), Failure>,
+) -> Result<Option<WallTime>, Failure> {
+    let mut missing_until = None;
+    request.local = node.is_some();
     loop {
-        let request =
-            v1::AuditRequest { from: all.last().map_or(0, |last| last.number + 1), local: node.is_some() };
-        let page = client.admin().audit(request).await.map_err(|error| failure_of(&error))?;
+        let page = client.admin().audit(request.clone()).await.map_err(|error| failure_of(&error))?;
         if node.is_some_and(|node| node != page.node_id) {
             return Err(Failure::failed(format!("n{} answers at its address", page.node_id)));
         }
-        if page.entries.last().is_none_or(|last| last.number < request.from) {
-            return Ok(all);
+        missing_until = missing_until.max(page.missing_until_us.map(WallTime));
+        match page.entries.last().filter(|last| last.number >= request.from) {
+            Some(last) => request.from = last.number + 1,
+            None => return Ok(missing_until),
         }
-        all.extend(understood(
-            page.entries.into_iter().map(TryInto::try_into).collect::<Result<Vec<_>, _>>(),
-        )?);
+        page.entries.into_iter().try_for_each(|entry| take(understood(entry.try_into())?))?;
     }
 }
 
@@ -99,7 +144,13 @@ async fn verify(ask: &Ask) -> Result<(), Failure> {
         .map_err(|error| failure_of(&error))?;
     let of_node = async |node: &v1::NodeStatus| {
         let client = ask.client_of(&node.address).map_err(|error| failure_of(&error))?;
-        fetch(&client, Some(node.id)).await
+        let mut chain = Chain::default();
+        let add = |entry| {
+            chain.add(&entry);
+            Ok(())
+        };
+        let missing_until = fetch(&client, v1::AuditRequest::default(), Some(node.id), add).await?;
+        missing_until.map_or(Ok(chain), |until| Err(incomplete(until)))
     };
     let chains = futures::future::join_all(status.nodes.iter().map(of_node)).await;
     let chains = status

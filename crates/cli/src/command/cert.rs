@@ -1,3 +1,7 @@
+mod files;
+
+pub(super) use files::{create, write};
+
 use super::{invalid_file, now_us};
 use crate::args::duration;
 use crate::exit::Failure;
@@ -5,12 +9,13 @@ use crate::screen::Screen;
 use crate::show::Stamp;
 use crate::show::access::CertificateReport;
 use clap::{Args, Subcommand};
+use files::{REPLACED, keep_copy, replace, unwritten};
 use primacy_config::NodeConfig;
 use primacy_core::{Address, Identity, WallTime};
 use primacy_tls::issue::{Authority, IssueError, IssuedCertificate};
-use std::fs::{DirBuilder, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use primacy_tls::{Certificate, Revocations, Unusable, pem};
+use std::fs::{DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -113,16 +118,18 @@ type CertResult = Result<(CertificateReport, String), Failure>;
 
 fn create_ca(args: &CreateCaArgs, now: WallTime) -> CertResult {
     let dir = &args.place.dir;
+    DirBuilder::new().recursive(true).mode(0o755).create(dir).map_err(|e| unwritten(dir, &e))?;
+    let _lock = args.place.lock()?;
     if let Some(file) = ["ca.key", "ca.crt"].map(|name| dir.join(name)).iter().find(|file| file.exists()) {
         let message =
             format!("{} exists, and its certificates would be worthless without it", file.display());
         return Err(Failure::usage(message).remedy("name another directory: --dir"));
     }
-    DirBuilder::new().recursive(true).mode(0o755).create(dir).map_err(|e| unwritten(dir, &e))?;
     let issued = Authority::create(now, args.valid)?;
-    let list = Authority::open(&issued.certificate, &issued.key)?.revoke(None, None, now)?;
-    let mut report = args.place.save("ca", &issued, vec![])?;
-    report.files.push(write(&dir.join("ca.crl"), &list, 0o644)?);
+    // The list of an earlier authority stays in the file.
+    let list = args.place.lists(&Authority::open(&issued.certificate, &issued.key)?, None, now)?;
+    let mut report = args.place.save("ca", &issued, vec![], now)?;
+    report.files.push(replace(&dir.join("ca.crl"), &list, 0o644)?);
     Ok((report, "Next, for each node: primacy cert create-node -c node.toml".to_owned()))
 }
 
@@ -142,12 +149,13 @@ fn create_node(args: CreateNodeArgs, now: WallTime) -> CertResult {
     }
     let stem = format!("node-{}", node.id);
     let issued = args.place.authority()?.issue(&name, &hosts, now, args.valid)?;
+    let _lock = args.place.lock()?;
     let next = format!(
         "Copy both, ca.crt and ca.crl to certs/ beside its node.toml, and add there:\n\n[tls]\nca_file   = \"certs/ca.crt\"\n\
          crl_file  = \"certs/ca.crl\"\ncert_file = \"certs/{stem}.crt\"\nkey_file  = \"certs/{stem}.key\"\n\n\
          In a cluster that runs without TLS, begin with mode = \"allow\"."
     );
-    Ok((args.place.save(&stem, &issued, hosts)?, next))
+    Ok((args.place.save(&stem, &issued, hosts, now)?, next))
 }
 
 fn create_client(args: &CreateClientArgs, now: WallTime) -> CertResult {
@@ -155,12 +163,10 @@ fn create_client(args: &CreateClientArgs, now: WallTime) -> CertResult {
         return Err(Failure::usage(format!("{} is the name of a token or a node", args.name))
             .remedy("choose another name"));
     };
-    let stem = format!("client-{}", name.replace(|c: char| !c.is_alphanumeric() && !".@_-".contains(c), "_"));
-    let report = args.place.save(
-        &stem,
-        &args.place.authority()?.issue(name, &[], now, args.valid)?,
-        vec![name.clone()],
-    )?;
+    let issued = args.place.authority()?.issue(name, &[], now, args.valid)?;
+    let _lock = args.place.lock()?;
+    let stem = args.place.stem_of_client(name);
+    let report = args.place.save(&stem, &issued, vec![name.clone()], now)?;
     let dir = std::path::absolute(&args.place.dir)?;
     let dir = dir.display();
     let next = format!(
@@ -171,63 +177,130 @@ fn create_client(args: &CreateClientArgs, now: WallTime) -> CertResult {
 }
 
 fn revoke(args: &RevokeArgs, now: WallTime) -> CertResult {
-    let (authority, file) = (args.place.authority()?, args.place.dir.join("ca.crl"));
-    let before = file.exists().then(|| read(&file)).transpose()?;
-    let list = authority.revoke(before.as_deref(), Some(&read(&args.file)?), now)?;
-    let report = CertificateReport { files: vec![write(&file, &list, 0o644)?], names: vec![], ends_at: None };
-    Ok((
-        report,
+    let (authority, _lock) = (args.place.authority()?, args.place.lock()?);
+    let list = args.place.lists(&authority, Some(&args.file), now)?;
+    let files = vec![replace(&args.place.dir.join("ca.crl"), &list, 0o644)?];
+    let mut lines = vec![
         "Copy it to crl_file of every node. The nodes then close the connections of that certificate."
             .to_owned(),
-    ))
+    ];
+    let others = args.place.valid_namesakes(&args.file, &list, now);
+    lines.extend(
+        others.iter().map(|file| format!("{} has the same name, and is still valid.", file.display())),
+    );
+    Ok((CertificateReport { files, names: vec![], ends_at: None, kept: vec![] }, lines.join("\n")))
 }
 
 impl Place {
     fn authority(&self) -> Result<Authority, Failure> {
         let remedy = "run `primacy cert create-ca` first, or name the directory of the authority: --dir";
         let read = |name| read(&self.dir.join(name)).map_err(|failure| failure.remedy(remedy));
-        Ok(Authority::open(&read("ca.crt")?, &read("ca.key")?)?)
+        let opened = Authority::open(&read("ca.crt")?, &read("ca.key")?);
+        opened.map_err(|error| {
+            naming(error, |key| self.dir.join(if key == "key_file" { "ca.key" } else { "ca.crt" }))
+        })
     }
 
+    /// Two commands at once could lose a revocation, or leave a key beside the certificate of another.
+    fn lock(&self) -> Result<File, Failure> {
+        let dir = File::open(&self.dir).map_err(|error| unwritten(&self.dir, &error))?;
+        // Some network file systems have no locks.
+        let _ = dir.lock();
+        Ok(dir)
+    }
+
+    /// The next content of ca.crl.
+    fn lists(&self, authority: &Authority, revoked: Option<&Path>, now: WallTime) -> Result<String, Failure> {
+        let file = self.dir.join("ca.crl");
+        let (before, certificate) =
+            (file.exists().then(|| read(&file)).transpose()?, revoked.map(read).transpose()?);
+        let lists = authority.revoke(before.as_deref(), certificate.as_deref(), now);
+        lists.map_err(|error| {
+            naming(error, |key| revoked.filter(|_| key == "cert_file").unwrap_or(&file).to_owned())
+        })
+    }
+
+    /// Two names can give the same name of a file. The later one gets a number.
+    fn stem_of_client(&self, name: &str) -> String {
+        let plain =
+            format!("client-{}", name.replace(|c: char| !c.is_alphanumeric() && !".@_-".contains(c), "_"));
+        let is_taken = |stem: &str| {
+            certificate_in(&self.dir.join(format!("{stem}.crt")))
+                .is_some_and(|other| other.name.as_deref() != Some(name))
+        };
+        let (mut stem, mut number) = (plain.clone(), 1);
+        while is_taken(&stem) {
+            number += 1;
+            stem = format!("{plain}-{number}");
+        }
+        stem
+    }
+
+    /// The files with a certificate of the same name as that in `file` that has not ended and is not in `lists`.
+    fn valid_namesakes(&self, file: &Path, lists: &str, now: WallTime) -> Vec<PathBuf> {
+        let (name, revoked) = (
+            certificate_in(file).and_then(|revoked| revoked.name),
+            Revocations::of_lists(lists.as_bytes()).unwrap_or_default(),
+        );
+        let is_valid = |der: &[u8]| {
+            Certificate::read(der).is_some_and(|other| other.name == name && other.ends_at > now)
+                && !revoked.contains(der)
+        };
+        let entries =
+            [self.dir.clone(), self.dir.join(REPLACED)].into_iter().flat_map(std::fs::read_dir).flatten();
+        let files = entries
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|file| file.extension() == Some("crt".as_ref()));
+        let mut files: Vec<PathBuf> =
+            files.filter(|file| der_in(file).is_some_and(|der| is_valid(&der))).collect();
+        files.sort();
+        files
+    }
+
+    /// Copies the former files first: a certificate stays valid until it is revoked, and that needs its file.
     fn save(
         &self,
         stem: &str,
         issued: &IssuedCertificate,
         names: Vec<String>,
+        now: WallTime,
     ) -> Result<CertificateReport, Failure> {
-        let key = write(&self.dir.join(format!("{stem}.key")), &issued.key, 0o600)?;
-        let certificate = write(&self.dir.join(format!("{stem}.crt")), &issued.certificate, 0o644)?;
-        Ok(CertificateReport { files: vec![certificate, key], names, ends_at: Some(Stamp(issued.ends_at.0)) })
+        let [certificate, key] = ["crt", "key"].map(|end| self.dir.join(format!("{stem}.{end}")));
+        let kept = [keep_copy(&certificate, now)?, keep_copy(&key, now)?].into_iter().flatten().collect();
+        let key = replace(&key, &issued.key, 0o600)?;
+        let files = vec![replace(&certificate, &issued.certificate, 0o644)?, key];
+        Ok(CertificateReport { files, names, ends_at: Some(Stamp(issued.ends_at.0)), kept })
     }
 }
 
+fn der_in(file: &Path) -> Option<Vec<u8>> {
+    Some(pem::certificates("cert_file", &std::fs::read(file).ok()?).ok()?.first()?.to_vec())
+}
+
+fn certificate_in(file: &Path) -> Option<Certificate> {
+    Certificate::read(&der_in(file)?)
+}
+
+/// The failure, with the path in the place of the key of node.toml.
+fn naming(error: IssueError, file_of: impl Fn(&str) -> PathBuf) -> Failure {
+    let IssueError::File(Unusable { key, reason, remedy }) = error else { return error.into() };
+    Failure::usage(format!("{}: {reason}", file_of(key).display())).remedy(remedy)
+}
+
+/// Reads a PEM file. The error for a binary one says how to convert it.
 fn read(file: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(file)
-        .map_err(|e| Failure::usage(format!("{} cannot be read: {e}", file.display())))
-}
-
-/// Replaces a file in one step, and keeps its owner: a node may read it at any time, as another user.
-pub(super) fn write(file: &Path, text: &str, mode: u32) -> Result<String, Failure> {
-    let new = file.with_added_extension(format!("{}.new", std::process::id()));
-    let written =
-        OpenOptions::new().write(true).create_new(true).mode(mode).open(&new).and_then(|mut opened| {
-            opened.write_all(text.as_bytes())?;
-            if let Ok(before) = file.metadata() {
-                std::os::unix::fs::fchown(&opened, Some(before.uid()), Some(before.gid()))?;
+    let bytes =
+        std::fs::read(file).map_err(|e| Failure::usage(format!("{} cannot be read: {e}", file.display())))?;
+    String::from_utf8(bytes).or_else(|binary| {
+        let text = String::from_utf8_lossy(binary.as_bytes()).into_owned();
+        match pem::certificates("cert_file", binary.as_bytes()) {
+            Err(unusable) if !text.contains("-----BEGIN ") => {
+                Err(naming(unusable.into(), |_| file.to_owned()))
             }
-            opened.sync_all()?;
-            std::fs::rename(&new, file)
-        });
-    written.map(|()| file.display().to_string()).map_err(|error| {
-        // It may not exist.
-        let _ = std::fs::remove_file(&new);
-        unwritten(file, &error)
+            Ok(_) | Err(_) => Ok(text),
+        }
     })
-}
-
-fn unwritten(file: &Path, error: &std::io::Error) -> Failure {
-    Failure::failed(format!("{} cannot be written: {error}", file.display()))
-        .remedy("name a directory that you may write: --dir")
 }
 
 impl From<IssueError> for Failure {

@@ -3,9 +3,10 @@ use crate::screen::Screen;
 use crate::show::apply::{FileReport, ProblemReport, problems_text};
 use clap::Args;
 use primacy_config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
-use primacy_core::GroupSpec;
 use primacy_core::check::blocks_under_load;
 use primacy_core::view::SafetyTimes;
+use primacy_core::{Address, GroupSpec};
+use primacy_tls::Unusable;
 use std::path::{Path, PathBuf};
 
 /// Validates configuration files, and lists every problem with its key, reason and remedy
@@ -62,7 +63,8 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
     if let Some((path, loaded)) = node {
         let (warnings, notes) = match &loaded {
             Ok(node) => (
-                [node.warnings.clone(), unused, Vec::from_iter(node.openness())].concat(),
+                [node.warnings.clone(), certificate_warnings(node), unused, Vec::from_iter(node.openness())]
+                    .concat(),
                 vec![primacy_config::lease_arithmetic(&node.cluster.timings)],
             ),
             Err(_) => (vec![], vec![]),
@@ -108,6 +110,13 @@ fn report(
         }
     }
     Ok((!valid).then(|| format!("{file} is not valid\n{listed}")))
+}
+
+/// The other nodes accept such a certificate, but some clients do not.
+fn certificate_warnings(node: &NodeConfig) -> Vec<Problem> {
+    let (Some(tls), Ok(address)) = (&node.tls, node.node.advertise.parse::<Address>()) else { return vec![] };
+    let problem = |Unusable { key, reason, remedy }| Problem { key: format!("tls.{key}"), reason, remedy };
+    tls.present.warnings(&address.host).into_iter().map(problem).collect()
 }
 
 /// A gate hides the change of the cluster, so its clients keep their offsets.

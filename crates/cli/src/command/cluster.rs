@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// Manages the coordinator nodes: status, add, promote, remove, rejoin, transfer, snapshot
+/// Manages the coordinator nodes: status, add, promote, remove, rejoin, refound, transfer, snapshot
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "If a node has lost its data directory, on its host:
   primacy cluster rejoin -c node.toml
@@ -23,13 +23,17 @@ To replace a lost node by another host, under a new id:
   1. start it: primacy serve -c node.toml, with id = 4, an empty data_dir and the founding [[cluster.peer]] list
   2. primacy cluster add 4 --site west --address 10.0.2.9:7101
   3. primacy cluster promote 4
-  4. primacy cluster remove 3")]
+  4. primacy cluster remove 3
+
+If a majority of the nodes is lost for good, on a survivor that is stopped:
+  primacy cluster refound -c node.toml --dry-run")]
 pub(crate) enum ClusterCommand {
     Status(StatusArgs),
     Add(AddArgs),
     Promote(PromoteArgs),
     Remove(RemoveArgs),
     Rejoin(super::rejoin::RejoinArgs),
+    Refound(super::refound::RefoundArgs),
     Transfer(TransferArgs),
     Snapshot(SnapshotArgs),
 }
@@ -91,11 +95,14 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
     if let ClusterCommand::Rejoin(args) = &command {
         return super::rejoin::run(args, global.timeout, screen).await;
     }
+    if let ClusterCommand::Refound(args) = &command {
+        return super::refound::run(args, screen).await;
+    }
     let ask = &Ask::new(global, screen)?;
     let admin = ask.client.admin();
     let removes = matches!(command, ClusterCommand::Remove(_));
     let answer = match command {
-        ClusterCommand::Status(StatusArgs {}) | ClusterCommand::Rejoin(_) => {
+        ClusterCommand::Status(StatusArgs {}) | ClusterCommand::Rejoin(_) | ClusterCommand::Refound(_) => {
             admin.cluster_status(v1::ClusterStatusRequest {}).await
         }
         ClusterCommand::Add(AddArgs { id, site, address }) => {

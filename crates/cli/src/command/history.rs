@@ -1,9 +1,9 @@
-use super::{Ask, failure_of, now_us, understood};
+use super::{Ask, failure_of, now_us, records, understood};
 use crate::exit::Failure;
 use crate::show::period::{periods, periods_text};
 use crate::show::transition::{TransitionReport, history_text};
 use clap::Args;
-use primacy_core::Transition;
+use primacy_core::{Group, Transition};
 use primacy_wire::v1;
 
 /// Lists the transitions of a group: cause, evidence, phases, outage, loss, who asked
@@ -36,7 +36,7 @@ pub(crate) struct HistoryArgs {
 pub(crate) async fn run(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
     let request = v1::HistoryRequest { group: args.group.clone(), last: args.last };
     let answer = ask.client.admin().history(request).await.map_err(|error| failure_of(&error))?;
-    let transitions = answer.transitions.into_iter().map(|transition| {
+    let transitions = with_earlier(answer.transitions, &args, ask).await?.into_iter().map(|transition| {
         let transition = understood(Transition::try_from(transition))?;
         Ok(TransitionReport::from(&transition))
     });
@@ -59,4 +59,23 @@ pub(crate) async fn run(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// A group keeps only its latest transitions. The record has the earlier ones.
+async fn with_earlier(
+    latest: Vec<v1::Transition>,
+    args: &HistoryArgs,
+    ask: &Ask,
+) -> Result<Vec<v1::Transition>, Failure> {
+    let lacking = (args.last as usize).saturating_sub(latest.len());
+    if lacking == 0 || latest.len() < Group::HISTORY_MAX || args.mirrors {
+        return Ok(latest);
+    }
+    let request = v1::RecordsRequest { groups: vec![args.group.clone()], ..Default::default() };
+    let recorded =
+        records::fetch(ask, request).await?.records.into_iter().filter_map(|record| record.transition);
+    let mut all: Vec<_> = recorded.filter(|t| t.epoch < latest[0].epoch).collect();
+    all.drain(..all.len().saturating_sub(lacking));
+    all.extend(latest);
+    Ok(all)
 }

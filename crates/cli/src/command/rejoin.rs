@@ -146,7 +146,7 @@ async fn status(client: &Client) -> Result<v1::ClusterStatusResponse, Failure> {
 }
 
 /// The id of node.toml, or the successor that the data directory belongs to.
-fn stored_id(config: &NodeConfig) -> NodeId {
+pub(super) fn stored_id(config: &NodeConfig) -> NodeId {
     let id = config.node.id;
     primacy_node::node_of(&config.node.data_dir).filter(|stored| stored.succeeds(id)).unwrap_or(id)
 }

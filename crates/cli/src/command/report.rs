@@ -1,12 +1,12 @@
-use super::{Ask, failure_of, now_us, understood};
-use crate::args::duration;
+mod series;
+
+use super::{Ask, failure_of, records, understood};
 use crate::exit::Failure;
 use crate::screen::Format;
 use crate::show::recovery::{self, Prices, RecoveryReport};
 use clap::Args;
 use primacy_core::{GroupName, WallTime};
 use primacy_wire::v1;
-use std::time::Duration;
 
 /// Reports availability, recoveries beside their objectives, drills and tiers
 ///
@@ -15,15 +15,20 @@ use std::time::Duration;
 #[command(after_long_help = "Examples:
   primacy report
   primacy report features --since 1y -o html > report.html
+  primacy report --since 2026-01-01 --until 2026-04-01
   primacy report --price-traffic 0.02 --price-memory 4")]
 pub(crate) struct ReportArgs {
     /// The groups; without any, all
     #[arg(value_name = "GROUP")]
     groups: Vec<GroupName>,
 
-    /// The period up to now
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "90d")]
-    since: Duration,
+    /// The begin of the period: so long ago, or a date in UTC such as 2026-01-01
+    #[arg(long, value_name = "TIME", value_parser = records::time, default_value = "90d")]
+    since: WallTime,
+
+    /// The end of the period, in the same forms; without it, now
+    #[arg(long, value_name = "TIME", value_parser = records::time)]
+    until: Option<WallTime>,
 
     /// The price of one GiB between sites
     #[arg(long, value_name = "PRICE", value_parser = price)]
@@ -42,16 +47,11 @@ fn price(text: &str) -> Result<f64, &'static str> {
 }
 
 pub(crate) async fn run(args: ReportArgs, ask: &Ask) -> Result<(), Failure> {
-    let (admin, since) = (ask.client.admin(), WallTime(now_us()).before(args.since));
-    let mut all = v1::RecordsResponse { next_key: Some(0), ..Default::default() };
-    while let Some(from_key) = all.next_key {
-        let page = admin
-            .records(v1::RecordsRequest { from_key, since_us: since.0 })
-            .await
-            .map_err(|error| failure_of(&error))?;
-        all.records.extend(page.records);
-        all = v1::RecordsResponse { records: all.records, ..page };
-    }
+    let (admin, since) = (ask.client.admin(), args.since);
+    let (groups, until_us) =
+        (args.groups.iter().map(ToString::to_string).collect(), args.until.map(|until| until.0));
+    let all =
+        records::fetch(ask, v1::RecordsRequest { from_key: 0, since_us: since.0, until_us, groups }).await?;
     let status = admin.status(v1::StatusRequest { group: None }).await.map_err(|error| failure_of(&error))?;
     let prices = Prices { traffic: args.price_traffic, memory: args.price_memory };
     let report = understood(RecoveryReport::new(all, status, since, &args.groups, prices))?;
@@ -61,8 +61,9 @@ pub(crate) async fn run(args: ReportArgs, ask: &Ask) -> Result<(), Failure> {
         return Err(Failure::usage(format!("there is no record of a group {group}"))
             .remedy("`primacy groups` lists them"));
     }
+    let report = series::add_to(report, ask).await?;
     Ok(match ask.screen.format {
-        Format::Json => ask.screen.object(&report),
+        Format::Json => ask.screen.object(&recovery::json(&report)),
         Format::Table => ask.screen.write(&recovery::text(&report, ask.screen)),
         Format::Html => ask.screen.line(&recovery::html(&report)),
     }?)

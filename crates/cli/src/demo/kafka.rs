@@ -2,14 +2,14 @@
 //!
 //! The problem: "nothing acknowledged is lost" is a claim until it is checked. The idea: applications in Java
 //! and Python write and read, and print each record. At the end, the demo reads both clusters completely, and looks for each
-//! acknowledged record at its offset.
+//! acknowledged record at its offset. A drill shows what the canary sees meanwhile.
 
 mod report;
 
 pub(super) use report::KafkaDemoReport;
 
 use super::timeline::Timeline;
-use crate::screen::units::count;
+use crate::screen::units::{count, millis};
 use anyhow::{Context, Result, anyhow, ensure};
 use futures::future::try_join_all;
 use primacy_testbed::kafka::{Application, Jvm, KafkaDeployment, KafkaDeploymentOptions, java, member};
@@ -22,7 +22,10 @@ use std::time::{Duration, Instant};
 const TOPIC: &str = "orders";
 const LIBRARIES: [&str; 2] = ["java-4.1", "librdkafka"];
 const RECORDS_PER_SECOND: u32 = 500;
-const SETTINGS: &str = "topics = [\"orders\"]\nfailover = \"automatic\"";
+const SETTINGS: &str =
+    "topics = [\"orders\", \"primacy-canary-events\"]\nfailover = \"automatic\"\ncanary = \"drills\"";
+/// The topics of [`SETTINGS`], as one pattern.
+const MIRRORED: &str = "orders|primacy-canary-events";
 const CALM: Duration = Duration::from_secs(4);
 /// JVMs start slowly on a busy machine.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -41,6 +44,7 @@ pub(super) async fn run(timeline: &Timeline) -> Result<KafkaDemoReport> {
     demo.kill_mirror().await?;
     demo.switch("switchover to west", "west").await?;
     demo.switch("failback", "east").await?;
+    demo.drill().await?;
     demo.kill_active().await?;
     demo.switch("failback", "east").await?;
     demo.finish().await
@@ -48,6 +52,7 @@ pub(super) async fn run(timeline: &Timeline) -> Result<KafkaDemoReport> {
 
 impl Demo {
     async fn start(timeline: &Timeline) -> Result<Demo> {
+        primacy_node::find_canary().map_err(|missing| anyhow!(missing))?;
         timeline.say("starting two Kafka clusters, east and west, and three nodes with a gate each");
         let binary = std::env::current_exe().context("cannot find out where this program is")?;
         let mut options = KafkaDeploymentOptions::new(binary)?;
@@ -85,6 +90,23 @@ impl Demo {
         self.timeline
             .effect(&format!("{to} is active, the clients are there, and the mirror has turned round"));
         Ok(())
+    }
+
+    async fn drill(&mut self) -> Result<()> {
+        self.deployment.wait_checks("west").await?;
+        let mut act = self.begin("drill with the canary, to west and back").await;
+        let drill = self.deployment.drill().await?;
+        act.0.reported = drill["lost"]["records"].as_u64();
+        for step in drill["steps"].as_array().into_iter().flatten() {
+            let (to, canary) = (step["to"].as_str().unwrap_or_default(), &step["canary"]);
+            self.timeline.effect(&format!(
+                "to {to}: at {} gates the canary waited at most {} to write, and lost {} writes",
+                canary["paths"],
+                millis(canary["outage_ms"].as_f64().unwrap_or_default()),
+                canary["lost_writes"]
+            ));
+        }
+        self.end(act, "west", |_| true).await.map(drop)
     }
 
     async fn kill_active(&mut self) -> Result<()> {
@@ -176,13 +198,13 @@ impl Demo {
         Ok(KafkaDemoReport::new(&self.acts, &seen, &east, &west))
     }
 
-    /// Reads all records of a cluster with Kafka's own consumer.
+    /// Reads all records of a cluster with Kafka's own consumer, and returns those of the applications.
     async fn read(&self, cluster: &KafkaCluster, records: u64) -> Result<Records> {
         let dir = self.deployment.dir.path();
         let log = dir.join(format!("{}.records", cluster.name()));
         let args = [
             ("--bootstrap-server", cluster.bootstrap().join(",")),
-            ("--topic", TOPIC.to_owned()),
+            ("--include", MIRRORED.to_owned()),
             ("--max-messages", records.to_string()),
             ("--timeout-ms", PATIENCE.as_millis().to_string()),
             ("--property", "print.timestamp=true".to_owned()),
@@ -199,7 +221,8 @@ impl Demo {
                 line.split('\t').collect::<Vec<_>>().try_into().ok()?;
             let partition = partition.strip_prefix("Partition:")?.parse().ok()?;
             let offset = offset.strip_prefix("Offset:")?.parse().ok()?;
-            Some(((partition, offset), (value.to_owned(), timestamp.to_owned())))
+            (!value.starts_with("canary "))
+                .then(|| ((partition, offset), (value.to_owned(), timestamp.to_owned())))
         };
         Ok(std::fs::read_to_string(&log)?.lines().filter_map(record).collect())
     }

@@ -13,6 +13,8 @@ pub(crate) struct CertificateReport {
     pub(crate) files: Vec<String>,
     pub(crate) names: Vec<String>,
     pub(crate) ends_at: Option<Stamp>,
+    /// The copies of the files that were replaced.
+    pub(crate) kept: Vec<String>,
 }
 
 impl CertificateReport {
@@ -23,6 +25,12 @@ impl CertificateReport {
             Some(format!("wrote {}", self.files.join(", "))),
             names,
             self.ends_at.map(|at| format!("valid until {at}")),
+            (!self.kept.is_empty()).then(|| {
+                format!(
+                    "kept the former files, which stay valid until they are revoked: {}",
+                    self.kept.join(", ")
+                )
+            }),
         ];
         lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
     }

@@ -83,61 +83,75 @@ pub(crate) struct ChainReport {
     pub(crate) problem: Option<String>,
 }
 
-/// The chain of a node, or why it did not give that.
-pub(crate) type Chain = (u64, Result<Vec<AuditEntry>, String>);
+/// What the comparison needs of the chain of a node: 16 bytes for each entry.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Chain {
+    /// The numbers of the first and the last entry.
+    ends: Option<(u64, u64)>,
+    last_hash: Option<String>,
+    /// The first half of each hash.
+    hashes: Vec<u128>,
+    /// The first entry that is changed, or does not follow the one before.
+    problem: Option<String>,
+}
 
-/// Checks each chain by itself, and against the others. A chain differs if most of the others disagree with it.
-pub(crate) fn verdicts(chains: &[Chain]) -> Vec<ChainReport> {
-    let sound: Vec<&[AuditEntry]> = chains
-        .iter()
-        .filter_map(|(_, chain)| chain.as_deref().ok().filter(|chain| broken(chain).is_none()))
-        .collect();
-    let verdict = |(node, chain): &Chain| {
-        let entries = chain.as_deref().unwrap_or_default();
-        let differs = || {
-            let differences: Vec<String> =
-                sound.iter().filter_map(|other| difference(entries, other)).collect();
-            differences.first().filter(|_| 2 * differences.len() >= sound.len()).cloned()
+impl Chain {
+    /// Checks the next entry.
+    pub(crate) fn add(&mut self, entry: &AuditEntry) {
+        let follows =
+            |last: &u64| entry.number == last + 1 && self.last_hash.as_ref() == Some(&entry.previous);
+        let changed = (entry.hash != entry.computed_hash())
+            .then(|| format!("entry {} does not have its hash", entry.number));
+        let broken = self.ends.map(|(_, last)| last).filter(|last| !follows(last));
+        let broken = broken.map(|last| format!("the chain breaks after entry {last}"));
+        self.problem = self.problem.take().or(changed).or(broken);
+        self.ends = Some((self.ends.map_or(entry.number, |(first, _)| first), entry.number));
+        self.last_hash = Some(entry.hash.clone());
+        self.hashes
+            .push(entry.hash.get(..32).and_then(|half| u128::from_str_radix(half, 16).ok()).unwrap_or(0));
+    }
+
+    /// Where two sound chains differ. One may be a little behind the other, but nodes with the same end have the same start.
+    fn difference(&self, other: &Chain) -> Option<String> {
+        let (Some(own_ends), Some(other_ends)) = (self.ends, other.ends) else {
+            return (self.ends != other.ends).then(|| "one node has no entry at all".to_owned());
         };
+        let from = own_ends.0.max(other_ends.0);
+        if from > own_ends.1.min(other_ends.1) || (own_ends.1 == other_ends.1 && own_ends.0 != other_ends.0) {
+            return Some(format!("it begins at entry {}, and another node at {}", own_ends.0, other_ends.0));
+        }
+        let own = self.hashes.iter().skip((from - own_ends.0) as usize);
+        let at =
+            own.zip(other.hashes.iter().skip((from - other_ends.0) as usize)).position(|(a, b)| a != b)?;
+        Some(format!("it differs from other nodes from entry {} on", from + at as u64))
+    }
+}
+
+/// Judges the chain of each node, or why it did not give that. A chain differs if most of the others disagree with it.
+pub(crate) fn verdicts(chains: &[(u64, Result<Chain, String>)]) -> Vec<ChainReport> {
+    let sound: Vec<&Chain> = chains
+        .iter()
+        .filter_map(|(_, chain)| chain.as_ref().ok().filter(|chain| chain.problem.is_none()))
+        .collect();
+    let verdict = |(node, chain): &(u64, Result<Chain, String>)| {
+        let problem_of = |chain: &Chain| {
+            let differences: Vec<String> = sound.iter().filter_map(|other| chain.difference(other)).collect();
+            chain
+                .problem
+                .as_ref()
+                .or(differences.first().filter(|_| 2 * differences.len() >= sound.len()))
+                .cloned()
+        };
+        let (first, last) = chain.as_ref().ok().and_then(|chain| chain.ends).unzip();
         ChainReport {
             node: *node,
-            first: entries.first().map(|entry| entry.number),
-            last: entries.last().map(|entry| entry.number),
-            hash: entries.last().map(|entry| entry.hash.clone()),
-            problem: chain.as_ref().err().cloned().or_else(|| broken(entries)).or_else(differs),
+            first,
+            last,
+            hash: chain.as_ref().ok().and_then(|chain| chain.last_hash.clone()),
+            problem: chain.as_ref().map_or_else(|why| Some(why.clone()), problem_of),
         }
     };
     chains.iter().map(verdict).collect()
-}
-
-fn broken(chain: &[AuditEntry]) -> Option<String> {
-    let changed = chain.iter().find(|entry| entry.hash != entry.computed_hash());
-    let follows =
-        |pair: &&[AuditEntry]| pair[1].previous == pair[0].hash && pair[1].number == pair[0].number + 1;
-    let changed = changed.map(|entry| format!("entry {} does not have its hash", entry.number));
-    changed.or_else(|| {
-        chain
-            .windows(2)
-            .find(|pair| !follows(pair))
-            .map(|pair| format!("the chain breaks after entry {}", pair[0].number))
-    })
-}
-
-/// Where two sound chains differ. One may be a little behind the other, but nodes with the same end have the same start.
-fn difference(own: &[AuditEntry], other: &[AuditEntry]) -> Option<String> {
-    let ends = |chain: &[AuditEntry]| Some((chain.first()?.number, chain.last()?.number));
-    let (Some(own_ends), Some(other_ends)) = (ends(own), ends(other)) else {
-        return (own.len() != other.len()).then(|| "one node has no entry at all".to_owned());
-    };
-    let from = own_ends.0.max(other_ends.0);
-    let common = |chain: &[AuditEntry]| chain.partition_point(|entry| entry.number < from);
-    let mut pairs = own[common(own)..].iter().zip(&other[common(other)..]).peekable();
-    if pairs.peek().is_none() || (own_ends.1 == other_ends.1 && own_ends.0 != other_ends.0) {
-        return Some(format!("it begins at entry {}, and another node at {}", own_ends.0, other_ends.0));
-    }
-    pairs
-        .find(|(a, b)| a.hash != b.hash)
-        .map(|(entry, _)| format!("it differs from other nodes from entry {} on", entry.number))
 }
 
 pub(crate) fn verdicts_text(verdicts: &[ChainReport], screen: Screen) -> String {
@@ -160,7 +174,7 @@ pub(crate) fn verdicts_text(verdicts: &[ChainReport], screen: Screen) -> String 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use primacy_core::{Act, ActOutcome, AuditTrail, Retention, WallTime};
+    use primacy_core::{Act, ActOutcome, AuditTrail, WallTime};
 
     fn chain(names: &[&str]) -> Vec<AuditEntry> {
         let mut trail = AuditTrail::default();
@@ -179,7 +193,7 @@ mod tests {
                 approved_by: None,
                 emergency: None,
             };
-            trail.append(act, Retention::default());
+            trail.push(act);
         }
         trail.entries().iter().map(|entry| AuditEntry::clone(entry)).collect()
     }
@@ -197,7 +211,13 @@ mod tests {
             (good[1..].to_vec(), Some("it begins at entry 2, and another node at 1")),
             (vec![], Some("one node has no entry at all")),
         ] {
-            let found = verdicts(&[(1, Ok(good.clone())), (2, Ok(good.clone())), (3, Ok(third))]);
+            let found = verdicts(&[(1, &good), (2, &good), (3, &third)].map(|(node, entries)| {
+                let mut chain = Chain::default();
+                for entry in entries {
+                    chain.add(entry);
+                }
+                (node, Ok(chain))
+            }));
             assert_eq!(found.iter().map(|v| v.problem.as_deref()).collect::<Vec<_>>(), [None, None, problem]);
         }
     }

@@ -26,6 +26,41 @@ pub(crate) struct OutlookReport {
     pub(crate) would_block: Option<String>,
     /// For how much longer an automatic failover would pause, because the last ones followed each other closely.
     pub(crate) failover_pause_ms: Option<u64>,
+    /// `null` while clients can write.
+    pub(crate) outage: Option<PresentOutageReport>,
+    /// What holds back a drill that is due, with the remedy.
+    pub(crate) drill_waits_because: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct PresentOutageReport {
+    /// Its begin.
+    pub(crate) since: Stamp,
+    /// For how long it has lasted.
+    pub(crate) for_ms: u64,
+    /// `all`, or `gates` if clients that connect directly can write.
+    pub(crate) clients: &'static str,
+    /// Why they cannot write now.
+    pub(crate) reason: String,
+    /// What an operator can do. `null` while the leader acts.
+    pub(crate) remedy: Option<String>,
+    /// Whether it has lasted longer than `rto`.
+    pub(crate) rto_missed: bool,
+}
+
+/// Which clients an outage affects.
+pub(super) fn clients_word(gates_only: bool) -> &'static str {
+    if gates_only { "gates" } else { "all" }
+}
+
+impl PresentOutageReport {
+    /// `told` is the reason that the group has shown already.
+    pub(crate) fn words(&self, told: Option<&str>) -> String {
+        let way = if self.clients == "gates" { " through gates" } else { "" };
+        let late = if self.rto_missed { ", longer than rto" } else { "" };
+        let why = if told == Some(&self.reason) { String::new() } else { format!(": {}", self.reason) };
+        format!("outage: no writes{way} for {}{late}{why}", millis(self.for_ms as f64))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -98,7 +133,9 @@ impl OutlookReport {
             format!("after repeated failovers, the next automatic one pauses for up to {}", millis(ms as f64))
         });
         let problems = self.would_block.iter().chain(&self.problems).chain(&pause);
-        problems.map(|problem| wrapped(problem, 60)).chain(drill).collect()
+        let waits =
+            self.drill_waits_because.iter().map(|why| wrapped(&format!("the drill waits: {why}"), 60));
+        problems.map(|problem| wrapped(problem, 60)).chain(drill).chain(waits).collect()
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {
@@ -123,6 +160,7 @@ impl OutlookReport {
             problems,
             would_block,
             drill_overdue: self.drill_overdue,
+            outage: self.outage.take().map(|outage| PresentOutageReport { for_ms: 0, ..outage }),
             ..OutlookReport::default()
         };
     }
@@ -154,6 +192,15 @@ impl From<v1::Outlook> for OutlookReport {
             drill_overdue: outlook.drill_overdue,
             would_block: outlook.would_block,
             failover_pause_ms: outlook.failover_pause_ms,
+            outage: outlook.outage.map(|outage| PresentOutageReport {
+                since: Stamp(outage.since_us),
+                for_ms: outage.for_ms,
+                clients: clients_word(outage.gates_only),
+                reason: outage.reason,
+                remedy: outage.remedy,
+                rto_missed: outage.rto_missed,
+            }),
+            drill_waits_because: outlook.drill_waits_because,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A drill, an evacuation or a return.
 
+use super::canary::CanaryReport;
 use super::transition::{CheckReport, LostReport};
 use super::{Stamp, ms, printable, word};
 use crate::screen::Screen;
@@ -25,8 +26,10 @@ pub(crate) struct RunReport {
     pub(crate) started_at: Stamp,
     /// `null` while it runs.
     pub(crate) ended_at: Option<Stamp>,
-    /// Whether every step is done. A drill must also keep `rto`.
+    /// Whether it had steps, and every one is done. A drill must also keep `rto`.
     pub(crate) passed: bool,
+    /// `planned`, `under_way`, `passed`, `failed` or `nothing_to_move`.
+    pub(crate) outcome: &'static str,
     /// What was checked before. If one fails, nothing moves.
     pub(crate) checks: Vec<CheckReport>,
     /// In the order in which they start.
@@ -61,6 +64,8 @@ pub(crate) struct StepReport {
     pub(crate) epoch: Option<u64>,
     /// Its risk at first. Later what was checked, or why it failed.
     pub(crate) note: String,
+    /// What the canary saw, in a drill of a group that has one.
+    pub(crate) canary: Option<CanaryReport>,
 }
 
 impl From<v1::Run> for RunReport {
@@ -77,13 +82,22 @@ impl From<v1::Run> for RunReport {
             rto_ms: step.rto_ms,
             epoch: step.epoch,
             note: step.note,
+            canary: step.canary.map(Into::into),
         };
         let (request, steps) =
             (run.request.unwrap_or_default(), run.steps.into_iter().map(step).collect::<Vec<_>>());
         let losses = || steps.iter().filter_map(|step| step.lost);
         let bytes = losses().filter(|lost| lost.records.is_none()).map(|lost| lost.bytes).sum();
         let records = losses().filter_map(|lost| lost.records).reduce(|a, b| a + b);
+        let outcome = match (run.ended_at_us, run.passed) {
+            (None, _) if run.id == 0 => "planned",
+            (None, _) => "under_way",
+            (Some(_), true) if steps.is_empty() => "nothing_to_move",
+            (Some(_), true) => "passed",
+            (Some(_), false) => "failed",
+        };
         RunReport {
+            outcome,
             id: run.id,
             kind: word(Some(request.kind().as_str_name()), "RUN_KIND_"),
             subject: request.subject,
@@ -91,7 +105,7 @@ impl From<v1::Run> for RunReport {
             reason: request.reason,
             started_at: Stamp(run.started_at_us),
             ended_at: run.ended_at_us.map(Stamp),
-            passed: run.passed,
+            passed: outcome == "passed",
             checks: run
                 .checks
                 .into_iter()
@@ -124,6 +138,9 @@ impl RunReport {
 
     /// Redis counts bytes and Kafka records, so a sum may have both.
     pub(crate) fn result(&self) -> String {
+        if self.steps.is_empty() {
+            return "no group had to move".to_owned();
+        }
         let of_redis = LostReport { records: None, ..self.lost };
         let of_kafka = self
             .lost
@@ -134,14 +151,23 @@ impl RunReport {
         let took = self.ended_at.map_or(0.0, |ended| ms(ended.0.saturating_sub(self.started_at.0)));
         let (all, longest) = (plural(self.steps.len() as u64, "step"), millis(self.outage_ms));
         format!(
-            "{done} of {all} done in {}; at most {longest} without writes, {}{}",
+            "{done} of {all} done in {}; at most {longest} without writes, {}{}{}",
             millis(took),
             of_redis.words(),
-            of_kafka.unwrap_or_default()
+            of_kafka.unwrap_or_default(),
+            CanaryReport::sum(self.steps.iter().filter_map(|step| step.canary.as_ref()))
+                .map(|canary| format!("; {}", canary.words()))
+                .unwrap_or_default()
         )
     }
 
-    /// Why it has not passed.
+    /// Its outcome in words, with the reason of a failure.
+    pub(crate) fn verdict(&self) -> String {
+        let outcome = self.outcome.replace('_', " ");
+        self.failure().map(|why| format!("{outcome}: {why}")).unwrap_or(outcome)
+    }
+
+    /// Why it has failed.
     pub(crate) fn failure(&self) -> Option<String> {
         let check = self.checks.iter().find(|check| !check.passed).map(|check| check.detail.clone());
         let step = || {
@@ -159,8 +185,13 @@ impl RunReport {
                 .find(is_late)
                 .map(|step| format!("{} was without writes for longer than its rto", step.group))
         };
-        (!self.passed).then(|| {
-            check.or_else(step).or_else(late).unwrap_or_else(|| "it has not come to its end".to_owned())
+        let canary = || self.steps.iter().find_map(|step| step.canary.as_ref()?.problem.clone());
+        (self.outcome == "failed").then(|| {
+            check
+                .or_else(step)
+                .or_else(canary)
+                .or_else(late)
+                .unwrap_or_else(|| "it has not come to its end".to_owned())
         })
     }
 }
@@ -173,13 +204,14 @@ impl StepReport {
             .map(|(ms, lost)| format!("{} without writes, {}; ", millis(ms), lost.words()));
         let back = if self.undoes { " (back)" } else { "" };
         format!(
-            "{:<7} {}: {} -> {}{back}: {}{}",
+            "{:<7} {}: {} -> {}{back}: {}{}{}",
             self.state,
             self.group,
             self.from,
             self.to,
             cost.unwrap_or_default(),
-            self.note
+            self.note,
+            self.canary.as_ref().map(|canary| format!("\n{:8}{}", "", canary.words())).unwrap_or_default()
         )
     }
 }

@@ -176,8 +176,10 @@ impl GroupStatusReport {
                 member.member, member.health
             )
         });
-        [words]
-            .into_iter()
+        let outage = self.outlook.iter().flat_map(|outlook| &outlook.outage);
+        outage
+            .map(|outage| wrapped(&outage.words(self.group.reason.as_deref()), REASON_WIDTH))
+            .chain([words])
             .chain(lost)
             .chain(self.away.iter().map(|away| wrapped(&away.words(&self.group.group), REASON_WIDTH)))
             .chain(self.mirror_words())

@@ -107,12 +107,28 @@ pub(crate) struct TransitionReport {
     pub(crate) lag_ms: Option<u64>,
     /// From then until the old primary must have refused writes. The lost writes are of these two times.
     pub(crate) window_ms: Option<u64>,
+    /// Whether it is proven that `lost` has no write that a gate acknowledged.
+    pub(crate) gates_lost_nothing: bool,
 }
 
 impl TransitionReport {
     /// Whether a new primary accepts writes.
     pub(crate) fn serves(&self) -> bool {
         self.opened_at.is_some() && self.outcome != "rolled_back"
+    }
+
+    /// The loss, and what is proven beyond that for clients of gates.
+    pub(crate) fn loss_words(&self) -> String {
+        self.losses().join(", ")
+    }
+
+    fn losses(&self) -> Vec<String> {
+        match self.lost.words() {
+            lost if self.gates_lost_nothing && !self.lost.exact && self.serves() => {
+                vec!["0 lost through gates".to_owned(), format!("{lost} otherwise")]
+            }
+            lost => vec![lost],
+        }
     }
 
     /// `3m ago  death  61 ms  0 lost`, for a table of groups.
@@ -122,7 +138,9 @@ impl TransitionReport {
             ("rolled_back", _) => format!("{when}  {}  rolled back", self.cause),
             // The first primary of a group ended no outage and lost nothing.
             _ if self.cause == "initial" => format!("{when}  initial"),
-            (_, Some(outage)) => format!("{when}  {}  {}  {}", self.cause, millis(outage), self.lost.words()),
+            (_, Some(outage)) => {
+                format!("{when}  {}  {}  {}", self.cause, millis(outage), self.losses().join(",\n"))
+            }
             (_, None) => format!("{when}  {}  under way", self.cause),
         }
     }
@@ -130,7 +148,7 @@ impl TransitionReport {
     /// The sentence that ends the output of a command. `site` is the site of the new primary.
     pub(crate) fn conclusion(&self, site: Option<&str>) -> String {
         let place = site.map(|site| format!(" ({site})")).unwrap_or_default();
-        let loss = self.lost.words();
+        let loss = self.loss_words();
         match (self.outage_ms, self.planned) {
             (Some(outage), true) => format!(
                 "{} is served by {}{place}, epoch {}. Writes were refused for {}, {loss}.",
@@ -219,7 +237,7 @@ pub(crate) fn history_text(transitions: &[TransitionReport], now_us: u64, screen
             (transition.outcome.replace('_', " "), outcome_tone(&transition.outcome)),
             (millis(transition.detected_ms), Tone::Plain),
             (outage.map_or_else(|| "-".to_owned(), millis), Tone::Plain),
-            (transition.lost.words(), Tone::Plain),
+            (transition.losses().join(",\n"), Tone::Plain),
             (why(transition), Tone::Plain),
         ]);
     }
@@ -361,6 +379,7 @@ impl From<&Transition> for TransitionReport {
             lost: transition.lost.into(),
             lag_ms: transition.lost_time.map(|time| time.lag_ms),
             window_ms: transition.lost_time.map(|time| time.window_ms),
+            gates_lost_nothing: transition.lost_through_gates() == Loss::Exact(0),
         }
     }
 }
@@ -412,6 +431,7 @@ pub(crate) mod tests {
             lost: LostReport { bytes: Some(0), records: None, exact: true },
             lag_ms: None,
             window_ms: None,
+            gates_lost_nothing: true,
         }
     }
 
@@ -439,7 +459,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_json_has_the_documented_fields() {
-        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true},"lag_ms":null,"window_ms":null}"#]]
+        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true},"lag_ms":null,"window_ms":null,"gates_lost_nothing":true}"#]]
             .assert_eq(&serde_json::to_string(&report()).unwrap());
     }
 
@@ -486,7 +506,7 @@ pub(crate) mod tests {
         };
         expect![[r"
             features is served by east-a (east), epoch 42. Writes were refused for 2.9 ms, 0 lost.
-            features is served by east-a, epoch 42. There was no primary for 61 ms, up to 12 KiB lost."]]
+            features is served by east-a, epoch 42. There was no primary for 61 ms, 0 lost through gates, up to 12 KiB lost otherwise."]]
         .assert_eq(&[planned.conclusion(Some("east")), lossy.conclusion(None)].join("\n"));
     }
 

@@ -1,8 +1,9 @@
 //! Converts PEM files into the TLS settings for `rediss://` members and for Kafka brokers.
 
 use super::super::section::ValueError;
+use primacy_tls::explain::explain;
+use primacy_tls::{Unusable, chain_of_key, pem};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::sign::CertifiedKey;
@@ -16,9 +17,7 @@ type CertificateAndKey = (Chain, PrivateKeyDer<'static>);
 pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore, ValueError> {
     let mut roots = RootCertStore::empty();
     for certificate in chain(pem)? {
-        roots
-            .add(certificate)
-            .map_err(|e| ValueError::new(format!("a certificate in it is not usable: {e}"), NAME_ONE))?;
+        roots.add(certificate).map_err(|_| ValueError::new("a certificate in it is malformed", NAME_ONE))?;
     }
     Ok(roots)
 }
@@ -26,18 +25,11 @@ pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore, ValueError> {
 const NAME_ONE: &str = "name a PEM file with -----BEGIN CERTIFICATE-----";
 
 pub(crate) fn chain(pem: &[u8]) -> Result<Chain, ValueError> {
-    let read: Result<Chain, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let chain = read.map_err(|e| ValueError::new(format!("it is no valid PEM file: {e}"), NAME_ONE))?;
-    if chain.is_empty() {
-        return Err(ValueError::new("it holds no PEM certificate", NAME_ONE));
-    }
-    Ok(chain)
+    pem::certificates("cert_file", pem).map_err(of_file)
 }
 
 pub(crate) fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, ValueError> {
-    PrivateKeyDer::from_pem_slice(pem).map_err(|_| {
-        ValueError::new("it holds no PEM private key", "name a PEM file with -----BEGIN PRIVATE KEY-----")
-    })
+    pem::private_key(pem).map_err(of_file)
 }
 
 pub(crate) fn client(
@@ -48,7 +40,7 @@ pub(crate) fn client(
     let builder = builder.with_safe_default_protocol_versions().map_err(wrong)?;
     let builder = builder.with_root_certificates(roots);
     match shown {
-        Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(wrong),
+        Some((chain, key)) => builder.with_client_auth_cert(ordered(chain, &key)?, key).map_err(wrong),
         None => Ok(builder.with_no_client_auth()),
     }
 }
@@ -63,16 +55,28 @@ pub(crate) fn server(
     let builder = builder.with_safe_default_protocol_versions().map_err(wrong)?;
     let builder = if needs_certificate {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), provider());
-        let unusable = |e| ValueError::new(format!("the authority does not work: {e}"), NAME_ONE);
+        let unusable = |_| ValueError::new("it has no usable authority", NAME_ONE);
         builder.with_client_cert_verifier(verifier.build().map_err(unusable)?)
     } else {
         builder.with_no_client_auth()
     };
-    builder.with_single_cert(chain.clone(), key.clone_key()).map_err(wrong)
+    builder.with_single_cert(ordered(chain.clone(), key)?, key.clone_key()).map_err(wrong)
 }
 
 pub(crate) fn certified((chain, key): CertificateAndKey) -> Result<CertifiedKey, ValueError> {
-    CertifiedKey::from_der(chain, key, &provider()).map_err(wrong)
+    CertifiedKey::from_der(ordered(chain, &key)?, key, &provider()).map_err(wrong)
+}
+
+/// Callers report the error at the key, so it names the file that is at fault.
+fn ordered(chain: Chain, key: &PrivateKeyDer<'_>) -> Result<Chain, ValueError> {
+    chain_of_key(chain, key).map_err(|Unusable { key, reason, remedy }| {
+        let file = if key == "key_file" { "the key" } else { "the certificate's file" };
+        ValueError::new(format!("certificate and key do not work because of {file}: {reason}"), remedy)
+    })
+}
+
+fn of_file(Unusable { reason, remedy, .. }: Unusable) -> ValueError {
+    ValueError::new(reason, remedy)
 }
 
 fn provider() -> Arc<CryptoProvider> {
@@ -81,5 +85,8 @@ fn provider() -> Arc<CryptoProvider> {
 
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes the error by value")]
 fn wrong(error: rustls::Error) -> ValueError {
-    ValueError::new(format!("certificate and key do not work: {error}"), "give a pair that belongs together")
+    ValueError::new(
+        format!("certificate and key do not work: {}", explain(&error)),
+        "give a pair that belongs together",
+    )
 }

@@ -25,6 +25,9 @@ pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
     let mirror = read_mirror(&section, common.failover);
+    if let Some((name, mirror)) = common.name.as_ref().zip(mirror.as_ref()) {
+        crate::canary::check_topic(&section, name, common.policy.canary, mirror);
+    }
     let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
     let members = read_members(&section, &MemberKeys { example: "east", addresses: bootstrap, probe }, None);
     section.finish();

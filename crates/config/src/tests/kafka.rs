@@ -187,7 +187,7 @@ fn kafka_credentials_are_read_from_files_that_must_exist() {
         ),
         (
             "ca_file = \"key.pem\"",
-            "kafka.events.ca_file: it holds no PEM certificate; name a PEM file with -----BEGIN CERTIFICATE-----",
+            "kafka.events.ca_file: it holds no PEM certificate, but a private key; name a PEM file with -----BEGIN CERTIFICATE-----",
         ),
     ];
     for (lines, expected) in wrong {

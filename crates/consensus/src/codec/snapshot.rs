@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// The version of the encoding of a snapshot's content.
 const FORMAT: u32 = 1;
+/// The same for a cluster that was founded anew. A version before 0.4.0 must refuse it: it would admit the former nodes.
+const FORMAT_REFOUNDED: u32 = 2;
 
 pub(crate) fn meta_to(meta: &SnapshotMeta) -> v1::RaftSnapshotMeta {
     let membership = &meta.last_membership;
@@ -38,7 +40,7 @@ pub(crate) fn snapshot_to(state: &State, registry: &BTreeMap<NodeId, u64>) -> By
     let registrations =
         registry.iter().map(|(node, store_id)| v1::RaftRegistration { node: node.0, store_id: *store_id });
     v1::RaftSnapshot {
-        format: FORMAT,
+        format: if state.refounding.is_some() { FORMAT_REFOUNDED } else { FORMAT },
         state: primacy_wire::encode_state(state),
         registrations: registrations.collect(),
     }
@@ -48,8 +50,8 @@ pub(crate) fn snapshot_to(state: &State, registry: &BTreeMap<NodeId, u64>) -> By
 
 pub(crate) fn snapshot_from(bytes: Bytes) -> Result<(State, BTreeMap<NodeId, u64>), WireError> {
     let sent = v1::RaftSnapshot::decode(bytes).map_err(|e| WireError::new("snapshot", e.to_string()))?;
-    if sent.format != FORMAT {
-        let reason = format!("is {}, this version knows {FORMAT}", sent.format);
+    if !(FORMAT..=FORMAT_REFOUNDED).contains(&sent.format) {
+        let reason = format!("is {}, this version knows up to {FORMAT_REFOUNDED}", sent.format);
         return Err(WireError::new("snapshot.format", reason));
     }
     let state = primacy_wire::decode_state(&sent.state).map_err(|e| e.within("snapshot.state"))?;
@@ -125,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_later_format_is_refused() {
-        let later = v1::RaftSnapshot { format: 2, ..v1::RaftSnapshot::default() }.encode_to_vec();
+        let later = v1::RaftSnapshot { format: 3, ..v1::RaftSnapshot::default() }.encode_to_vec();
         assert_eq!(snapshot_from(later.into()).unwrap_err().field, "snapshot.format");
         assert_eq!(snapshot_from(vec![0xff].into()).unwrap_err().field, "snapshot");
     }

@@ -191,6 +191,7 @@ impl Core {
                 Err(status) => return Err(not_running(node, store.is_some(), status.message())),
             }
         };
+        self.check_founding_of(node.id, &answer)?;
         if let Some(site) = answer.site.filter(|site| site != node.site.as_str()) {
             let message = format!(
                 "node {} is at site {site} by its own node.toml, not at {}: add it with --site {site}, or correct \

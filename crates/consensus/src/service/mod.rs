@@ -56,7 +56,8 @@ impl Service {
                 config.cluster, header.cluster
             )));
         }
-        if NodeId(header.to_node).succeeds(config.node) {
+        let is_former = header.refounding_index < self.core.refounding_index();
+        if NodeId(header.to_node).succeeds(config.node) && !is_former {
             self.core.halt(HaltReason::KnownElsewhere { node: config.node });
         }
         if header.to_node != config.node.0 {
@@ -72,10 +73,11 @@ impl Service {
     /// this node's data directory.
     fn admit(&self, header: Option<&v1::RaftHeader>) -> Result<(), Status> {
         let from = self.check_header(header)?;
+        let header = header.cloned().unwrap_or_default();
+        self.core.check_founding(&header)?;
         if let Some(why) = self.core.halt_reason() {
             return Err(stopped(why));
         }
-        let header = header.cloned().unwrap_or_default();
         if self.core.replica().store_of(from).is_some_and(|known| known != header.from_store_id) {
             return Err(Status::failed_precondition(HaltReason::KnownElsewhere { node: from }.to_string()));
         }
@@ -182,6 +184,7 @@ impl Link for Service {
                 leader_gone_term: core.leader_gone().await.unwrap_or(0),
                 last_log_index: core.last_log_index(),
                 site: Some(core.config().site.to_string()),
+                refounding_index: Some(core.refounding_index()),
             })
         }
         .boxed()

@@ -105,6 +105,7 @@ async fn nodes_of_another_cluster_are_refused() {
         to_node: 1,
         from_store_id: 5,
         to_store_id: 0,
+        refounding_index: 0,
     };
     let service = ours[0].consensus.service();
     let append = primacy_wire::v1::AppendRequest { header: Some(header.clone()), ..Default::default() };

@@ -6,6 +6,7 @@ mod leadership;
 mod membership;
 mod mesh;
 mod partitions;
+mod refound;
 mod restart;
 mod succession;
 mod support;

@@ -239,6 +239,7 @@ pub(crate) async fn registered(node: &Node, asked: u64, id: u64) {
         to_node: asked,
         from_store_id: 99,
         to_store_id: 0,
+        refounding_index: 0,
     };
     eventually("registration", async || {
         let request = v1::IdentifyRequest { header: Some(header.clone()) };

@@ -11,6 +11,7 @@ fn header() -> Option<v1::RaftHeader> {
         to_node: 1,
         from_store_id: 7,
         to_store_id: 0,
+        refounding_index: 0,
     })
 }
 

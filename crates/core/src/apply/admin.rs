@@ -17,6 +17,8 @@ pub struct AdminState {
     pub approvals: BTreeMap<String, Approval>,
     /// The record of recoveries.
     pub journal: Journal,
+    /// None until every node knows the archive. Until then the trail and the journal drop their oldest items.
+    pub archive: Option<crate::ArchiveState>,
 }
 
 impl AdminState {
@@ -56,9 +58,12 @@ pub(super) fn apply(state: &mut State, index: u64, command: &AdminCommand) -> Re
                 ));
             }
             let events = effect.as_ref().map_or(Ok(vec![]), |effect| state.apply(index, effect))?;
-            let AdminState { audit, settings, approvals, .. } = &mut state.admin;
+            let AdminState { audit, settings, approvals, archive, .. } = &mut state.admin;
             approvals.retain(|id, _| Some(id) != ends.as_ref());
-            audit.append(act.clone(), settings.retention);
+            match archive {
+                Some(_) => audit.push(act.clone()),
+                None => audit.append(act.clone(), settings.retention),
+            }
             return Ok(events);
         }
         AdminCommand::ChangeSettings(next) => {
@@ -69,7 +74,11 @@ pub(super) fn apply(state: &mut State, index: u64, command: &AdminCommand) -> Re
             if !admin.journal.apply(change) {
                 return Err(refused("journal_changed", "another leader has written meanwhile; try again"));
             }
+            if admin.archive.is_none() && !change.records.is_empty() {
+                admin.journal.drop_excess();
+            }
         }
+        AdminCommand::Archive(command) => super::archive::apply(admin, command)?,
         AdminCommand::AwaitApproval { approval, at } => {
             let own = admin
                 .approvals
@@ -88,6 +97,6 @@ pub(super) fn apply(state: &mut State, index: u64, command: &AdminCommand) -> Re
     Ok(vec![])
 }
 
-fn refused(code: &'static str, message: &str) -> Rejected {
+pub(super) fn refused(code: &'static str, message: &str) -> Rejected {
     Rejected::Admin { code, message: message.to_owned() }
 }

@@ -5,14 +5,17 @@
 //! against an older state.
 
 mod admin;
+mod archive;
 mod configure;
 mod fence;
 mod invariants;
+mod refound;
 mod rejected;
 mod transition;
 
 pub use admin::AdminState;
 pub use configure::check as check_groups;
+pub use refound::{FormerNode, NamingError, RefoundRequest, Refounding};
 pub use rejected::Rejected;
 
 use crate::{
@@ -62,6 +65,8 @@ pub struct State {
     pub compacted: Revision,
     /// Who may do what, and who did what.
     pub admin: AdminState,
+    /// Set once the cluster was founded anew.
+    pub refounding: Option<Refounding>,
 }
 
 impl State {

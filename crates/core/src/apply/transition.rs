@@ -164,6 +164,16 @@ fn supersede(group: &mut Group, mut previous: Transition, at: WallTime) -> Vec<E
     vec![passed, finish(group, previous, TransitionOutcome::RolledBack, Some(failure))]
 }
 
+/// Moves the running transition into the history. It counts as settled only if its primary has accepted writes.
+pub(super) fn abandon(group: &mut Group, why: &str, at: WallTime) {
+    let Some(mut transition) = group.transition.take() else { return };
+    record(&mut transition, why.to_owned(), at);
+    transition.failure = transition.phase.refuses_writes().then(|| why.to_owned());
+    let is_open = transition.failure.is_none();
+    let outcome = if is_open { TransitionOutcome::Settled } else { TransitionOutcome::RolledBack };
+    finish(group, transition, outcome, None);
+}
+
 pub(super) fn confirm_fence(
     state: &mut State,
     revision: Revision,
@@ -468,7 +478,10 @@ fn finish(
         // Until a primary has accepted writes, keep the group's first transition and the one of the present
         // primary.
         let present = group.primary.as_ref().map(|p| p.epoch);
-        let needed = |i: usize| i == 0 || Some(group.history[i].epoch) == present;
+        let served = group.history.iter().rposition(|t| t.phase == Phase::Settle);
+        let begins = |i: &usize| group.history[*i].from.is_none();
+        let first = (served.map_or(0, |i| i + 1)..group.history.len()).find(begins);
+        let needed = |i: usize| Some(i) == first || Some(group.history[i].epoch) == present;
         let oldest =
             if group.was_never_open() { (0..group.history.len()).find(|i| !needed(*i)) } else { None };
         group.history.remove(oldest.unwrap_or(0));

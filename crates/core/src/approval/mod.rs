@@ -3,7 +3,10 @@
 //! A group with `approvals = 2` is protected. Whatever could lose its data or remove that protection needs an
 //! approval, or the reason of an emergency.
 
+mod effect;
 mod weakening;
+
+pub use effect::Effect;
 
 use crate::check::{Refusal, Request};
 use crate::{Approval, GroupName, GroupSpec, Identity, RunRequest, Settings, State};
@@ -32,10 +35,33 @@ pub fn needed_for_groups(state: &State, groups: &[GroupSpec], prune: bool) -> Ve
 }
 
 /// Whether a change of the settings needs an approval. An admin could otherwise create the second person, or remove
-/// the audit trail. Root on a node needs none, so that an operator can always get in.
-pub fn is_needed_for_settings(state: &State, by: Option<&Identity>) -> bool {
+/// the audit trail.
+pub fn is_needed_for_settings(state: &State) -> bool {
     state.groups.values().any(|group| group.spec.policy.needs_approval)
-        && !matches!(by, Some(Identity::Node(_)))
+}
+
+/// The reason of the emergency if a node's key changes such settings. It never waits, so that an operator can always
+/// get in.
+pub fn emergency_of_node(by: Option<&Identity>) -> Option<String> {
+    let Identity::Node(node) = by? else { return None };
+    Some(format!("the key of node {node} has changed the settings"))
+}
+
+/// The person who requests an approval. The user of a node's key is unknown, and could be the second person too.
+///
+/// # Errors
+/// `by` is a node, or a token that was created with a node's key.
+pub fn first_person(settings: &Settings, by: &Identity) -> Result<String, Refusal> {
+    let person = settings.person(by);
+    let Ok(Identity::Node(node)) = person.parse() else { return Ok(person) };
+    let key = format!("the key of node {node}");
+    let who = if matches!(by, Identity::Node(_)) { key } else { format!("{by}, which {key} has created,") };
+    Err(Refusal {
+        code: "approval_required",
+        message: format!(
+            "it needs two persons, and {who} is none; request it with your client certificate, or add --emergency REASON"
+        ),
+    })
 }
 
 /// Whether a run of these groups is an emergency. An ungraceful evacuation cannot wait for a second person.
@@ -63,13 +89,13 @@ pub fn is_emergency_run(
 /// is no person.
 ///
 /// # Errors
-/// `by` is the author of the request, or no client certificate.
+/// `by` is the author of the request or no client certificate, or the author is no person.
 pub fn second_person(
     settings: &Settings,
     approval: &Approval,
     by: Option<&Identity>,
 ) -> Result<Identity, Refusal> {
-    let author = settings.person(&approval.requested_by);
+    let author = first_person(settings, &approval.requested_by)?;
     let second = by.filter(|identity| matches!(identity, Identity::Client(name) if *name != author));
     second.cloned().ok_or_else(|| Refusal {
         code: "second_person",

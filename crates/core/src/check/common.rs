@@ -14,6 +14,7 @@ pub(super) fn target<'a>(
     primary: &Primary,
     request: &'a Request,
     candidates: &[Candidate<'a>],
+    view: &View,
 ) -> Option<&'a MemberName> {
     if let Some(to) = &request.to {
         return Some(to);
@@ -22,7 +23,9 @@ pub(super) fn target<'a>(
     let is_primary = |m: &&MemberSpec| m.name == primary.member;
     let members = group.spec.members.iter();
     let wanted = members.filter(|m| able(m) || (request.cause == Cause::Failback && is_primary(m)));
-    wanted.min_by_key(|m| Reverse(m.priority)).map(|m| &m.name)
+    // An operator who asks for a failback wants the home, wherever it is.
+    let is_avoided = |m: &MemberSpec| request.cause != Cause::Failback && view.is_evacuated(&m.site);
+    wanted.min_by_key(|m| (is_avoided(m), Reverse(m.priority))).map(|m| &m.name)
 }
 
 /// Whether `to` is not already the primary. For a failback it also reports each preferred member that cannot

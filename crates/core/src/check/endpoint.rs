@@ -27,7 +27,7 @@ pub(super) fn switchover_to<'a>(
     nodes_report(list, c.view, c.now);
     gates_hear(list, c);
     let candidates = detect::candidates(c.group, c.view, c.now);
-    let to = target(c.group, primary, request, &candidates);
+    let to = target(c.group, primary, request, &candidates, c.view);
     let chosen = candidate(list, c, request, Some(primary), to)?;
     reachable(list, "candidate_reachable", c.group, &chosen.name, c.view, c.now);
     Some(chosen)
@@ -59,7 +59,7 @@ pub(super) fn failover_to<'a>(
     }
     let candidates = detect::candidates(c.group, c.view, c.now);
     let to = match (&request.to, primary) {
-        (None, Some(primary)) => target(c.group, primary, request, &candidates),
+        (None, Some(primary)) => target(c.group, primary, request, &candidates, c.view),
         (to, _) => to.as_ref(),
     };
     candidate(list, c, request, primary, to)

@@ -49,6 +49,7 @@ pub(super) fn one(step: Option<(&'static str, Command)>) -> Vec<Step> {
 }
 
 /// The member with the highest priority that answers. Members of higher priority must be known not to answer.
+/// No rule replaces the member that an operator has named.
 fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
     const RULE: &str = "first_primary";
     if !detect::nothing_leads(c.group, c.view, c.now) {
@@ -56,6 +57,8 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
     }
     let mut preferred: Vec<&MemberSpec> = c.group.spec.members.iter().filter(|m| m.priority > 0).collect();
     preferred.sort_by_key(|m| Reverse(m.priority));
+    let named = c.group.named_primary();
+    preferred.retain(|m| named.is_none_or(|named| *named == m.name));
     for m in &preferred {
         if detect::endpoint(c.group, m, c.view, c.now).is_ok() {
             let origin = Origin::by_rule(Cause::Initial);
@@ -74,7 +77,10 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
             Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {}
         }
     }
-    let names: Vec<&str> = preferred.iter().map(|m| m.name.as_str()).collect();
+    let names: Vec<&str> = match named {
+        Some(named) => vec![named.as_str()],
+        None => preferred.iter().map(|m| m.name.as_str()).collect(),
+    };
     let reason = BlockReason::NoFirstPrimary { detail: format!("{} cannot be reached", names.join(", ")) };
     Some((RULE, block(c, reason)?))
 }

@@ -105,8 +105,8 @@ fn obstacle(facts: &Facts<'_>, group: &Group, home: &MemberSpec) -> Option<Strin
         Some(format!("transition {} is under way", t.epoch))
     } else if let Some(run) = &progress.run {
         Some(format!("{} {} is under way", run.request.kind.word(), run.id))
-    } else if progress.evacuated.iter().any(|evacuated| evacuated.site == site.as_str()) {
-        Some(format!("{site} is evacuated; end that with `primacy return {site}`"))
+    } else if crate::run::evacuated::sites(facts.state).contains(site.as_str()) {
+        Some(crate::run::evacuated_words(site.as_str()))
     } else {
         facts.view.leaving.first().map(|node| format!("n{node} is about to stop"))
     }

@@ -1,8 +1,9 @@
-//! What the record proves: A = MTBF / (MTBF + MTTR), and each recovery beside its objectives.
+//! What the record proves: A = MTBF / (MTBF + MTTR), and each outage beside its objective.
 
 use super::outage;
-use crate::{Cause, Period, PeriodKind, Policy, Transition, WallTime};
+use crate::{Cause, Epoch, Period, PeriodKind, Transition, WallTime};
 use std::ops::Range;
+use std::time::Duration;
 
 /// How a group has spent a stretch of time, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,8 +34,7 @@ impl Availability {
                 .filter(move |t| t.cause != Cause::Initial && outage::is_planned(t) == planned);
             changes.map(|t| outage::of_transition(t)).map(|span| span.start.0..span.end.0)
         };
-        let managed =
-            Spans::of(of_kind(PeriodKind::Managed)).within(&Spans::of(Some(window.start.0..window.end.0)));
+        let managed = managed(window, periods);
         let down = Spans::of(changes(false).chain(of_kind(PeriodKind::Outage))).within(&managed);
         let not_serving = down.and(&Spans::of(changes(true))).within(&managed);
         let not_up = not_serving.and(&Spans::of(of_kind(PeriodKind::Unwatched))).within(&managed);
@@ -72,38 +72,91 @@ fn quotient(part: u64, whole: u64) -> Option<f64> {
     (whole > 0).then(|| part as f64 / whole as f64)
 }
 
-/// A change of primary beside the objectives of its time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incident {
-    /// From the fault, or from the begin of a planned outage, until writes were accepted.
-    pub recovery_us: u64,
-    /// None without an objective.
-    pub rto_met: Option<bool>,
-    /// None without an objective, or if only a bound above it is known.
-    pub rpo_met: Option<bool>,
+/// An unplanned time without writes. Failovers and periods that touch are one outage, as they are for a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// From its begin, which may be before the window, to its end or that of the window.
+    pub span: Range<WallTime>,
+    /// Whether it has not ended.
+    pub lasts: bool,
+    /// Whether clients that connect directly could write all the time.
+    pub gates_only: bool,
+    /// What was found, the oldest first.
+    pub reasons: Vec<String>,
+    /// Its transitions.
+    pub epochs: Vec<Epoch>,
+    /// The strictest objective of its time.
+    pub rto_ms: Option<u64>,
 }
 
-impl Incident {
-    /// None for the first primary of a group, and for a change that ended before `since`. `at_risk_ms` is the delay of
-    /// the link before the change.
-    pub fn of(
-        t: &Transition,
-        objectives: &Policy,
-        at_risk_ms: Option<u64>,
-        since: WallTime,
-    ) -> Option<Incident> {
-        let span =
-            Some(outage::of_transition(t)).filter(|span| t.cause != Cause::Initial && span.end >= since)?;
-        let recovery_us = span.end.0.saturating_sub(span.start.0);
-        // An idle link says nothing about the age of writes that were lost all the same.
-        let at_risk_ms = at_risk_ms.filter(|ms| *ms > 0);
-        let rpo_met = objectives.rpo.and_then(|rpo| rpo.allows(t.lost.bytes(), t.lost.records(), at_risk_ms));
-        Some(Incident {
-            recovery_us,
-            rto_met: objectives.rto_ms.map(|rto_ms| recovery_us <= rto_ms.saturating_mul(1_000)),
-            rpo_met: rpo_met.filter(|met| *met || t.lost.exact()),
-        })
+impl Outage {
+    /// The outages that [`Availability::of`] counts, the oldest first. Each transition comes with its `rto_ms`.
+    pub fn all(
+        window: &Range<WallTime>,
+        transitions: &[(&Transition, Option<u64>)],
+        periods: &[&Period],
+    ) -> Vec<Outage> {
+        let failovers =
+            transitions.iter().filter(|(t, _)| t.cause != Cause::Initial && !outage::is_planned(t));
+        let failovers = failovers.map(|(t, rto_ms)| Outage {
+            span: outage::of_transition(t),
+            lasts: false,
+            gates_only: false,
+            reasons: vec![outage::words(t)],
+            epochs: vec![t.epoch],
+            rto_ms: *rto_ms,
+        });
+        let others = periods.iter().filter(|period| period.kind == PeriodKind::Outage).map(|period| Outage {
+            span: period.from..period.to.unwrap_or(window.end),
+            lasts: period.to.is_none(),
+            gates_only: period.gates_only,
+            reasons: vec![period.detail.clone()],
+            epochs: vec![],
+            rto_ms: period.rto_ms,
+        });
+        let mut all: Vec<Outage> = others.chain(failovers).filter(|one| !one.span.is_empty()).collect();
+        all.sort_by_key(|one| one.span.start);
+        all.dedup_by(|next, last| {
+            let touches = next.span.start <= last.span.end;
+            if touches {
+                last.join(next);
+            }
+            touches
+        });
+        let managed = managed(window, periods);
+        all.retain(|one| {
+            managed.0.iter().any(|span| span.start < one.span.end.0 && one.span.start.0 < span.end)
+        });
+        all
     }
+
+    /// Its length so far.
+    pub fn lasted(&self) -> Duration {
+        self.span.end.since(self.span.start)
+    }
+
+    /// None without an objective, or while it lasts and is still within it.
+    pub fn rto_met(&self) -> Option<bool> {
+        let is_met = !outage::misses(self.rto_ms, self.lasted());
+        self.rto_ms.map(|_| is_met).filter(|_| !(is_met && self.lasts))
+    }
+
+    fn join(&mut self, next: &mut Outage) {
+        self.span.end = self.span.end.max(next.span.end);
+        self.lasts |= next.lasts;
+        self.gates_only &= next.gates_only;
+        self.rto_ms = self.rto_ms.into_iter().chain(next.rto_ms).min();
+        self.epochs.append(&mut next.epochs);
+        next.reasons.retain(|reason| !self.reasons.contains(reason));
+        self.reasons.append(&mut next.reasons);
+    }
+}
+
+/// The part of the window in which the group existed.
+fn managed(window: &Range<WallTime>, periods: &[&Period]) -> Spans {
+    let managed = periods.iter().filter(|period| period.kind == PeriodKind::Managed);
+    Spans::of(managed.map(|period| period.from.0..period.to.unwrap_or(window.end).0))
+        .within(&Spans::of(Some(window.start.0..window.end.0)))
 }
 
 /// Microseconds, in order and apart from each other.

@@ -10,6 +10,8 @@ pub struct Contact {
     before: WallTime,
     pub(super) since: WallTime,
     last: Option<(Moment, WallTime)>,
+    /// Whether the clock made the gap between them, by a step forward.
+    is_clock_step: bool,
 }
 
 impl Contact {
@@ -21,7 +23,23 @@ impl Contact {
         let last = self.last.replace((at, wall));
         if last.is_none_or(|(last, last_wall)| at.since(last).max(wall.since(last_wall)) > Self::GAP_MAX) {
             (self.before, self.since) = (last.map(|(_, wall)| wall).unwrap_or_default(), wall);
+            self.is_clock_step = last.is_some_and(|(last, _)| at.since(last) <= Self::GAP_MAX);
         }
+    }
+
+    /// Notes a contact with another node that leads. `has_recorded` says whether that leader has recorded the time without a
+    /// leader. Then a gap of this node was only its own. A leader of version 0.3 does not say so, and does it in its first round.
+    pub fn note_other_leader(&mut self, at: Moment, wall: WallTime, has_recorded: bool) {
+        self.note(at, wall);
+        if has_recorded || wall.since(self.since) > Self::GAP_MAX {
+            self.before = self.since;
+        }
+    }
+
+    /// From when in the gap the cluster had no leader. A leader moves `recorded` on within `mark_every`.
+    pub(super) fn leaderless_since(self, recorded: WallTime, mark_every: Duration) -> Option<WallTime> {
+        let since = if self.before >= recorded { self.before } else { recorded.after(mark_every) };
+        (!self.is_clock_step).then_some(since)
     }
 
     /// The time after `recorded` in which no leader is known to have watched.
@@ -50,5 +68,22 @@ mod tests {
         assert_eq!(gap(&[(0, 100), (1, 900)], 100), Some((100, 900)), "the clock steps forward");
         assert_eq!(gap(&[(0, 100), (1, 40)], 100), None, "the clock steps back");
         assert_eq!(gap(&[(0, 500)], 0), None, "the record begins");
+    }
+
+    #[test]
+    fn a_node_that_was_away_while_another_one_led_has_no_gap() {
+        let gap = |looks: &[(u64, bool)]| {
+            let mut contact = Contact::default();
+            for (s, has_recorded) in looks {
+                contact.note_other_leader(Moment(s * 1_000_000), WallTime(s * 1_000_000), *has_recorded);
+            }
+            contact.gap(WallTime(1))
+        };
+        assert_eq!(gap(&[(20, true)]), None);
+        assert!(
+            gap(&[(20, false), (21, false)]).is_some(),
+            "that leader may end before it has recorded the gap"
+        );
+        assert_eq!(gap(&[(20, false), (22, false), (23, false)]), None);
     }
 }

@@ -5,14 +5,19 @@
 
 mod availability;
 mod contact;
+mod gates;
+mod incident;
 mod outage;
 mod outlook;
+mod periods;
 mod recorder;
 mod tiers;
 mod trend;
 
-pub use availability::{Availability, Incident};
+pub use availability::{Availability, Outage};
 pub use contact::Contact;
+pub use incident::{ClientLoss, Incident};
+pub use outage::{OutageCause, PresentOutage};
 pub use outlook::{AtRisk, ClusterTimes, LinkDelay, Outlook, SiteDelay, Trends};
 pub use recorder::Recorder;
 pub use tiers::{Tier, tiers};

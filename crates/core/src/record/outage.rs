@@ -1,10 +1,75 @@
-//! What counts as an outage: the time of an unplanned transition, and any other time in which the primary is down.
+//! What counts as an outage: the time of an unplanned transition, and any other time in which clients cannot write.
 
+use super::gates;
 use crate::detect::{self, Health};
-use crate::view::Facts;
-use crate::{BlockReason, Cause, Group, Hindrance, Transition, WallTime};
+use crate::view::{Facts, View};
+use crate::{BlockReason, Cause, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
+
+/// Why clients cannot write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutageCause {
+    /// In one line.
+    pub reason: String,
+    /// What an operator can do; none while the leader acts.
+    pub remedy: Option<String>,
+    /// Whether clients that connect directly can write.
+    pub gates_only: bool,
+}
+
+/// An outage that lasts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PresentOutage {
+    /// Its begin.
+    pub since: WallTime,
+    /// Its length so far.
+    pub lasted: Duration,
+    /// Its present cause.
+    pub cause: OutageCause,
+    /// Whether it has lasted longer than the objective.
+    pub rto_missed: bool,
+}
+
+impl PresentOutage {
+    /// The outage that the record has open, unless the leader has seen it end since.
+    pub fn of(facts: &Facts<'_>, group: &Group) -> Option<PresentOutage> {
+        let period = facts.state.admin.journal.progress.outage_of(&group.spec.name)?;
+        let cause = match writes(facts, group) {
+            Writes::Pass => return None,
+            Writes::Fail { cause, .. } => cause,
+            Writes::Unknown => {
+                OutageCause { reason: period.detail.clone(), remedy: None, gates_only: period.gates_only }
+            }
+        };
+        let lasted = facts.wall.since(period.from);
+        Some(PresentOutage { since: period.from, lasted, cause, rto_missed: misses(period.rto_ms, lasted) })
+    }
+}
+
+/// What a client that writes now would find.
+pub(super) enum Writes {
+    Pass,
+    Unknown,
+    Fail {
+        cause: OutageCause,
+        /// None if no report says when it began.
+        since: Option<WallTime>,
+        /// Whether one look is enough. Other causes also appear for a moment while all is well.
+        is_certain: bool,
+    },
+}
+
+impl Writes {
+    fn fail(reason: String, remedy: Option<String>, since: Option<WallTime>, is_certain: bool) -> Writes {
+        Writes::Fail { cause: OutageCause { reason, remedy, gates_only: false }, since, is_certain }
+    }
+}
+
+pub(super) fn misses(rto_ms: Option<u64>, lasted: Duration) -> bool {
+    rto_ms.is_some_and(|ms| lasted > Duration::from_millis(ms))
+}
 
 /// Whether the time without writes was chosen. A switchover away from a primary that refuses writes was not.
 pub(super) fn is_planned(t: &Transition) -> bool {
@@ -17,25 +82,103 @@ pub(super) fn of_transition(t: &Transition) -> Range<WallTime> {
     (if is_planned(t) { closed } else { closed.min(t.detected_at) })..t.opened_at.unwrap_or(t.phase_since)
 }
 
-/// The begin and the cause of the group's present outage. A transition begins none, because it has its own record.
-/// `is_open` says whether the record has an outage already.
-pub(super) fn present(facts: &Facts<'_>, group: &Group, is_open: bool) -> Option<(WallTime, String)> {
-    let primary = &group.primary.as_ref()?.member;
-    let verdict = detect::verdict(group, primary, facts.view, facts.now);
-    let since = facts.wall.before(verdict.since.map_or(Duration::ZERO, |since| facts.now.since(since)));
+pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
+    let Facts { view, now, wall, .. } = *facts;
+    let Some(primary) = group.primary.as_ref().map(|primary| &primary.member) else { return Writes::Pass };
+    let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
+    let since = verdict.since.map(|since| wall.before(now.since(since)));
     let serves = |reason: &BlockReason| {
         matches!(reason, BlockReason::PrimaryHindered { hindrance: Hindrance::RefusesNodes(_), .. })
     };
-    let unchanged = is_open.then(|| (facts.wall, String::new()));
-    match (&group.blocked, verdict.health) {
-        (Some(blocked), _) => {
-            (!serves(&blocked.reason)).then(|| (since.min(blocked.since), blocked.reason.to_string()))
-        }
-        _ if group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()) => unchanged,
-        (None, Health::Dead | Health::Silent | Health::Restarted | Health::Demoted) => {
-            Some((since, format!("{primary} is {}", verdict.health.word())))
-        }
-        (None, Health::Unseen) => unchanged,
-        (None, Health::Up | Health::Suspected | Health::Busy) => None,
+    if let Some(blocked) = group.blocked.as_ref().filter(|blocked| !serves(&blocked.reason)) {
+        let since = since.unwrap_or(wall).min(blocked.since);
+        return Writes::fail(
+            blocked.reason.to_string(),
+            Some(blocked.reason.remedy(name)),
+            Some(since),
+            true,
+        );
     }
+    if let Some(t) = group.transition.as_ref().filter(|t| t.phase.refuses_writes()) {
+        return in_transition(group, t, wall);
+    }
+    let refuses_nodes = || {
+        hindered::may_serve(group, view, now)
+            || (group.spec.is_kafka() && detect::kafka::refusal(group, primary, view, now).is_some())
+    };
+    if matches!(verdict.health, Health::Suspected | Health::Silent) && refuses_nodes() {
+        return gates::writes(facts, group);
+    }
+    let down = |state: &str, is_certain| {
+        let Some(pause) = &group.paused else {
+            return Writes::fail(format!("{primary} {state}"), None, since, is_certain);
+        };
+        let why = pause.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let reason = format!("{primary} {state}, and {} has paused the group{why}", pause.by);
+        Writes::fail(reason, Some(format!("primacy resume {name}")), since, is_certain)
+    };
+    match verdict.health {
+        Health::Dead | Health::Silent | Health::Restarted | Health::Demoted => {
+            down(&format!("is {}", verdict.health.word()), true)
+        }
+        Health::Busy => down("works on one command", false),
+        Health::Suspected if is_missed_by_quorum(group, primary, view, now) => down("does not answer", false),
+        Health::Suspected | Health::Unseen => Writes::Unknown,
+        Health::Up => refusal(facts, group, primary).unwrap_or_else(|| gates::writes(facts, group)),
+    }
+}
+
+/// A planned change becomes an outage when it takes longer than `rto`.
+fn in_transition(group: &Group, t: &Transition, wall: WallTime) -> Writes {
+    let since = of_transition(t).start;
+    if t.cause == Cause::Initial || (is_planned(t) && !misses(group.spec.policy.rto_ms, wall.since(since))) {
+        return Writes::Unknown;
+    }
+    Writes::fail(words(t), None, Some(since), false)
+}
+
+/// A transition as the reason of an outage.
+pub(super) fn words(t: &Transition) -> String {
+    let from = t.from.as_ref().map_or("the primary", MemberName::as_str);
+    format!("{} takes over from {from} ({})", t.to, t.cause)
+}
+
+fn is_missed_by_quorum(group: &Group, primary: &MemberName, view: &View, now: Moment) -> bool {
+    let seen = view.current(&group.spec.name, primary, now);
+    let sites = seen.filter(|(_, _, seen)| seen.status().is_none()).map(|(_, site, _)| site);
+    sites.collect::<BTreeSet<_>>().len() >= view.site_quorum()
+}
+
+/// Why a primary that answers takes no writes, or not all of them.
+fn refusal(
+    &Facts { view, now, wall, .. }: &Facts<'_>,
+    group: &Group,
+    primary: &MemberName,
+) -> Option<Writes> {
+    let name = &group.spec.name;
+    if let Some(hindrance @ Hindrance::RefusesWrites(_)) = hindered::hindrance(group, view, now) {
+        let remedy = hindrance.remedy(name, primary);
+        return Some(Writes::fail(format!("{primary} {hindrance}"), Some(remedy), None, false));
+    }
+    let (_, status) = view.answer(name, primary, now)?;
+    if status.is_primary() && status.is_fenced() {
+        return Some(Writes::fail(format!("{primary} is fenced"), None, None, false));
+    }
+    let clusters = view.current(name, primary, now).filter_map(|(_, _, seen)| seen.status()?.as_cluster());
+    // One node may be cut off from some brokers.
+    let best = clusters.min_by_key(|cluster| (cluster.unavailable_ms, cluster.leaderless.count))?;
+    let remedy = Some(format!("bring the brokers of {primary} back"));
+    // Without a controller the partitions keep their leaders.
+    if best.unavailable_ms > 0 && best.controller.is_some() {
+        let since = wall.before(Duration::from_millis(best.unavailable_ms));
+        return Some(Writes::fail(
+            format!("most partitions of {primary} do not answer"),
+            remedy,
+            Some(since),
+            false,
+        ));
+    }
+    (best.leaderless.count > 0).then(|| {
+        Writes::fail(format!("{} of {primary} have no leader", best.leaderless.words()), remedy, None, false)
+    })
 }

@@ -1,13 +1,13 @@
 //! What a fault would cost a group now, beside its objectives.
 
-use super::Trend;
+use super::{PresentOutage, Trend};
 use crate::check::forecast::{self, Forecast};
 use crate::check::{self, WouldBlock};
 use crate::run::schedule::AnnouncedDrill;
 use crate::view::{Facts, MemberRole, View};
 use crate::{
     Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName,
-    Timings, WallTime, detect, plan,
+    Timings, WallTime, detect, plan, run,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +38,10 @@ pub struct Outlook {
     pub would_block: Option<WouldBlock>,
     /// For how much longer an automatic failover would pause.
     pub failover_pause: Option<Duration>,
+    /// Set while clients cannot write.
+    pub outage: Option<PresentOutage>,
+    /// What holds back a drill that is due, with the remedy.
+    pub drill_waits_because: Option<String>,
 }
 
 /// The acknowledged writes that a standby lacks.
@@ -135,7 +139,14 @@ impl Outlook {
         let lossy = above_rpo(group, at_risk).or_else(|| never_lossless(group));
         let drills = state.admin.journal.progress.drills.get(&spec.name);
         let announced = drills.and_then(|drills| AnnouncedDrill::of(state, &spec.name, drills));
+        let drill_planned_at = announced.as_ref().map(|drill| drill.next(wall));
+        let drill_overdue = announced.is_some_and(|drill| drill.is_overdue(wall));
+        let is_due = drill_overdue || drill_planned_at.is_some_and(|at| at <= wall);
         Some(Outlook {
+            outage: PresentOutage::of(facts, group),
+            drill_waits_because: is_due
+                .then(|| run::why_drill_waits(facts, &spec.name, times.rtt()))
+                .flatten(),
             problems: late.chain(lossy).collect(),
             forecasts,
             would_block,
@@ -143,8 +154,8 @@ impl Outlook {
             at_risk,
             links,
             drill_passed_at: drills.and_then(|drills| drills.passed_at),
-            drill_planned_at: announced.as_ref().map(|drill| drill.next(wall)),
-            drill_overdue: announced.is_some_and(|drill| drill.is_overdue(wall)),
+            drill_planned_at,
+            drill_overdue,
         })
     }
 }

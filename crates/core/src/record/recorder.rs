@@ -1,7 +1,10 @@
 //! Writes transitions and periods into the journal, and announces and starts the drills that are due.
 
+use super::outage::{self, Writes};
 use super::outlook::{ClusterTimes, Outlook, Trends, above_rpo};
-use super::{Contact, outage};
+use super::periods::{self, PresentPeriods};
+use super::{Contact, gates};
+use crate::canary::CanaryRecorder;
 use crate::run::{self, schedule};
 use crate::view::{Facts, retain_in_group};
 use crate::{
@@ -11,8 +14,8 @@ use crate::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// After the loss of all nodes, up to so much watched time counts as unwatched.
-const MARK_EVERY: Duration = Duration::from_secs(30);
+/// A cause that also appears for a moment while all is well begins an outage only when it lasts.
+const OUTAGE_LASTS: Duration = Duration::from_secs(1);
 /// A risk begins and ends a period only when it lasts.
 const LASTS: Duration = Duration::from_secs(5);
 /// How often an idle group is looked at, while nothing is wrong with it.
@@ -24,6 +27,7 @@ pub struct Recorder {
     decode: fn(&[u8]) -> Option<Record>,
     last_round: Option<Moment>,
     groups: BTreeMap<GroupName, GroupMemory>,
+    canaries: CanaryRecorder,
 }
 
 /// What the leader remembers of one group.
@@ -37,10 +41,11 @@ struct GroupMemory {
     differs_since: Option<Moment>,
     /// Until when it needs no look, if it stays idle.
     rests_until: Moment,
+    /// The first and the last of the looks in a row at which writes failed.
+    failing: Option<(Moment, WallTime)>,
+    /// When writes passed again after the last outage, if a transition has recorded that.
+    reopened_at: Option<WallTime>,
 }
-
-/// The periods that hold now, each with its begin and its detail.
-type PresentPeriods = BTreeMap<(GroupName, PeriodKind), (WallTime, String)>;
 
 impl Recorder {
     /// How often the leader calls [`Recorder::record`] at least.
@@ -48,7 +53,16 @@ impl Recorder {
 
     /// `decode` reads the bytes of a record.
     pub fn new(decode: fn(&[u8]) -> Option<Record>) -> Recorder {
-        Recorder { decode, last_round: None, groups: BTreeMap::new() }
+        Recorder { decode, last_round: None, groups: BTreeMap::new(), canaries: CanaryRecorder::default() }
+    }
+
+    /// When the next round should follow. The begin and the end of an outage need a closer look.
+    pub fn pause(&self) -> Duration {
+        if self.groups.values().any(|memory| memory.failing.is_some()) {
+            Self::EVERY / 2
+        } else {
+            Self::EVERY
+        }
     }
 
     /// One round, unless the last one was a moment ago. Returns the outlook of each group that it has looked at.
@@ -65,7 +79,7 @@ impl Recorder {
         }
         self.last_round = Some(now);
         contact.note(now, wall);
-        mark_watched(contact, draft);
+        periods::mark_watched(facts, contact, draft);
         let troubled = draft.progress.open.iter().filter(|period| period.kind != PeriodKind::Managed);
         let open: BTreeSet<_> =
             troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect();
@@ -73,18 +87,27 @@ impl Recorder {
         for (name, group) in &state.groups {
             let memory = self.groups.entry(name.clone()).or_default();
             memory.copy_transitions(state, group, self.decode, draft);
+            gates::follow_nodes(group, view, &mut draft.progress);
+            let mut add = |period: Period| drop(present.insert((name.clone(), period.kind), period));
+            let period = |kind, (from, detail)| Period::new(kind, Some(name.clone()), from, detail);
             if group.primary.is_some() {
-                present.insert((name.clone(), PeriodKind::Managed), (wall, String::new()));
+                add(period(PeriodKind::Managed, (wall, String::new())));
             }
-            if now < memory.rests_until && view.is_idle(group, now) {
+            if let Some(outage) =
+                memory.outage(facts, group, open.contains(&(name.clone(), PeriodKind::Outage)))
+            {
+                add(outage);
+            }
+            if now < memory.rests_until && memory.failing.is_none() && view.is_idle(group, now) {
                 continue;
             }
             let outlook = Outlook::of(facts, group, times, trends);
             follow_trends(name, outlook.as_ref(), trends);
             if let Some(outlook) = &outlook {
-                let periods =
-                    memory.periods(facts, group, outlook, |kind| open.contains(&(name.clone(), kind)));
-                present.extend(periods.into_iter().map(|(kind, period)| ((name.clone(), kind), period)));
+                let is_above_rpo = open.contains(&(name.clone(), PeriodKind::AboveRpo));
+                for (kind, found) in memory.periods(facts, group, outlook, is_above_rpo) {
+                    add(period(kind, found));
+                }
                 announce_drill(state, name, outlook, draft);
                 due.extend(outlook.drill_planned_at.filter(|planned| *planned <= wall).map(|_| name.clone()));
             }
@@ -95,8 +118,10 @@ impl Recorder {
             trends.retain(|(name, _), _| state.groups.contains_key(name));
         }
         draft.progress.drills.retain(|name, _| state.groups.contains_key(name));
-        draft.progress.evacuated.retain(|evacuated| state.groups.contains_key(&evacuated.group));
-        open_and_close(present, draft);
+        draft.progress.gate_nodes.retain(|name, _| state.groups.contains_key(name));
+        run::evacuated::forget_returned(state, &mut draft.progress);
+        present.extend(self.canaries.record(facts, draft));
+        periods::open_and_close(present, |name| self.groups.get(name)?.reopened_at, draft);
         run::start_scheduled(facts, &due, times.rtt(), draft);
         outlooks
     }
@@ -117,6 +142,9 @@ impl GroupMemory {
         self.rests_until = Moment(0);
         let journal = &state.admin.journal;
         for t in group.history.iter().filter(|t| t.started_at > journal.dropped_until) {
+            if journal.has_archived(group, t.epoch) {
+                continue;
+            }
             let key = Journal::key_of_epoch(t.epoch);
             let (objectives, at_risk_ms) =
                 match journal.records.get(&key).and_then(|record| decode(&record.bytes)) {
@@ -133,26 +161,61 @@ impl GroupMemory {
         }
     }
 
-    /// The periods of trouble that hold now. Without any, and without a planned drill, an idle group rests.
+    /// The outage that holds now. `is_open` says whether the record has it already.
+    fn outage(&mut self, facts: &Facts<'_>, group: &Group, is_open: bool) -> Option<Period> {
+        let Facts { now, wall, .. } = *facts;
+        let period = |from, detail, gates_only| Period {
+            rto_ms: group.spec.policy.rto_ms,
+            gates_only,
+            ..Period::new(PeriodKind::Outage, Some(group.spec.name.clone()), from, detail)
+        };
+        let opened_at = group.newest_first().next().and_then(|t| t.opened_at);
+        let (cause, since, is_certain) = match outage::writes(facts, group) {
+            Writes::Fail { cause, since, is_certain } => (cause, since, is_certain),
+            Writes::Unknown if is_open => return Some(period(wall, String::new(), true)),
+            Writes::Unknown => {
+                self.failing = None;
+                return None;
+            }
+            Writes::Pass => {
+                let failed_at = self.failing.take().map(|(_, at)| at);
+                self.reopened_at = opened_at.filter(|at| Some(*at) >= failed_at);
+                return None;
+            }
+        };
+        let first = self.failing.map_or(now, |(first, _)| first);
+        self.failing = Some((first, wall));
+        let from = since.unwrap_or(wall.before(now.since(first)));
+        // Gates stay closed from a planned change on, which is not part of the outage.
+        let from = if cause.gates_only { from.max(opened_at.unwrap_or_default()) } else { from };
+        (is_open || is_certain || now.since(first) >= OUTAGE_LASTS)
+            .then(|| period(from, cause.reason, cause.gates_only))
+    }
+
+    /// The periods of risk that hold now. Without any, and without a planned drill, an idle group rests.
     fn periods(
         &mut self,
         facts: &Facts<'_>,
         group: &Group,
         outlook: &Outlook,
-        is_open: impl Fn(PeriodKind) -> bool,
+        is_above_rpo: bool,
     ) -> Vec<(PeriodKind, (WallTime, String))> {
         let periods = [
-            (PeriodKind::Outage, outage::present(facts, group, is_open(PeriodKind::Outage))),
-            (PeriodKind::AboveRpo, self.risk(facts, group, outlook, is_open(PeriodKind::AboveRpo))),
+            (PeriodKind::AboveRpo, self.risk(facts, group, outlook, is_above_rpo)),
             (
                 PeriodKind::DrillOverdue,
-                outlook.drill_overdue.then(|| (facts.wall, "a drill is overdue".to_owned())),
+                outlook.drill_overdue.then(|| {
+                    let why = outlook.drill_waits_because.as_ref().map(|why| format!(": {why}"));
+                    (facts.wall, format!("a drill is overdue{}", why.unwrap_or_default()))
+                }),
             ),
         ];
         let periods: Vec<_> =
             periods.into_iter().filter_map(|(kind, period)| Some((kind, period?))).collect();
-        let is_well =
-            periods.is_empty() && self.differs_since.is_none() && outlook.drill_planned_at.is_none();
+        let is_well = periods.is_empty()
+            && self.failing.is_none()
+            && self.differs_since.is_none()
+            && outlook.drill_planned_at.is_none();
         let rests = is_well && facts.view.is_idle(group, facts.now);
         self.rests_until = if rests { facts.now.after(IDLE_EVERY) } else { facts.now };
         periods
@@ -189,50 +252,6 @@ fn follow_trends(group: &GroupName, outlook: Option<&Outlook>, trends: &mut Tren
     }
 }
 
-/// Records the time that no leader has watched, and how far the record reaches.
-fn mark_watched(contact: &Contact, draft: &mut Draft) {
-    let recorded = draft.progress.watched_until;
-    let gap = contact.gap(recorded);
-    if let Some((from, to)) = gap {
-        let detail = format!("no leader is known to have watched from {from} to {to}");
-        draft.alert("unwatched", None, ("warning", "event"), detail.clone());
-        close(Period { kind: PeriodKind::Unwatched, group: None, from, to: None, detail }, to, draft);
-    }
-    if gap.is_some() || draft.at.since(recorded) >= MARK_EVERY {
-        draft.progress.watched_until = contact.since.max(draft.at);
-    }
-}
-
-fn close(period: Period, to: WallTime, draft: &mut Draft) {
-    let key = Journal::key_of_number(draft.next_number());
-    draft.put(key, to, Record::Period(Period { to: Some(to), ..period }));
-}
-
-/// Makes the open periods those that hold now.
-fn open_and_close(mut present: PresentPeriods, draft: &mut Draft) {
-    let alert = |draft: &mut Draft, period: &Period, status| {
-        let severity = match period.kind {
-            PeriodKind::Outage => "critical",
-            PeriodKind::AboveRpo | PeriodKind::DrillOverdue => "warning",
-            PeriodKind::Managed | PeriodKind::Unwatched => return,
-        };
-        draft.alert(period.kind.word(), period.group.as_ref(), (severity, status), period.detail.clone());
-    };
-    for period in std::mem::take(&mut draft.progress.open) {
-        if period.group.clone().is_some_and(|group| present.remove(&(group, period.kind)).is_some()) {
-            draft.progress.open.push(period);
-        } else {
-            alert(draft, &period, "resolved");
-            close(period, draft.at, draft);
-        }
-    }
-    for ((group, kind), (from, detail)) in present {
-        let period = Period { kind, group: Some(group), from, to: None, detail };
-        alert(draft, &period, "firing");
-        draft.progress.open.push(period);
-    }
-}
-
 fn alert_transition(t: &Transition, draft: &mut Draft) {
     let (name, severity) = match (t.outcome, t.planned) {
         // The history of an upgraded cluster is no news.
@@ -242,7 +261,11 @@ fn alert_transition(t: &Transition, draft: &mut Draft) {
         (_, false) => ("failover", "warning"),
     };
     let from = t.from.as_ref().map_or("", |from| from.as_str());
-    let cost = || format!("{:.0} ms without writes, {}", t.outage_ms().unwrap_or(0.0), t.lost);
+    let cost = || {
+        let through_gates =
+            if t.lost_through_gates() == t.lost { "" } else { "0 lost through gates, otherwise " };
+        format!("{:.0} ms without writes, {through_gates}{}", t.outage_ms().unwrap_or(0.0), t.lost)
+    };
     let cause =
         if t.cause == Cause::Failback && t.is_by_rule() { "automatic failback" } else { t.cause.word() };
     let summary = format!("{from} to {} ({cause}): {}", t.to, t.failure.clone().unwrap_or_else(cost));

@@ -5,18 +5,22 @@
 //!
 //! A run starts transitions only through the checks of an operator's request. No failover waits for a run.
 
+pub(crate) mod evacuated;
 mod planning;
 mod runner;
 pub(crate) mod schedule;
 mod window;
 
+pub use evacuated::evacuated_words;
 pub use planning::plan;
 pub use runner::{Effect, Runner, Trial};
 pub use window::Window;
 
 use crate::check::Refusal;
 use crate::view::Facts;
-use crate::{Draft, GroupName, Journal, PeriodKind, Record, Run, RunKind, RunRequest, RunStep, StepState};
+use crate::{
+    Draft, GroupName, Journal, PeriodKind, Progress, Record, Run, RunKind, RunRequest, RunStep, StepState,
+};
 use std::time::Duration;
 
 /// Starts a planned run, and returns it with its id. A drill that has failed its checks ends at once, so that the
@@ -46,21 +50,42 @@ pub fn start(mut run: Run, draft: &mut Draft) -> Result<Run, Refusal> {
     Ok(run)
 }
 
-/// Starts the drill of the first group that is due and passes its checks, unless a group is down or a site is
-/// evacuated.
+/// Starts the drill of the first group that is due and passes its checks, unless all drills are held back.
 pub(crate) fn start_scheduled(facts: &Facts<'_>, due: &[GroupName], rtt: Duration, draft: &mut Draft) {
-    let is_down = draft.progress.open.iter().any(|period| period.kind == PeriodKind::Outage);
-    if is_down || draft.progress.run.is_some() || !draft.progress.evacuated.is_empty() {
+    if due.is_empty() || holds_drills(facts, &draft.progress).is_some() {
         return;
     }
-    let planned = |group: &GroupName| {
-        let request = RunRequest::new(RunKind::Drill, group.as_str(), "schedule");
-        plan(facts, request, rtt).ok().filter(Run::may_start)
-    };
-    if let Some(run) = due.iter().find_map(planned) {
+    if let Some(run) = due.iter().find_map(|group| scheduled(facts, group, rtt).ok()) {
         let started = start(run, draft);
         debug_assert!(started.is_ok(), "no other run is under way");
     }
+}
+
+/// Why the drill of a group does not start although it is due. None while it runs.
+pub(crate) fn why_drill_waits(facts: &Facts<'_>, group: &GroupName, rtt: Duration) -> Option<String> {
+    let progress = &facts.state.admin.journal.progress;
+    if progress.run.as_ref().is_some_and(|run| run.request.drilled_group().as_ref() == Some(group)) {
+        return None;
+    }
+    holds_drills(facts, progress).or_else(|| scheduled(facts, group, rtt).err())
+}
+
+fn holds_drills(facts: &Facts<'_>, progress: &Progress) -> Option<String> {
+    let under_way =
+        progress.run.as_ref().map(|run| format!("{} {} is under way", run.request.kind.word(), run.id));
+    // Outages are not named, because the reader may see only some groups.
+    let is_down = || progress.open.iter().any(|period| period.kind == PeriodKind::Outage);
+    under_way
+        .or_else(|| facts.view.evacuated.first().map(|site| evacuated_words(site)))
+        .or_else(|| is_down().then(|| "a group has an outage".to_owned()))
+}
+
+/// The scheduled drill of a group, or the check that it fails.
+fn scheduled(facts: &Facts<'_>, group: &GroupName, rtt: Duration) -> Result<Run, String> {
+    let request = RunRequest::new(RunKind::Drill, group.as_str(), "schedule");
+    let run = plan(facts, request, rtt).map_err(|refusal| refusal.message)?;
+    let failed = run.checks.iter().find(|check| !check.passed).map(|check| check.detail.clone());
+    failed.map_or(Ok(run), Err)
 }
 
 /// Moves a run into the record.
@@ -74,8 +99,12 @@ fn end(mut run: Run, draft: &mut Draft) -> Run {
     let is_late = |step: &RunStep| {
         step.rto_ms.zip(step.outage_us).is_some_and(|(rto_ms, us)| us > rto_ms.saturating_mul(1_000))
     };
-    run.passed =
-        run.steps.iter().all(|step| step.state == StepState::Done && !(drilled.is_some() && is_late(step)));
+    run.passed = run.may_start()
+        && run
+            .steps
+            .iter()
+            .all(|step| step.state == StepState::Done && !(drilled.is_some() && is_late(step)));
+    run.passed &= run.steps.iter().all(crate::canary::drill::accepts);
     run.ended_at = Some(draft.at);
     if let Some(group) = drilled.clone().filter(|_| run.passed) {
         let times = draft.progress.drills.entry(group).or_default();
@@ -83,10 +112,15 @@ fn end(mut run: Run, draft: &mut Draft) -> Run {
     }
     if request.kind == RunKind::Return && run.passed {
         draft.progress.evacuated.retain(|evacuated| evacuated.site != request.subject);
+        draft.progress.emptied_sites.remove(&request.subject);
     }
-    let (name, (severity, verdict)) =
-        (request.kind.word(), if run.passed { ("info", "passed") } else { ("warning", "failed") });
-    let summary = format!("{name} {} of {} has {verdict}", run.id, request.subject);
+    let (severity, verdict) = match (run.passed, run.steps.is_empty()) {
+        (true, true) => ("info", "had nothing to move"),
+        (true, false) => ("info", "has passed"),
+        (false, _) => ("warning", "has failed"),
+    };
+    let (name, reason) = (request.kind.word(), request.reason.as_ref().map(|why| format!(" ({why})")));
+    let summary = format!("{name} {} of {}{} {verdict}", run.id, request.subject, reason.unwrap_or_default());
     draft.alert(name, drilled.as_ref(), (severity, "event"), summary);
     draft.put(Journal::key_of_number(run.id), draft.at, Record::Run(run.clone()));
     run

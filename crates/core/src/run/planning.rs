@@ -24,11 +24,11 @@ pub fn plan(facts: &Facts<'_>, request: RunRequest, rtt: Duration) -> Result<Run
     Ok(Run { id: 0, request, started_at: facts.wall, ended_at: None, steps, checks, passed: false })
 }
 
-/// The standbys outside a site that can be promoted, the preferred one first.
+/// The standbys outside a site that can be promoted, the preferred one first. None is at an evacuated site.
 pub(super) fn standbys_outside<'a>(facts: &Facts<'_>, group: &'a Group, site: &str) -> Vec<&'a MemberSpec> {
     let candidates = detect::candidates(group, facts.view, facts.now).into_iter().filter(|c| c.in_lineage);
-    let mut members: Vec<_> =
-        candidates.map(|c| c.member).filter(|member| member.site.as_str() != site).collect();
+    let is_outside = |m: &&MemberSpec| m.site.as_str() != site && !facts.view.is_evacuated(&m.site);
+    let mut members: Vec<_> = candidates.map(|c| c.member).filter(is_outside).collect();
     members.sort_by_key(|member| (Reverse(member.priority), &member.name));
     members
 }
@@ -38,7 +38,7 @@ pub(super) fn transition(
     &Facts { state, view, now, wall }: &Facts<'_>,
     group: &Group,
     to: &MemberName,
-    run: &RunRequest,
+    (run, undoes): (&RunRequest, bool),
     reason: String,
 ) -> Result<StartTransition, String> {
     let request = Request {
@@ -52,7 +52,7 @@ pub(super) fn transition(
     };
     let planned = check::switchover(state, view, &request, now, wall).and_then(|checked| checked.start);
     let forced = |refusal: Refusal| {
-        if !run.ungraceful || refusal.code == "transition_in_progress" {
+        if !run.forces(undoes) || refusal.code == "transition_in_progress" {
             return Err(refusal);
         }
         check::failover(state, view, &Request { allow_data_loss: true, ..request }, now, wall)?.start
@@ -83,7 +83,8 @@ impl Planner<'_> {
                 return Some(format!("{} is {}", member.name, health.word()));
             }
             let is_candidate = member.priority > 0 && member.name != home.name;
-            is_candidate.then(|| transition(facts, group, &member.name, self.request, String::new()).err())?
+            is_candidate
+                .then(|| transition(facts, group, &member.name, (self.request, false), String::new()).err())?
         };
         let paused = group.paused.iter().map(|pause| format!("{} has paused the group", pause.by));
         let stays =
@@ -100,14 +101,17 @@ impl Planner<'_> {
             ),
             condition("movable", cannot.into_iter().chain(stays), "a standby at another site takes over"),
         ];
+        let checks = checks.into_iter().chain(crate::canary::drill::check(facts, &group.spec.name)).collect();
         Ok((vec![away, back], checks))
     }
 
     fn evacuation(&self) -> Result<StepsAndChecks, Refusal> {
         let (site, groups) = (self.request.subject.as_str(), || self.facts.state.groups.values());
         let is_there = |member: &MemberSpec| member.site.as_str() == site;
-        if !groups().flat_map(|group| &group.spec.members).any(is_there) {
-            let message = format!("no member is at a site {site:?}; `primacy status` shows the sites");
+        let has_node = self.facts.view.nodes.values().any(|at| at.as_str() == site);
+        if !has_node && !groups().flat_map(|group| &group.spec.members).any(is_there) {
+            let message =
+                format!("no member and no node is at a site {site:?}; `primacy status` shows the sites");
             return Err(Refusal { code: "unknown_site", message });
         }
         let leaving = groups().filter(|group| group.primary_member().is_some_and(is_there));
@@ -164,8 +168,13 @@ impl Planner<'_> {
 
     /// A step, and why it cannot be taken now.
     fn step(&self, group: &Group, to: Option<&MemberName>) -> (RunStep, Option<String>) {
-        let start = to.ok_or_else(|| "no standby at another site can take over".to_owned());
-        let start = start.and_then(|to| transition(self.facts, group, to, self.request, String::new()));
+        let start = to.ok_or_else(|| {
+            let evacuated = group.spec.members.iter().find(|m| self.facts.view.is_evacuated(&m.site));
+            let why = evacuated.map(|m| format!(" ({})", super::evacuated_words(m.site.as_str())));
+            format!("no standby at another site can take over{}", why.unwrap_or_default())
+        });
+        let start =
+            start.and_then(|to| transition(self.facts, group, to, (self.request, false), String::new()));
         let note = match &start {
             Ok(start) if start.planned => "loses nothing".to_owned(),
             Ok(start) => format!("a failover: {}", start.lost),

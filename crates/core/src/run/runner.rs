@@ -6,6 +6,7 @@
 //! Each leader times a step by its own monotonic clock, from when it first finds the step begun.
 
 use super::planning::{standbys_outside, transition};
+use crate::canary;
 use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
@@ -83,6 +84,7 @@ impl Runner {
         if run.count(StepState::Moving) == 0 {
             if run.request.kind == RunKind::Evacuation && !must_roll_back {
                 keep_away(facts, &run.request.subject, &mut draft.progress.evacuated);
+                super::evacuated::note_emptied(facts.state, &run.request.subject, &mut draft.progress);
             }
             super::end(run, draft);
         } else {
@@ -100,8 +102,21 @@ impl Runner {
 
     fn pursue(&mut self, facts: &Facts<'_>, run: &mut Run, n: usize, draft: &mut Draft) -> Option<Effect> {
         let waited = facts.now.since(*self.begun.entry(n).or_insert(facts.now));
+        let (kind, name) = (run.request.kind, run.reason_of_step(n));
         let (reason, step) = (run.reason_of_step(n), &mut run.steps[n]);
         let ended = match next(facts, &run.request, step, reason) {
+            Next::Start(_)
+                if let Some((within, why)) =
+                    canary::drill::delays_start(facts, (kind, step, &name), waited) =>
+            {
+                if waited < within {
+                    return None;
+                }
+                Err(why)
+            }
+            Next::Try(_) | Next::Done(_) if canary::drill::delays_end(facts, (kind, step, &name)) => {
+                return None;
+            }
             Next::Start(start) if waited < ENDS_WITHIN => return Some(Effect::Start(start)),
             Next::Start(start) => Err(format!("the transition to {} was not committed", start.to)),
             Next::Wait(within, _) if waited < within => return None,
@@ -210,9 +225,9 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
             Some(_) => own = None,
         }
     }
-    // A failover may have done the work of the step.
-    let has_arrived =
-        leaves.map_or(step.to.as_ref() == Some(&present.name), |site| present.site.as_str() != site);
+    // A failover may have done the work of the step. A drill must show that a switchover works.
+    let has_arrived = request.kind != RunKind::Drill
+        && leaves.map_or(step.to.as_ref() == Some(&present.name), |site| present.site.as_str() != site);
     match own.or_else(|| group.promotion().filter(|_| has_arrived)) {
         Some(t) if t.opened_at.is_none() => {
             Next::Wait(ENDS_WITHIN, format!("transition {} is still in phase {}", t.epoch, t.phase))
@@ -240,7 +255,7 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
                 None => step.to.as_ref().and_then(|to| group.spec.member(to)),
             };
             let start = to.ok_or_else(|| "no standby can take over".to_owned());
-            match start.and_then(|to| transition(facts, group, &to.name, request, reason)) {
+            match start.and_then(|to| transition(facts, group, &to.name, (request, step.undoes), reason)) {
                 Ok(start) => Next::Start(Box::new(start)),
                 // The plan has known that already.
                 Err(why) if step.to.is_none() => fail(&why),

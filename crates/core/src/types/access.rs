@@ -4,6 +4,7 @@ use super::{GroupName, NodeId, WallTime};
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 /// What a caller has proven to be.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,6 +159,14 @@ pub struct Token {
 }
 
 impl Token {
+    /// `status` warns so long before a token ends, and as long after.
+    pub const WARNED_FOR: Duration = Duration::from_hours(14 * 24);
+
+    /// Whether it ends soon, or has ended recently.
+    pub fn ends_near(&self, at: WallTime) -> bool {
+        self.ends_at.since(at).max(at.since(self.ends_at)) < Self::WARNED_FOR
+    }
+
     /// SHA-256 in hexadecimal. A secret has 256 random bits, so a slow hash would add nothing.
     pub fn hash_of(secret: &str) -> String {
         format!("{:x}", Sha256::digest(secret))

@@ -1,7 +1,7 @@
 //! What the leader does to members, as values. Each action follows from committed state and carries its
 //! epoch.
 
-use super::{Address, Epoch, GroupName, Lineage, Loss, MemberName, NodeId, Position};
+use super::{Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position};
 use crate::tuning::Tuning;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ pub enum ActionKind {
         /// The loss even if the whole stream is read.
         residue: Loss,
         /// The estimated loss if the tail is not known to be the whole stream.
-        lost: Loss,
+        lost: Estimate,
         /// The promotion, if it may follow as soon as the whole stream is read. Otherwise a report to the
         /// leader and a commit come between the two, and each costs a round trip between sites.
         then: Option<Promotion>,

@@ -108,12 +108,12 @@ impl AuditEntry {
     }
 }
 
-/// How much of the trail is kept. An entry is dropped when it is beyond either bound.
+/// How much of the trail is kept. While there is no archive, an entry is dropped when it is beyond either bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
     /// The age.
     pub days: u64,
-    /// The size of all entries.
+    /// The size of the entries in the state up to which the archive waits for a node that is down.
     pub bytes: u64,
 }
 
@@ -123,7 +123,7 @@ impl Default for Retention {
     }
 }
 
-/// The entries that are kept, the oldest first.
+/// The entries that are not in the archive, the oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditTrail {
     entries: VecDeque<Arc<AuditEntry>>,
@@ -139,24 +139,38 @@ impl AuditTrail {
         &self.entries
     }
 
-    /// Adds an act, and drops what is beyond the retention. The last entry always stays.
-    pub fn append(&mut self, act: Act, retention: Retention) {
-        let oldest = act.at.before(Duration::from_secs(retention.days.saturating_mul(86_400)));
+    /// The size of all entries.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Adds an act.
+    pub fn push(&mut self, act: Act) {
         let (number, previous) =
             self.entries.back().map_or((1, String::new()), |e| (e.number + 1, e.hash.clone()));
         let mut entry = AuditEntry { number, act, previous, hash: String::new() };
         entry.hash = entry.computed_hash();
         self.bytes += entry.bytes();
-        let mut dropped = 0;
-        while let Some(first) = self.entries.front() {
-            if self.bytes <= retention.bytes && (first.act.at >= oldest || dropped >= Self::AGED_MAX) {
+        self.entries.push_back(Arc::new(entry));
+    }
+
+    /// Adds an act, and drops what is beyond the retention, as version 0.3.0 does. The last entry always stays.
+    pub fn append(&mut self, act: Act, retention: Retention) {
+        let oldest = act.at.before(Duration::from_secs(retention.days.saturating_mul(86_400)));
+        self.push(act);
+        for dropped in 0..self.entries.len() - 1 {
+            let is_aged = self.entries[0].act.at < oldest && dropped < Self::AGED_MAX;
+            if self.bytes <= retention.bytes && !is_aged {
                 break;
             }
-            self.bytes -= first.bytes();
-            self.entries.pop_front();
-            dropped += 1;
+            self.remove_oldest(1);
         }
-        self.entries.push_back(Arc::new(entry));
+    }
+
+    pub(crate) fn remove_oldest(&mut self, count: usize) -> Vec<Arc<AuditEntry>> {
+        let removed: Vec<_> = self.entries.drain(..count).collect();
+        self.bytes -= removed.iter().map(|entry| entry.bytes()).sum::<u64>();
+        removed
     }
 }
 

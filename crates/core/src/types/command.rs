@@ -322,6 +322,8 @@ pub enum AdminCommand {
     ChangeSettings(Settings),
     /// Changes the journal, unless it was changed meanwhile.
     Write(super::JournalChange),
+    /// Changes the archive.
+    Archive(super::ArchiveCommand),
     /// A request begins to wait for a second person.
     AwaitApproval {
         /// The request.

@@ -1,8 +1,8 @@
 //! A group: its configuration, its primary and its running transition.
 
 use super::{
-    Address, Durability, Epoch, FenceQuorum, GroupKind, GroupName, Hindrance, Lineage, Loss, LossBudget,
-    MemberName, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
+    Address, Cause, Durability, Epoch, FenceQuorum, GroupKind, GroupName, Hindrance, Lineage, Loss,
+    LossBudget, MemberName, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -393,10 +393,15 @@ impl Group {
     }
 
     /// Whether no primary of the group has accepted writes yet. Until then, members that do not answer were
-    /// never fenced.
+    /// never fenced. Primaries from before the cluster was founded anew do not count.
     pub fn was_never_open(&self) -> bool {
-        let known = || self.history.iter().chain(&self.transition);
-        known().any(|t| t.from.is_none()) && known().all(|t| t.phase != Phase::Settle)
+        self.newest_first().take_while(|t| t.phase != Phase::Settle).any(|t| t.from.is_none())
+    }
+
+    /// The member that an operator named when the cluster was founded anew, until the group has a primary.
+    pub fn named_primary(&self) -> Option<&MemberName> {
+        let named = self.newest_first().find(|t| t.cause == Cause::Initial && t.requested_by.is_some());
+        named.filter(|_| self.primary.is_none()).map(|t| &t.to)
     }
 
     /// The transition that promoted the present primary, while the history contains it.
@@ -411,10 +416,14 @@ impl Group {
         matches!(blocked.reason, BlockReason::ClusterDown { is_reset: true, .. }).then_some(blocked.since)
     }
 
-    /// The last transition that replaced a member as the primary, while the history contains it.
+    /// The last transition that replaced a member as the primary, while the history contains it. One from before the
+    /// cluster was founded anew does not count: later ones may be unknown.
     pub fn replacement_of(&self, member: &MemberName) -> Option<&Transition> {
         let took_over = |t: &&Transition| matches!(t.phase, Phase::Redirect | Phase::Settle);
-        self.newest_first().find(|t| t.from.as_ref() == Some(member) && took_over(t))
+        let mut since_first = self.newest_first().take_while(|t| t.from.is_some());
+        since_first
+            .find(|t| t.from.as_ref() == Some(member) && took_over(t))
+            .filter(|_| self.primary.is_some())
     }
 
     pub(crate) fn newest_first(&self) -> impl Iterator<Item = &Transition> {

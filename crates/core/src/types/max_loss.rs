@@ -16,6 +16,8 @@ pub struct LossTime {
     pub lag_ms: u64,
     /// From then until the primary must have refused writes, in milliseconds.
     pub window_ms: u64,
+    /// Whether it is proven that no gate has acknowledged any of these writes.
+    pub gates_lose_nothing: bool,
 }
 
 impl LossTime {
@@ -25,7 +27,7 @@ impl LossTime {
     /// Both parts, rounded up.
     pub fn new(lag: Duration, window: Duration) -> LossTime {
         let ms = |time: Duration| u64::try_from(time.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
-        LossTime { lag_ms: ms(lag), window_ms: ms(window) }
+        LossTime { lag_ms: ms(lag), window_ms: ms(window), gates_lose_nothing: false }
     }
 
     /// Both parts together, in milliseconds.
@@ -55,6 +57,12 @@ impl Estimate {
     pub const NOTHING: Estimate = Estimate { lost: Loss::Exact(0), time: None };
     /// Nothing is known.
     pub const UNKNOWN: Estimate = Estimate { lost: Loss::Unknown, time: None };
+
+    /// The same with what is proven for clients of gates.
+    #[must_use]
+    pub fn for_gates(self, gates_lose_nothing: bool) -> Estimate {
+        Estimate { time: self.time.map(|time| LossTime { gates_lose_nothing, ..time }), ..self }
+    }
 }
 
 /// The setting `max_loss` of a group.
@@ -162,7 +170,7 @@ mod tests {
     fn each_budget_judges_in_its_own_unit() {
         let budgets = [MaxLoss::Auto, MaxLoss::Ms(10_000), MaxLoss::Bytes(1_000), MaxLoss::Any];
         let verdicts = |lost, time: Option<(u64, u64)>| {
-            let time = time.map(|(lag_ms, window_ms)| LossTime { lag_ms, window_ms });
+            let time = time.map(|(lag_ms, window_ms)| LossTime { lag_ms, window_ms, ..LossTime::default() });
             budgets.map(|budget| budget.allows(Estimate { lost, time }))
         };
         assert_eq!(verdicts(Loss::AtMost(1 << 40), Some((5_000, 5_000))), [true, true, false, true]);

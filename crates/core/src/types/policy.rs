@@ -1,6 +1,6 @@
 //! What the operators demand of a group, beyond the rules of a transition.
 
-use super::{GroupName, Rpo};
+use super::{CanaryMode, GroupName, Rpo};
 
 /// The demands on a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,4 +17,6 @@ pub struct Policy {
     pub priority: u32,
     /// The group returns to its home once that has been healthy for so long.
     pub failback_ms: Option<u64>,
+    /// When a canary runs.
+    pub canary: CanaryMode,
 }

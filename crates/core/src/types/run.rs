@@ -74,6 +74,11 @@ impl RunRequest {
         }
     }
 
+    /// Whether a step may fail over and accept the loss. A step that undoes a move never may.
+    pub fn forces(&self, undoes: bool) -> bool {
+        self.ungraceful && self.kind == RunKind::Evacuation && !undoes
+    }
+
     /// The group of a drill.
     pub fn drilled_group(&self) -> Option<GroupName> {
         GroupName::new(&self.subject).ok().filter(|_| self.kind == RunKind::Drill)
@@ -169,6 +174,8 @@ pub struct RunStep {
     pub lost: Option<Loss>,
     /// Whether it belongs to a roll back.
     pub undoes: bool,
+    /// What the canary saw, in a drill of a group that has one.
+    pub canary: Option<super::CanaryResult>,
     /// The objective of the group.
     pub rto_ms: Option<u64>,
 }
@@ -194,6 +201,7 @@ impl RunStep {
             outage_us: None,
             lost: None,
             undoes: false,
+            canary: None,
             rto_ms,
         }
     }

@@ -216,6 +216,11 @@ impl Transition {
         self.loss_accepted || self.planned || self.cause == Cause::Initial || budget.allows(estimate)
     }
 
+    /// What clients of gates have lost.
+    pub fn lost_through_gates(&self) -> Loss {
+        if self.lost_time.is_some_and(|time| time.gates_lose_nothing) { Loss::Exact(0) } else { self.lost }
+    }
+
     /// The committed estimate.
     pub fn estimate(&self) -> Estimate {
         Estimate { lost: self.lost, time: self.lost_time }

@@ -43,7 +43,8 @@ impl RemoteCopyReport {
 impl GateReport {
     /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &GateReport) -> bool {
-        (before.epoch, before.open) != (self.epoch, self.open)
+        let character = |r: &GateReport| (r.epoch, r.open, r.shut_since.is_some());
+        character(before) != character(self)
     }
 }
 
@@ -261,7 +262,8 @@ mod tests {
             [true, true, true, true, false]
         );
 
-        let gates = GateReport { at: Moment(1), epoch: Epoch(1), open: true, applied: None };
+        let gates =
+            GateReport { at: Moment(1), epoch: Epoch(1), open: true, applied: None, shut_since: None };
         let changes: &[fn(&mut GateReport)] =
             &[|r| r.epoch = Epoch(2), |r| r.open = false, |r| r.at = Moment(2)];
         assert_eq!(news_of(&gates, GateReport::is_news_after, changes), [true, true, false]);

@@ -73,16 +73,25 @@ pub struct GateReport {
     pub open: bool,
     /// The state of the group that they follow; none from a node of version 0.3.
     pub applied: Option<AppliedRevision>,
+    /// Since when the node has gates of which none leads to a primary; none from a node of version 0.3.
+    pub shut_since: Option<Moment>,
 }
 
 impl GateReport {
-    /// This report as the one after `before` of the same node: a revision that has not changed keeps its time.
+    /// Whether the node is known to have a gate to the group.
+    pub fn has_gates(&self) -> bool {
+        self.open || self.shut_since.is_some()
+    }
+
+    /// This report as the one after `before` of the same node: what has not changed keeps its time.
     #[must_use]
     pub fn following(self, before: Option<&GateReport>) -> GateReport {
         let revision = self.applied.map(|applied| applied.revision);
         let same =
             before.and_then(|before| before.applied).filter(|before| Some(before.revision) == revision);
-        GateReport { applied: same.or(self.applied), ..self }
+        let shut_since =
+            self.shut_since.map(|since| before.and_then(|before| before.shut_since).unwrap_or(since));
+        GateReport { applied: same.or(self.applied), shut_since, ..self }
     }
 }
 

@@ -70,7 +70,7 @@ fn a_standby_in_sync_takes_over_at_any_rate() {
             let lag_ms = if rate == 0 { 0 } else { behind_ms };
             // Half a second to detach the standbys, the passive bound, and a turn of the event loop.
             let window_ms = SILENT_MS + 500 + 3_200 + 10;
-            assert_eq!(start.lost_time, Some(LossTime { lag_ms, window_ms }));
+            assert_eq!(start.lost_time, Some(LossTime { lag_ms, window_ms, gates_lose_nothing: false }));
             assert!(start.lost.bytes().unwrap() >= (lag_ms + window_ms) * rate / 1_000, "{start:?}");
         }
     }
@@ -145,7 +145,10 @@ fn a_late_proof_does_not_widen_the_window() {
         scene.view.done.insert(scene.key(name, "detach"), ago(19_000));
     }
     let Command::ConfirmFence { lost_time, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
-    assert_eq!(lost_time, Some(LossTime { lag_ms: 0, window_ms: 1_000 + 3_200 + 10 }));
+    assert_eq!(
+        lost_time,
+        Some(LossTime { lag_ms: 0, window_ms: 1_000 + 3_200 + 10, gates_lose_nothing: false })
+    );
 }
 
 /// The primary refused the nodes for long, and went on serving.

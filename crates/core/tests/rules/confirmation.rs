@@ -29,16 +29,18 @@ impl Scene {
     }
 
     fn reports_gates(&mut self, node: u64, epoch: Epoch, open: bool) {
-        self.view
-            .gates
-            .insert((self.name(), NodeId(node)), GateReport { at: NOW, epoch, open, applied: None });
+        self.view.gates.insert(
+            (self.name(), NodeId(node)),
+            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+        );
     }
 
     fn has_applied(&mut self, node: u64, revision: Revision, since: Moment) {
         let applied = Some(AppliedRevision { revision, since });
-        self.view
-            .gates
-            .insert((self.name(), NodeId(node)), GateReport { at: NOW, epoch: EPOCH, open: true, applied });
+        self.view.gates.insert(
+            (self.name(), NodeId(node)),
+            GateReport { at: NOW, epoch: EPOCH, open: true, applied, shut_since: None },
+        );
     }
 
     fn establishes(&self) -> bool {

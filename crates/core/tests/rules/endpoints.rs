@@ -22,10 +22,10 @@ fn a_group_gets_its_first_primary_when_no_gate_is_open() {
     let mut scene = of(GroupKind::Endpoint);
     scene.view.granted.insert((scene.name(), NodeId(1)), ago(1_000));
     let mut said = |epoch: Epoch, open: bool| {
-        scene
-            .view
-            .gates
-            .insert((scene.name(), NodeId(1)), GateReport { at: NOW, epoch, open, applied: None });
+        scene.view.gates.insert(
+            (scene.name(), NodeId(1)),
+            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+        );
         nothing_leads(&scene.group, &scene.view, NOW)
     };
     assert!(said(EPOCH, false));

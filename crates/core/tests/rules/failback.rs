@@ -200,10 +200,10 @@ fn a_kafka_group_returns_while_a_mirror_copies_to_its_home() {
     let epoch = scene.group.epoch_last();
     for node in (1..=3).map(NodeId) {
         scene.view.granted.insert((scene.name(), node), ago(1_500));
-        scene
-            .view
-            .gates
-            .insert((scene.name(), node), GateReport { at: NOW, epoch, open: true, applied: None });
+        scene.view.gates.insert(
+            (scene.name(), node),
+            GateReport { at: NOW, epoch, open: true, applied: None, shut_since: None },
+        );
     }
     scene.healthy_since(20_000);
     assert_eq!(scene.failback(), "no node mirrors to north");

@@ -47,9 +47,10 @@ impl Scene {
     }
 
     fn gate(&mut self, node: u64, epoch: Epoch, open: bool) {
-        self.view
-            .gates
-            .insert((self.name(), NodeId(node)), GateReport { at: NOW, epoch, open, applied: None });
+        self.view.gates.insert(
+            (self.name(), NodeId(node)),
+            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+        );
     }
 
     fn phase_began(&mut self, ago_ms: u64) -> Vec<String> {

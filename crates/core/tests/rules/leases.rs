@@ -76,10 +76,10 @@ fn gates_that_closed_for_a_transition_rely_on_no_lease() {
     assert_eq!(over_at(&scene.group, &scene.view), over(ago(1_000)));
 
     let mut says = |epoch: Epoch, open: bool| {
-        scene
-            .view
-            .gates
-            .insert((t.group.clone(), NodeId(1)), GateReport { at: NOW, epoch, open, applied: None });
+        scene.view.gates.insert(
+            (t.group.clone(), NodeId(1)),
+            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+        );
         (gates_shut(&scene.group, &t, &scene.view, NodeId(1)), gates_over_at(&scene.group, &t, &scene.view))
     };
     assert_eq!(

@@ -1,12 +1,14 @@
 //! Tests of single rules at one moment: a group, what its leader sees of it, and the resulting steps. The
 //! scenarios in `tests/scenarios` show how the rules work together.
 
+mod archive;
 mod budget;
 mod busy;
 mod by_hand;
 mod committed;
 mod confirmation;
 mod endpoints;
+mod evacuated;
 mod fail_over;
 mod failback;
 mod fence_quorum;
@@ -14,7 +16,9 @@ mod first_primary;
 mod idle;
 mod kafka;
 mod leases;
+mod outages;
 mod outcomes;
+mod refound;
 mod repeated;
 mod restart;
 mod scene;

@@ -15,7 +15,7 @@ fn perform(action: &Action) -> String {
     match &action.kind {
         ActionKind::Fence { drain: Some((to, _)), .. } => format!("{what}, and {to} catches up"),
         ActionKind::RecoverTail { tail_node, residue, lost, .. } => {
-            format!("{what} from n{tail_node}: {residue}, or else {lost}")
+            format!("{what} from n{tail_node}: {residue}, or else {}", lost.lost)
         }
         ActionKind::SetFence { min_replicas, refuse, .. } if !refuse.is_empty() => {
             format!("{what} to {min_replicas}, without {}", names(refuse))

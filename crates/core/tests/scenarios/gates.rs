@@ -52,10 +52,10 @@ impl World {
                     gate.lease = Some((epoch, self.now.after(self.view.times.lease_ttl)));
                 }
                 let open = gate.leads_to(self.now).is_some();
-                self.view.gates.insert(
-                    (group(), node),
-                    GateReport { at: self.now, epoch: gate.known, open, applied: None },
-                );
+                let shut_since = (gate.exists && !open).then_some(self.now);
+                let report = GateReport { at: self.now, epoch: gate.known, open, applied: None, shut_since };
+                let report = report.following(self.view.gates.get(&(group(), node)));
+                self.view.gates.insert((group(), node), report);
             }
             self.gates.insert(node, gate);
         }

@@ -64,6 +64,7 @@ impl World {
     }
 
     pub fn advance_run(&mut self) {
+        self.view.follow_leadership(&self.state);
         let facts = Facts { state: &self.state, view: &self.view, now: self.now, wall: self.wall() };
         let mut draft = Draft::new(&self.state.admin.journal, facts.wall);
         if self.runs.is_recorded {

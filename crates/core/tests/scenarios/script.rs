@@ -110,6 +110,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
     for (i, arg) in args.iter().enumerate() {
         match arg.split_once('=') {
             Some(("failover", "manual")) => spec.failover = FailoverMode::Manual,
+            Some(("rto", value)) => spec.policy.rto_ms = Some(humantime(value).as_millis() as u64),
             Some(("may_kill", "true")) => spec.keys().may_kill = true,
             Some(("durability", "site")) => spec.keys().durability = Durability::Site,
             Some(("on_no_site", "degrade")) => spec.keys().on_no_site = OnNoSite::Degrade,

@@ -172,7 +172,10 @@ impl World {
         if known.map_or(!self.gates.is_empty(), |g| !g.spec.is_redis()) {
             return self.keep_gates();
         }
-        let Some(g) = known else { return };
+        if !self.gates.is_empty() {
+            self.keep_gates();
+        }
+        let Some(g) = self.state.groups.get(&group()) else { return };
         let Some(primary) = g.primary.clone() else { return };
         let leader_site = self.site_of_node(self.view.me).cloned();
         if let Some(node) = primary.witness.filter(|n| !self.down_nodes.contains(n)) {

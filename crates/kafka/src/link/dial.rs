@@ -58,7 +58,7 @@ pub async fn secure(
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     let name = ServerName::try_from(host).map_err(|e| failed(e.to_string()))?;
-    let stream = TlsConnector::from(config.clone()).connect(name, plain).await;
+    let stream = primacy_tls::explained(TlsConnector::from(config.clone()).connect(name, plain)).await;
     stream.map(|s| Box::new(s) as _).map_err(|e| failed(e.to_string()))
 }
 

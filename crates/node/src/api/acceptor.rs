@@ -70,6 +70,7 @@ struct Rules {
     protocol: Protocol,
     tls: Option<TlsSection>,
     hosts: Arc<NodeHosts>,
+    clients: Arc<super::clients::Clients>,
     slots: Arc<Slots>,
     handshakes: Mutex<Rate>,
     /// Held while a client's handshake computes.
@@ -96,7 +97,9 @@ impl ConnectionAcceptor {
         let (slots, handshakes) =
             (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
         let computing = tokio::sync::Mutex::default();
-        let rules = Arc::new(Rules { port, silence, protocol, tls, hosts, slots, handshakes, computing });
+        let clients = api.guard.clients.clone();
+        let rules =
+            Arc::new(Rules { port, silence, protocol, tls, hosts, clients, slots, handshakes, computing });
         Self { listener, rules, handshaking: FuturesUnordered::new() }
     }
 
@@ -185,7 +188,7 @@ async fn handshake(
     let secured = timeout(HANDSHAKE_WITHIN, handshake).await;
     let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
-    let certified = secured.peer().and_then(|peer| Some((peer.identity(&tls.names)?, peer.ends_at)));
+    let certified = secured.peer().and_then(|peer| Some((rules.clients.identify(&peer, tls)?, peer.ends_at)));
     connection(Box::new(secured), true, certified)
 }
 
@@ -301,6 +304,7 @@ mod tests {
             protocol: Protocol::Other,
             tls: None,
             hosts: Arc::default(),
+            clients: Arc::default(),
             slots: Slots::new(limits::Bounds { all, one }),
             handshakes: Mutex::new(Rate::new(limits::HANDSHAKES)),
             computing: tokio::sync::Mutex::default(),

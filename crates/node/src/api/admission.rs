@@ -43,6 +43,7 @@ fn needs(path: &str) -> Needs {
         reflection if reflection.starts_with("/grpc.reflection.") => (Viewer, Scope::Some, "reflection"),
         "Directory/GetPrimary" => (Viewer, Scope::Some, "primary"),
         "Directory/ListGroups" => (Viewer, Scope::Some, "groups"),
+        "Series/ReadSeries" => (Viewer, Scope::Some, "report"),
         "Directory/Watch" => (Viewer, Scope::Some, "watch"),
         "Admin/Status" | "Admin/ClusterStatus" => (Viewer, Scope::Some, "status"),
         "Admin/History" => (Viewer, Scope::Some, "history"),

@@ -1,5 +1,6 @@
 //! Converts the replicated state into messages of the API.
 
+use primacy_core::record::{OutageCause, PresentOutage};
 use primacy_core::view::View;
 use primacy_core::{BlockReason, Group, GroupName, GroupState, Moment, Revision};
 use primacy_core::{detect, hindered, plan};
@@ -117,5 +118,18 @@ pub(crate) fn state(state: GroupState) -> v1::GroupState {
         GroupState::Switching => v1::GroupState::Switching,
         GroupState::Blocked => v1::GroupState::Blocked,
         GroupState::Paused => v1::GroupState::Paused,
+    }
+}
+
+/// A group that serves by the committed state needs an operator while the record has an outage of it that the leader cannot end.
+pub(crate) fn with_outage(summary: v1::GroupSummary, outage: Option<&PresentOutage>) -> v1::GroupSummary {
+    match outage.map(|outage| &outage.cause) {
+        Some(OutageCause { reason, remedy: remedy @ Some(_), .. })
+            if summary.state() == v1::GroupState::Serving =>
+        {
+            let (reason, remedy) = (Some(reason.clone()), remedy.clone());
+            v1::GroupSummary { state: v1::GroupState::Blocked.into(), reason, remedy, ..summary }
+        }
+        Some(_) | None => summary,
     }
 }

@@ -4,6 +4,8 @@ use super::answer::{self, Freshness};
 use super::caller::Caller;
 use super::router::{Route, UNARY_WITHIN};
 use super::{Api, refuse, watch};
+use primacy_core::record::PresentOutage;
+use primacy_core::view::Facts;
 use primacy_core::{AccessRole, GroupName, Moment, Scope};
 use primacy_wire::v1::directory_server::Directory;
 use primacy_wire::{Refusal, v1};
@@ -66,9 +68,17 @@ impl Api {
 
     /// All groups, with their standbys as this node sees them.
     pub(crate) fn summaries(&self, fresh: Freshness, at: Moment) -> v1::ListGroupsResponse {
+        let leads = self.cluster_view.read(|_| ()).is_some();
         self.with_view(at, |view| {
             self.consensus.read(|state| {
-                let one = |group| answer::summary(group, state.revision, fresh, Some((view, at)));
+                let facts = Facts { state, view, now: at, wall: primacy_runtime::wall() };
+                let one = |group| {
+                    let outage = PresentOutage::of(&facts, group).filter(|_| leads);
+                    answer::with_outage(
+                        answer::summary(group, state.revision, fresh, Some((view, at))),
+                        outage.as_ref(),
+                    )
+                };
                 let groups = state.groups.values().map(one).collect();
                 v1::ListGroupsResponse { revision: state.revision.0, groups }
             })

@@ -11,6 +11,7 @@ use primacy_wire::FILE_DESCRIPTOR_SET;
 use primacy_wire::v1::access_server::AccessServer;
 use primacy_wire::v1::admin_server::AdminServer;
 use primacy_wire::v1::directory_server::{DirectoryServer, SERVICE_NAME as DIRECTORY};
+use primacy_wire::v1::series_server::SeriesServer;
 use primacy_wire::v1::site_server::SiteServer;
 use std::convert::Infallible;
 use std::future::Future;
@@ -47,6 +48,8 @@ pub(crate) enum Audience {
 pub(crate) fn routes(api: &Arc<Api>) -> Routes {
     Routes::new(api.consensus.raft_service())
         .add_service(directory(api))
+        .add_service(SeriesServer::new(super::series::SeriesService(api.clone())))
+        .add_service(super::archive::service(api))
         .add_service(AdminServer::new(AdminService(api.clone())).max_decoding_message_size(REQUEST_BYTES_MAX))
         .add_service(
             AccessServer::new(AccessService(api.clone())).max_decoding_message_size(REQUEST_BYTES_MAX),

@@ -1,7 +1,8 @@
 //! Proves the identity of a caller, and checks its role.
 
 use super::acceptor::Origin;
-use super::caller::Caller;
+use super::caller::{Caller, quoted};
+use super::clients::Clients;
 use super::trail::Trail;
 use metrics::counter;
 use primacy_config::NodeConfig;
@@ -18,6 +19,7 @@ pub(super) struct Guard {
     pub(super) config: Arc<NodeConfig>,
     pub(super) consensus: Consensus,
     pub(super) trail: Arc<Trail>,
+    pub(super) clients: Arc<Clients>,
 }
 
 impl Guard {
@@ -108,9 +110,14 @@ impl Guard {
         };
         let lack = format!("{name} lacks the role {role}{place}");
         self.trail.note_refusal(caller, action, groups, &lack);
+        let former = self.consensus.read(|state| self.clients.former_grant(state, &name));
+        let former = former.map(|former| format!("; {former}")).unwrap_or_default();
         Err(Refusal::rule(
             MISSING_ROLE,
-            format!("{lack}; an admin grants it: primacy access grant {name} {role}{flag}"),
+            format!(
+                "{lack}{former}; an admin grants it: primacy access grant {} {role}{flag}",
+                quoted(&name)
+            ),
         ))
     }
 

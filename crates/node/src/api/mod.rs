@@ -8,28 +8,34 @@ mod acceptor;
 mod admin;
 mod admission;
 mod answer;
+mod archive;
 mod caller;
+mod clients;
 mod directory;
 mod grpc;
 mod guard;
 mod health;
 mod http;
 mod limits;
+mod pages;
 mod recovery;
 mod refusals;
 mod refuse;
 mod router;
 mod sentinel;
+mod series;
 mod site;
 mod trail;
 mod versions;
 mod watch;
 
+pub(crate) use clients::follow as follow_clients;
 pub(crate) use grpc::{Audience, routes, serve as serve_grpc};
 pub(crate) use health::run as follow_health;
 pub(crate) use http::serve as serve_http;
 pub(crate) use sentinel::serve as serve_sentinel;
 
+use crate::archive::Archivist;
 use crate::lead::Recovery;
 use crate::observe::{ClusterView, Neighbours};
 use crate::site::SiteServices;
@@ -50,6 +56,7 @@ const WATCHERS_MAX: usize = 1_024;
 
 /// What the handlers of requests use.
 pub(crate) struct Api {
+    pub(crate) archivist: Arc<Archivist>,
     config: Arc<NodeConfig>,
     consensus: Consensus,
     cluster_view: Arc<ClusterView>,
@@ -60,6 +67,7 @@ pub(crate) struct Api {
     versions: Arc<Versions>,
     trail: Arc<Trail>,
     guard: Arc<Guard>,
+    turns: admin::Turns,
     watchers: Arc<Semaphore>,
     /// Becomes true when the node stops, which ends the streams.
     stopping: Receiver<bool>,
@@ -82,10 +90,17 @@ impl Api {
             neighbours: neighbours.clone(),
         });
         let trail = Arc::new(Trail::new(consensus.clone(), router.clone(), versions.clone()));
-        let guard =
-            Arc::new(Guard { config: config.clone(), consensus: consensus.clone(), trail: trail.clone() });
+        let guard = Arc::new(Guard {
+            config: config.clone(),
+            consensus: consensus.clone(),
+            trail: trail.clone(),
+            clients: Arc::default(),
+        });
         let watchers = Arc::new(Semaphore::new(WATCHERS_MAX));
+        let archivist =
+            Archivist::new(&config, consensus.clone(), services.peers.clone(), neighbours.clone());
         Api {
+            archivist: Arc::new(archivist),
             config,
             consensus,
             cluster_view,
@@ -96,6 +111,7 @@ impl Api {
             versions,
             trail,
             guard,
+            turns: admin::Turns::default(),
             watchers,
             stopping,
         }

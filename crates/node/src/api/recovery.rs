@@ -6,19 +6,16 @@ use super::trail::{Operation, Requester};
 use super::{Api, refuse};
 use futures::StreamExt;
 use primacy_core::{AccessRole, GroupName, MemberSpec, State};
-use primacy_core::{Journal, Period, PeriodKind, Record, RunKind, RunRequest, approval, run};
+use primacy_core::{Period, PeriodKind, Record, RunKind, RunRequest, approval, run};
 use primacy_runtime::{now, wall};
 use primacy_wire::Refusal;
+use primacy_wire::archive::Selection;
 use primacy_wire::v1;
 use primacy_wire::v1::recovery_client::RecoveryClient;
 use primacy_wire::v1::recovery_server::Recovery;
-use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
-
-/// About the size of one page.
-const PAGE_BYTES: usize = 1 << 20;
 
 /// The service.
 pub(crate) struct RecoveryService(pub(crate) Arc<Api>);
@@ -48,17 +45,8 @@ impl Recovery for RecoveryService {
     async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::Run>, Status> {
         at_leader!(self, request, RecoveryClient::get_run, async |message: v1::GetRunRequest, metadata| {
             self.0.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
-            let run = self.0.consensus.read(|state| {
-                let journal = &state.admin.journal;
-                let record = match journal.progress.run.as_ref().filter(|run| run.id == message.id) {
-                    Some(run) => v1::RecoveryRecord { run: Some(run.into()), ..Default::default() },
-                    None => v1::RecoveryRecord::decode(
-                        &*journal.records.get(&Journal::key_of_number(message.id))?.bytes,
-                    )
-                    .ok()?,
-                };
-                shown(&Caller::of(metadata), state, record)?.run
-            });
+            let record = self.0.run_record(message.id).await?;
+            let run = self.0.consensus.read(|state| shown(&Caller::of(metadata), state, record?)?.run);
             Ok(run.ok_or_else(|| Refusal::NotFound {
                 code: "unknown_run".to_owned(),
                 message: format!("there is no run {}", message.id),
@@ -84,41 +72,18 @@ impl Api {
     ) -> Result<v1::RecordsResponse, Refusal> {
         self.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
         self.versions.require_audit(UNARY_WITHIN).await?;
-        let (mut page, progress) = self.consensus.read(|state| {
-            let journal = &state.admin.journal;
-            let mut page = v1::RecordsResponse {
-                now_us: wall().0,
-                dropped_until_us: journal.dropped_until.0,
-                ..Default::default()
-            };
-            let mut bytes = 0;
-            for (key, record) in journal
-                .records
-                .range(request.from_key..)
-                .filter(|(_, record)| record.at.0 >= request.since_us)
-            {
-                if bytes > PAGE_BYTES {
-                    page.next_key = Some(*key);
-                    break;
-                }
-                bytes += record.bytes.len();
-                page.records.extend(v1::RecoveryRecord::decode(&*record.bytes).ok());
-            }
-            (page, journal.progress.clone())
-        });
+        let (mut page, progress) = self.records_page(&request).await?;
         if page.next_key.is_none() {
             // The recorder has not noted the newest gap yet.
             let gap = self.recovery.unwatched_since(progress.watched_until).map(|(from, to)| Period {
-                kind: PeriodKind::Unwatched,
-                group: None,
-                from,
                 to: Some(to),
-                detail: String::new(),
+                ..Period::new(PeriodKind::Unwatched, None, from, String::new())
             });
             let periods = progress.open.iter().cloned().chain(gap).map(Record::Period);
-            page.records
-                .extend(periods.chain(progress.run.clone().map(Record::Run)).map(|record| (&record).into()));
-            page.memory = self.standby_memory(caller).await;
+            let open = periods.chain(progress.run.clone().map(Record::Run)).map(|record| (&record).into());
+            let selection = Selection::from(&request);
+            page.records.extend(open.filter(|record| selection.contains_record(record)));
+            page.memory = self.standby_memory(caller, &request.groups).await;
         }
         page.records = self.consensus.read(|state| {
             page.records.into_iter().filter_map(|record| shown(caller, state, record)).collect()
@@ -126,11 +91,13 @@ impl Api {
         Ok(page)
     }
 
-    async fn standby_memory(&self, caller: &Caller) -> Vec<v1::StandbyMemory> {
+    /// Of the groups `only`, or of all if there are none.
+    async fn standby_memory(&self, caller: &Caller, only: &[String]) -> Vec<v1::StandbyMemory> {
         let standbys: Vec<(GroupName, MemberSpec)> = self.consensus.read(|state| {
             let groups = state
                 .groups
                 .values()
+                .filter(|g| only.is_empty() || only.iter().any(|name| name == g.spec.name.as_str()))
                 .filter(|g| g.spec.is_redis() && caller.sees(state, g.spec.name.as_str()));
             let members =
                 groups.flat_map(|group| group.spec.members.iter().map(move |member| (group, member)));

@@ -120,12 +120,15 @@ impl SiteService {
         for report in batch.mirrors {
             mirrors.push(mirror::from_wire(report, sent)?);
         }
+        let canaries = batch.canaries.into_iter().map(primacy_wire::canary::from_wire);
+        let canaries = canaries.collect::<Result<_, _>>()?;
         if !self.0.cluster_view.report(from, sent, &self.0.consensus, seen, witnesses) {
             return Err(self.0.router.refuse_as_follower().into());
         }
         self.0.cluster_view.report_gates(from, gates);
         self.0.cluster_view.report_remote_copies(from, remote_copies);
         self.0.cluster_view.report_mirrors(from, mirrors);
+        self.0.cluster_view.report_canaries(from, canaries);
         self.0.cluster_view.report_leaving(from, batch.leaving);
         self.0.cluster_view.report_version(from, batch.version);
         Ok(())
@@ -240,7 +243,7 @@ impl Site for SiteService {
                 of,
                 within,
                 residue: Loss::Unknown,
-                lost: Loss::Unknown,
+                lost: primacy_core::Estimate::UNKNOWN,
                 then: then.clone(),
             },
         };

@@ -53,6 +53,8 @@ pub(crate) struct Operation {
     pub(crate) detail: String,
     /// Set if it needs an approval, and goes without one.
     pub(crate) emergency: Option<String>,
+    /// Set if its checks hold only in this term.
+    pub(crate) term: Option<primacy_core::Term>,
 }
 
 impl Requester {
@@ -85,7 +87,7 @@ impl Requester {
 
 impl Operation {
     pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Operation {
-        Operation { action, groups, detail: detail.into(), emergency: None }
+        Operation { action, groups, detail: detail.into(), emergency: None, term: None }
     }
 }
 
@@ -118,7 +120,11 @@ impl Trail {
         let (act, ends) =
             (requester.act(operation, outcome), requester.approved.as_ref().map(|(id, _)| id.clone()));
         let command = AdminCommand::Audit { act, ends, effect: effect.map(Box::new) }.into();
-        let committed = self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
+        let committed = self
+            .consensus
+            .propose_in(operation.term, command, requester.within)
+            .await
+            .map_err(refuse::propose)?;
         if let Some(reason) = &operation.emergency {
             counter!("primacy_emergencies_total").increment(1);
             tracing::error!(

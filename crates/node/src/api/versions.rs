@@ -110,10 +110,23 @@ impl Versions {
     /// Refuses a new `failback` until every node has reported a version that knows it. An older node drops the key, so
     /// the group would stay away while that node leads.
     pub(super) async fn check_failback(&self, groups: &[GroupSpec]) -> Option<Problem> {
-        let is_new = |group: &&GroupSpec| {
-            group.policy.failback_ms.is_some()
-                && !self.is_committed_as(&group.name, |kept| kept.policy.failback_ms.is_some())
-        };
+        self.check_new_key(groups, "failback", |group| group.policy.failback_ms.is_some()).await
+    }
+
+    /// The same for `canary`. An older node would run none, and could not read what the leader records of it.
+    pub(super) async fn check_canary(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        let has_canary = |group: &GroupSpec| group.policy.canary != primacy_core::CanaryMode::Off;
+        self.check_new_key(groups, "canary", has_canary).await
+    }
+
+    /// Refuses a key of version 0.4.0 that a group gets, until every node has reported that version.
+    async fn check_new_key(
+        &self,
+        groups: &[GroupSpec],
+        key: &str,
+        has: fn(&GroupSpec) -> bool,
+    ) -> Option<Problem> {
+        let is_new = |group: &&GroupSpec| has(group) && !self.is_committed_as(&group.name, has);
         let group = groups.iter().find(is_new)?;
         let until = now().after(REPORTED_WITHIN);
         while self.old_node(&WITHOUT_FAILBACK, true).is_some() && now() < until {
@@ -121,7 +134,7 @@ impl Versions {
         }
         let node = self.old_node(&WITHOUT_FAILBACK, true)?;
         Some(Problem {
-            key: format!("{}.{}.failback", group.kind, group.name),
+            key: format!("{}.{}.{key}", group.kind, group.name),
             reason: format!("n{node} has not reported a version that knows this key"),
             remedy: "start, upgrade or remove that node first".to_owned(),
         })

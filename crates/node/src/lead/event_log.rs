@@ -1,8 +1,10 @@
 //! Turns each committed event into log lines, the spans of transitions and counters, once and on the leader
 //! only.
 
+use super::losses::{self, Losses};
 use metrics::{counter, histogram};
 use primacy_core::plan::Wait;
+use primacy_core::view::View;
 use primacy_core::{Epoch, Event, EventBatch, GroupName, MemberName, Revision, State};
 use std::collections::BTreeMap;
 use tracing::{Span, info, info_span, warn};
@@ -13,12 +15,18 @@ pub(super) struct EventLog {
     spans: BTreeMap<GroupName, (Epoch, Span)>,
     /// What each group waits for.
     waits: BTreeMap<GroupName, String>,
+    losses: Losses,
 }
 
 impl EventLog {
     /// Begins after the events that are committed already. A transition under way gets its span.
     pub(super) fn begin(state: &State) -> EventLog {
-        let mut log = EventLog { seen: state.revision, spans: BTreeMap::new(), waits: BTreeMap::new() };
+        let mut log = EventLog {
+            seen: state.revision,
+            spans: BTreeMap::new(),
+            waits: BTreeMap::new(),
+            losses: Losses::default(),
+        };
         for (name, group) in &state.groups {
             if let Some(t) = &group.transition {
                 let from = t.from.as_ref().map_or("none", |m| m.as_str());
@@ -37,6 +45,18 @@ impl EventLog {
         if self.waits.get(group) != Some(&reason) {
             info!(%group, reason, "the group waits");
             self.waits.insert(group.clone(), reason);
+        }
+    }
+
+    /// Takes from the view what the count of losses needs. Call it before [`EventLog::follow`].
+    pub(super) fn note_streams(&mut self, state: &State, view: &View) {
+        let batches = state.events_after(self.seen.max(state.compacted)).into_iter().flatten();
+        for event in batches.flat_map(|batch| &batch.events) {
+            if let Event::TransitionStarted { group, .. } = event
+                && let Some(group) = state.groups.get(group)
+            {
+                self.losses.note_started(group, view);
+            }
         }
     }
 
@@ -106,6 +126,9 @@ impl EventLog {
             }
             Event::OrphanedFound { group, epoch, member, bytes } => {
                 warn!(%group, epoch = epoch.0, %member, bytes, "the old primary is back with data that no other member has");
+                if let Some(group) = state.groups.get(group) {
+                    losses::note_orphaned(group, *bytes);
+                }
             }
             Event::TransitionEnded { group, epoch, outcome, lost, failure } => {
                 let span = self.span(group, *epoch);
@@ -133,6 +156,7 @@ impl EventLog {
             histogram!("primacy_transition_outage_seconds", "group" => name.to_string())
                 .record(outage_ms / 1e3);
         }
+        self.losses.note_ended(group, t);
         if let Some(bytes) = t.lost.bytes() {
             counter!("primacy_transition_lost_bytes_total", "group" => name.to_string()).increment(bytes);
         }

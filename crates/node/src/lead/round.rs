@@ -186,6 +186,7 @@ impl<'a> Round<'a> {
     fn follow_state(&mut self) {
         let consensus = &self.lead.consensus;
         self.lead.cluster_view.follow(now(), consensus);
+        self.lead.cluster_view.read(|view| consensus.read(|state| self.log.note_streams(state, view)));
         consensus.read(|state| self.log.follow(state));
         self.nodes_at = Moment(0);
     }

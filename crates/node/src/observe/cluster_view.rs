@@ -12,8 +12,8 @@ use leader_state::LeaderState;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::Consensus;
 use primacy_core::view::{
-    Facts, Failure, GateReport, MemberStatus, MirrorReport, Observation, RemoteCopyReport, SafetyTimes, View,
-    WitnessGrant, WitnessReport,
+    CanaryReport, Facts, Failure, GateReport, MemberStatus, MirrorReport, Observation, RemoteCopyReport,
+    SafetyTimes, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
     ActionKey, Epoch, GroupName, MemberName, Moment, NodeId, RepliesOn, SiteName, State, Term, WallTime,
@@ -85,6 +85,8 @@ struct ViewState {
     witnesses: Reports<GroupName, WitnessReport>,
     /// The reports of this node's gates.
     gates: Reports<GroupName, GateReport>,
+    /// The reports of this node's canaries.
+    canaries: Reports<GroupName, CanaryReport>,
     /// The reports of this node's remote copies.
     remote_copies: BTreeMap<GroupName, RemoteCopyReport>,
     /// The reports of the mirrors that this node runs, or ran last.
@@ -502,6 +504,7 @@ fn nodes(consensus: &Consensus, voters: bool) -> BTreeMap<NodeId, SiteName> {
     nodes.into_iter().filter(|(_, m)| m.voter == voters).map(|(id, m)| (id, m.site)).collect()
 }
 
+mod canaries;
 mod in_step;
 mod leader_state;
 mod mirrors;

@@ -88,8 +88,8 @@ async fn connect(authority: &str) -> Result<Box<dyn Stream>, Failure> {
 /// Sends a GET. A status from 200 to 399 is a success.
 async fn get(stream: Box<dyn Stream>, authority: &str, path: &str) -> Result<(), Failure> {
     let failed = |detail| Failure { ended: None, connect: Some(ConnectFailure::Protocol), detail };
-    let answer = crate::http_request::status_of(stream, authority, hyper::Request::get(path), String::new());
-    let status = answer.await.map_err(|error| failed(format!("GET {path}: {error}")))?;
+    let answer = crate::http_request::send(stream, authority, hyper::Request::get(path), String::new());
+    let status = answer.await.map_err(|error| failed(format!("GET {path}: {error}")))?.status.as_u16();
     if (200..=399).contains(&status) { Ok(()) } else { Err(failed(format!("GET {path}: status {status}"))) }
 }
 

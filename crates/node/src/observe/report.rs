@@ -158,6 +158,7 @@ impl Reporter<'_> {
             gates,
             holders: remote_copies,
             mirrors,
+            canaries: self.cluster_view.own_canaries(everything, primacy_wire::canary::to_wire),
             leader_time: Some(v1::LeaderTime { at_us: time.theirs.0, ..Default::default() }),
             leader_time_age_us: at.since(time.ours).as_micros() as u64,
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -351,7 +351,8 @@ pub(super) fn mirrored_to(group: &Group) -> Vec<MemberName> {
 fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option<MirrorTarget> {
     let primary = group.primary.as_ref()?;
     let replaced = group.replacement_of(member);
-    let is_first = group.promotion().is_some_and(|t| t.from.is_none());
+    // An operator names the first cluster when the nodes were founded anew, and any other may have been active before.
+    let is_first = group.promotion().is_some_and(|t| t.from.is_none() && t.requested_by.is_none());
     let job = Job {
         epoch: primary.epoch,
         source: group.spec.member(&primary.member)?.addresses().to_vec(),

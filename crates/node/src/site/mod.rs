@@ -12,6 +12,7 @@
 //! coordinator nodes must not stop Redis.
 
 mod ask;
+pub(crate) mod canary;
 mod covered;
 mod drain;
 mod early_leases;
@@ -282,7 +283,8 @@ impl SiteServices {
     ) -> bool {
         let open = leads || self.gates.are_open(name);
         let applied = Some(AppliedRevision { revision, since: now() });
-        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied }) {
+        let shut_since = (!leads && self.gates.has(name)).then_some(at);
+        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied, shut_since }) {
             self.news.notify();
         }
         open && !leads

@@ -92,6 +92,7 @@ fn describe() {
         "1 while a member refuses writes, or would refuse them as the primary."
     );
     describe_gauge!("primacy_member_refuses_nodes", "How many nodes a member refuses although it runs.");
+    describe_gauge!("primacy_group_outage", "1 while the record has an open outage of a group.");
     describe_gauge!("primacy_watchers", "Open Watch streams.");
     describe_gauge!("primacy_sentinel_clients", "Connections of clients of Redis Sentinel.");
     describe_counter!("primacy_stray_writers_closed_total", "Connections closed at a former primary.");
@@ -106,6 +107,7 @@ fn describe() {
         Unit::Bytes,
         "What transitions lost, exact or at most."
     );
+    describe_counter!("primacy_losses_total", "Failovers that lost writes of clients, or may have.");
     describe_histogram!("primacy_transition_outage_seconds", Unit::Seconds, "Time without an open primary.");
     describe_histogram!("primacy_phase_seconds", Unit::Seconds, "How long the phases of transitions took.");
     describe_counter!("primacy_plan_steps_total", "Planned steps by rule.");
@@ -156,6 +158,8 @@ fn describe() {
 fn describe_recovery() {
     describe_gauge!("primacy_failover_would_block", "1 while a lost host would block a group.");
     describe_gauge!("primacy_objective_at_risk", "1 while a group would miss an objective.");
+    describe_gauge!("primacy_outage", "1 while clients of a group cannot write.");
+    describe_gauge!("primacy_outage_above_rto", "1 while an outage has lasted longer than rto.");
     describe_gauge!("primacy_drill_overdue", "1 while a drill of a group is overdue.");
     describe_gauge!("primacy_site_delay_seconds", Unit::Seconds, "The round trip to the node of a site.");
     describe_gauge!("primacy_link_delay_seconds", Unit::Seconds, "The delay from the primary to a standby.");
@@ -163,19 +167,32 @@ fn describe_recovery() {
     describe_gauge!("primacy_link_at_risk_records", "What a Kafka standby lacks.");
     describe_gauge!("primacy_webhook_pending", "Alerts that a webhook has yet to take.");
     describe_counter!("primacy_webhook_failures_total", "Requests to a webhook that failed.");
+    describe_gauge!("primacy_webhook_failing", "1 while a webhook fails, or refuses an alert that waits.");
+    describe_counter!("primacy_webhook_dropped_total", "Alerts that a webhook refused for good.");
     describe_counter!("primacy_hook_runs_total", "Runs of the program of a hook, by result.");
     describe_gauge!("primacy_hook_failing", "Groups for which the last run of a hook failed.");
+    describe_gauge!("primacy_canary_failing", "1 while the canary cannot write or read back on a path.");
+    describe_counter!("primacy_canary_writes_total", "Acknowledged writes of the canary.");
+    describe_counter!("primacy_canary_errors_total", "Errors of the canary's client library.");
+    describe_counter!(
+        "primacy_canary_lost_writes_total",
+        "Acknowledged writes of the canary that are missing."
+    );
+    describe_gauge!("primacy_canary_waited_seconds", "Time that the canary has waited for acknowledgements.");
 }
 
 fn describe_security() {
     describe_gauge!("primacy_cluster_open", "1 while this node serves callers without an identity.");
     describe_gauge!("primacy_certificate_left_seconds", Unit::Seconds, "Until this node's certificate ends.");
+    describe_gauge!("primacy_tokens_ending", "Tokens that end within 14 days.");
     describe_counter!("primacy_handshakes_failed_total", "TLS handshakes that failed.");
     describe_counter!("primacy_plain_requests_total", "Requests without an identity that were served.");
     describe_counter!(
         "primacy_requests_refused_total",
         "Requests refused for their identity, role or number."
     );
+    describe_gauge!("primacy_archive_volumes", "Volumes of the archive.");
+    describe_gauge!("primacy_archive_missing_volumes", "Volumes of the archive that this node lacks.");
     describe_counter!("primacy_emergencies_total", "Requests that went without an approval.");
     metrics::counter!("primacy_emergencies_total").absolute(0);
 }

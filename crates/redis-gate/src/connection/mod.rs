@@ -26,6 +26,7 @@ use links::{PrimaryLink, StandbyLink};
 use primacy_core::Moment;
 use primacy_gate::{ConnectionSlot, add, keep_alive};
 use primacy_runtime::{Sleep, Stream, now, sleep_until, timeout};
+use primacy_tls::explained;
 use receive::Frame;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -64,13 +65,15 @@ pub(crate) async fn serve(socket: TcpStream, shared: Arc<Shared>, id: u64, _slot
     let mut client: Box<dyn Stream> = match (keep_alive(&socket), tls) {
         (Err(_), _) => return,
         (Ok(()), None) => Box::new(socket),
-        (Ok(()), Some(tls)) => match timeout(HANDSHAKE_WITHIN, TlsAcceptor::from(tls).accept(socket)).await {
-            Ok(Ok(stream)) => Box::new(stream),
-            Ok(Err(error)) => {
-                return tracing::debug!(gate = shared.options.name, %error, "a TLS handshake failed");
+        (Ok(()), Some(tls)) => {
+            match timeout(HANDSHAKE_WITHIN, explained(TlsAcceptor::from(tls).accept(socket))).await {
+                Ok(Ok(stream)) => Box::new(stream),
+                Ok(Err(error)) => {
+                    return tracing::debug!(gate = shared.options.name, %error, "a TLS handshake failed");
+                }
+                Err(_) => return,
             }
-            Err(_) => return,
-        },
+        }
     };
     poll_fn(|cx| Poll::Ready(shared.wakers.lock().insert(id, cx.waker().clone()))).await;
     let mut connection = Connection::new(shared, id);

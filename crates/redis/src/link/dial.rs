@@ -157,7 +157,7 @@ pub(super) async fn open_stream(
     let name = ServerName::try_from(address.host.clone()).map_err(|e| DialError::Tls(e.to_string()))?;
     // A server without TLS takes the handshake for the beginning of a command, and waits for the rest. That
     // looks like a frozen server.
-    let handshake = TlsConnector::from(config.clone()).connect(name, recording);
+    let handshake = primacy_tls::explained(TlsConnector::from(config.clone()).connect(name, recording));
     let Ok(stream) = primacy_runtime::timeout(within * 9 / 10, handshake).await else {
         return Err(DialError::Unreachable(
             "the TLS handshake is not answered: it is frozen, or does not speak TLS there".into(),
@@ -189,7 +189,7 @@ fn of_connect(error: &io::Error) -> DialError {
 fn describe_tls(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::InvalidData
-            if error.get_ref().is_none_or(|e| !e.to_string().contains("certificate")) =>
+            if !error.to_string().contains("certificate") =>
         {
             format!("the server does not speak TLS there ({error})")
         }

@@ -2,7 +2,6 @@
 //! before it, and the state that was written with the entries names both ends.
 
 use super::Link;
-use super::table::parts;
 use crate::record::{ChainedEntry, Fault, Key, State, decode_entry};
 use crate::{Entry, LogId};
 use bytes::Bytes;
@@ -48,7 +47,6 @@ impl Chain {
     /// Takes the next entry, which was stored under `index`.
     pub(crate) fn entry(&mut self, index: u64, body: Bytes) -> Result<(), Fault> {
         let name = Key::Entry(index);
-        let parts = parts(&body);
         let ChainedEntry { entry, previous_link, checksum } = decode_entry(index, body)?;
         match self.first {
             None => (self.first, self.entered_by) = (Some(index), previous_link),
@@ -60,7 +58,7 @@ impl Chain {
             Some(_) => {}
         }
         self.last_link = checksum;
-        self.links.push_back(Link { term: entry.log_id.leader_id.term, checksum, parts });
+        self.links.push_back(Link { term: entry.log_id.leader_id.term, checksum });
         if self.tail.len() >= self.tail_max {
             self.tail.pop_front();
         }

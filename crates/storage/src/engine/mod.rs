@@ -1,31 +1,23 @@
-//! The log on disk. Segment files hold the log, sled holds a copy to find entries by index, and a watermark
-//! file holds the number of the last acknowledged batch.
+//! The log on disk. Segment files hold the log, and a watermark file holds the number of the last acknowledged batch.
 //!
 //! This module blocks. It must not know threads or openraft's callbacks.
 
 mod chain;
 #[cfg(test)]
 mod power_loss;
-mod source;
-mod table;
 mod watermark;
 
 pub(crate) use chain::{Chain, CheckedLog};
-pub(crate) use source::Source;
-pub(crate) use table::{Copier, TableSender, table};
 pub(crate) use watermark::Watermark;
 
 use crate::disk::Disk;
 use crate::record::{Batch, State, encode_batch, encode_entry};
-use crate::segments::Segments;
+use crate::segments::{SegmentReader, Segments};
 use crate::{Entry, LogId, StorageError, Vote, log_id};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::Arc;
-use table::{TableChange, parts};
 
-/// The approximate size of a removal in a batch.
+/// What a removal counts in the size of a batch. A batch without a size is not written.
 const REMOVAL_BYTES: usize = 32;
 
 /// One entry in the chain of checksums.
@@ -34,16 +26,11 @@ pub(crate) struct Link {
     pub(crate) term: u64,
     /// The checksum by which the next entry names this one.
     pub(crate) checksum: u32,
-    /// How many parts the entry has in the table besides the first.
-    pub(crate) parts: u16,
 }
 
 /// The open log on disk. Changes gather in a batch until [`Engine::commit`].
 pub(crate) struct Engine {
     segments: Segments,
-    /// Held while segments are removed, and while a reader reads all segments.
-    whole: Arc<Mutex<()>>,
-    table: TableSender,
     watermark: Watermark,
     state: State,
     /// One link for each entry of the log, from `first` on.
@@ -52,47 +39,32 @@ pub(crate) struct Engine {
     /// The entries that are not written yet: the last ones of the log.
     batch: VecDeque<Bytes>,
     batch_bytes: usize,
-    /// The changes that the table has not received yet.
-    changes: Vec<TableChange>,
     voted: bool,
 }
 
 impl Engine {
-    /// Continues the log that was loaded from `segments`, and copied to `table`.
-    pub(crate) fn new(
-        segments: Segments,
-        table: TableSender,
-        loaded: &CheckedLog,
-        watermark: Watermark,
-    ) -> Self {
+    /// Continues the log that was loaded from `segments`.
+    pub(crate) fn new(segments: Segments, loaded: &CheckedLog, watermark: Watermark) -> Self {
         Self {
             segments,
-            whole: Arc::default(),
-            table,
             watermark,
             state: loaded.state.clone(),
             links: loaded.links.clone(),
             first: loaded.first,
             batch: VecDeque::new(),
             batch_bytes: 0,
-            changes: Vec::new(),
             voted: false,
         }
     }
 
     /// Reads entries while this engine writes.
-    pub(crate) fn source(&self) -> Source {
-        Source { table: self.table.table.clone(), log: self.segments.place(), whole: self.whole.clone() }
+    pub(crate) fn reader(&self) -> SegmentReader {
+        self.segments.reader()
     }
 
     /// The index after the last entry.
     fn end(&self) -> u64 {
         self.state.last.map_or(0, |last| last.index + 1)
-    }
-
-    fn remove(&mut self, index: u64, parts: u16) {
-        self.changes.push(TableChange::Remove(index, parts));
-        self.batch_bytes += REMOVAL_BYTES;
     }
 }
 
@@ -107,22 +79,19 @@ impl Disk for Engine {
         if self.links.is_empty() {
             self.first = index;
         }
-        self.links.push_back(Link { term: entry.log_id.leader_id.term, checksum, parts: parts(&bytes) });
+        self.links.push_back(Link { term: entry.log_id.leader_id.term, checksum });
         self.state.last = Some(entry.log_id);
         self.state.last_link = checksum;
         self.batch_bytes += bytes.len();
-        self.changes.push(TableChange::Put(index, bytes.clone()));
         self.batch.push_back(bytes);
     }
 
     fn truncate_after(&mut self, last: Option<LogId>) {
         let keep = last.map_or(0, |last| (last.index + 1).saturating_sub(self.first));
         while self.links.len() as u64 > keep {
-            let index = self.first + self.links.len() as u64 - 1;
-            if let Some(link) = self.links.pop_back() {
-                self.batch.pop_back();
-                self.remove(index, link.parts);
-            }
+            self.links.pop_back();
+            self.batch.pop_back();
+            self.batch_bytes += REMOVAL_BYTES;
         }
         (self.state.last, self.state.last_link) = self
             .links
@@ -141,7 +110,7 @@ impl Disk for Engine {
             && (beyond || self.first <= upto.index)
             && let Some(removed) = self.links.pop_front()
         {
-            self.remove(self.first, removed.parts);
+            self.batch_bytes += REMOVAL_BYTES;
             purged = (log_id(removed.term, self.first), removed.checksum);
             self.first += 1;
             left -= 1;
@@ -175,17 +144,16 @@ impl Disk for Engine {
         let entries = Vec::from(std::mem::take(&mut self.batch));
         self.batch_bytes = 0;
         let first = self.end() - entries.len() as u64;
-        let highest = self.state.last.map(|last| last.index).filter(|_| !entries.is_empty());
+        let indexes = first..self.end();
         let body = encode_batch(Batch { state: self.state.clone(), first, entries });
-        self.segments.append(self.state.batch, &body, highest)?;
+        self.segments.append(self.state.batch, &body, indexes)?;
         self.watermark.raise(self.state.batch)?;
         if std::mem::take(&mut self.voted) { self.watermark.sync() } else { Ok(()) }
     }
 
     fn settle(&mut self) -> Result<(), StorageError> {
-        self.table.send(std::mem::take(&mut self.changes));
         match self.state.purged {
-            Some(purged) => self.segments.remove_purged(purged.index, &self.whole),
+            Some(purged) => self.segments.remove_purged(purged.index),
             None => Ok(()),
         }
     }

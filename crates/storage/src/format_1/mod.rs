@@ -102,7 +102,7 @@ fn write(place: &LogDirectory, loaded: &CheckedLog) -> Result<(), StorageError> 
         }
         state.batch += 1;
         let body = encode_batch(Batch { state: state.clone(), first, entries });
-        segments.append(state.batch, &body, state.last.map(|last| last.index))?;
+        segments.append(state.batch, &body, first..first + some.len() as u64)?;
         first += some.len() as u64;
     }
     Ok(())

@@ -39,7 +39,7 @@ struct LogShared {
     /// The path that errors name.
     path: PathBuf,
     /// Held as long as there is a reader or a writer.
-    _lock: Option<Arc<Lock>>,
+    _lock: Option<Lock>,
 }
 
 impl LogShared {
@@ -60,7 +60,7 @@ impl LogStore {
         engine: Engine,
         loaded: CheckedLog,
         path: PathBuf,
-        lock: Arc<Lock>,
+        lock: Lock,
     ) -> Result<Self, StorageError> {
         let CheckedLog { state, first, tail, .. } = loaded;
         let found = Found {
@@ -71,7 +71,7 @@ impl LogStore {
             first,
             tail,
         };
-        let source = Box::new(engine.source());
+        let source = Box::new(engine.reader());
         let shared =
             Arc::new(LogShared { memory: Mutex::new(LogCache::new(found)), source, path, _lock: Some(lock) });
         let (queue, changes) = mpsc::channel();

@@ -1,4 +1,4 @@
-//! The keys in the sled tree: entries in the order of their index, then the schema version and the state.
+//! The keys in a log of schema version 1: entries in the order of their index, then the schema version and the state.
 
 use std::fmt;
 

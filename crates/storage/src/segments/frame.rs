@@ -44,12 +44,17 @@ impl Segment {
 
     /// The range of the content of the batch at the offset `at`; none when there is no complete batch.
     pub(super) fn find(self, content: &[u8], at: usize) -> Option<Range<usize>> {
-        let rest = content.get(at..)?.strip_prefix(&MARK)?;
+        self.body(content.get(at..)?, at as u64).map(|body| at + body.start..at + body.end)
+    }
+
+    /// The same for bytes that were read from the offset `at`. The range is within these bytes.
+    pub(super) fn body(self, framed: &[u8], at: u64) -> Option<Range<usize>> {
+        let rest = framed.strip_prefix(&MARK)?;
         let (length, rest) = rest.split_first_chunk()?;
         let (stored, rest) = rest.split_first_chunk()?;
         let body = rest.get(..u32::from_le_bytes(*length) as usize)?;
-        let whole = u32::from_le_bytes(*stored) == self.checksum(at as u64, body);
-        whole.then_some(at + HEAD..at + HEAD + body.len())
+        let whole = u32::from_le_bytes(*stored) == self.checksum(at, body);
+        whole.then_some(HEAD..HEAD + body.len())
     }
 
     /// Whether there is a complete batch anywhere after the offset `at`.

@@ -10,16 +10,21 @@
 //! file does not change.
 
 mod frame;
+mod reader;
 mod replay;
 
+pub(crate) use reader::SegmentReader;
 pub(crate) use replay::{SegmentContent, replay};
 
 use crate::StorageError;
 use crate::files::{self, DurableFile, remove_file, sync_dir};
 use frame::Segment;
 use parking_lot::Mutex;
+use reader::{BatchPlace, BatchPlaces};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The size at which a segment is full. Small in tests of power loss, which need several segments.
 const FULL_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 4 << 20 };
@@ -63,6 +68,7 @@ pub(crate) struct Segments {
     /// The full segments, in order.
     full: VecDeque<Extent>,
     last: Extent,
+    places: Arc<Mutex<BatchPlaces>>,
     file: DurableFile,
     /// The offset of the next batch.
     end: u64,
@@ -75,7 +81,7 @@ impl Segments {
     pub(crate) fn create(place: LogDirectory, batch: u64, body: &[u8]) -> Result<Self, StorageError> {
         let (file, end, length) = begin(&place, batch, body)?;
         let last = Extent { first_batch: batch, highest: None };
-        Ok(Self { place, full: VecDeque::new(), last, file, end, length })
+        Ok(Self { place, full: VecDeque::new(), last, places: Arc::default(), file, end, length })
     }
 
     /// Continues the log that was read. Removes an incomplete last batch. Reserves space for the next
@@ -100,26 +106,40 @@ impl Segments {
         file.write_at(&segment.frame(replayed.last_at, &replayed.last_body, until), replayed.last_at)?;
         file.sync_all()?;
         sync_dir(&place.dir)?;
-        Ok(Self { place, full, last, file, end, length: length.max(until) })
+        let places = Arc::new(Mutex::new(replayed.places.clone()));
+        Ok(Self { place, full, last, places, file, end, length: length.max(until) })
     }
 
-    /// The directory and the id of the log.
-    pub(crate) fn place(&self) -> LogDirectory {
-        self.place.clone()
+    /// Reads entries while these segments are written.
+    pub(crate) fn reader(&self) -> SegmentReader {
+        SegmentReader { log: self.place.clone(), places: self.places.clone() }
     }
 
-    /// Appends a batch. It is durable when this returns. `highest` is the highest index of its entries.
+    /// Appends a batch. It is durable when this returns. `indexes` are those of its entries.
     pub(crate) fn append(
         &mut self,
         batch: u64,
         body: &[u8],
-        highest: Option<u64>,
+        indexes: Range<u64>,
     ) -> Result<(), StorageError> {
+        let mut start = self.end;
         if self.end >= FULL_BYTES {
             (self.file, self.end, self.length) = begin(&self.place, batch, body)?;
-            self.full.push_back(std::mem::replace(&mut self.last, Extent { first_batch: batch, highest }));
-            return Ok(());
+            self.full
+                .push_back(std::mem::replace(&mut self.last, Extent { first_batch: batch, highest: None }));
+            start = 0;
+        } else {
+            self.extend_last(body)?;
         }
+        if !indexes.is_empty() {
+            self.last.highest = self.last.highest.max(Some(indexes.end - 1));
+            let place = BatchPlace { segment: self.last.first_batch, bytes: start..self.end };
+            self.places.lock().add(indexes.start, place);
+        }
+        Ok(())
+    }
+
+    fn extend_last(&mut self, body: &[u8]) -> Result<(), StorageError> {
         let mut bytes = self.place.segment(self.last.first_batch).frame(self.end, body, 0);
         let end = self.end + bytes.len() as u64;
         if end > self.length {
@@ -129,15 +149,13 @@ impl Segments {
         self.file.write_at(&bytes, self.end)?;
         self.file.sync_data()?;
         self.end = end;
-        self.last.highest = self.last.highest.max(highest);
         Ok(())
     }
 
-    /// Removes the segments whose entries are all purged. `purged` must be durable. Locks `whole` for each
-    /// removal.
-    pub(crate) fn remove_purged(&mut self, purged: u64, whole: &Mutex<()>) -> Result<(), StorageError> {
+    /// Removes the segments whose entries are all purged. `purged` must be durable.
+    pub(crate) fn remove_purged(&mut self, purged: u64) -> Result<(), StorageError> {
         while let Some(oldest) = self.full.pop_front_if(|oldest| oldest.highest <= Some(purged)) {
-            let _whole = whole.lock();
+            self.places.lock().remove_segment(oldest.first_batch);
             remove_file(&self.place.path(oldest.first_batch))?;
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! Reads the segments of a log batch by batch, up to the state after the last one.
 
 use super::frame::Segment;
+use super::reader::{BatchPlace, BatchPlaces};
 use super::{Extent, LogDirectory};
 use crate::StorageError;
 use crate::files::{self, Context};
@@ -18,6 +19,7 @@ pub(crate) struct SegmentContent {
     pub(crate) first: u64,
     pub(crate) entries: VecDeque<Bytes>,
     pub(super) extents: VecDeque<Extent>,
+    pub(super) places: BatchPlaces,
     /// The last batch, and its offset in the last segment.
     pub(super) last_body: Bytes,
     pub(super) last_at: u64,
@@ -81,6 +83,10 @@ impl SegmentContent {
             self.last_body = content.slice(range.clone());
             self.last_at = end as u64;
             end = range.end;
+            if !batch.entries.is_empty() {
+                let place = BatchPlace { segment: segment.first_batch, bytes: self.last_at..end as u64 };
+                self.places.add(batch.first, place);
+            }
             self.apply(batch);
         }
         if end == 0 {

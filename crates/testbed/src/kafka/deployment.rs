@@ -137,6 +137,20 @@ impl KafkaDeployment {
         self.history().await?.pop().ok_or_else(|| anyhow!("the history is empty"))
     }
 
+    /// Runs a drill as soon as its checks pass, and returns it. A busy machine may miss the time limit of a switchover,
+    /// so a drill whose first one is rolled back is repeated.
+    pub async fn drill(&self) -> Result<Value> {
+        let cli = self.nodes.cli();
+        let ended = wait_for("a drill to move the group", 2 * PATIENCE, async || {
+            cli.run(["drill", GROUP, "--rehearse"]).await?.success()?;
+            let output = cli.run(["drill", GROUP, "-o", "json"]).await?;
+            let drill: Value = serde_json::from_str(&output.stdout)?;
+            ensure!(drill["steps"][0]["state"] == "done", "{drill}");
+            Ok(output)
+        });
+        ended.await?.success()?.json()
+    }
+
     /// The transitions in `history -o json`, the oldest first.
     pub async fn history(&self) -> Result<Vec<Value>> {
         let told = self.nodes.cli().run(["history", GROUP, "-o", "json"]).await?.success()?.stdout;

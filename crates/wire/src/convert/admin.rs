@@ -195,6 +195,7 @@ impl From<&AdminCommand> for v1::Oversight {
                     dropped_until_us: 0,
                 })
             }
+            AdminCommand::Archive(command) => command.into(),
             AdminCommand::ChangeSettings(settings) => Kind::ChangeSettings(settings.into()),
             AdminCommand::AwaitApproval { approval, at } => {
                 Kind::AwaitApproval(AwaitApproval { approval: Some(approval.into()), at_us: at.0 })
@@ -223,6 +224,11 @@ impl TryFrom<v1::Oversight> for AdminCommand {
                 records: records.into_iter().map(read).collect(),
                 progress: decode_progress(&state)?.into(),
             }),
+            Kind::ArchiveClockUs(us) => {
+                AdminCommand::Archive(primacy_core::ArchiveCommand::AdvanceClock(WallTime(us)))
+            }
+            Kind::SealVolume(seal) => AdminCommand::Archive(seal.try_into()?),
+            Kind::ExpireVolumes(expire) => AdminCommand::Archive(expire.try_into()?),
             Kind::AwaitApproval(c) => AdminCommand::AwaitApproval {
                 approval: required(c.approval, "await_approval.approval")?,
                 at: WallTime(c.at_us),
@@ -238,6 +244,7 @@ impl From<&AdminState> for v1::Overseen {
             settings: Some((&admin.settings).into()),
             audit: admin.audit.entries().iter().map(|entry| entry.as_ref().into()).collect(),
             approvals: admin.approvals.values().map(Into::into).collect(),
+            archive: admin.archive.as_ref().map(Into::into),
             journal: Some(v1::Journal {
                 version: admin.journal.version,
                 records: admin.journal.records.iter().map(|(key, record)| written(*key, record)).collect(),
@@ -262,6 +269,7 @@ impl TryFrom<v1::Overseen> for AdminState {
                 dropped_until: WallTime(dropped_until_us),
                 progress: decode_progress(&state)?.into(),
             },
+            archive: optional(overseen.archive, "archive")?,
             since: Some(WallTime(overseen.since_us)),
             settings: required(overseen.settings, "settings")?,
             audit: each::<_, AuditEntry, _>(overseen.audit, "audit")?,

@@ -86,7 +86,11 @@ impl TryFrom<command::StartTransition> for StartTransition {
 
 impl From<&Command> for v1::Command {
     fn from(command: &Command) -> Self {
-        let format = if matches!(command, Command::Admin(_)) { FORMAT } else { FORMAT_COMMON };
+        let format = match command {
+            Command::Admin(admin) if matches!(**admin, primacy_core::AdminCommand::Archive(_)) => FORMAT,
+            Command::Admin(_) => super::FORMAT_ADMIN,
+            _ => FORMAT_COMMON,
+        };
         Self { format, kind: Some(kind_of(command)) }
     }
 }

@@ -3,14 +3,14 @@
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    Alert, DrillTimes, Epoch, EvacuatedGroup, OnFailure, Period, PeriodKind, Progress, Record, Run, RunCheck,
-    RunKind, RunRequest, RunStep, StepState, WallTime,
+    Alert, DrillTimes, Epoch, EvacuatedGroup, NodeId, OnFailure, Period, PeriodKind, Progress, Record, Run,
+    RunCheck, RunKind, RunRequest, RunStep, StepState, Term, WallTime,
 };
 use prost::Message;
 use std::fmt::Display;
 use std::str::FromStr;
 
-mirror!(PeriodKind { Managed, Outage, AboveRpo, DrillOverdue, Unwatched });
+mirror!(PeriodKind { Managed, Outage, AboveRpo, DrillOverdue, Canary, Unwatched });
 mirror!(RunKind { Drill, Evacuation, Return });
 
 /// Encodes a record of the journal.
@@ -76,7 +76,14 @@ pub(super) fn encode_progress(progress: &Progress) -> Vec<u8> {
         .delivered
         .iter()
         .map(|(webhook, number)| v1::Delivered { webhook: webhook.clone(), number: *number });
+    let gate_nodes = progress.gate_nodes.iter().map(|(group, nodes)| v1::GateNodes {
+        group: group.to_string(),
+        node_ids: nodes.iter().map(|node| node.0).collect(),
+    });
     let state = v1::RecoveryState {
+        watched_in_term: progress.watched_in.0,
+        emptied_sites: progress.emptied_sites.iter().cloned().collect(),
+        gate_nodes: gate_nodes.collect(),
         watched_until_us: progress.watched_until.0,
         last_number: progress.last_number,
         open: progress.open.iter().map(Into::into).collect(),
@@ -108,7 +115,13 @@ pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
         let v1::Alert { number, at_us, name, severity, summary, status, .. } = alert;
         Ok(Alert { number, at: WallTime(at_us), name, group, severity, summary, status })
     });
+    let gate_nodes = state.gate_nodes.into_iter().map(|v1::GateNodes { group, node_ids }| {
+        Ok((parsed(&group, "gate_nodes.group")?, node_ids.into_iter().map(NodeId).collect()))
+    });
     Ok(Progress {
+        watched_in: Term(state.watched_in_term),
+        emptied_sites: state.emptied_sites.into_iter().collect(),
+        gate_nodes: gate_nodes.collect::<Result<_, WireError>>()?,
         watched_until: WallTime(state.watched_until_us),
         last_number: state.last_number,
         open: each(state.open, "open")?,
@@ -128,6 +141,9 @@ impl From<&Period> for v1::RecordedPeriod {
             from_us: period.from.0,
             to_us: period.to.map(|to| to.0),
             detail: period.detail.clone(),
+            rto_ms: period.rto_ms,
+            rto_missed: period.rto_missed,
+            gates_only: period.gates_only,
         }
     }
 }
@@ -142,6 +158,9 @@ impl TryFrom<v1::RecordedPeriod> for Period {
             from: WallTime(period.from_us),
             to: period.to_us.map(WallTime),
             detail: period.detail,
+            rto_ms: period.rto_ms,
+            rto_missed: period.rto_missed,
+            gates_only: period.gates_only,
         })
     }
 }
@@ -277,6 +296,7 @@ impl From<&RunStep> for v1::RunStep {
             outage_us: step.outage_us,
             lost: step.lost.as_ref().map(Into::into),
             undoes: step.undoes,
+            canary: step.canary.clone().map(Into::into),
             rto_ms: step.rto_ms,
         }
     }
@@ -306,6 +326,7 @@ impl TryFrom<v1::RunStep> for RunStep {
             outage_us: step.outage_us,
             lost: optional(step.lost, "lost")?,
             undoes: step.undoes,
+            canary: step.canary.map(Into::into),
             rto_ms: step.rto_ms,
         })
     }

@@ -4,6 +4,7 @@
 //! and its error names the field that is missing or impossible.
 
 mod admin;
+mod archive;
 mod command;
 mod event;
 mod group;
@@ -11,6 +12,7 @@ pub(crate) mod hindrance;
 mod journal;
 mod outlook;
 mod proof;
+mod refounding;
 mod spec;
 mod state;
 mod transition;
@@ -26,7 +28,10 @@ use std::str::FromStr;
 
 /// The format of `Command` and `State` that this program writes. Raise it when an older node would misread a
 /// change.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
+
+/// The format of the audit trail and the journal without an archive, which version 0.3.0 understands too.
+const FORMAT_ADMIN: u32 = 3;
 
 /// The format of what versions before 0.3.0 understand too. They must read it during an upgrade.
 const FORMAT_COMMON: u32 = 2;

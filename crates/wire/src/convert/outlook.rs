@@ -27,6 +27,15 @@ impl From<Outlook> for v1::Outlook {
             drill_overdue: outlook.drill_overdue,
             would_block: outlook.would_block.map(|would_block| would_block.to_string()),
             failover_pause_ms: outlook.failover_pause.map(|pause| pause.as_millis() as u64),
+            outage: outlook.outage.map(|outage| v1::PresentOutage {
+                since_us: outage.since.0,
+                for_ms: outage.lasted.as_millis() as u64,
+                gates_only: outage.cause.gates_only,
+                reason: outage.cause.reason,
+                remedy: outage.cause.remedy,
+                rto_missed: outage.rto_missed,
+            }),
+            drill_waits_because: outlook.drill_waits_because,
         }
     }
 }

@@ -37,14 +37,14 @@ impl TryFrom<v1::Loss> for Loss {
 }
 
 impl From<LossTime> for v1::LossTime {
-    fn from(LossTime { lag_ms, window_ms }: LossTime) -> Self {
-        Self { lag_ms, window_ms }
+    fn from(LossTime { lag_ms, window_ms, gates_lose_nothing }: LossTime) -> Self {
+        Self { lag_ms, window_ms, gates_lose_nothing }
     }
 }
 
 impl From<v1::LossTime> for LossTime {
-    fn from(v1::LossTime { lag_ms, window_ms }: v1::LossTime) -> Self {
-        Self { lag_ms, window_ms }
+    fn from(v1::LossTime { lag_ms, window_ms, gates_lose_nothing }: v1::LossTime) -> Self {
+        Self { lag_ms, window_ms, gates_lose_nothing }
     }
 }
 

@@ -5,8 +5,9 @@
 use super::{chosen, each, each_parsed, mirror, optional, parsed, required, texts};
 use crate::{WireError, v1};
 use primacy_core::{
-    Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget,
-    LossBudget, MaxLoss, MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec, Rejoin,
+    CanaryMode, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, KafkaSpec,
+    LagBudget, LossBudget, MaxLoss, MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec,
+    Rejoin,
 };
 
 /// The values of unset fields in records of earlier versions.
@@ -19,6 +20,7 @@ mirror!(FailoverMode { Automatic, Manual });
 mirror!(FencePolicy { Witness, None });
 mirror!(Durability { Async, Local, Site });
 mirror!(OnNoSite { Refuse, Degrade });
+mirror!(CanaryMode { Off, Drills, Always });
 
 /// A key that the kind of the group does not have, and that is set to something else than its fixed value. The
 /// conversion drops such a key, so a request with one must be refused before.
@@ -156,6 +158,7 @@ impl From<&Policy> for v1::Policy {
             after: texts(&policy.after),
             priority: policy.priority,
             failback_ms: policy.failback_ms,
+            canary: (policy.canary != CanaryMode::Off).then(|| v1::CanaryMode::from(policy.canary).into()),
             ..Self::default()
         }
     }
@@ -172,6 +175,9 @@ impl TryFrom<v1::Policy> for Policy {
             after: each_parsed(&policy.after, "after")?,
             priority: policy.priority,
             failback_ms: policy.failback_ms,
+            canary: policy
+                .canary
+                .map_or(Ok(CanaryMode::Off), |mode| chosen::<v1::CanaryMode, _>(mode, "canary"))?,
         })
     }
 }

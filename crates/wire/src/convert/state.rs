@@ -1,6 +1,6 @@
 //! Converts the replicated state, the content of snapshots.
 
-use super::{FORMAT, FORMAT_COMMON, check_format, each, optional};
+use super::{FORMAT, FORMAT_ADMIN, FORMAT_COMMON, check_format, each, optional};
 use crate::{WireError, v1};
 use primacy_core::apply::Leadership;
 use primacy_core::{EventBatch, Group, NodeId, Revision, State, Term};
@@ -24,7 +24,11 @@ pub fn decode_state(bytes: &[u8]) -> Result<State, WireError> {
 impl From<&State> for v1::State {
     fn from(state: &State) -> Self {
         Self {
-            format: if state.admin.since.is_some() { FORMAT } else { FORMAT_COMMON },
+            format: match (state.admin.since, &state.admin.archive) {
+                (Some(_), Some(_)) => FORMAT,
+                (Some(_), None) => FORMAT_ADMIN,
+                (None, _) => FORMAT_COMMON,
+            },
             overseen: state.admin.since.map(|_| (&state.admin).into()),
             groups: state.groups.values().map(Into::into).collect(),
             leadership: state.leadership.as_ref().map(|l| v1::Leadership {
@@ -36,6 +40,7 @@ impl From<&State> for v1::State {
             revision: state.revision.0,
             events: state.events.iter().map(Into::into).collect(),
             compacted: state.compacted.0,
+            refounding: state.refounding.as_ref().map(Into::into),
         }
     }
 }
@@ -58,6 +63,7 @@ impl TryFrom<v1::State> for State {
             revision: Revision(state.revision),
             events,
             compacted: Revision(state.compacted),
+            refounding: optional(state.refounding, "refounding")?,
             admin: optional(state.overseen, "overseen")?.unwrap_or_default(),
         })
     }

@@ -8,6 +8,7 @@ use primacy_core::{
     Period, PeriodKind, Progress, Retention, Run, RunCheck, RunKind, RunRequest, RunStep, Settings,
     StepState, Token, WallTime,
 };
+use primacy_core::{ArchiveCommand, ArchiveHead, ArchiveSeries, ArchiveState, Seal};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::*;
 use proptest::{option, sample::select};
@@ -78,6 +79,9 @@ prop_compose! {
         let step = RunStep::new(group, (from, to), id, us);
         let (epoch, lost) = (us.map(Epoch), us.map(Loss::AtMost));
         let step = RunStep { state, since: at, after: vec![0], epoch, lost, outage_us: us, undoes: flags[2], ..step };
+        let problem = flags[0].then(|| words.clone());
+        let saw = |outage_us| primacy_core::CanaryResult { paths: 2, outage_us, read_delay_us: 7, lost_writes: id, problem };
+        let step = RunStep { canary: us.map(saw), ..step };
         let checks = vec![RunCheck { name: "movable".to_owned(), passed: flags[3], detail: words }];
         Run { id, request, started_at: at, ended_at: us.map(WallTime), steps: vec![step], checks, passed: flags[3] }
     }
@@ -87,13 +91,16 @@ prop_compose! {
     fn progress()(
         (at, later, number, words) in (wall(), option::of(wall()), number(), text()),
         (group, of, member, run) in (group_name(), option::of(group_name()), option::of(member_name()), option::of(run())),
-        kind in select(vec![PeriodKind::Managed, PeriodKind::Outage, PeriodKind::AboveRpo, PeriodKind::DrillOverdue, PeriodKind::Unwatched]),
+        kind in select(vec![PeriodKind::Managed, PeriodKind::Outage, PeriodKind::AboveRpo, PeriodKind::DrillOverdue, PeriodKind::Canary, PeriodKind::Unwatched]),
     ) -> Progress {
         let [name, severity, status] = ["failover", "warning", "event"].map(str::to_owned);
         Progress {
             watched_until: at,
             last_number: number,
-            open: vec![Period { kind, group: of.clone(), from: at, to: later, detail: words.clone() }],
+            open: vec![Period { kind, group: of.clone(), from: at, to: later, detail: words.clone(), rto_ms: Some(number), rto_missed: later.is_some(), gates_only: of.is_some() }],
+            watched_in: primacy_core::Term(number),
+            emptied_sites: [words.clone()].into(),
+            gate_nodes: [(group.clone(), [NodeId(number)].into())].into(),
             run,
             evacuated: vec![EvacuatedGroup { group: group.clone(), site: "east".to_owned(), member }],
             drills: [(group, DrillTimes { passed_at: later, announced_at: Some(at), tried_at: None })].into(),
@@ -112,6 +119,47 @@ fn change() -> impl Strategy<Value = JournalChange> {
     })
 }
 
+fn archive_command() -> impl Strategy<Value = ArchiveCommand> {
+    let series = || select(ArchiveSeries::ALL.to_vec());
+    prop_oneof![
+        wall().prop_map(ArchiveCommand::AdvanceClock),
+        (series(), number(), text(), vec(number(), 0..3), text()).prop_map(
+            |(series, number, hash, keys, digest)| ArchiveCommand::Seal(Seal {
+                series,
+                number,
+                hash,
+                keys,
+                digest
+            })
+        ),
+        (series(), number(), wall()).prop_map(|(series, number, until)| ArchiveCommand::Expire {
+            series,
+            number,
+            until
+        }),
+    ]
+}
+
+fn archive() -> impl Strategy<Value = ArchiveState> {
+    let head = || {
+        (number(), text(), wall(), number(), wall()).prop_map(
+            |(last, hash, until, expired, expired_until)| ArchiveHead {
+                last,
+                hash,
+                until,
+                expired,
+                expired_until,
+            },
+        )
+    };
+    (head(), head(), wall(), option::of(act())).prop_map(|(audit, records, clock, emergency)| ArchiveState {
+        audit,
+        records,
+        clock,
+        emergency,
+    })
+}
+
 pub(super) fn oversight() -> impl Strategy<Value = AdminCommand> {
     let effect = option::of((group_name(), wall()).prop_map(|(group, at)| Command::Unblock { group, at }));
     prop_oneof![
@@ -122,23 +170,23 @@ pub(super) fn oversight() -> impl Strategy<Value = AdminCommand> {
             effect: effect.map(Box::new)
         }),
         change().prop_map(AdminCommand::Write),
+        archive_command().prop_map(AdminCommand::Archive),
         settings().prop_map(AdminCommand::ChangeSettings),
         (approval(), wall()).prop_map(|(approval, at)| AdminCommand::AwaitApproval { approval, at }),
     ]
 }
 
 pub(super) fn admin() -> impl Strategy<Value = AdminState> {
-    let begun = (settings(), vec(act(), 1..4), vec(approval(), 0..3), change()).prop_map(
-        |(settings, acts, approvals, change)| {
+    let begun = (settings(), vec(act(), 1..4), vec(approval(), 0..3), change(), option::of(archive()))
+        .prop_map(|(settings, acts, approvals, change, archive)| {
             let approvals = approvals.into_iter().map(|approval| (approval.id.clone(), approval)).collect();
             let mut admin =
-                AdminState { since: Some(acts[0].at), settings, approvals, ..AdminState::default() };
+                AdminState { since: Some(acts[0].at), settings, approvals, archive, ..AdminState::default() };
             admin.journal.apply(&change);
             for act in acts {
                 admin.audit.append(act, Retention::default());
             }
             admin
-        },
-    );
+        });
     option::of(begun).prop_map(Option::unwrap_or_default)
 }

@@ -75,7 +75,11 @@ fn max_loss() -> impl Strategy<Value = MaxLoss> {
 }
 
 fn lost_time(lost: Loss) -> Option<LossTime> {
-    lost.bytes().map(|bytes| LossTime { lag_ms: bytes / 2, window_ms: bytes })
+    lost.bytes().map(|bytes| LossTime {
+        lag_ms: bytes / 2,
+        window_ms: bytes,
+        gates_lose_nothing: bytes % 2 == 0,
+    })
 }
 
 fn position() -> impl Strategy<Value = Position> {
@@ -462,5 +466,6 @@ pub(crate) fn state() -> impl Strategy<Value = State> {
             .map(|(revision, (at, events))| EventBatch { revision: Revision(revision), at, events })
             .collect(),
         admin,
+        refounding: None,
     })
 }

@@ -146,6 +146,6 @@ prop_compose! {
         applied in proptest::option::of((any::<u64>(), 0..=now.0)),
     ) -> GateReport {
         let applied = applied.map(|(revision, since)| AppliedRevision { revision: primacy_core::Revision(revision), since: Moment(since) });
-        GateReport { at, epoch, open, applied }
+        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at) }
     }
 }

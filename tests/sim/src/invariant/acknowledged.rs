@@ -1,5 +1,5 @@
 //! `acknowledged_survives`: acknowledged writes survive every switchover. They survive a failover if a gate
-//! promised that. The reported loss covers all other lost writes.
+//! promised that, or if the record says that clients of gates lost nothing. The reported loss covers all other lost writes.
 //!
 //! `confirmed_by_all`: a write that a gate acknowledges on the word of the standbys is on each member that the
 //! leader could promote, so it survives whichever fault comes next.
@@ -97,7 +97,8 @@ fn lost(world: &mut World, id: usize, i: usize) {
     let first = write.accepted.is_none_or(|(_, epoch, ..)| {
         world.truth.promotions.iter().position(|p| p.epoch > epoch).is_none_or(|next| next == i)
     });
-    if first && promised(world, &write, &promotion, &t) {
+    let is_claimed = write.promise != Promise::Nothing && t.lost_through_gates() != t.lost;
+    if first && (is_claimed || promised(world, &write, &promotion, &t)) {
         let (m, epoch, place, _) = write.accepted.unwrap_or((0, 0, promotion.start, 0));
         let text = format!(
             "write {id}, accepted by m{m} under epoch {epoch} at {place:?} and promised {:?} by a gate, is gone after {} \

@@ -1,5 +1,5 @@
 //! `runs`: a step moves its group only after it is committed as begun, only once, and without a loss unless the run is
-//! ungraceful. `runs_end`: every run ends, whichever nodes lead.
+//! ungraceful. An undo is never forced. `runs_end`: every run ends, whichever nodes lead.
 
 use crate::world::World;
 use primacy_core::{Command, Group, Phase, StepState, Transition};
@@ -23,6 +23,8 @@ pub(crate) fn started(world: &mut World, command: &Command, before: Option<&Grou
         "moves its group a second time"
     } else if !start.planned && !run.request.ungraceful {
         "may lose data"
+    } else if !start.planned && run.steps[n].undoes {
+        "undoes a move by force"
     } else {
         return;
     };

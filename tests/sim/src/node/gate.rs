@@ -81,7 +81,7 @@ impl World {
         let applied = Some(AppliedRevision { revision: group.revision, since: at });
         if self.nodes[n].gate.is_none() {
             let epoch = group.epoch_last();
-            self.note_gates(n, GateReport { at, epoch, open: false, applied });
+            self.note_gates(n, GateReport { at, epoch, open: false, applied, shut_since: None });
             return;
         }
         let last = group.epoch_last();
@@ -98,7 +98,10 @@ impl World {
             gate.until = upstream.and_then(|(_, until)| until);
         }
         let open = upstream.is_some() && !self.has(Defect::GateLiesShut);
-        self.note_gates(n, GateReport { at, epoch: last, open, applied });
+        self.note_gates(
+            n,
+            GateReport { at, epoch: last, open, applied, shut_since: upstream.is_none().then_some(at) },
+        );
     }
 
     fn note_gates(&mut self, n: usize, report: GateReport) {

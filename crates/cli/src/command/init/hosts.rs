@@ -97,7 +97,7 @@ pub(super) fn write(dir: &Path, files: &[File]) -> Result<Vec<String>, Failure> 
             Failure::failed(format!("{} cannot be written: {error}", path.display()))
                 .remedy("name another directory: --dir")
         })?;
-        cert::write(&path, &file.text, file.mode).map(|path| format!("wrote {path}"))
+        cert::create(&path, &file.text, file.mode).map(|path| format!("wrote {path}"))
     };
     files.iter().map(write).collect()
 }

@@ -1,18 +1,24 @@
-//! The report as one file without scripts.
+//! The report as one file without scripts, for a browser and for A4 paper.
 
-use super::sections::{date, is_bad, percent, sections, time};
-use super::{GroupRecoveryReport, IncidentReport, RecoveryReport, SpanReport};
-use crate::show::Stamp;
+use super::sections::{self, AVAILABILITY, MEASUREMENTS, RECOVERIES};
+use super::table::{Row, Section};
+use super::verdict::{self, Standing, Verdict};
+use super::words::{date, unbreakable};
+use super::{RecoveryReport, charts};
+use crate::screen::table::Tone;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-/// Where the bars of a chart begin, and their full length.
-const LEFT: f64 = 190.0;
-const WIDTH: f64 = 400.0;
-/// The table has all recoveries.
-const BARS_MAX: usize = 20;
+/// So many verdicts fit on the first page as a table. More are named there, and their table follows.
+const FIRST_PAGE_ROWS: usize = 12;
+/// A cell of so many characters stays on one line.
+const SHORT_CHARS: usize = 20;
+/// A longer word may break, so that no table becomes wider than the page.
+const WORD_CHARS_MAX: usize = 28;
 
 pub(crate) fn html(report: &RecoveryReport) -> String {
     let title = format!("Recovery report of {}", report.cluster);
+    let period = format!("From {} to {} UTC.", date(report.since), date(report.until));
+    let verdicts = verdict::verdicts(report);
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -23,18 +29,14 @@ pub(crate) fn html(report: &RecoveryReport) -> String {
                 style { (PreEscaped(include_str!("style.css"))) }
             }
             body {
-                h1 { (title) }
-                p { "From " (date(report.since)) " to " (date(report.until)) " UTC. Written by Primacy " (env!("CARGO_PKG_VERSION")) "." }
-                @if report.groups.is_empty() { p { "There is no record yet." } }
-                @for section in sections(report) {
-                    h2 { (section.title) }
-                    p { (section.remark) }
-                    @if section.title == "Availability" { (timelines(report)) }
-                    @if section.title == "Recoveries" { (longest(report)) }
-                    table {
-                        thead { tr { @for column in section.columns.split(',') { th scope="col" { (column) } } } }
-                        tbody { @for row in &section.rows { tr { @for cell in row { td.bad[is_bad(cell)].short[cell.len() < 16] { (cell) } } } } }
-                    }
+                header {
+                    h1 { (title) }
+                    p { (prose(&period)) " Written by Primacy " (env!("CARGO_PKG_VERSION")) "." }
+                    @if verdicts.is_empty() { p { "There is no record yet." } } @else { (first_page(report, &verdicts)) }
+                }
+                main {
+                    @if verdicts.len() > FIRST_PAGE_ROWS { (section(&sections::of_verdicts(&verdicts), None)) }
+                    @for one in sections::of_evidence(report) { (section(&one, chart(report, &one))) }
                 }
             }
         }
@@ -42,61 +44,94 @@ pub(crate) fn html(report: &RecoveryReport) -> String {
     page.into_string()
 }
 
-fn bar(class: &str, from: f64, to: f64) -> Markup {
-    html! { rect class=(class) x=(format!("{:.1}", LEFT + WIDTH * from)) y="3" width=(format!("{:.1}", (WIDTH * (to - from)).max(1.5))) height="12" {} }
-}
-
-fn row(label: &str, bars: &Markup, value: &str) -> Markup {
-    html! {
-        svg viewBox="0 0 720 18" role="img" aria-label={ (label) ": " (value) } {
-            text y="13" { (format!("{label:.32}")) }
-            (bars)
-            text x=(LEFT + WIDTH + 8.0) y="13" { (value) }
-        }
-    }
-}
-
-/// It begins where the record of the oldest group does.
-fn timelines(report: &RecoveryReport) -> Markup {
-    let known_us = |g: &GroupRecoveryReport| {
-        1e3 * (g.availability.up_ms
-            + g.availability.down_ms
-            + g.availability.planned_ms
-            + g.availability.unknown_ms)
+/// Text that breaks neither within a date nor before a unit. What stands between backticks is a command.
+pub(super) fn prose(text: &str) -> Markup {
+    let words = |text: &str| {
+        html! { @for (number, part) in unbreakable(text).iter().enumerate() {
+            @if number > 0 { " " }
+            @if part.len() > WORD_CHARS_MAX { span.long { (part) } }
+            @else if part.contains([' ', '-', '/']) { span.short { (part) } }
+            @else { (part) }
+        } }
     };
-    let length = report.groups.iter().map(known_us).fold(1.0, f64::max);
-    let x = |at: Stamp| (1.0 - report.until.0.saturating_sub(at.0) as f64 / length).max(0.0);
-    let span = |class, span: &SpanReport| bar(class, x(span.from), span.to.map_or(1.0, x));
-    let bars = |group: &GroupRecoveryReport| {
-        html! {
-            (bar("none", 0.0, 1.0))
-            @if group.outlook.is_some() { (bar("up", 1.0 - known_us(group) / length, 1.0)) }
-            @for unwatched in &report.unwatched { (span("unknown", unwatched)) }
-            @for outage in group.spans.iter().filter(|span| span.kind == "outage") { (span("down", outage)) }
-            @for t in group.incidents.iter().map(|incident| &incident.transition) {
-                (bar(if t.planned { "plan" } else { "down" }, x(t.detected_at), x(t.opened_at.unwrap_or(t.started_at))))
+    let has_pairs = text.matches('`').count().is_multiple_of(2);
+    html! { @for (number, part) in text.split(|c| c == '`' && has_pairs).enumerate() {
+        @if number % 2 == 1 { code { (words(part)) } } @else {
+            @if part.starts_with(' ') { " " } (words(part)) @if part.ends_with(' ') { " " }
+        }
+    } }
+}
+
+fn first_page(report: &RecoveryReport, verdicts: &[Verdict<'_>]) -> Markup {
+    let (headline, tone) = verdict::headline(verdicts);
+    let actions = sections::of_actions(verdicts);
+    let count = |standing| verdicts.iter().filter(|one| one.standing == standing).count();
+    html! {
+        p class={ "headline " (class(tone).unwrap_or_default()) } { (headline) }
+        @if let Some(caveat) = verdict::caveat(report) { p { (prose(&caveat)) } }
+        @if verdicts.len() <= FIRST_PAGE_ROWS { (section(&sections::of_verdicts(verdicts), None)) }
+        @if !actions.rows.is_empty() { (section(&actions, None)) }
+        @if verdicts.len() > FIRST_PAGE_ROWS {
+            h2 { "All groups" }
+            @for standing in Standing::ALL.into_iter().filter(|standing| count(*standing) > 0) {
+                p.names {
+                    strong class=[class(standing.tone())] { (count(standing)) " " (standing.word()) ": " }
+                    (prose(&names(verdicts, standing)))
+                }
             }
         }
-    };
-    html! {
-        @for group in &report.groups { (row(&group.group, &bars(group), &percent(group.availability.ratio))) }
-        p { "The last " (time(length / 1e3)) ". Green: up. Red: an outage. Blue: a planned change. Dark grey: unknown." }
     }
 }
 
-fn longest(report: &RecoveryReport) -> Markup {
-    let mut all: Vec<&IncidentReport> = report.groups.iter().flat_map(|group| &group.incidents).collect();
-    all.sort_by(|a, b| b.recovery_ms.total_cmp(&a.recovery_ms));
-    all.truncate(BARS_MAX);
-    let full = all.iter().map(|one| one.recovery_ms.max(one.rto_ms.unwrap_or(0) as f64)).fold(1.0, f64::max);
-    let bars = |one: &IncidentReport| {
-        html! {
-            @if let Some(rto_ms) = one.rto_ms { (bar("none", 0.0, rto_ms as f64 / full)) }
-            (bar(if one.rto_met == Some(false) { "down" } else { "plan" }, 0.0, one.recovery_ms / full))
-        }
-    };
+fn names(verdicts: &[Verdict<'_>], standing: Standing) -> String {
+    let mut names: Vec<_> =
+        verdicts.iter().filter(|one| one.standing == standing).map(|one| one.group).collect();
+    names.sort_unstable();
+    names.join(", ")
+}
+
+fn chart(report: &RecoveryReport, section: &Section) -> Option<Markup> {
+    match section.title {
+        AVAILABILITY => Some(charts::timelines(report)),
+        RECOVERIES => Some(charts::longest_recoveries(report)),
+        MEASUREMENTS => Some(charts::series(report)),
+        _ => None,
+    }
+}
+
+fn section(section: &Section, chart: Option<Markup>) -> Markup {
+    // A row whose first cell is empty continues the one before, and stays on its page.
+    let entries = section.rows.chunk_by(|_, next| next.cells[0].text.is_empty());
     html! {
-        @for one in all { (row(&format!("{}, epoch {}", one.transition.group, one.transition.epoch), &bars(one), &time(one.recovery_ms))) }
-        p { "The longest recoveries. Grey: the objective. Red: it was missed." }
+        section {
+            h2 { (section.title) }
+            @if !section.remark.is_empty() { p { (section.remark) } }
+            @if let Some(chart) = chart { (chart) }
+            table {
+                thead { tr { @for column in section.columns.split(',') { th scope="col" { (column) } } } }
+                @for entry in entries { tbody { @for one in entry { (row(one)) } } }
+            }
+        }
+    }
+}
+
+fn row(row: &Row) -> Markup {
+    html! {
+        tr { @for cell in &row.cells {
+            td class=[class(cell.tone)] {
+                @if cell.text.len() <= SHORT_CHARS { span.short { (cell.text) } } @else { (prose(&cell.text)) }
+            }
+        } }
+        @for note in &row.notes { tr { td.note colspan=(row.cells.len()) { (prose(note)) } } }
+    }
+}
+
+fn class(tone: Tone) -> Option<&'static str> {
+    match tone {
+        Tone::Plain => None,
+        Tone::Good => Some("good"),
+        Tone::Busy => Some("warn"),
+        Tone::Bad => Some("bad"),
+        Tone::Faint => Some("faint"),
     }
 }

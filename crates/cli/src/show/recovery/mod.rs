@@ -1,16 +1,29 @@
 //! `primacy report`: what the record proves.
 
+mod axis;
+mod charts;
+mod findings;
 mod html;
+#[cfg(test)]
+mod layout_tests;
 mod sections;
+mod series;
+mod table;
+mod text;
+mod verdict;
+mod words;
 
+pub(crate) use charts::charted;
 pub(crate) use html::html;
-pub(crate) use sections::text;
+pub(crate) use series::SeriesReport;
+pub(crate) use text::text;
+pub(crate) use verdict::json;
 
-use super::outlook::OutlookReport;
+use super::outlook::{OutlookReport, clients_word};
 use super::run::RunReport;
-use super::transition::TransitionReport;
+use super::transition::{LostReport, TransitionReport};
 use super::{Stamp, ms};
-use primacy_core::record::{self, Availability, Incident, Tier};
+use primacy_core::record::{self, Availability, ClientLoss, Incident, Outage, Tier};
 use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Transition, WallTime};
 use primacy_wire::WireError;
 use primacy_wire::v1;
@@ -24,7 +37,7 @@ const MONTH_SECONDS: u64 = 30 * 86_400;
 pub(crate) struct RecoveryReport {
     /// The name of the cluster.
     pub(crate) cluster: String,
-    /// The begin of the period. It is later than was asked for if older records were dropped.
+    /// The begin of the period. It is later than was asked for if the record begins later.
     pub(crate) since: Stamp,
     /// Its end.
     pub(crate) until: Stamp,
@@ -36,6 +49,8 @@ pub(crate) struct RecoveryReport {
     pub(crate) unwatched: Vec<SpanReport>,
     /// The present round trips between the sites.
     pub(crate) delays: Vec<DelayReport>,
+    /// The lag, the round trip and the write rate of each group that was measured.
+    pub(crate) series: Vec<SeriesReport>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -46,11 +61,17 @@ pub(crate) struct GroupRecoveryReport {
     pub(crate) rto_ms: Option<u64>,
     /// Its present recovery point objective.
     pub(crate) rpo: Option<String>,
+    /// Whether every outage and every change kept the `rto` of its time. `null` without an objective.
+    pub(crate) rto_met: Option<bool>,
+    /// Whether every change kept the `rpo` of its time. `null` without an objective, or if that is not proven.
+    pub(crate) rpo_met: Option<bool>,
     /// How much of the time it served.
     pub(crate) availability: AvailabilityReport,
     /// Its changes of primary, the oldest first.
     pub(crate) incidents: Vec<IncidentReport>,
-    /// Its outages, and the times above `rpo` or with an overdue drill.
+    /// Its unplanned times without writes, with or without a failover, the oldest first.
+    pub(crate) outages: Vec<OutageReport>,
+    /// The periods in its outages, and the times above `rpo` or with an overdue drill.
     pub(crate) spans: Vec<SpanReport>,
     /// What a fault would cost now. `null` for a removed group.
     pub(crate) outlook: Option<OutlookReport>,
@@ -62,6 +83,9 @@ pub(crate) struct GroupRecoveryReport {
     pub(crate) standby_memory_bytes: Option<u64>,
     /// What both cost in 30 days, as far as prices were given.
     pub(crate) cost: Option<f64>,
+    /// The times in which it existed, for its timeline.
+    #[serde(skip)]
+    managed: Vec<SpanReport>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -104,12 +128,46 @@ pub(crate) struct IncidentReport {
     pub(crate) recovery_ms: f64,
     /// The objective of that time.
     pub(crate) rto_ms: Option<u64>,
-    /// `null` without an objective.
+    /// Whether the change, and the whole outage around it, kept the objective. `null` without one.
     pub(crate) rto_met: Option<bool>,
     /// The objective of that time.
     pub(crate) rpo: Option<String>,
+    /// The same as in `gates`.
+    pub(crate) rpo_met: Option<bool>,
+    /// What is proven for clients of gates. The same as `direct` if the group has no gates that hold replies.
+    pub(crate) gates: ClientLossReport,
+    /// What is proven for clients that connect directly.
+    pub(crate) direct: ClientLossReport,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(crate) struct ClientLossReport {
+    /// The amount.
+    pub(crate) lost: LostReport,
+    /// The lost writes were accepted within this time. `null`: unknown.
+    pub(crate) lost_ms: Option<u64>,
     /// `null` without an objective, or if only a bound above it is known.
     pub(crate) rpo_met: Option<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct OutageReport {
+    /// Its begin.
+    pub(crate) from: Stamp,
+    /// `null` while it lasts.
+    pub(crate) to: Option<Stamp>,
+    /// Its length so far.
+    pub(crate) ms: f64,
+    /// `all`, or `gates` if clients that connect directly could write.
+    pub(crate) clients: &'static str,
+    /// What was found, the oldest first.
+    pub(crate) reasons: Vec<String>,
+    /// The epochs of its failovers.
+    pub(crate) epochs: Vec<u64>,
+    /// The objective of that time.
+    pub(crate) rto_ms: Option<u64>,
+    /// `null` without an objective, or while it lasts and is still within it.
+    pub(crate) rto_met: Option<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -146,7 +204,7 @@ pub(crate) struct Prices {
 /// What is known of one group.
 #[derive(Default)]
 struct GroupRecords {
-    transitions: Vec<(Transition, Policy, Option<u64>)>,
+    transitions: Vec<(Transition, Policy)>,
     periods: Vec<Period>,
     present: Option<(GroupSpec, Option<v1::Outlook>, String)>,
     memory: Option<u64>,
@@ -162,14 +220,10 @@ impl RecoveryReport {
     ) -> Result<Self, WireError> {
         let (mut groups, mut runs) = (BTreeMap::<String, GroupRecords>::new(), Vec::new());
         let is_wanted = |group: &str| only.is_empty() || only.iter().any(|name| name.as_str() == group);
-        for v1::RecoveryRecord { transition, period, run, objectives, at_risk_ms } in all.records {
+        for v1::RecoveryRecord { transition, period, run, objectives, .. } in all.records {
             if let Some(transition) = transition {
                 let recorded = &mut groups.entry(transition.group.clone()).or_default().transitions;
-                recorded.push((
-                    transition.try_into()?,
-                    objectives.unwrap_or_default().try_into()?,
-                    at_risk_ms,
-                ));
+                recorded.push((transition.try_into()?, objectives.unwrap_or_default().try_into()?));
             }
             if let Some(period) = period {
                 groups.entry(period.group.clone()).or_default().periods.push(period.try_into()?);
@@ -190,18 +244,26 @@ impl RecoveryReport {
         }
         let (unwatched, cluster) =
             (groups.remove("").unwrap_or_default().periods, status.cluster.unwrap_or_default());
-        let window = WallTime(since.0.max(all.dropped_until_us).min(all.now_us))..WallTime(all.now_us);
-        let groups = groups.into_iter().filter(|(name, _)| is_wanted(name));
+        groups.retain(|name, _| is_wanted(name));
+        let begins = groups.values().filter_map(GroupRecords::begin).min().map_or(all.now_us, |at| at.0);
+        let window =
+            WallTime(since.0.max(all.dropped_until_us).max(begins).min(all.now_us))..WallTime(all.now_us);
         let delays = cluster.nodes.into_iter().filter_map(|node| node.facts).flat_map(|facts| facts.delays);
         Ok(RecoveryReport {
             cluster: cluster.cluster,
+            series: vec![],
             since: Stamp(window.start.0),
             until: Stamp(window.end.0),
             groups: groups
+                .into_iter()
                 .map(|(name, recorded)| recorded.report(name, &window, &unwatched, prices))
                 .collect(),
             runs,
-            unwatched: unwatched.iter().map(span).collect(),
+            unwatched: unwatched
+                .iter()
+                .filter(|period| period.to.is_none_or(|to| to > window.start))
+                .map(span)
+                .collect(),
             delays: delays
                 .map(|d| DelayReport {
                     from: d.from,
@@ -239,7 +301,37 @@ impl From<Availability> for AvailabilityReport {
     }
 }
 
+impl From<&Outage> for OutageReport {
+    fn from(outage: &Outage) -> Self {
+        OutageReport {
+            from: Stamp(outage.span.start.0),
+            to: (!outage.lasts).then_some(Stamp(outage.span.end.0)),
+            ms: ms(outage.lasted().as_micros() as u64),
+            clients: clients_word(outage.gates_only),
+            reasons: outage.reasons.clone(),
+            epochs: outage.epochs.iter().map(|epoch| epoch.0).collect(),
+            rto_ms: outage.rto_ms,
+            rto_met: outage.rto_met(),
+        }
+    }
+}
+
+/// False if any verdict is. Otherwise true if none is open, and there is one or `has_objective`.
+fn all_met(verdicts: impl Iterator<Item = Option<bool>>, has_objective: bool) -> Option<bool> {
+    let verdicts: Vec<_> = verdicts.collect();
+    if verdicts.contains(&Some(false)) {
+        return Some(false);
+    }
+    (!verdicts.contains(&None) && (has_objective || !verdicts.is_empty())).then_some(true)
+}
+
 impl GroupRecords {
+    /// When its record begins. The history of a group can be older than the journal.
+    fn begin(&self) -> Option<WallTime> {
+        let managed = self.periods.iter().filter(|period| period.kind == PeriodKind::Managed);
+        managed.map(|period| period.from).chain(self.transitions.iter().map(|(t, _)| t.started_at)).min()
+    }
+
     fn report(
         self,
         group: String,
@@ -250,6 +342,11 @@ impl GroupRecords {
         let transitions: Vec<_> = self.transitions.iter().map(|(t, ..)| t).collect();
         let periods: Vec<_> = self.periods.iter().chain(unwatched).collect();
         let availability = Availability::of(window, &transitions, &periods).into();
+        let judged: Vec<_> = self.transitions.iter().map(|(t, objectives)| (t, objectives.rto_ms)).collect();
+        let outages = Outage::all(window, &judged, &periods);
+        let incidents = self.transitions.iter();
+        let incidents: Vec<_> =
+            incidents.filter_map(|(t, objectives)| incident(t, objectives, &outages, window.start)).collect();
         let (spec, outlook, site) = self
             .present
             .map(|(spec, outlook, site)| (Some(spec), outlook.map(OutlookReport::from), site))
@@ -260,16 +357,18 @@ impl GroupRecords {
             .fold(0, u64::saturating_add);
         let costs =
             [prices.traffic.zip(Some(traffic_bytes)), prices.memory.zip(self.memory)].into_iter().flatten();
+        let Policy { rto_ms, rpo, .. } = spec.as_ref().map(|spec| spec.policy.clone()).unwrap_or_default();
+        let in_time = outages.iter().map(Outage::rto_met).chain(incidents.iter().map(|one| one.rto_met));
+        let with_rpo = incidents.iter().filter(|one| one.rpo.is_some());
         GroupRecoveryReport {
             group,
-            rto_ms: spec.as_ref().and_then(|spec| spec.policy.rto_ms),
-            rpo: spec.as_ref().and_then(|spec| spec.policy.rpo).map(|rpo| rpo.to_string()),
+            rto_ms,
+            rpo: rpo.map(|rpo| rpo.to_string()),
+            rto_met: all_met(in_time.filter(Option::is_some), rto_ms.is_some()),
+            rpo_met: all_met(with_rpo.map(|one| one.rpo_met), rpo.is_some()),
             availability,
-            incidents: self
-                .transitions
-                .iter()
-                .filter_map(|(t, objectives, at_risk_ms)| incident(t, objectives, *at_risk_ms, window.start))
-                .collect(),
+            incidents,
+            outages: outages.iter().map(Into::into).collect(),
             spans: self
                 .periods
                 .iter()
@@ -283,6 +382,7 @@ impl GroupRecords {
                 .map(|Tier { standard, tier, why_not_higher }| TierReport { standard, tier, why_not_higher })
                 .collect(),
             outlook,
+            managed: self.periods.iter().filter(|p| p.kind == PeriodKind::Managed).map(span).collect(),
             traffic_bytes,
             standby_memory_bytes: self.memory,
             cost: costs.map(|(price, bytes)| price * bytes as f64 / GIB).reduce(|a, b| a + b),
@@ -293,17 +393,21 @@ impl GroupRecords {
 fn incident(
     t: &Transition,
     objectives: &Policy,
-    at_risk_ms: Option<u64>,
+    outages: &[Outage],
     since: WallTime,
 ) -> Option<IncidentReport> {
-    let Incident { recovery_us, rto_met, rpo_met } = Incident::of(t, objectives, at_risk_ms, since)?;
+    let Incident { recovery_us, rto_met, gates, direct } = Incident::of(t, objectives, outages, since)?;
+    let loss =
+        |ClientLoss { lost, lost_ms, rpo_met }| ClientLossReport { lost: lost.into(), lost_ms, rpo_met };
     Some(IncidentReport {
         transition: t.into(),
         recovery_ms: ms(recovery_us),
         rto_ms: objectives.rto_ms,
         rto_met,
         rpo: objectives.rpo.map(|rpo| rpo.to_string()),
-        rpo_met,
+        rpo_met: gates.rpo_met,
+        gates: loss(gates),
+        direct: loss(direct),
     })
 }
 

@@ -1,240 +1,291 @@
 //! The tables of a report, for a terminal and for HTML alike.
 
-use super::{GroupRecoveryReport, IncidentReport, RecoveryReport};
-use crate::screen::Screen;
-use crate::screen::table::{Table, Tone, left, wrapped};
+use super::series::{Quantity, SeriesReport};
+use super::table::{Cell, Row, Section, row};
+use super::verdict::{self, Standing, Verdict};
+use super::words::{date, or_dash, percent, time};
+use super::{
+    ClientLossReport, GroupRecoveryReport, IncidentReport, OutageReport, RecoveryReport, SpanReport,
+};
+use crate::screen::table::Tone;
 use crate::screen::units::{bytes, millis};
 use crate::show::outlook::{AtRiskReport, OutlookReport};
 use crate::show::run::RunReport;
-use crate::show::{Stamp, gathered, printable};
+use crate::show::{gathered, ms};
+use std::collections::BTreeMap;
 
-pub(super) struct Section {
-    pub(super) title: &'static str,
-    pub(super) remark: &'static str,
-    /// Separated by commas.
-    pub(super) columns: &'static str,
-    pub(super) rows: Vec<Vec<String>>,
+pub(super) const AVAILABILITY: &str = "Availability";
+pub(super) const RECOVERIES: &str = "Recoveries";
+pub(super) const MEASUREMENTS: &str = "Lag, round trip and write rate";
+
+pub(super) fn of_verdicts(verdicts: &[Verdict<'_>]) -> Section {
+    Section {
+        title: "Verdicts",
+        remark: "RTO is the longest time without writes that a group allows, and RPO the most that it may lose.",
+        columns: "GROUP,VERDICT,RTO,RPO,AVAILABILITY,LAST DRILL,NEEDS ACTION",
+        rows: verdicts.iter().map(summary).collect(),
+    }
 }
 
-/// A cell that begins with one of these needs attention.
-pub(super) fn is_bad(cell: &str) -> bool {
-    ["missed", "failed", "overdue", "not proven"].iter().any(|word| cell.starts_with(word))
+pub(super) fn of_actions(verdicts: &[Verdict<'_>]) -> Section {
+    let one = |a: verdict::Action| row![Cell::new(a.kind.word(), a.kind.tone()), a.groups, a.advice];
+    let rows = verdict::actions(verdicts).into_iter().map(one).collect();
+    Section { title: "What needs action", remark: "", columns: "FINDING,GROUPS,WHAT TO DO", rows }
 }
 
-pub(super) fn time(ms: f64) -> String {
-    let units = [(86_400_000.0, "d"), (3_600_000.0, "h"), (60_000.0, "min")];
-    units
+/// The evidence for the verdicts. Only the sections that have rows.
+pub(super) fn of_evidence(report: &RecoveryReport) -> Vec<Section> {
+    of_record(report)
         .into_iter()
-        .find(|(unit, _)| ms >= 2.0 * unit)
-        .map_or_else(|| millis(ms), |(unit, name)| format!("{:.1} {name}", ms / unit))
+        .chain(of_present(report))
+        .filter(|section| !section.rows.is_empty())
+        .collect()
 }
 
-/// Rounds down, so that an outage never shows as 100 %.
-pub(super) fn percent(ratio: Option<f64>) -> String {
-    or_dash(ratio.map(|ratio| format!("{:.4} %", (ratio * 1e6).floor() / 1e4)))
+fn of_record(report: &RecoveryReport) -> [Section; 6] {
+    let groups = || report.groups.iter();
+    let risks =
+        groups().flat_map(|g| g.spans.iter().filter(|s| s.kind != "outage").map(|s| risk(&g.group, s)));
+    [
+        Section {
+            title: AVAILABILITY,
+            remark: "Availability is MTBF / (MTBF + MTTR), of unplanned outages. MTBF is the time up, and MTTR the time \
+                     down, for each outage. Unknown time is in no ratio.",
+            columns: "GROUP,AVAILABILITY,WITH PLANNED,UP,DOWN,OUTAGES,MTBF,MTTR,PLANNED,UNKNOWN",
+            rows: groups().map(availability).collect(),
+        },
+        Section {
+            title: "Outages",
+            remark: "Every unplanned time in which clients could not write, with or without a failover.",
+            columns: "GROUP,FROM,LASTED,RTO,CLIENTS,FAILOVER",
+            rows: groups().flat_map(|g| g.outages.iter().map(|one| outage(&g.group, one))).collect(),
+        },
+        Section {
+            title: RECOVERIES,
+            remark: "Each change of primary beside the objectives of its time. RPO is not proven where only a bound \
+                     of the loss is known.",
+            columns: "GROUP,TIME,TOOK,RTO,CLIENTS,LOSS,RPO",
+            rows: groups().flat_map(|group| &group.incidents).flat_map(incident).collect(),
+        },
+        Section {
+            title: "Risks",
+            remark: "Times in which a fault would have missed the RPO, a drill was overdue, or no leader watched.",
+            columns: "GROUP,FROM,LASTED,KIND,DETAIL",
+            rows: risks.chain(report.unwatched.iter().map(|span| risk("all", span))).collect(),
+        },
+        Section {
+            title: "Drills, evacuations and returns",
+            remark: "",
+            columns: "TIME,WHAT,BY,VERDICT",
+            rows: report.runs.iter().map(run).collect(),
+        },
+        Section {
+            title: MEASUREMENTS,
+            remark: "The lag is that of the slowest standby that followed, and the round trip that to the farthest site.",
+            columns: "GROUP,SINCE,MEAN LAG,PEAK,MEAN ROUND TRIP,PEAK,MEAN WRITE RATE,PEAK",
+            rows: report.series.iter().map(|series| measurements(series, report)).collect(),
+        },
+    ]
 }
 
-pub(super) fn date(at: Stamp) -> String {
-    at.to_string().get(..19).unwrap_or_default().replace('T', " ")
-}
-
-fn or_dash(text: Option<String>) -> String {
-    text.unwrap_or_else(|| "-".to_owned())
-}
-
-/// Only those that have rows.
-pub(super) fn sections(report: &RecoveryReport) -> Vec<Section> {
-    let of_groups = |rows: &dyn Fn(&GroupRecoveryReport) -> Vec<Vec<String>>| -> Vec<Vec<String>> {
-        let named = |group: &GroupRecoveryReport| {
-            rows(group).into_iter().map(|row| [vec![group.group.clone()], row].concat()).collect::<Vec<_>>()
-        };
-        report.groups.iter().flat_map(named).collect()
+fn of_present(report: &RecoveryReport) -> [Section; 5] {
+    let present = || report.groups.iter().filter_map(|group| Some((group, group.outlook.as_ref()?)));
+    let links = present().flat_map(|(group, outlook)| outlook.links.iter().map(move |link| (group, link)));
+    let cost = |(g, _): (&GroupRecoveryReport, _)| {
+        let price = or_dash(g.cost.map(|cost| format!("{cost:.2}")));
+        row![&*g.group, bytes(g.traffic_bytes), or_dash(g.standby_memory_bytes.map(bytes)), price]
     };
-    let of_outlooks = |rows: &dyn Fn(&GroupRecoveryReport, &OutlookReport) -> Vec<Vec<String>>| {
-        of_groups(&|g| g.outlook.as_ref().map_or(vec![], |o| rows(g, o)))
-    };
-    let span = |s: &super::SpanReport| {
-        let lasted = s
-            .to
-            .map_or_else(|| "still".to_owned(), |to| time(crate::show::ms(to.0.saturating_sub(s.from.0))));
-        vec![date(s.from), lasted, s.kind.replace('_', " "), s.detail.clone()]
-    };
-    let unwatched = report.unwatched.iter().map(|s| [vec!["all".to_owned()], span(s)].concat());
-    let section = |title, remark, columns, rows| Section { title, remark, columns, rows };
-    let all = [
-        section(
-            "Availability",
-            "A = MTBF / (MTBF + MTTR), of unplanned outages. MTBF is UP / FAILURES, and MTTR is DOWN / FAILURES. UNKNOWN is in no ratio.",
-            "GROUP,A,WITH PLANNED,UP,DOWN,FAILURES,MTBF,MTTR,PLANNED,UNKNOWN",
-            of_groups(&availability),
-        ),
-        section(
-            "Objectives",
-            "What a fault would cost now, by estimate.",
-            "GROUP,RTO,RPO,KILLED,FROZEN,SITE LOST,AT RISK,VERDICT",
-            of_outlooks(&objectives),
-        ),
-        section(
-            "Recoveries",
-            "Each beside the objectives of its time. RPO is not proven where only a bound of the loss is known.",
-            "GROUP,TIME,CHANGE,TOOK,RTO,LOSS,RPO,EVIDENCE",
-            of_groups(&|group| group.incidents.iter().map(incident).collect()),
-        ),
-        section(
-            "Outages and risks",
-            "",
-            "GROUP,FROM,LASTED,KIND,DETAIL",
-            of_groups(&|g| g.spans.iter().map(span).collect()).into_iter().chain(unwatched).collect(),
-        ),
-        section("Drills", "", "GROUP,LAST PASSED,NEXT", of_outlooks(&drills)),
-        section(
-            "Drills, evacuations and returns",
-            "",
-            "TIME,WHAT,BY,VERDICT,RESULT",
-            report.runs.iter().map(run).collect(),
-        ),
-        section(
-            "Tiers",
-            "Technically capable of, not certified: the standards also ask for people, premises and procedures.",
-            "GROUP,STANDARD,TIER,WHY NOT HIGHER",
-            of_groups(&|g| {
-                g.tiers
-                    .iter()
-                    .map(|t| {
-                        vec![
-                            t.standard.to_owned(),
-                            t.tier.to_string(),
-                            t.why_not_higher.unwrap_or("it is the highest").to_owned(),
-                        ]
-                    })
-                    .collect()
-            }),
-        ),
-        section(
-            "Links",
-            "",
-            "GROUP,STANDBY,DELAY,AT RISK",
-            of_outlooks(&|_, o| {
-                o.links
-                    .iter()
-                    .map(|l| vec![l.member.clone(), l.words(), AtRiskReport::words(l.at_risk)])
-                    .collect()
-            }),
-        ),
-        section(
-            "Sites",
-            "",
-            "FROM,TO,ROUND TRIP,TREND",
-            report
+    [
+        Section {
+            title: "Readiness",
+            remark: "The time without writes that each fault would cost now, and what a lost site would lose. Both \
+                     are estimates.",
+            columns: "GROUP,RTO,RPO,KILLED,FROZEN,SITE LOST,AT RISK,FORECAST,NEXT DRILL",
+            rows: present().map(readiness).collect(),
+        },
+        Section {
+            title: "Tiers",
+            remark: "Technically capable of, not certified: the standards also ask for people, premises and procedures.",
+            columns: "STANDARD,TIER,WHY NOT HIGHER",
+            rows: tiers(report),
+        },
+        Section {
+            title: "Links",
+            remark: "",
+            columns: "GROUP,STANDBY,DELAY,AT RISK",
+            rows: links
+                .map(|(g, l)| row![&*g.group, &*l.member, l.words(), AtRiskReport::words(l.at_risk)])
+                .collect(),
+        },
+        Section {
+            title: "Sites",
+            remark: "",
+            columns: "FROM,TO,ROUND TRIP,TREND",
+            rows: report
                 .delays
                 .iter()
-                .map(|d| vec![d.from.clone(), d.to.clone(), millis(d.round_trip_ms), d.trend.clone()])
+                .map(|d| row![&*d.from, &*d.to, millis(d.round_trip_ms), &*d.trend])
                 .collect(),
-        ),
-        section(
-            "Cost",
-            "For 30 days, if the present rate of writes lasts.",
-            "GROUP,TRAFFIC BETWEEN SITES,STANDBY MEMORY,PRICE",
-            of_outlooks(&|g, _| {
-                vec![vec![
-                    bytes(g.traffic_bytes),
-                    or_dash(g.standby_memory_bytes.map(bytes)),
-                    or_dash(g.cost.map(|cost| format!("{cost:.2}"))),
-                ]]
-            }),
-        ),
-    ];
-    all.into_iter().filter(|section| !section.rows.is_empty()).collect()
+        },
+        Section {
+            title: "Cost",
+            remark: "For 30 days, if the present rate of writes lasts.",
+            columns: "GROUP,TRAFFIC BETWEEN SITES,STANDBY MEMORY,PRICE",
+            rows: present().map(cost).collect(),
+        },
+    ]
 }
 
-fn availability(group: &GroupRecoveryReport) -> Vec<Vec<String>> {
+fn rto(rto_ms: Option<u64>) -> Option<String> {
+    rto_ms.map(|ms| time(ms as f64))
+}
+
+fn summary(one: &Verdict<'_>) -> Row {
+    let record = one.record;
+    let mut rpo = Cell::judged(one.rpo, record.rpo.clone());
+    if one.rpo == Standing::Met && record.incidents.iter().any(|i| i.rpo_met != i.direct.rpo_met) {
+        rpo.text += " through gates";
+    }
+    let drill = match &one.last_drill {
+        Some(drill) => {
+            Cell::new(drill.words(), if drill.failure.is_some() { Tone::Bad } else { Tone::Plain })
+        }
+        None => Cell::from("never"),
+    };
+    let mut kinds: Vec<_> = one.actions.iter().map(|finding| finding.kind.word()).collect();
+    kinds.dedup();
+    row![
+        one.group,
+        Cell::new(one.standing.word(), one.standing.tone()),
+        Cell::judged(one.rto, rto(record.rto_ms)),
+        rpo,
+        percent(record.availability.ratio),
+        drill,
+        or_dash((!kinds.is_empty()).then(|| kinds.join(", "))),
+    ]
+}
+
+fn availability(group: &GroupRecoveryReport) -> Row {
     let a = &group.availability;
-    let [mtbf, mttr] = [a.mtbf_ms, a.mttr_ms].map(|ms| or_dash(ms.map(time)));
-    let [up, down, planned, unknown] = [a.up_ms, a.down_ms, a.planned_ms, a.unknown_ms]
-        .map(|ms| if ms > 0.0 { time(ms) } else { "0".to_owned() });
-    vec![vec![
+    row![
+        &*group.group,
         percent(a.ratio),
         percent(a.ratio_with_planned),
-        up,
-        down,
+        time(a.up_ms),
+        time(a.down_ms),
         a.failures.to_string(),
-        mtbf,
-        mttr,
-        planned,
-        unknown,
-    ]]
+        or_dash(a.mtbf_ms.map(time)),
+        or_dash(a.mttr_ms.map(time)),
+        time(a.planned_ms),
+        time(a.unknown_ms),
+    ]
 }
 
-fn objectives(group: &GroupRecoveryReport, outlook: &OutlookReport) -> Vec<Vec<String>> {
-    let verdict = match &outlook.problems[..] {
-        [] if group.rto_ms.is_none() && group.rpo.is_none() => "no objective".to_owned(),
-        [] => "met".to_owned(),
-        problems => format!("missed: {}", problems.join(". ")),
-    };
-    let wanted = [or_dash(group.rto_ms.map(|ms| time(ms as f64))), or_dash(group.rpo.clone())];
-    let times = outlook.forecasts.iter().map(crate::show::outlook::ForecastReport::words);
-    vec![wanted.into_iter().chain(times).chain([AtRiskReport::words(outlook.at_risk), verdict]).collect()]
+fn outage(group: &str, outage: &OutageReport) -> Row {
+    let lasted = format!("{}{}", time(outage.ms), if outage.to.is_none() { " so far" } else { "" });
+    let verdict = Cell::judged(Standing::of(outage.rto_ms.is_some(), outage.rto_met), rto(outage.rto_ms));
+    let epochs: Vec<_> = outage.epochs.iter().map(|epoch| format!("epoch {epoch}")).collect();
+    let failovers = if epochs.is_empty() { "none".to_owned() } else { epochs.join(", ") };
+    row![group, date(outage.from), lasted, verdict, outage.clients, failovers]
+        .noting([outage.reasons.join("; ")])
 }
 
-fn incident(incident: &IncidentReport) -> Vec<String> {
+/// Two rows where more is proven for clients of gates than for direct clients.
+fn incident(incident: &IncidentReport) -> Vec<Row> {
     let t = &incident.transition;
-    let verdict = |met: Option<bool>, objective: Option<String>| {
-        or_dash(objective.map(|objective| {
-            format!("{} ({objective})", met.map_or("not proven", |met| if met { "met" } else { "missed" }))
-        }))
+    let loss = |of: &ClientLossReport| {
+        let within =
+            of.lost_ms.filter(|ms| *ms > 0).map(|ms| format!(", written within {}", time(ms as f64)));
+        of.lost.words() + &within.unwrap_or_default()
     };
-    let asked =
-        t.requested_by.iter().map(|by| format!("by {by}")).chain(t.reason.clone()).chain(t.failure.clone());
-    let evidence: Vec<String> = asked
-        .chain(gathered(&t.evidence))
-        .chain(t.proof.iter().map(|proof| format!("fence: {proof}")))
-        .collect();
-    vec![
+    let rpo = |of: &ClientLossReport| {
+        Cell::judged(Standing::of(incident.rpo.is_some(), of.rpo_met), incident.rpo.clone())
+    };
+    let in_time =
+        Cell::judged(Standing::of(incident.rto_ms.is_some(), incident.rto_met), rto(incident.rto_ms));
+    let (gates, direct) = (&incident.gates, &incident.direct);
+    let clients = if gates == direct { "all" } else { "gates" };
+    let first = row![
+        &*t.group,
         date(t.started_at),
-        format!("{} to {}, {}, epoch {}", t.from.as_deref().unwrap_or("none"), t.to, t.cause, t.epoch),
         time(incident.recovery_ms),
-        verdict(incident.rto_met, incident.rto_ms.map(|ms| time(ms as f64))),
-        t.lost.words(),
-        verdict(incident.rpo_met, incident.rpo.clone()),
-        evidence.join("; "),
-    ]
+        in_time,
+        clients,
+        loss(gates),
+        rpo(gates)
+    ];
+    let change =
+        format!("Epoch {}: {} to {}, {}", t.epoch, t.from.as_deref().unwrap_or("none"), t.to, t.cause);
+    let evidence = [change]
+        .into_iter()
+        .chain(t.requested_by.iter().map(|by| format!("by {by}")))
+        .chain(t.reason.iter().map(|reason| format!("reason: {reason}")))
+        .chain(t.failure.clone())
+        .chain(gathered(&t.evidence))
+        .chain(t.proof.iter().map(|proof| format!("fence: {proof}")));
+    let evidence = [evidence.collect::<Vec<_>>().join("; ")];
+    if gates == direct {
+        return vec![first.noting(evidence)];
+    }
+    vec![first, row!["", "", "", "", "direct", loss(direct), rpo(direct)].noting(evidence)]
 }
 
-fn drills(_: &GroupRecoveryReport, outlook: &OutlookReport) -> Vec<Vec<String>> {
-    let next = outlook
-        .drill_planned_at
-        .map(|at| format!("{}{}", if outlook.drill_overdue { "overdue: " } else { "" }, date(at)));
-    vec![vec![
-        outlook.drill_passed_at.map_or_else(|| "never".to_owned(), date),
-        next.unwrap_or_else(|| "none announced".to_owned()),
-    ]]
+fn risk(group: &str, span: &SpanReport) -> Row {
+    let lasted = span.to.map_or_else(|| "still".to_owned(), |to| time(ms(to.0.saturating_sub(span.from.0))));
+    row![group, date(span.from), lasted, span.kind.replace('_', " "), &*span.detail]
 }
 
-fn run(run: &RunReport) -> Vec<String> {
-    let verdict = run.ended_at.map_or_else(
-        || "under way".to_owned(),
-        |_| run.failure().map_or_else(|| "passed".to_owned(), |why| format!("failed: {why}")),
-    );
-    vec![
-        date(run.started_at),
-        format!("{} {} of {}", run.kind, run.id, run.subject),
-        run.requested_by.clone(),
-        verdict,
-        run.result(),
-    ]
-}
-
-pub(crate) fn text(report: &RecoveryReport, screen: Screen) -> String {
-    let one = |section: Section| {
-        let mut table = Table::new(section.columns.split(',').map(left));
-        for row in &section.rows {
-            table.row(row.iter().map(|cell| {
-                (wrapped(&printable(cell), 60), if is_bad(cell) { Tone::Bad } else { Tone::Plain })
-            }));
-        }
-        format!("\n{}\n{}", format!("{}. {}", section.title, section.remark).trim_end(), screen.text(&table))
+fn run(run: &RunReport) -> Row {
+    let tone = match run.outcome {
+        "passed" => Tone::Good,
+        "failed" => Tone::Bad,
+        _ => Tone::Plain,
     };
-    let sections: String = sections(report).into_iter().map(one).collect();
-    let sections = if sections.is_empty() { "\nthere is no record yet\n" } else { &sections };
-    format!("{}, from {} to {} UTC\n{sections}", report.cluster, date(report.since), date(report.until))
+    let what = format!("{} {} of {}", run.kind, run.id, run.subject);
+    let reason = run.reason.iter().map(|reason| format!("Reason: {reason}"));
+    row![date(run.started_at), what, &*run.requested_by, Cell::new(run.verdict(), tone)]
+        .noting(reason.chain([run.result()]))
+}
+
+fn measurements(series: &SeriesReport, report: &RecoveryReport) -> Row {
+    let mut row = row![&*series.group, date(series.from.max(report.since))];
+    for quantity in Quantity::ALL {
+        let figure = quantity.of(&series.points);
+        let values = [figure.map(|figure| figure.mean), figure.map(|figure| figure.max)];
+        row.cells.extend(values.map(|value| Cell::from(or_dash(value.map(|value| quantity.words(value))))));
+    }
+    row
+}
+
+fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
+    let forecast = match &outlook.problems[..] {
+        [] if group.rto_ms.is_none() && group.rpo.is_none() => Cell::from("-"),
+        [] => Cell::new("would meet", Tone::Good),
+        _ => Cell::new("would miss", Tone::Bad),
+    };
+    let next = match outlook.drill_planned_at {
+        Some(at) if outlook.drill_overdue => Cell::new(format!("overdue: {}", date(at)), Tone::Bad),
+        planned => Cell::from(or_dash(planned.map(date))),
+    };
+    let mut row = row![&*group.group, or_dash(rto(group.rto_ms)), or_dash(group.rpo.clone())];
+    row.cells
+        .extend((0..3).map(|fault| Cell::from(or_dash(outlook.forecasts.get(fault).map(|f| f.words())))));
+    row.cells.extend([AtRiskReport::words(outlook.at_risk).into(), forecast, next]);
+    row.noting(
+        outlook.would_block.iter().chain(&outlook.problems).chain(&outlook.drill_waits_because).cloned(),
+    )
+}
+
+/// Each tier once, with its groups.
+fn tiers(report: &RecoveryReport) -> Vec<Row> {
+    let mut all = BTreeMap::<_, Vec<&str>>::new();
+    for group in &report.groups {
+        for tier in &group.tiers {
+            all.entry((tier.standard, tier.tier, tier.why_not_higher)).or_default().push(&group.group);
+        }
+    }
+    let rows = all.into_iter().map(|((standard, tier, why), groups)| {
+        row![standard, tier.to_string(), why.unwrap_or("it is the highest")].noting([groups.join(", ")])
+    });
+    rows.collect()
 }

@@ -13,7 +13,15 @@ const BEGIN: u64 = 1_835_222_400_000_000;
 fn period(kind: PeriodKind, from: u64, to: Option<u64>) -> v1::RecoveryRecord {
     let group = if kind == PeriodKind::Unwatched { "" } else { "g" }.to_owned();
     let (from_us, to_us) = (BEGIN + from * HOUR, to.map(|to| BEGIN + to * HOUR));
-    let period = v1::RecordedPeriod { kind: kind.into(), group, from_us, to_us, detail: "<b>".into() };
+    let period = v1::RecordedPeriod {
+        kind: kind.into(),
+        group,
+        from_us,
+        to_us,
+        detail: "<b>".into(),
+        rto_ms: Some(HOUR / 1_000),
+        ..Default::default()
+    };
     v1::RecoveryRecord { period: Some(period), ..Default::default() }
 }
 
@@ -119,4 +127,56 @@ fn an_objective_is_missed_only_by_what_is_known() {
     let verdicts: Vec<_> =
         report.groups[0].incidents.iter().map(|one| (one.rto_met.unwrap(), one.rpo_met)).collect();
     assert_eq!(verdicts, [(true, Some(true)), (false, Some(false)), (true, None), (true, None)]);
+}
+
+#[test]
+fn failovers_and_periods_that_touch_are_one_outage_that_is_judged_whole() {
+    let records = vec![
+        change(false, 1, 2, Loss::Exact(0)),
+        period(PeriodKind::Outage, 2, Some(3)),
+        period(PeriodKind::Outage, 5, Some(6)),
+        period(PeriodKind::Outage, 9, None),
+    ];
+    let group = &report(0, 10, records).groups[0];
+    let outages: Vec<_> =
+        group.outages.iter().map(|one| (one.ms / 3.6e6, one.epochs.len(), one.rto_met)).collect();
+    assert_eq!(outages, [(2.0, 1, Some(false)), (1.0, 0, Some(true)), (1.0, 0, None)]);
+    assert_eq!(
+        (group.availability.failures, group.incidents[0].rto_met, group.rto_met),
+        (3, Some(false), Some(false))
+    );
+}
+
+#[test]
+fn a_loss_is_judged_for_clients_of_gates_and_for_direct_ones_in_bytes_and_in_time() {
+    let verdicts = |rpo: &str, gates_lose_nothing| {
+        let mut record = change(false, 1, 2, Loss::AtMost(2_000));
+        let time = v1::LossTime { lag_ms: 500, window_ms: 4_000, gates_lose_nothing };
+        record.transition.as_mut().unwrap().lost_time = Some(time);
+        record.objectives.as_mut().unwrap().rpo = Some(rpo.to_owned());
+        let incident = &report(0, 10, vec![record]).groups[0].incidents[0];
+        assert_eq!(incident.direct.lost_ms, Some(4_500));
+        (incident.gates.rpo_met, incident.direct.rpo_met)
+    };
+    for rpo in ["0 bytes", "1s"] {
+        assert_eq!(
+            [true, false].map(|is_proven| verdicts(rpo, is_proven)),
+            [(Some(true), None), (None, None)]
+        );
+    }
+    assert_eq!(["2 KiB", "4s 500ms"].map(|rpo| verdicts(rpo, false)), [(Some(true), Some(true)); 2]);
+}
+
+#[test]
+fn the_period_is_no_longer_than_the_record_and_a_run_without_steps_has_not_passed() {
+    let run = v1::Run { id: 1, ended_at_us: Some(BEGIN), passed: true, ..Default::default() };
+    let records = vec![
+        period(PeriodKind::Managed, 4, None),
+        v1::RecoveryRecord { run: Some(run), ..Default::default() },
+    ];
+    let all = v1::RecordsResponse { records, now_us: BEGIN + 5 * HOUR, ..Default::default() };
+    let report =
+        RecoveryReport::new(all, v1::StatusResponse::default(), WallTime(0), &[], Prices::default()).unwrap();
+    assert_eq!(report.since, Stamp(BEGIN + 4 * HOUR));
+    assert_eq!((report.runs[0].passed, report.runs[0].verdict()), (false, "nothing to move".to_owned()));
 }

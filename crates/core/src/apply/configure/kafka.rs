@@ -2,7 +2,7 @@
 
 use super::{invalid, of, of_member};
 use crate::apply::Rejected;
-use crate::{Durability, Entrance, FailoverMode, GroupSpec, KafkaSpec, MirrorEngine, Probe};
+use crate::{CanaryMode, Durability, Entrance, FailoverMode, GroupSpec, KafkaSpec, MirrorEngine, Probe};
 
 pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSpec) -> Result<(), Rejected> {
     for m in &spec.members {
@@ -37,6 +37,10 @@ pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSp
         let reason = "a switchover needs gates and the built-in mirror";
         let remedy = "remove the key, or write entrance = \"gate\" and mirror = \"builtin\"";
         return Err(invalid(of(spec, ".failback"), reason, remedy));
+    }
+    if spec.policy.canary != CanaryMode::Off && mirror.entrance == Entrance::Direct {
+        let remedy = "remove the key, or write entrance = \"gate\"";
+        return Err(invalid(of(spec, ".canary"), "the canary is a client of the gates", remedy));
     }
     if mirror.topics.is_empty() {
         let reason = "no topic is mirrored";

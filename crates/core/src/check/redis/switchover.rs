@@ -21,7 +21,7 @@ pub(crate) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) 
     let accepts = |c: &&Candidate<'_>| hindered::would_refuse(group, &c.member.name, view).is_none();
     let accepting: Vec<_> = candidates.iter().filter(accepts).cloned().collect();
     let able = if accepting.is_empty() { &candidates } else { &accepting };
-    let to = target(group, primary, request, able);
+    let to = target(group, primary, request, able, view);
     let chosen = candidate(&mut list, group, request, to, &candidates, view, now);
     if let Some(chosen) = chosen {
         link_and_lag(&mut list, group, primary, chosen, view, now);

@@ -3,8 +3,8 @@
 
 use crate::detect::last_turn_time;
 use crate::{
-    Action, ActionKind, Cause, Command, FencePolicy, FenceQuorum, Group, Loss, LossTime, MemberName, Outcome,
-    Phase, Position, PromotionResult, Proof, State, Transition, WallTime,
+    Action, ActionKind, Cause, Command, Estimate, FencePolicy, FenceQuorum, Group, Loss, LossTime,
+    MemberName, Outcome, Phase, Position, PromotionResult, Proof, State, Transition, WallTime,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -177,9 +177,9 @@ fn rescued(
     complete: bool,
     at: WallTime,
 ) -> Command {
-    let (residue, counted, tail_node) = match &action.kind {
+    let (residue, Estimate { lost: counted, time }, tail_node) = match &action.kind {
         ActionKind::RecoverTail { residue, lost, tail_node, .. } => (*residue, *lost, Some(*tail_node)),
-        _ => (Loss::Unknown, Loss::Unknown, None),
+        _ => (Loss::Unknown, Estimate::UNKNOWN, None),
     };
     let primary = group.primary.as_ref();
     let relied_on = primary.is_some_and(|p| tail_node.is_some() && p.copy_node == tail_node && !p.degraded);
@@ -203,7 +203,7 @@ fn rescued(
     };
     let (group, epoch, end) = (t.group.clone(), t.epoch, Some(end.clone()));
     let is_residue = complete && residue != t.lost;
-    let lost_time =
-        if is_residue { Some(last_turn_time()) } else { t.lost_time.filter(|_| t.rescue == tail_node) };
+    let gates_lose_nothing = time.is_some_and(|time| time.gates_lose_nothing);
+    let lost_time = if is_residue { Some(LossTime { gates_lose_nothing, ..last_turn_time() }) } else { time };
     Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, lost_time, note, at }
 }

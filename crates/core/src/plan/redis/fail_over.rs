@@ -205,6 +205,10 @@ pub(crate) fn start(
     // tail is chosen again.
     let tail = (!origin.planned).then(|| detect::tail(c.group, c.view, &best.member.name, c.now));
     let rescue = tail.and_then(Tail::node);
+    let until = Until::of(verdict, c.now);
+    let estimate = estimate.for_gates(tail.is_some_and(|tail| {
+        detect::gates_lose_nothing(c.group, c.view, (&best.member.name, tail), until, c.now)
+    }));
     StartTransition {
         group: c.group.spec.name.clone(),
         from: Some((primary.member.clone(), primary.epoch)),

@@ -110,7 +110,7 @@ fn confirm_fence(
         c.wait("the node that has the last writes does not answer", since, Some(since.after(RESCUE_WITHIN)));
         return vec![];
     }
-    let estimate = lost_by_now(c, t, until);
+    let estimate = loss::for_gates(c, t, tail, lost_by_now(c, t, until), until);
     if !t.may_lose(estimate, c.group.spec.max_loss()) {
         return match better(c, t, until) {
             Some(why) => give_up(c, t, rule, why),

@@ -9,7 +9,7 @@ mod progress;
 pub use draft::Draft;
 pub use progress::{Alert, DrillTimes, EvacuatedGroup, Period, PeriodKind, Progress, Record};
 
-use super::{Epoch, WallTime};
+use super::{Epoch, Group, WallTime};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub struct JournalChange {
     pub progress: Arc<Progress>,
 }
 
-/// The records by their keys.
+/// The records that are not in the archive, by their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Journal {
     /// Rises by one with each change.
@@ -47,7 +47,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Only the size removes records, never their age: a clock that jumps must not erase them.
+    /// The size of all records while there is no archive. Version 0.3.0 has the same bound.
     pub const BYTES_MAX: usize = 16 << 20;
 
     /// The key of a transition's record. It is even.
@@ -68,16 +68,25 @@ impl Journal {
         self.version += 1;
         self.progress.clone_from(&change.progress);
         self.records.extend(change.records.iter().map(|(key, record)| (*key, Arc::new(record.clone()))));
-        if !change.records.is_empty()
-            && self.records.values().map(|record| record.bytes.len()).sum::<usize>() > Self::BYTES_MAX
-        {
+        true
+    }
+
+    /// Whether the record of a transition in the group's history has moved into the archive. Transitions are recorded
+    /// in their order, and the newest record of a group stays in the journal.
+    pub fn has_archived(&self, group: &Group, epoch: Epoch) -> bool {
+        let has = |epoch| self.records.contains_key(&Self::key_of_epoch(epoch));
+        !has(epoch) && group.history.iter().rev().take_while(|t| t.epoch > epoch).any(|t| has(t.epoch))
+    }
+
+    /// Drops the oldest records if all are larger than [`Journal::BYTES_MAX`].
+    pub(crate) fn drop_excess(&mut self) {
+        if self.records.values().map(|record| record.bytes.len()).sum::<usize>() > Self::BYTES_MAX {
             let mut times: Vec<WallTime> = self.records.values().map(|record| record.at).collect();
             times.sort();
             let until = times[times.len() / 16];
             self.records.retain(|_, record| record.at > until);
             self.dropped_until = self.dropped_until.max(until);
         }
-        true
     }
 }
 
@@ -93,6 +102,7 @@ mod tests {
         };
         let mut journal = Journal::default();
         assert!((0..33).all(|version| journal.apply(&change(version))) && !journal.apply(&change(32)));
+        journal.drop_excess();
         assert_eq!((journal.records.len(), journal.dropped_until), (30, WallTime(3)));
     }
 }

@@ -1,7 +1,7 @@
 //! The contents of the journal.
 
-use crate::{GroupName, MemberName, Policy, Run, Transition, WallTime};
-use std::collections::BTreeMap;
+use crate::{GroupName, MemberName, NodeId, Policy, Run, Term, Transition, WallTime};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One entry of the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,12 +26,14 @@ pub enum Record {
 pub enum PeriodKind {
     /// The group existed, and had had a primary.
     Managed,
-    /// The primary was down, or refused writes.
+    /// Clients could not write.
     Outage,
     /// More was at risk than the objective allows.
     AboveRpo,
     /// A drill was overdue.
     DrillOverdue,
+    /// The canary could not write or read back, or has lost writes.
+    Canary,
     /// No leader is known to have watched.
     Unwatched,
 }
@@ -44,6 +46,7 @@ impl PeriodKind {
             PeriodKind::Outage => "outage",
             PeriodKind::AboveRpo => "above_rpo",
             PeriodKind::DrillOverdue => "drill_overdue",
+            PeriodKind::Canary => "canary",
             PeriodKind::Unwatched => "unwatched",
         }
     }
@@ -62,6 +65,19 @@ pub struct Period {
     pub to: Option<WallTime>,
     /// What was found at its begin.
     pub detail: String,
+    /// Of an outage: the objective of its time.
+    pub rto_ms: Option<u64>,
+    /// Of an outage: whether the alert is out that it has missed this objective.
+    pub rto_missed: bool,
+    /// Of an outage: whether clients that connect directly could write all the time.
+    pub gates_only: bool,
+}
+
+impl Period {
+    /// A period that lasts.
+    pub fn new(kind: PeriodKind, group: Option<GroupName>, from: WallTime, detail: String) -> Period {
+        Period { kind, group, from, to: None, detail, rto_ms: None, rto_missed: false, gates_only: false }
+    }
 }
 
 /// What the next leader needs in order to go on.
@@ -69,6 +85,8 @@ pub struct Period {
 pub struct Progress {
     /// Up to this time every period is recorded.
     pub watched_until: WallTime,
+    /// The term of the last leader that has recorded the unwatched time before it.
+    pub watched_in: Term,
     /// The last number that a period, a run or an alert got.
     pub last_number: u64,
     /// The periods that last.
@@ -77,6 +95,10 @@ pub struct Progress {
     pub run: Option<Run>,
     /// What a return brings back.
     pub evacuated: Vec<EvacuatedGroup>,
+    /// The sites that an evacuation has left without a primary.
+    pub emptied_sites: BTreeSet<String>,
+    /// The nodes with gates to each group. A new leader hears nothing from those that are lost.
+    pub gate_nodes: BTreeMap<GroupName, BTreeSet<NodeId>>,
     /// The groups that had a drill, or expect one.
     pub drills: BTreeMap<GroupName, DrillTimes>,
     /// The alerts that a webhook has yet to take, the oldest first.
@@ -86,6 +108,13 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// The outage of a group that lasts.
+    pub fn outage_of(&self, group: &GroupName) -> Option<&Period> {
+        self.open
+            .iter()
+            .find(|period| period.kind == PeriodKind::Outage && period.group.as_ref() == Some(group))
+    }
+
     /// The number of the last alert that a webhook has taken.
     pub fn delivered_to(&self, webhook: &str) -> u64 {
         self.delivered.get(webhook).copied().unwrap_or(0)

@@ -163,11 +163,12 @@ impl FromStr for LagBudget {
             "auto" if number.is_empty() => Some(LagBudget::Auto),
             "any" if number.is_empty() => Some(LagBudget::Any),
             "record" | "records" => scaled(1).map(LagBudget::Records),
-            "ms" => scaled(1).map(LagBudget::Ms),
-            "s" => scaled(1_000).map(LagBudget::Ms),
-            "m" | "min" => scaled(60_000).map(LagBudget::Ms),
-            "h" => scaled(3_600_000).map(LagBudget::Ms),
-            _ => None,
+            // A bare number has no unit, and "1M" is more likely a size than a month.
+            unit if unit.is_empty() || unit == "M" => None,
+            _ => humantime::parse_duration(text)
+                .ok()
+                .and_then(|time| time.as_millis().try_into().ok())
+                .map(LagBudget::Ms),
         };
         budget.ok_or_else(|| LagBudgetError(s.to_owned()))
     }
@@ -219,13 +220,18 @@ mod tests {
             ("1 record", LagBudget::Records(1)),
             ("500ms", LagBudget::Ms(500)),
             ("2 s", LagBudget::Ms(2_000)),
+            ("1m 30s", LagBudget::Ms(90_000)),
+            ("5 seconds", LagBudget::Ms(5_000)),
+            ("1d", LagBudget::Ms(86_400_000)),
             ("any", LagBudget::Any),
             ("auto", LagBudget::Auto),
         ] {
             assert_eq!(text.parse::<LagBudget>().unwrap(), budget);
             assert_eq!(budget.to_string().parse::<LagBudget>().unwrap(), budget);
         }
-        for wrong in ["", "5", "records", "-1 records", "1 MiB", "5 any", "99999999999999999999 records"] {
+        for wrong in
+            ["", "5", "records", "-1 records", "1 MiB", "1M", "5 any", "99999999999999999999 records"]
+        {
             assert!(wrong.parse::<LagBudget>().is_err(), "{wrong}");
         }
     }

@@ -12,9 +12,6 @@ use primacy_wire::v1::access_server::Access;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// About the size of one page of the audit trail.
-const PAGE_BYTES: u64 = 1 << 20;
-
 /// The service.
 pub(crate) struct AccessService(pub(crate) Arc<Api>);
 
@@ -61,21 +58,16 @@ impl Access for AccessService {
     }
 
     async fn audit(&self, request: Request<v1::AuditRequest>) -> Result<Response<v1::AuditResponse>, Status> {
-        let v1::AuditRequest { from, local } = *request.get_ref();
-        let page = || v1::AuditResponse {
-            entries: self.0.consensus.read(|state| page(state, from)),
-            node_id: self.0.config.node.id.0,
-        };
-        if local {
-            return Ok(Response::new(page()));
+        if request.get_ref().local {
+            return Ok(Response::new(self.0.audit_page(request.get_ref()).await?));
         }
-        at_leader!(self, request, AccessClient::audit, async |_, metadata| {
+        at_leader!(self, request, AccessClient::audit, async |message: v1::AuditRequest, metadata| {
             self.0
                 .consensus
                 .linearizable(refuse::deadline(metadata, UNARY_WITHIN))
                 .await
                 .map_err(refuse::read)?;
-            Ok(page())
+            Ok(self.0.audit_page(&message).await?)
         })
     }
 }
@@ -97,15 +89,4 @@ fn settings(state: &State, caller: &Caller) -> v1::GetSettingsResponse {
         approvals: approvals.map(|approval| v1::Approval { request: vec![], ..approval.into() }).collect(),
         caller: caller.identity.as_ref().map(ToString::to_string),
     }
-}
-
-fn page(state: &State, from: u64) -> Vec<v1::AuditEntry> {
-    let (entries, mut bytes) = (state.admin.audit.entries(), 0);
-    let rest = entries.range(entries.partition_point(|entry| entry.number < from)..);
-    let fitting = rest.take_while(|entry| {
-        let has_room = bytes < PAGE_BYTES;
-        bytes += entry.bytes();
-        has_room
-    });
-    fitting.map(|entry| entry.as_ref().into()).collect()
 }

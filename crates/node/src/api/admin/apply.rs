@@ -1,12 +1,14 @@
 //! Applies groups.toml. First the rules are checked, then the servers are inspected, and only then a command
 //! goes into the log. Nothing changes while a problem is left.
 
+use super::approvals::ProtectedRequest;
 use super::{budgets, diff, members};
+use crate::api::Api;
 use crate::api::trail::{Operation, Requester};
-use crate::api::{Api, refuse};
 use primacy_config::{Problem, problem_of};
 use primacy_core::apply::check_groups;
-use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State, approval};
+use primacy_core::approval::Effect;
+use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State, Term, approval};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, WireError, v1};
@@ -34,18 +36,18 @@ impl Api {
         for group in &mut groups {
             self.versions.fit_mirror(group, &mut fitted, &mut unfit);
         }
-        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        let term = self.read_as_leader(requester).await?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let refused = check_groups(state, &groups, prune).err().map(problem_of);
             (Vec::from_iter(refused), diff::changes(state, &groups, prune), state.revision)
         });
         let operation = operation(&changes);
-        let named: Vec<GroupName> = changes.iter().filter_map(|change| change.group.parse().ok()).collect();
         // Before the inspection, which sends the passwords of this node to the addresses in the request.
-        self.guard.permit_all(&requester.caller, AccessRole::Admin, &named, operation.action)?;
+        self.guard.permit_all(&requester.caller, AccessRole::Admin, &named(&changes), operation.action)?;
         problems.extend(self.versions.check_keys(&groups, requester.within).await);
         problems.extend(self.versions.check_sentinel_name(&groups).await);
         problems.extend(self.versions.check_failback(&groups).await);
+        problems.extend(self.versions.check_canary(&groups).await);
         problems.extend(unfit);
         let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
         problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));
@@ -68,8 +70,8 @@ impl Api {
                 )),
             );
         }
-        let weakened = self.consensus.read(|state| approval::needed_for_groups(state, &groups, prune));
         if !problems.is_empty() || dry_run {
+            let weakened = self.consensus.read(|state| approval::needed_for_groups(state, &groups, prune));
             if let Some(problem) = problems.first().filter(|_| !dry_run) {
                 self.trail.note_refusal(
                     &requester.caller,
@@ -83,18 +85,43 @@ impl Api {
             let problems = problems.into_iter().map(to_wire).collect();
             return Ok(v1::ApplyGroupsResponse { changes, problems, revision: revision.0 });
         }
-        let operation = if weakened.is_empty() {
-            operation
-        } else {
-            self.require_approval(requester, operation, AccessRole::Admin, Request::Apply(request), 0).await?
-        };
+        let (latest, revision) = self.configure(term, requester, groups, request).await?;
+        // The notes are about the changes as they were during the inspection.
+        let changes = if self::operation(&latest).detail == operation.detail { changes } else { latest };
+        Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision })
+    }
+
+    /// Commits the groups, and returns the changes and their revision. Other requests may have changed groups during
+    /// the inspection, so the roles and the need for an approval are decided here.
+    async fn configure(
+        &self,
+        term: Term,
+        requester: &Requester,
+        groups: Vec<GroupSpec>,
+        request: v1::ApplyGroupsRequest,
+    ) -> Result<(Vec<v1::Change>, u64), Refusal> {
+        let (turn, prune) = (self.turn(term, requester).await?, request.prune);
+        let (changes, effect) = self.consensus.read(|state| {
+            let is_protected = requester.approved.is_some()
+                || !approval::needed_for_groups(state, &groups, prune).is_empty();
+            (
+                diff::changes(state, &groups, prune),
+                is_protected.then(|| Effect::of_groups(state, &groups, prune)),
+            )
+        });
+        let mut operation = operation(&changes);
+        self.guard.permit_all(&requester.caller, AccessRole::Admin, &named(&changes), operation.action)?;
+        if let Some(effect) = effect {
+            let protected = ProtectedRequest {
+                request: Request::Apply(request),
+                effect,
+                role: AccessRole::Admin,
+                epoch: 0,
+            };
+            operation = self.require_approval(&turn, requester, operation, protected).await?;
+        }
         let command = Command::ConfigureGroups { groups, prune, by: requester.by.clone(), at: wall() };
-        let committed = self
-            .trail
-            .commit(requester, &operation, command)
-            .await
-            .map_err(|refusal| self.trail.refused(requester, &operation, refusal))?;
-        Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision: committed.revision.0 })
+        Ok((changes, turn.commit(requester, operation, command).await?.revision.0))
     }
 
     /// Members at sites without a node: no node there could observe them.
@@ -163,6 +190,10 @@ fn unknown_predecessors(state: &State, groups: &[GroupSpec], prune: bool) -> Vec
         })
     };
     groups.iter().filter_map(of).collect()
+}
+
+fn named(changes: &[v1::Change]) -> Vec<GroupName> {
+    changes.iter().filter_map(|change| change.group.parse().ok()).collect()
 }
 
 fn operation(changes: &[v1::Change]) -> Operation {

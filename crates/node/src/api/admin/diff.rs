@@ -67,6 +67,8 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
             .zip(values)
             .map(|(key, (a, b))| (key, a, b)),
     ));
+    let canary = |spec: &GroupSpec| spec.policy.canary.word().to_owned();
+    lines.extend(changed([("canary", canary(&known.spec), canary(wanted))]));
     lines.extend(mirror_lines(known.spec.mirror(), wanted.mirror()));
     lines.extend(member_lines(&known.spec, wanted));
     if lines.is_empty() {

@@ -12,9 +12,11 @@ mod periods;
 mod settings;
 mod status;
 mod transition;
+mod turn;
 mod warnings;
 
 pub(super) use access::AccessService;
+pub(super) use turn::Turns;
 
 use super::caller::Caller;
 use super::router::{Route, UNARY_WITHIN, at_leader};

@@ -99,6 +99,7 @@ impl Api {
         id: NodeId,
         within: Duration,
     ) -> Result<v1::ClusterStatusResponse, Status> {
+        self.archivist.check_removal(id).await?;
         self.consensus.remove(id, within).await.map_err(refuse::change)?;
         Ok(self.cluster_status())
     }

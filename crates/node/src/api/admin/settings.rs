@@ -1,7 +1,9 @@
 //! Changes the grants, the tokens and the retention of the audit trail.
 
+use super::approvals::ProtectedRequest;
+use crate::api::Api;
 use crate::api::trail::{Operation, Requester};
-use crate::api::{Api, refuse};
+use primacy_core::approval::Effect;
 use primacy_core::{
     AccessRole, AdminCommand, Grant, Identity, LossBudget, Retention, Settings, Token, WallTime, approval,
 };
@@ -12,7 +14,7 @@ use primacy_wire::{Refusal, v1};
 /// Each request of a caller reads all grants.
 const GRANTS_MAX: usize = 1_000;
 const DAYS: std::ops::RangeInclusive<u64> = 30..=3_660;
-/// Each snapshot contains the whole trail.
+/// Each snapshot contains so much of the trail while a node is down.
 const BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=64 << 20;
 
 impl Api {
@@ -22,15 +24,13 @@ impl Api {
         requester: &Requester,
         request: v1::ChangeSettingsRequest,
     ) -> Result<Vec<String>, Refusal> {
-        self.guard.permit_all(&requester.caller, AccessRole::Admin, &[], "settings")?;
-        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        let term = self.read_as_leader(requester).await?;
         self.versions.require_audit(requester.within).await?;
-        let (before, needs_approval) = self.consensus.read(|state| {
-            (
-                state.admin.settings.clone(),
-                approval::is_needed_for_settings(state, requester.caller.identity.as_ref()),
-            )
-        });
+        let turn = self.turn(term, requester).await?;
+        self.guard.permit_all(&requester.caller, AccessRole::Admin, &[], "settings")?;
+        let (before, needs_approval) = self
+            .consensus
+            .read(|state| (state.admin.settings.clone(), approval::is_needed_for_settings(state)));
         let next = changed(&before, &request, requester)?;
         let lines = differences(&before, &next);
         let mut operation = Operation::new("settings", vec![], lines.join("; "));
@@ -39,12 +39,17 @@ impl Api {
         if request.dry_run || (lines.is_empty() && requester.approved.is_none()) {
             return Ok(lines);
         }
-        if needs_approval {
-            operation = self
-                .require_approval(requester, operation, AccessRole::Admin, Request::Settings(request), 0)
-                .await?;
+        if needs_approval || requester.approved.is_some() {
+            let mut requester = requester.clone();
+            let caller = &mut requester.caller;
+            if caller.emergency.as_ref().is_none_or(|reason| reason.trim().is_empty()) {
+                caller.emergency = approval::emergency_of_node(caller.identity.as_ref());
+            }
+            let (request, effect) = (Request::Settings(request), Effect::of_settings(&before, &next));
+            let protected = ProtectedRequest { request, effect, role: AccessRole::Admin, epoch: 0 };
+            operation = self.require_approval(&turn, &requester, operation, protected).await?;
         }
-        self.trail.commit(requester, &operation, AdminCommand::ChangeSettings(next).into()).await?;
+        turn.commit(requester, operation, AdminCommand::ChangeSettings(next).into()).await?;
         Ok(lines)
     }
 }
@@ -160,14 +165,19 @@ fn differences(before: &Settings, next: &Settings) -> Vec<String> {
     let granted = next.grants.difference(&before.grants).map(|grant| format!("granted: {grant}"));
     let revoked = before.grants.difference(&next.grants).map(|grant| format!("revoked: {grant}"));
     let Retention { days, bytes } = next.retention;
-    let kept = (next.retention != before.retention)
-        .then(|| format!("the audit trail keeps {days} days, and at most {}", LossBudget::Bytes(bytes)));
+    let kept = (next.retention != before.retention).then(|| {
+        format!(
+            "the audit trail keeps {days} days, and at most {} outside the archive",
+            LossBudget::Bytes(bytes)
+        )
+    });
     let drills = |of: &Settings, other: &Settings, verb| {
         let line = |plan: &primacy_core::DrillPlan| {
             let groups: Vec<&str> = plan.groups.iter().map(primacy_core::GroupPattern::as_str).collect();
             let every = humantime::format_duration(std::time::Duration::from_millis(plan.every_ms));
+            let notice = humantime::format_duration(std::time::Duration::from_millis(plan.notice_ms));
             format!(
-                "{verb}: drills of {} every {every}, {}",
+                "{verb}: drills of {} every {every}, {}, announced {notice} before",
                 groups.join(" "),
                 plan.window.as_deref().unwrap_or("at any time")
             )

@@ -30,10 +30,12 @@ impl Api {
                 let wanted = state.groups.values().filter(|g| group.is_none_or(|name| g.spec.name == *name));
                 let status = |group| {
                     let wait = plan::wait(group, view, at, wall).filter(|_| leads);
-                    let status = GroupView { group, view, at }.status(state.revision, fresh);
+                    let mut status = GroupView { group, view, at }.status(state.revision, fresh);
                     let facts = Facts { state, view, now: at, wall };
-                    let outlook =
-                        Outlook::of(&facts, group, &times, &trends).filter(|_| leads).map(Into::into);
+                    let outlook = Outlook::of(&facts, group, &times, &trends).filter(|_| leads);
+                    let outage = outlook.as_ref().and_then(|outlook| outlook.outage.as_ref());
+                    status.summary = status.summary.map(|summary| answer::with_outage(summary, outage));
+                    let outlook = outlook.map(Into::into);
                     let away = plan::away(&facts, group).map(|away| away_status(away, leads, at));
                     v1::GroupStatus { wait: wait.map(|wait| wait_status(wait, at)), outlook, away, ..status }
                 };
@@ -214,6 +216,8 @@ impl GroupView<'_> {
         if sites.len() < 2 {
             notes.push("all members are at one site: its loss leaves no member to fail over to".to_owned());
         }
+        let evacuated = sites.iter().filter(|site| self.view.is_evacuated(site));
+        notes.extend(evacuated.map(|site| primacy_core::run::evacuated_words(site.as_str())));
         notes.extend(self.sentinel_notes());
         notes.extend(self.boot_notes());
         notes.extend(self.refusal_notes().into_iter().chain(self.backlog_note()));

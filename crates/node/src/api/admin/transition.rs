@@ -6,10 +6,12 @@
 //! message then says how to find out the result.
 
 use super::Progress;
+use super::approvals::ProtectedRequest;
 use crate::api::trail::{Operation, Requester};
 use crate::api::{Api, refuse};
 use crate::lead::fault::{self, Place, command_word};
 use futures::StreamExt;
+use primacy_core::approval::Effect;
 use primacy_core::check::{self, CheckResults, Request};
 use primacy_core::{AccessRole, Cause, Command, Epoch, GroupName, MemberName, Transition, approval};
 use primacy_runtime::{Task, now, sleep, spawn, wall};
@@ -118,7 +120,10 @@ impl TransitionCall {
             (Kind::Switchover, _) => "switchover",
         };
         api.guard.permit_all(&requester.caller, AccessRole::Operator, &groups, action)?;
-        api.consensus.linearizable(PROPOSE_WITHIN).await.map_err(refuse::read)?;
+        let requester = &Requester { within: PROPOSE_WITHIN, ..requester.clone() };
+        let term = api.read_as_leader(requester).await?;
+        let turn =
+            if request.allow_data_loss && !dry_run { Some(api.turn(term, requester).await?) } else { None };
         api.versions.check_transition(&request.group)?;
         let checked = match kind {
             Kind::Switchover if !dry_run => self.check_patiently(&request).await?,
@@ -145,17 +150,23 @@ impl TransitionCall {
             if request.allow_data_loss { format!(", with {} accepted", start.lost) } else { String::new() };
         let reason = request.reason.iter().map(|reason| format!(": {reason}")).next().unwrap_or_default();
         operation.detail = format!("to {}{accepted}{reason}", start.to);
-        if let (Kind::Failover(message), true) = (kind, needs_approval) {
-            let epoch = start.from.as_ref().map_or(0, |(_, epoch)| epoch.0);
-            let waiting =
-                Waiting::Failover(v1::FailoverRequest { to: Some(start.to.to_string()), ..message });
-            operation =
-                api.require_approval(requester, operation, AccessRole::Operator, waiting, epoch).await?;
+        if let (Kind::Failover(message), Some(turn)) = (kind, &turn)
+            && (needs_approval || requester.approved.is_some())
+        {
+            let protected = ProtectedRequest {
+                request: Waiting::Failover(v1::FailoverRequest { to: Some(start.to.to_string()), ..message }),
+                effect: api.consensus.read(|state| Effect::of_failover(state, &start)),
+                role: AccessRole::Operator,
+                epoch: start.from.as_ref().map_or(0, |(_, epoch)| epoch.0),
+            };
+            operation = api.require_approval(turn, requester, operation, protected).await?;
         }
         let command = Command::StartTransition(Box::new(start));
-        let (word, requester) =
-            (command_word(&command), Requester { within: PROPOSE_WITHIN, ..requester.clone() });
-        let committed = api.operate(&requester, &operation, command).await?;
+        let word = command_word(&command);
+        let committed = match turn {
+            Some(turn) => turn.commit(requester, operation, command).await?,
+            None => api.operate(requester, &operation, command).await?,
+        };
         fault::reach(Place::Committed(word));
         self.follow(&request.group, Epoch(committed.revision.0)).await
     }

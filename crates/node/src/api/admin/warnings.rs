@@ -1,10 +1,11 @@
 //! What an operator should correct about the cluster as a whole.
 
+use crate::api::caller::quoted;
 use crate::api::versions::WITHOUT_AUDIT;
 use primacy_config::NodeConfig;
 use primacy_config::RENEW_BEFORE;
 use primacy_consensus::Consensus;
-use primacy_core::{State, WallTime};
+use primacy_core::{State, Token, WallTime};
 use primacy_runtime::wall;
 use primacy_wire::v1;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeSt
     let of_state = consensus.read(|state| {
             let no_admin = (config.is_closed() && !state.admin.settings.has_admin())
                 .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
-            no_admin.into_iter().chain(emergency(state, at))
+            no_admin.into_iter().chain(emergency(state, at)).chain(tokens(state, at))
         });
     open.into_iter().chain(old).chain(of_nodes).chain(of_state).collect()
 }
@@ -51,11 +52,22 @@ fn files(node: &v1::NodeStatus) -> impl Iterator<Item = String> {
     node.facts.iter().flat_map(|facts| &facts.file_problems).map(|problem| format!("n{}: {problem}", node.id))
 }
 
+fn tokens(state: &State, at: WallTime) -> Vec<String> {
+    let warning = |(name, token): (&String, &Token)| {
+        let verb = if token.ends_at > at { "ends" } else { "has ended" };
+        let (ends_at, identity) = (token.ends_at, quoted(&format!("token:{name}")));
+        format!(
+            "{identity} {verb} on {ends_at}; give its users a new one by `primacy access token`, then run: primacy access revoke {identity}"
+        )
+    };
+    state.admin.settings.tokens.iter().filter(|(_, token)| token.ends_near(at)).map(warning).collect()
+}
+
 fn emergency(state: &State, at: WallTime) -> Option<String> {
-    let mut recent =
-        state.admin.audit.entries().iter().rev().take_while(|entry| at.since(entry.act.at) < EMERGENCY_SHOWN);
-    recent.find_map(|entry| {
-        let (act, reason) = (&entry.act, entry.act.emergency.as_ref()?);
+    let archived = state.admin.archive.iter().flat_map(|archive| &archive.emergency);
+    let acts = state.admin.audit.entries().iter().rev().map(|entry| &entry.act).chain(archived);
+    acts.take_while(|act| at.since(act.at) < EMERGENCY_SHOWN).find_map(|act| {
+        let reason = act.emergency.as_ref()?;
         Some(format!(
             "emergency: {} ran {} without an approval on {}: {reason:?}; see primacy audit",
             act.by, act.action, act.at

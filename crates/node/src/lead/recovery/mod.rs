@@ -33,6 +33,7 @@ pub(crate) struct Recovery {
     run_started: Notify,
     contact: Mutex<Contact>,
     trends: Mutex<Trends>,
+    pub(crate) series: Arc<super::series::Series>,
 }
 
 impl Recovery {
@@ -45,6 +46,7 @@ impl Recovery {
             run_started: Notify::new(),
             contact: Mutex::default(),
             trends: Mutex::default(),
+            series: Arc::default(),
         }
     }
 
@@ -53,7 +55,7 @@ impl Recovery {
         let contact = async {
             loop {
                 if self.consensus.staleness().is_some_and(|age| age <= Contact::GAP_MAX / 4) {
-                    self.contact.lock().note(now(), wall());
+                    self.note_contact();
                 }
                 sleep(CONTACT_EVERY).await;
             }
@@ -102,6 +104,16 @@ impl Recovery {
 
     pub(crate) fn trends(&self) -> Trends {
         self.trends.lock().clone()
+    }
+
+    fn note_contact(&self) {
+        let leadership = self.consensus.leadership().borrow().clone();
+        if leadership.leading || leadership.leader.is_none() {
+            self.contact.lock().note(now(), wall());
+        } else {
+            let watched_in = self.consensus.read(|state| state.admin.journal.progress.watched_in);
+            self.contact.lock().note_other_leader(now(), wall(), watched_in == leadership.term);
+        }
     }
 
     fn keeps_journal(&self) -> bool {

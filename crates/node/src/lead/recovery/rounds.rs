@@ -61,9 +61,9 @@ impl<'a> RecoveryRounds<'a> {
             return vec![];
         };
         let Some((draft, effects)) = self.decide() else { return vec![] };
-        if draft.progress.run.is_some() {
-            self.next_at = at.after(Runner::EVERY);
-        }
+        // The recorder counts its pause from a later moment than `at`.
+        self.next_at =
+            now().after(if draft.progress.run.is_some() { Runner::EVERY } else { self.recorder.pause() });
         if let Some(command) = self.recovery.command(draft) {
             self.write(command, writing);
         }
@@ -93,6 +93,7 @@ impl<'a> RecoveryRounds<'a> {
             for (group, outlook) in
                 self.recorder.record(facts, &times, (&mut contact, &mut trends), &mut draft)
             {
+                recovery.series.note(facts, &group, outlook.as_ref());
                 match outlook {
                     Some(outlook) => self.gauges.entry(group.clone()).or_default().set(&group, &outlook),
                     None => drop(self.gauges.remove(&group)),

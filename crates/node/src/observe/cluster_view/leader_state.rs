@@ -53,6 +53,8 @@ impl LeaderState {
         for (group, report) in view_state.gates.all() {
             self.take_in_gates(me, group, report.clone());
         }
+        let canaries = view_state.canaries.all();
+        self.view.canaries.extend(canaries.map(|(group, report)| ((group.clone(), me), report.clone())));
         for (group, report) in &view_state.remote_copies {
             self.take_in_remote_copy(me, group, report.clone());
         }
@@ -193,6 +195,7 @@ impl LeaderState {
         self.view.witness_granted.retain(|(g, _), grant| kept(g, grant.at));
         self.view.witnesses.retain(|(g, _), _| known(g));
         self.view.gates.retain(|(g, _), _| known(g));
+        self.view.canaries.retain(|(g, _), _| known(g));
         self.view.remote_copies.retain(|(g, _), _| known(g));
         self.view.mirrors.retain(|(g, _), _| known(g));
         self.view.mirror_granted.retain(|(g, _), (_, at)| kept(g, *at));

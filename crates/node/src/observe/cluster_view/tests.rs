@@ -118,7 +118,8 @@ fn gates_that_close_make_a_group_due() {
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     cluster_view.follow(Moment(2), &state);
     cluster_view.take_due();
-    let report = |at, open| GateReport { at: Moment(at), epoch: Epoch(7), open, applied: None };
+    let report =
+        |at, open| GateReport { at: Moment(at), epoch: Epoch(7), open, applied: None, shut_since: None };
     let due = |at, open| {
         cluster_view.report_gates(NodeId(2), vec![(group(), report(at, open))]);
         cluster_view.take_due().len()

@@ -54,7 +54,7 @@ async fn speak(server: TailServer, stream: TcpStream, peer: &str) -> io::Result<
     if timeout(GREETING_WITHIN, begun).await.map_err(late)?? != TLS_HANDSHAKE {
         return server.answer(stream, peer).await;
     }
-    let handshake = TlsAcceptor::from(tls.clone()).accept(stream);
+    let handshake = primacy_tls::explained(TlsAcceptor::from(tls.clone()).accept(stream));
     let stream = timeout(GREETING_WITHIN, handshake).await.map_err(late)??;
     converse(&server, stream, peer, Caller::over_tls(tls)).await
 }

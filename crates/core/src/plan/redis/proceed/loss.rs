@@ -32,8 +32,18 @@ pub(super) fn without_tail(c: &Context<'_>, t: &Transition, copied_to: u64) -> E
     Estimate { lost, ..anew }
 }
 
-/// The loss right before the promotion. After a rescue from another tail than the expected one, only its amount is
-/// committed.
+/// An estimate with what is proven for clients of gates once the candidate has read `tail`.
+pub(super) fn for_gates(
+    c: &Context<'_>,
+    t: &Transition,
+    tail: Tail,
+    estimate: Estimate,
+    until: Until,
+) -> Estimate {
+    estimate.for_gates(detect::gates_lose_nothing(c.group, c.view, (&t.to, tail), until, c.now))
+}
+
+/// The loss right before the promotion. An earlier leader may have committed only its amount.
 pub(super) fn lost_at_last(c: &Context<'_>, t: &Transition) -> Estimate {
     let anew = || detect::estimate(c.group, c.view, t.end.as_ref()?.offset_bytes, ended_at(c, t)).time;
     Estimate { lost: t.lost, time: t.lost_time.or_else(anew) }

@@ -4,12 +4,12 @@
 //! attempt may ask other nodes, and the transition goes on without the tail only if the group may lose that
 //! much.
 
-use super::loss::{until, without_tail};
+use super::loss::{for_gates, until, without_tail};
 use super::{
     RESCUE_WITHIN, TRIES_MAX, better, give_up, hopeless_after, is_back, is_open_after_all, over_budget,
     promotion, restarted, silent_for, without_candidate,
 };
-use crate::detect::{self, Health};
+use crate::detect::{self, Health, Tail};
 use crate::plan::{Context, Step};
 use crate::{ActionKey, ActionKind, Command, Loss, MemberSpec, NodeId, Primary, Proof, Transition};
 use std::time::Duration;
@@ -66,7 +66,7 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         if let Some(silent) = silent_for(c, t) {
             return without_candidate(c, t, RULE, silent);
         }
-        let estimate = without_tail(c, t, 0);
+        let estimate = for_gates(c, t, Tail::None, without_tail(c, t, 0), until(c, t));
         let tried_at = c.view.failures.get(&key).map(|f| f.at);
         if !t.may_lose(estimate, c.group.spec.max_loss()) {
             if let Some(why) = is_back(c, t).or_else(|| better(c, t, until(c, t))) {
@@ -126,9 +126,9 @@ fn read_from(
     // The committed estimate assumes the tail of the committed node.
     let counted_on = t.rescue == Some(tail_node);
     let lost = if counted_on {
-        t.lost
+        t.estimate()
     } else {
-        without_tail(c, t, detect::copied_to(c.group, c.view, tail_node)).lost
+        without_tail(c, t, detect::copied_to(c.group, c.view, tail_node))
     };
     ActionKind::RecoverTail {
         tail_node,
@@ -136,7 +136,7 @@ fn read_from(
         of: primary.epoch,
         within: time_limit(c, t, tail_node),
         residue: residue.lost,
-        lost,
+        lost: for_gates(c, t, Tail::At(tail_node), lost, until(c, t)),
         then: decided.then(|| promotion(c, t, to)),
     }
 }

@@ -119,7 +119,7 @@ impl GroupView<'_> {
     /// counts.
     fn over_budget(&self, m: &MemberSpec, report: &MirrorReport, budget: LagBudget) -> Option<String> {
         let age = report.sampled_at.map(|at| self.at.since(at)).filter(|age| *age > SAMPLE_GOOD_FOR)?;
-        let time = Some(LossTime { lag_ms: report.lag.ms, window_ms: 0 });
+        let time = Some(LossTime { lag_ms: report.lag.ms, ..LossTime::default() });
         let over = !budget.allows(Estimate { lost: Loss::AboutRecords(report.lag.records), time });
         let (records, age) = (report.lag.records, age.as_secs());
         over.then(|| {

@@ -1,0 +1,64 @@
+//! Fetches the record of recoveries, and the times that bound it.
+
+use super::{Ask, failure_of, now_us};
+use crate::args::duration;
+use crate::exit::Failure;
+use primacy_core::WallTime;
+use primacy_wire::archive::Selection;
+use primacy_wire::v1;
+use std::time::UNIX_EPOCH;
+
+/// A time as a duration before now, a date, or a date with a time. Dates are in UTC.
+pub(super) fn time(text: &str) -> Result<WallTime, String> {
+    if !text.contains('-') {
+        return duration(text).map(|ago| WallTime(now_us()).before(ago));
+    }
+    let whole = if text.contains(':') { text.to_owned() } else { format!("{text}T00:00:00") };
+    let since_1970 =
+        humantime::parse_rfc3339_weak(&whole).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let remedy =
+        "write a duration such as 90d, a date such as 2026-04-01, or a time such as 2026-04-01T12:00:00Z";
+    since_1970.map(|since| WallTime(0).after(since)).ok_or_else(|| remedy.to_owned())
+}
+
+/// Refuses a period that ends before it begins.
+pub(super) fn check_period(since: WallTime, until: Option<WallTime>) -> Result<(), Failure> {
+    until.filter(|until| *until <= since).map_or(Ok(()), |until| {
+        let message = format!("the period would begin on {since} and end on {until}");
+        Err(Failure::usage(message).remedy("give a --since that is earlier than --until"))
+    })
+}
+
+/// All pages as one, the oldest record first. Its `now_us` is the end of the period.
+pub(super) async fn fetch(ask: &Ask, request: v1::RecordsRequest) -> Result<v1::RecordsResponse, Failure> {
+    check_period(WallTime(request.since_us), request.until_us.map(WallTime))?;
+    let selection = Selection::from(&request);
+    let mut all = v1::RecordsResponse { next_key: Some(0), ..Default::default() };
+    while let Some(from_key) = all.next_key {
+        let request = v1::RecordsRequest { from_key, ..request.clone() };
+        let page = ask.client.admin().records(request).await.map_err(|error| failure_of(&error))?;
+        // A leader of version 0.3.0 ignores the groups and the end.
+        all.records.extend(page.records.into_iter().filter(|record| selection.contains_record(record)));
+        let dropped_until_us = all.dropped_until_us.max(page.dropped_until_us);
+        all = v1::RecordsResponse { records: all.records, dropped_until_us, ..page };
+    }
+    all.records.sort_by_cached_key(|record| {
+        let period = record.period.as_ref().map(|period| period.to_us.unwrap_or(u64::MAX));
+        (record.transition.as_ref().map(|t| t.epoch), record.run.as_ref().map(|run| run.id), period)
+    });
+    all.now_us = all.now_us.min(request.until_us.unwrap_or(u64::MAX));
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_is_a_duration_a_date_or_a_date_with_a_time() {
+        assert_eq!(time("1970-01-02"), Ok(WallTime(86_400_000_000)));
+        assert_eq!(time("1970-01-01T00:01:00Z"), Ok(WallTime(60_000_000)));
+        assert!(time("1d").is_ok_and(|at| WallTime(now_us()).since(at).as_secs() / 3_600 == 24));
+        assert!(time("2026-13-01").is_err_and(|remedy| remedy.contains("2026-04-01")));
+    }
+}

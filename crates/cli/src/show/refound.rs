@@ -1,0 +1,162 @@
+//! What `primacy cluster refound` has found, and what it has done.
+
+use super::Stamp;
+use crate::screen::Screen;
+use crate::screen::table::{Table, Tone, left};
+use primacy_config::NodeConfig;
+use primacy_core::apply::RefoundRequest;
+use primacy_core::view::MemberRole;
+use primacy_core::{Group, MemberSpec};
+use primacy_node::refound::{NodeFinding, Survey, SurveyedNode, Survivor};
+use serde::Serialize;
+
+/// The survivor, and the rest of the old cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct RefoundReport {
+    cluster: String,
+    node: u64,
+    last_index: u64,
+    last_change_at: Option<Stamp>,
+    pub(crate) first_index: Option<u64>,
+    pub(crate) kept_copy: Option<String>,
+    nodes: Vec<FormerNodeReport>,
+    groups: Vec<RefoundGroupReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct FormerNodeReport {
+    id: u64,
+    site: String,
+    address: String,
+    found: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct RefoundGroupReport {
+    name: String,
+    kind: &'static str,
+    paused: bool,
+    last_known: Option<String>,
+    named: Option<String>,
+    members: Vec<RefoundMemberReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct RefoundMemberReport {
+    name: String,
+    found: Option<&'static str>,
+}
+
+impl RefoundReport {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        survivor: &Survivor,
+        survey: &Survey,
+        request: &RefoundRequest,
+    ) -> Self {
+        let state = survivor.state();
+        let last_act = state.admin.audit.entries().back().map(|entry| entry.act.at);
+        RefoundReport {
+            cluster: config.cluster.name.clone(),
+            node: config.node.id.0,
+            last_index: survivor.last_index(),
+            last_change_at: state.events.back().map(|batch| batch.at).max(last_act).map(|at| Stamp(at.0)),
+            first_index: None,
+            kept_copy: None,
+            nodes: survey.nodes.iter().map(FormerNodeReport::new).collect(),
+            groups: state
+                .groups
+                .values()
+                .map(|group| RefoundGroupReport::new(group, survey, request))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn text(&self, screen: Screen) -> String {
+        let plain = |text: String| (text, Tone::Plain);
+        let mut nodes = Table::new(["NODE", "SITE", "ADDRESS", "FOUND"].map(left));
+        for FormerNodeReport { id, site, address, found } in &self.nodes {
+            nodes.row([format!("n{id}"), site.clone(), address.clone(), (*found).to_owned()].map(plain));
+        }
+        let mut groups = Table::new(["GROUP", "KIND", "LAST KNOWN", "MEMBERS", "NEXT PRIMARY"].map(left));
+        for group in &self.groups {
+            groups.row(group.cells().map(plain));
+        }
+        let Self { cluster, node, last_index, .. } = self;
+        let changed =
+            self.last_change_at.map_or_else(String::new, |at| format!(", and its last change is of {at}"));
+        let (nodes, groups, end) = (screen.text(&nodes), screen.text(&groups), self.conclusion());
+        format!(
+            "cluster {cluster}: the log of n{node} ends at index {last_index}{changed}\n\n{nodes}\n{groups}\n{end}"
+        )
+    }
+
+    fn conclusion(&self) -> String {
+        let node = self.node;
+        match (self.first_index, &self.kept_copy) {
+            (Some(index), Some(kept)) => format!(
+                "n{node} is now the only voter, and epochs go on above {index}. The old data is in {kept}.\n\
+                 Next:\n  \
+                 1. start this node, and see that each group serves: primacy status\n  \
+                 2. repeat the changes that this node has missed, above all revocations: primacy access list\n  \
+                 3. add nodes: primacy cluster --help\n"
+            ),
+            (Some(_), None) => format!("nothing was changed; n{node} can become the only voter\n"),
+            (None, _) => "nothing was changed\n".to_owned(),
+        }
+    }
+}
+
+impl FormerNodeReport {
+    fn new(SurveyedNode { peer, finding }: &SurveyedNode) -> Self {
+        let found = match finding {
+            NodeFinding::Silent => "silent",
+            NodeFinding::Empty => "empty",
+            NodeFinding::Running(_) => "running",
+            NodeFinding::Refounded => "refounded",
+        };
+        FormerNodeReport { id: peer.id.0, site: peer.site.to_string(), address: peer.address.clone(), found }
+    }
+}
+
+impl RefoundGroupReport {
+    fn new(group: &Group, survey: &Survey, request: &RefoundRequest) -> Self {
+        let spec = &group.spec;
+        let member = |member: &MemberSpec| {
+            let server = survey.servers.get(&(spec.name.clone(), member.name.clone()));
+            let found = server.map_or("unknown", |server| match server.role {
+                MemberRole::Primary { .. } => "primary",
+                MemberRole::Replica { .. } => "replica",
+                MemberRole::Endpoint | MemberRole::Cluster(_) => "unknown",
+            });
+            RefoundMemberReport { name: member.name.to_string(), found: spec.is_redis().then_some(found) }
+        };
+        RefoundGroupReport {
+            name: spec.name.to_string(),
+            kind: spec.kind.word(),
+            paused: group.paused.is_some(),
+            last_known: group.primary.as_ref().map(|primary| primary.member.to_string()),
+            named: request.primaries.get(&spec.name).map(ToString::to_string),
+            members: spec.members.iter().map(member).collect(),
+        }
+    }
+
+    fn cells(&self) -> [String; 5] {
+        let member = |member: &RefoundMemberReport| match member.found {
+            Some(found) => format!("{} ({found})", member.name),
+            None => member.name.clone(),
+        };
+        let next = match &self.named {
+            Some(named) => named,
+            None if self.members.iter().all(|member| member.found.is_none()) => "name one",
+            None if self.paused => "as found, after primacy resume",
+            None if self.members.iter().any(|member| member.found == Some("unknown")) => {
+                "as found, when all answer"
+            }
+            None => "as found",
+        };
+        let members = self.members.iter().map(member).collect::<Vec<_>>().join(", ");
+        let last_known = self.last_known.as_deref().unwrap_or("-");
+        [self.name.as_str(), self.kind, last_known, &members, next].map(str::to_owned)
+    }
+}

@@ -1,0 +1,60 @@
+//! Whether a failover is proven to keep every write that a gate has acknowledged.
+//!
+//! A gate that holds replies passes one on when the witness, the remote copy or every standby has its write. So its clients
+//! lose nothing if the candidate gets all that this copy has, whatever the old primary accepted besides.
+
+use super::{Tail, Until};
+use crate::view::{View, of_group};
+use crate::{Group, MemberName, Moment, NodeId, RepliesOn};
+use std::time::Duration;
+
+/// What a dead primary had sent has reached the remote copy after this time.
+const ARRIVED_AFTER: Duration = Duration::from_millis(200);
+
+/// Whether that holds once `to` has read `tail`. A rescue seals a tail before it reads it to its end.
+pub(crate) fn gates_lose_nothing(
+    group: &Group,
+    view: &View,
+    (to, tail): (&MemberName, Tail),
+    until: Until,
+    now: Moment,
+) -> bool {
+    let name = &group.spec.name;
+    let (Some(primary), Some((_, status))) = (&group.primary, view.freshest(name, to)) else { return false };
+    let replid = &primary.lineage.start.replid;
+    // Only such a member is sure to have what all standbys confirmed.
+    let has_followed =
+        status.replid == *replid && !status.condition.from_disk && !primary.new_members.contains_key(to);
+    let has_gates = of_group(&view.gates, name).any(|(_, report)| report.has_gates());
+    if !(group.spec.holds_replies() && has_gates && has_followed) {
+        return false;
+    }
+    let witness = view.witness(group);
+    let has_witness_tail = tail == Tail::Held || (tail.node().is_some() && tail.node() == primary.witness);
+    let read_bytes = match (witness, tail) {
+        (Some((_, report)), _) if has_witness_tail => report.end_bytes,
+        (_, Tail::At(node)) => super::copied_to(group, view, node),
+        (_, Tail::Held | Tail::None) => 0,
+    };
+    let reach_bytes = status.reach_bytes().max(read_bytes);
+    let has_all_of = |relied_on: &dyn Fn(NodeId) -> bool| {
+        view.copies(group).all(|(node, copy)| !relied_on(node) || copy.end <= reach_bytes)
+    };
+    if has_witness_tail {
+        return has_all_of(&|_| true);
+    }
+    let RepliesOn::RemoteCopy(node) = group.replies_on() else { return false };
+    let Some((_, copy)) = view.copy_node(group).filter(|(_, copy)| copy.replid.as_ref() == Some(replid))
+    else {
+        return false;
+    };
+    let has_ended = copy.sealed
+        || matches!(until, Until::Gone(at) if copy.at >= at.after(ARRIVED_AFTER))
+        || (!copy.covers && view.is_heard(node, now) && super::witness_is_silent(group, view, now));
+    // The last replies of a degraded group relied on the witness alone.
+    let since = view.copy_node_since.get(name).copied().unwrap_or(now);
+    let was_degraded = group.spec.may_degrade() && now < view.times.lease_over(since);
+    (has_ended || tail == Tail::At(node))
+        && !was_degraded
+        && has_all_of(&|node| view.remote_copies.contains_key(&(name.clone(), node)))
+}

@@ -1,0 +1,94 @@
+//! Whether writes pass the gates of a group whose primary accepts them.
+
+use super::outage::{OutageCause, Writes};
+use crate::view::{Facts, GateReport, View, of_group};
+use crate::{Group, Moment, NodeId, Progress, RepliesOn, confirmation};
+
+/// One gate that passes writes is enough, because a client can have the addresses of all.
+pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Group) -> Writes {
+    let name = &group.spec.name;
+    let Some(nodes) = state.admin.journal.progress.gate_nodes.get(name) else { return Writes::Pass };
+    let fail = |(reason, remedy): (String, &str), since: Option<Moment>| Writes::Fail {
+        cause: OutageCause { reason, remedy: Some(remedy.to_owned()), gates_only: true },
+        since: since.map(|since| wall.before(now.since(since))),
+        is_certain: false,
+    };
+    if let Some(why) = why_replies_wait(group, view, now) {
+        return fail(why, None);
+    }
+    let (mut since, mut states, mut is_known) = (Moment::default(), Vec::new(), true);
+    for node in nodes {
+        let report = view.gates.get(&(name.clone(), *node));
+        let (shut_since, state) = match report.map(|report| report.shut_since) {
+            _ if now >= view.times.lease_over(view.heard_at(*node)) => {
+                (view.heard_at(*node), "does not answer")
+            }
+            Some(Some(since)) => (since, "has closed its gates"),
+            Some(None) if view.is_heard(*node, now) => return Writes::Pass,
+            Some(None) | None => {
+                is_known = false;
+                continue;
+            }
+        };
+        since = since.max(shut_since);
+        states.push(format!("n{node} {state}"));
+    }
+    if !is_known {
+        return Writes::Unknown;
+    }
+    let remedy =
+        "start the nodes that have gates to the group; the log of a node says why its gates are closed";
+    fail((format!("no gate leads to the primary: {}", states.join(", ")), remedy), Some(since))
+}
+
+/// Follows which nodes have gates to a group. A silent node keeps them until it is removed.
+pub(super) fn follow_nodes(group: &Group, view: &View, progress: &mut Progress) {
+    let name = &group.spec.name;
+    for ((_, node), report) in of_group(&view.gates, name) {
+        let is_known = progress.gate_nodes.get(name).is_some_and(|nodes| nodes.contains(node));
+        if report.has_gates() && !is_known {
+            progress.gate_nodes.entry(name.clone()).or_default().insert(*node);
+        }
+    }
+    let Some(nodes) = progress.gate_nodes.get_mut(name) else { return };
+    let keeps = |node: &NodeId| {
+        let report = view.gates.get(&(name.clone(), *node));
+        (view.nodes.contains_key(node) || view.learners.contains_key(node))
+            && report.is_none_or(GateReport::has_gates)
+    };
+    nodes.retain(keeps);
+    if nodes.is_empty() {
+        progress.gate_nodes.remove(name);
+    }
+}
+
+/// The reason and the remedy, if gates hold replies that neither a copy of the stream nor the standbys release.
+fn why_replies_wait(group: &Group, view: &View, now: Moment) -> Option<(String, &'static str)> {
+    const NO_SITE: &str = "bring back a standby at another site than the primary's and a node beside it, or set \
+                           on_no_site = \"degrade\"";
+    let (lack, remedy) = match group.replies_on() {
+        _ if !group.spec.holds_replies() => return None,
+        RepliesOn::Witness if view.is_witness_attached(group, now) => return None,
+        RepliesOn::Witness => {
+            ("no witness has the stream", "start the node beside the primary, or bring every standby back")
+        }
+        RepliesOn::RemoteCopy(node)
+            if view.is_heard(node, now) && view.copy_node(group).is_some_and(|(_, copy)| copy.covers) =>
+        {
+            return None;
+        }
+        RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => ("no other site holds the stream", NO_SITE),
+    };
+    (!standbys_confirm(group, view, now))
+        .then(|| (format!("{lack}, so the gates acknowledge no write"), remedy))
+}
+
+fn standbys_confirm(group: &Group, view: &View, now: Moment) -> bool {
+    let (Some(primary), Some(member)) = (&group.primary, group.primary_member()) else { return false };
+    confirmation::standbys(group).is_some_and(|standbys| {
+        standbys.iter().all(|standby| {
+            let answer = view.answer(&group.spec.name, &standby.name, now);
+            answer.is_some_and(|(_, status)| confirmation::offset(primary, member, status.into()).is_ok())
+        })
+    })
+}

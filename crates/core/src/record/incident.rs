@@ -1,0 +1,59 @@
+//! A change of primary beside the objectives of its time.
+
+use super::{Outage, outage};
+use crate::{Cause, Loss, LossTime, Policy, Rpo, Transition, WallTime};
+
+/// What a change of primary has cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Incident {
+    /// From the fault, or from the begin of a planned outage, until writes were accepted.
+    pub recovery_us: u64,
+    /// Whether the change, and the whole outage around it, kept the objective. None without one.
+    pub rto_met: Option<bool>,
+    /// What is proven for clients of gates.
+    pub gates: ClientLoss,
+    /// What is proven for clients that connect directly.
+    pub direct: ClientLoss,
+}
+
+/// The loss of one kind of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientLoss {
+    /// The amount.
+    pub lost: Loss,
+    /// The lost writes were accepted within so many milliseconds; none if that is unknown.
+    pub lost_ms: Option<u64>,
+    /// None without an objective, or if only a bound above it is known.
+    pub rpo_met: Option<bool>,
+}
+
+impl Incident {
+    /// None for the first primary of a group, and for a change that ended before `since`.
+    pub fn of(t: &Transition, objectives: &Policy, outages: &[Outage], since: WallTime) -> Option<Incident> {
+        let span =
+            Some(outage::of_transition(t)).filter(|span| t.cause != Cause::Initial && span.end >= since)?;
+        let recovery = span.end.since(span.start);
+        let around = outages.iter().find(|outage| outage.epochs.contains(&t.epoch));
+        let whole = around.map_or(recovery, Outage::lasted);
+        let loss = |lost| ClientLoss::of(lost, t.lost_time, objectives.rpo);
+        Some(Incident {
+            recovery_us: recovery.as_micros() as u64,
+            rto_met: objectives.rto_ms.map(|_| !outage::misses(objectives.rto_ms, whole)),
+            gates: loss(t.lost_through_gates()),
+            direct: loss(t.lost),
+        })
+    }
+}
+
+impl ClientLoss {
+    fn of(lost: Loss, time: Option<LossTime>, rpo: Option<Rpo>) -> ClientLoss {
+        let is_nothing = lost.exact() && lost.records().or(lost.bytes()) == Some(0);
+        let lost_ms = if is_nothing { Some(0) } else { time.map(LossTime::ms) };
+        let rpo_met = rpo.and_then(|rpo| {
+            // A time is always a bound, so it proves no miss.
+            let is_counted = lost.exact() && (rpo.is_zero() || !matches!(rpo, Rpo::Ms(_)));
+            rpo.allows(lost.bytes(), lost.records(), lost_ms).filter(|met| *met || is_counted)
+        });
+        ClientLoss { lost, lost_ms, rpo_met }
+    }
+}

@@ -1,0 +1,109 @@
+//! Opens and closes the periods of the journal, each with its alerts.
+
+use super::Contact;
+use super::outage::misses;
+use crate::view::Facts;
+use crate::{Draft, GroupName, Journal, Period, PeriodKind, Record, WallTime};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// After the loss of all nodes, up to so much watched time counts as unwatched.
+const MARK_EVERY: Duration = Duration::from_secs(30);
+
+/// The periods that hold now.
+pub(super) type PresentPeriods = BTreeMap<(GroupName, PeriodKind), Period>;
+
+/// Records the time that no leader has watched, and how far the record reaches.
+pub(super) fn mark_watched(facts: &Facts<'_>, contact: &Contact, draft: &mut Draft) {
+    let recorded = draft.progress.watched_until;
+    let gap = contact.gap(recorded);
+    if let Some((from, to)) = gap {
+        let detail = format!("no leader is known to have watched from {from} to {to}");
+        draft.alert("unwatched", None, ("warning", "event"), detail.clone());
+        close(Period::new(PeriodKind::Unwatched, None, from, detail), to, draft);
+        if let Some(since) = contact.leaderless_since(recorded, MARK_EVERY) {
+            record_lapsed_leases(facts, since.after(facts.view.times.lease_ttl), to, draft);
+        }
+    }
+    let is_new_leader = std::mem::replace(&mut draft.progress.watched_in, facts.view.term) != facts.view.term;
+    if gap.is_some() || is_new_leader || draft.at.since(recorded) >= MARK_EVERY {
+        draft.progress.watched_until = contact.since.max(draft.at);
+    }
+}
+
+/// Gates to Kafka and to endpoints close without a leader. Those to Redis go on while all standbys confirm.
+fn record_lapsed_leases(facts: &Facts<'_>, from: WallTime, to: WallTime, draft: &mut Draft) {
+    for (name, group) in facts.state.groups.iter().filter(|(_, group)| !group.spec.is_redis()) {
+        let progress = &draft.progress;
+        if from < to && progress.gate_nodes.contains_key(name) && progress.outage_of(name).is_none() {
+            let detail = "the gates had no lease, because the cluster had no leader".to_owned();
+            let period = Period::new(PeriodKind::Outage, Some(name.clone()), from, detail);
+            let period = Period { rto_ms: group.spec.policy.rto_ms, gates_only: true, ..period };
+            alert(&period, "firing", period.detail.clone(), draft);
+            end(period, to, draft);
+        }
+    }
+}
+
+/// Makes the open periods those that hold now. `ended_at` says when an outage has ended, if that is known.
+pub(super) fn open_and_close(
+    mut present: PresentPeriods,
+    ended_at: impl Fn(&GroupName) -> Option<WallTime>,
+    draft: &mut Draft,
+) {
+    let mut open = Vec::new();
+    for period in std::mem::take(&mut draft.progress.open) {
+        if let Some(found) = period.group.clone().and_then(|group| present.remove(&(group, period.kind))) {
+            open.push(Period { gates_only: period.gates_only && found.gates_only, ..period });
+        } else {
+            let known =
+                period.group.as_ref().filter(|_| period.kind == PeriodKind::Outage).and_then(&ended_at);
+            let to = known.filter(|at| *at > period.from).unwrap_or(draft.at);
+            end(period, to, draft);
+        }
+    }
+    for period in present.into_values() {
+        alert(&period, "firing", period.detail.clone(), draft);
+        open.push(period);
+    }
+    for period in &mut open {
+        judge(period, draft.at, draft);
+    }
+    draft.progress.open = open;
+}
+
+/// Alerts once when an outage has lasted longer than its objective.
+fn judge(period: &mut Period, at: WallTime, draft: &mut Draft) {
+    let is_missed = |_: &u64| !period.rto_missed && misses(period.rto_ms, at.since(period.from));
+    if let Some(rto_ms) = period.rto_ms.filter(is_missed) {
+        period.rto_missed = true;
+        let rto = humantime::format_duration(Duration::from_millis(rto_ms));
+        let summary = format!("no writes for longer than the rto of {rto}: {}", period.detail);
+        draft.alert("rto_missed", period.group.as_ref(), ("critical", "event"), summary);
+    }
+}
+
+fn end(mut period: Period, to: WallTime, draft: &mut Draft) {
+    judge(&mut period, to, draft);
+    let summary = if period.kind == PeriodKind::Outage {
+        format!("{:.1} s without writes: {}", to.since(period.from).as_secs_f64(), period.detail)
+    } else {
+        period.detail.clone()
+    };
+    alert(&period, "resolved", summary, draft);
+    close(period, to, draft);
+}
+
+fn close(period: Period, to: WallTime, draft: &mut Draft) {
+    let key = Journal::key_of_number(draft.next_number());
+    draft.put(key, to, Record::Period(Period { to: Some(to), ..period }));
+}
+
+fn alert(period: &Period, status: &str, summary: String, draft: &mut Draft) {
+    let severity = match period.kind {
+        PeriodKind::Outage => "critical",
+        PeriodKind::AboveRpo | PeriodKind::DrillOverdue | PeriodKind::Canary => "warning",
+        PeriodKind::Managed | PeriodKind::Unwatched => return,
+    };
+    draft.alert(period.kind.word(), period.group.as_ref(), (severity, status), summary);
+}

@@ -1,0 +1,143 @@
+//! Every cause for which clients cannot write, and what is proven for clients of gates.
+
+use crate::common::{self, RedisKeys};
+use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
+use primacy_core::record::PresentOutage;
+use primacy_core::view::{Facts, GateReport, MemberRole};
+use primacy_core::{
+    Cause, Command, Durability, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase, WriteObstacle,
+};
+use std::sync::Arc;
+
+impl Scene {
+    fn gate_of(&mut self, node: u64, shut_since: Option<Moment>) {
+        let report =
+            GateReport { at: NOW, epoch: EPOCH, open: shut_since.is_none(), applied: None, shut_since };
+        self.view.gates.insert((self.name(), NodeId(node)), report);
+    }
+
+    /// Why an outage that the record has open goes on, and for which clients.
+    fn outage(&self) -> Option<String> {
+        let mut state = self.state();
+        let progress = Arc::make_mut(&mut state.admin.journal.progress);
+        progress.open.push(Period::new(
+            PeriodKind::Outage,
+            Some(self.name()),
+            WALL,
+            "as recorded".to_owned(),
+        ));
+        for (group, node) in self.view.gates.keys().cloned() {
+            progress.gate_nodes.entry(group).or_default().insert(node);
+        }
+        let facts = Facts { state: &state, view: &self.view, now: NOW, wall: WALL };
+        let cause = PresentOutage::of(&facts, &self.group)?.cause;
+        Some(format!("{}: {}", if cause.gates_only { "gates" } else { "all" }, cause.reason))
+    }
+}
+
+#[test]
+fn a_primary_that_takes_no_writes_is_an_outage_for_all_clients() {
+    let of = |change: &dyn Fn(&mut Scene)| {
+        let mut scene = scene::redis();
+        change(&mut scene);
+        scene.outage().unwrap_or_default()
+    };
+    assert_eq!(of(&|_| {}), "");
+    assert_eq!(
+        of(&|scene| scene.answers("east", NOW, |s| s.condition.obstacle = Some(WriteObstacle::MemoryFull))),
+        "all: east refuses writes: maxmemory leaves no room (OOM)"
+    );
+    assert_eq!(
+        of(&|scene| scene.answers("east", NOW, |s| s.role = MemberRole::Primary { replicas: vec![] })),
+        "all: east refuses writes: too few replicas are attached (NOREPLICAS)"
+    );
+    assert_eq!(of(&|scene| scene.silent("east", ago(600))), "all: east does not answer");
+    assert_eq!(
+        of(&|scene| {
+            scene.group.paused = Some(Pause { by: "ann".into(), reason: Some("upgrade".into()), at: WALL });
+            scene.dead("east", ago(600));
+        }),
+        "all: east is dead, and ann has paused the group: upgrade"
+    );
+    assert_eq!(
+        of(&|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)),
+        "all: north takes over from east (silence)"
+    );
+}
+
+#[test]
+fn a_partition_without_a_leader_is_an_outage() {
+    let mut scene = scene::of(common::kafka());
+    scene.answers("east", NOW, |status| {
+        let MemberRole::Cluster(cluster) = &mut status.role else { unreachable!() };
+        cluster.leaderless.push("orders", 3);
+    });
+    assert_eq!(scene.outage().unwrap(), "all: orders/3 of east have no leader");
+}
+
+#[test]
+fn a_group_of_any_kind_has_an_outage_when_none_of_its_gates_leads() {
+    for kind in [common::redis(), common::kafka(), GroupKind::Endpoint] {
+        let mut scene = scene::of(kind);
+        scene.gate_of(1, Some(ago(2_000)));
+        scene.gate_of(3, None);
+        assert_eq!(scene.outage(), None);
+        scene.view.heard.insert(NodeId(3), ago(4_000));
+        assert_eq!(
+            scene.outage().unwrap(),
+            "gates: no gate leads to the primary: n1 has closed its gates, n3 does not answer"
+        );
+    }
+}
+
+#[test]
+fn replies_that_no_copy_and_no_standbys_release_are_an_outage_of_gates() {
+    for (durability, lack) in [
+        (Durability::Site, "no other site holds the stream"),
+        (Durability::Local, "no witness has the stream"),
+    ] {
+        let mut scene = scene::redis();
+        scene.group.spec.keys().durability = durability;
+        scene.view.witnesses.clear();
+        scene.silent("west", ago(600));
+        assert_eq!(scene.outage(), None, "the group has no gate");
+        scene.gate_of(2, None);
+        assert_eq!(scene.outage().unwrap(), format!("gates: {lack}, so the gates acknowledge no write"));
+        scene.answers("west", NOW, |_| {});
+        assert_eq!(scene.outage(), None, "all standbys confirm");
+    }
+}
+
+#[test]
+fn clients_of_gates_lose_nothing_only_if_the_candidate_gets_all_that_replies_relied_on() {
+    let is_proven = |change: &dyn Fn(&mut Scene)| {
+        let mut scene = scene::redis();
+        scene.group.spec.keys().max_loss = primacy_core::MaxLoss::Any;
+        scene.gate_of(2, None);
+        change(&mut scene);
+        scene.dead("east", ago(2_500));
+        let Command::StartTransition(start) = scene.proposed() else { panic!("{:?}", scene.steps()) };
+        start.lost_time.is_some_and(|time| time.gates_lose_nothing)
+    };
+    let lose_witness = |scene: &mut Scene| _ = scene.view.heard.insert(NodeId(1), ago(2_500));
+    let lose_site = |scene: &mut Scene| {
+        lose_witness(scene);
+        scene.group.spec.keys().durability = Durability::Site;
+        scene.primary().copy_node = Some(NodeId(3));
+        scene.copies(3, 2_000, 5_000);
+    };
+    assert!(is_proven(&|_| {}), "the witness has the tail");
+    assert!(!is_proven(&|scene| scene.view.gates.clear()), "all clients connect directly");
+    assert!(!is_proven(&|scene| scene.group.spec.keys().durability = Durability::Async));
+    assert!(!is_proven(&lose_witness));
+    assert!(is_proven(&lose_site), "the candidate has all of the remote copy");
+    assert!(!is_proven(&|scene| {
+        lose_site(scene);
+        scene.primary().degraded = true;
+    }));
+    assert!(!is_proven(&|scene| {
+        lose_site(scene);
+        scene.copies(3, 5_500, 6_000);
+        scene.answers("north", NOW, reads_to(5_000));
+    }));
+}

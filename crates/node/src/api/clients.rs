@@ -1,0 +1,108 @@
+//! Notices what an admin must know about the identities of clients: two persons who share one, a grant that no longer
+//! reaches its certificates, and tokens that end.
+//!
+//! A node knows only the certificates that were shown to it, so each node warns by itself.
+
+use super::Api;
+use super::caller::quoted;
+use metrics::gauge;
+use parking_lot::Mutex;
+use primacy_config::TlsSection;
+use primacy_core::{Identity, State, WallTime};
+use primacy_runtime::{sleep, wall};
+use primacy_tls::Certificate;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A certificate is forgotten so long after its last handshake.
+const KEPT_FOR: Duration = Duration::from_hours(24);
+const KEPT_MAX: usize = 4_096;
+const WARNINGS_MAX: usize = 3;
+
+/// The certificates of recent clients, by identity and holder.
+#[derive(Default)]
+pub(super) struct Clients(Mutex<BTreeMap<(String, String), Sighting>>);
+
+struct Sighting {
+    at: WallTime,
+    /// The identity that version 0.3.0 gave it, if that is another.
+    former: Option<String>,
+}
+
+impl Clients {
+    /// The identity that a certificate proves.
+    pub(super) fn identify(&self, certificate: &Certificate, tls: &TlsSection) -> Option<Identity> {
+        let identity = certificate.identity(&tls.names, tls.client_name)?;
+        if let Identity::Client(name) = &identity {
+            let (mut seen, key) = (self.0.lock(), (name.clone(), certificate.holder()));
+            if seen.len() < KEPT_MAX || seen.contains_key(&key) {
+                seen.insert(key, Sighting { at: wall(), former: certificate.former_name.clone() });
+            }
+        }
+        Some(identity)
+    }
+
+    /// Says why the grant that a client had under version 0.3.0 no longer holds.
+    pub(super) fn former_grant(&self, state: &State, name: &str) -> Option<String> {
+        let seen = self.0.lock();
+        let mut own = seen.range((name.to_owned(), String::new())..).take_while(|((of, _), _)| of == name);
+        let former =
+            own.find_map(|(_, seen)| seen.former.as_ref().filter(|former| has_grant(state, former)))?;
+        Some(format!(
+            "the grant for {former} does not count, because that is not the most specific name of the certificate"
+        ))
+    }
+
+    fn warning(&self, state: &State, at: WallTime) -> Option<String> {
+        let mut seen = self.0.lock();
+        seen.retain(|_, seen| at.since(seen.at) < KEPT_FOR);
+        let pairs = seen.keys().zip(seen.keys().skip(1));
+        let shared = pairs.filter(|((name, _), (next, _))| name == next && has_grant(state, name));
+        let shared = shared.map(|((name, one), (_, other))| {
+            format!(
+                "{one} and {other} share the identity {name} and its roles; if they are two persons, set tls.client_name"
+            )
+        });
+        let former: BTreeSet<&String> = seen.values().filter_map(|seen| seen.former.as_ref()).collect();
+        let former = former.into_iter().filter(|former| has_grant(state, former)).map(|former| {
+            let word = quoted(former);
+            format!(
+                "{former} has a role, and is only the outer name in certificates; grant a role to each person, then run: primacy access revoke {word}"
+            )
+        });
+        shared.chain(former).take(WARNINGS_MAX).reduce(|all, next| format!("{all}. {next}"))
+    }
+}
+
+fn has_grant(state: &State, name: &str) -> bool {
+    state
+        .admin
+        .settings
+        .grants
+        .iter()
+        .any(|grant| matches!(&grant.identity, Identity::Client(of) if of == name))
+}
+
+/// Keeps the warning of `status` and the metric up to date until it is dropped.
+pub(crate) async fn follow(api: Arc<Api>) {
+    let mut before = None;
+    while api.config.tls.is_some() {
+        let at = wall();
+        let (warning, ending) = api.consensus.read(|state| {
+            let tokens = state.admin.settings.tokens.values();
+            let ending = tokens.filter(|token| token.ends_at > at && token.ends_near(at)).count();
+            (api.guard.clients.warning(state, at), ending)
+        });
+        gauge!("primacy_tokens_ending").set(ending as f64);
+        if warning != before {
+            if let Some(warning) = &warning {
+                tracing::warn!("{warning}");
+            }
+            api.neighbours.note_file_problem("clients", warning.clone());
+            before = warning;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}

@@ -1,0 +1,95 @@
+//! The canary of a Redis group, at a plain gate, a gate with mutual TLS and a Sentinel port with TLS on each node.
+
+use super::*;
+use crate::harness::{self, GROUP};
+use primacy_testbed::{Deployment, RedisAddress, Workdir};
+
+async fn run_at(d: &Deployment, member: &str, words: &str) -> ::redis::Value {
+    let mut connection =
+        RedisAddress::new(d.group.member(member).unwrap().address()).connect().await.unwrap();
+    let (name, arguments) = words.split_once(' ').unwrap();
+    let arguments: Vec<_> = arguments.split(' ').collect();
+    ::redis::cmd(name).arg(arguments).query_async(&mut connection).await.unwrap()
+}
+
+async fn set_rights(d: &Deployment, rights: &str) {
+    for member in ["east-a", "north-a", "west-a"] {
+        run_at(d, member, &format!("ACL SETUSER canary {rights}")).await;
+    }
+}
+
+/// The processes that a node has started.
+fn children(node: &Node) -> Vec<String> {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.process().pid())).unwrap();
+    let lists =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("children")).ok());
+    lists.collect::<String>().split_whitespace().map(str::to_owned).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_canary_judges_drills_records_faults_and_losses_and_ends_with_its_node() {
+    let (dir, mut options) = (Workdir::create().unwrap(), harness::options());
+    let (certificates, program) = (Certificates::create(dir.path()), dir.path().join("canary"));
+    (options.cluster.tls, options.cluster.sentinel) = (true, true);
+    "wan".clone_into(&mut options.cluster.profile);
+    options.cluster.gates = vec![GROUP.to_owned(); 2];
+    options.cluster.gate_lines =
+        vec![format!("{}client_ca_file = {:?}", identity(&certificates), certificates.authority)];
+    options.cluster.node_toml = login(dir.path(), &certificates);
+    options.cluster.node_env = vec![(3, vec![("PRIMACY_CANARY".to_owned(), program.display().to_string())])];
+    let d = Deployment::start_serving(options).await.unwrap();
+    let (cli, file) = (d.cluster.cli(), d.groups_toml().unwrap());
+    let groups = std::fs::read_to_string(&file).unwrap();
+    let apply = async |mode: &str| {
+        std::fs::write(&file, groups.replacen("[[redis]]\n", &format!("[[redis]]\ncanary = {mode:?}\n"), 1))
+            .unwrap();
+        let applied = async || cli.run(["apply", "-f", &file.display().to_string()]).await?.success();
+        wait_for("every node to have reported its version", PATIENCE, applied).await.unwrap().stdout
+    };
+    let rehearsal_says = async |words: &str| {
+        wait_for(words, PATIENCE, async || {
+            let output = cli.run(["drill", GROUP, "--rehearse"]).await?;
+            ensure!(output.stdout.contains(words), "{output:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    };
+    assert!(apply("drills").await.contains("canary: off -> drills"));
+    rehearsal_says("of n3 and 2 more of 9 paths: PRIMACY_CANARY names").await;
+    std::os::unix::fs::symlink(Path::new(BINARY).with_file_name("primacy-canary"), &program).unwrap();
+
+    // The servers do not know the canary's user yet.
+    rehearsal_says("nothing was changed").await;
+    let (node, epoch) = (d.cluster.node(1).unwrap(), d.primary().await.unwrap().epoch);
+    assert!(children(node).is_empty());
+    let failed = harness::run(&d, "drill features").await;
+    assert!(failed.status == Some(1) && failed.stderr.contains("authentication failed"), "{failed:?}");
+    assert_eq!(d.primary().await.unwrap().epoch, epoch);
+
+    set_rights(&d, "on >secret ~primacy:canary +hincrby +hget +role").await;
+    rehearsal_says("nothing was changed").await;
+    assert_measured(&serde_json::from_str(&harness::ok(&d, "drill features -o json").await).unwrap(), 9);
+    let keys: Vec<String> = ::redis::from_redis_value(run_at(&d, "east-a", "KEYS *").await).unwrap();
+    assert_eq!(keys, ["primacy:canary"]);
+
+    apply("always").await;
+    wait_rise(node, "primacy_canary_writes_total", 9.0).await;
+    run_at(&d, "east-a", "DEL primacy:canary").await;
+    wait_period(&cli, "has lost acknowledged writes", true).await;
+    set_rights(&d, "-hincrby").await;
+    wait_period(&cli, "no permissions", false).await;
+    set_rights(&d, "+hincrby").await;
+    wait_period(&cli, "no permissions", true).await;
+    assert!(metric(node, "primacy_canary_lost_writes_total").await > 0.0);
+
+    let [canary] = children(node).try_into().unwrap();
+    node.kill().unwrap();
+    wait_for("the canary to end", PATIENCE, async || {
+        let command = std::fs::read(format!("/proc/{canary}/cmdline")).unwrap_or_default();
+        ensure!(command.is_empty(), "it runs");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}

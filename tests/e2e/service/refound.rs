@@ -1,0 +1,104 @@
+//! The steps of `deploy/manual/refound.md`, on a survivor that has missed a switchover.
+
+use super::rejoin::{lose_data, voters_are};
+use super::*;
+use crate::harness::{ok, refused};
+use serde_json::Value;
+use tokio::net::TcpListener;
+
+/// Adds the endpoint group `model`, which prefers `east`. Returns its services.
+async fn add_endpoints(d: &Deployment) -> Vec<TcpListener> {
+    let (mut services, mut lines) = (vec![], vec!["[[endpoint]]\nname = \"model\"".to_owned()]);
+    for (site, priority) in [("east", 200), ("north", 100)] {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = service.local_addr().unwrap();
+        lines.push(format!(
+            "[[endpoint.member]]\nname = \"{site}\"\nsite = \"{site}\"\naddress = \"{address}\"\npriority = {priority}"
+        ));
+        services.push(service);
+    }
+    let file = d.cluster.dir().join("model.toml");
+    std::fs::write(&file, lines.join("\n")).unwrap();
+    ok(d, &format!("apply -f {}", file.display())).await;
+    services
+}
+
+/// Closes each connection, so that the backlog of the listener never fills.
+async fn serve(service: TcpListener) {
+    while service.accept().await.is_ok() {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
+    let mut options = with_gates();
+    options.cluster.tls = true;
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    let _services: tokio::task::JoinSet<()> = add_endpoints(&d).await.into_iter().map(serve).collect();
+    let first = d.wait_settled(PATIENCE).await.unwrap();
+    harness::last_transition(&d, 1).await;
+    harness::let_lead(&d, 3).await;
+    d.cluster.node(3).unwrap().kill().unwrap();
+    harness::can_go_to(&d, "north-a").await;
+    ok(&d, "switchover features --to north-a").await;
+    let missed = d.wait_primary("north-a", PATIENCE).await.unwrap();
+    let load = harness::load(&d);
+    harness::writes_go_on(&load, 10).await;
+
+    let file = d.cluster.node(3).unwrap().dir().join("node.toml");
+    let unnamed = format!("cluster refound -c {}", file.display());
+    let unconfirmed = format!("{unnamed} --primary model=north");
+    let command = format!("{unconfirmed} --others-are-stopped --reason flood");
+    assert!(refused(&d, &command, 3).await.contains("majority_answers"));
+    for id in [1, 2] {
+        d.cluster.node(id).unwrap().kill().unwrap();
+    }
+    let found = refused(&d, &format!("{unnamed} --dry-run"), 2).await;
+    assert!(found.contains("north-a (primary)") && found.contains("--primary GROUP=MEMBER"), "{found}");
+    let planned: Value =
+        serde_json::from_str(&ok(&d, &format!("{command} --dry-run -o json")).await).unwrap();
+    assert_eq!(
+        (&planned["groups"][0]["last_known"], &planned["kept_copy"]),
+        (&"east-a".into(), &Value::Null)
+    );
+    assert!(refused(&d, &unconfirmed, 3).await.contains("--others-are-stopped"));
+    assert!(ok(&d, &command).await.contains("before-refound-"));
+    assert!(refused(&d, &command, 3).await.contains("only_voter"));
+
+    // The admin's certificate still has its role.
+    d.cluster.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
+    assert!(d.wait_primary("north-a", PATIENCE).await.unwrap().epoch > missed.epoch);
+    writer(d.cluster.node(3).unwrap().gate(GROUP).unwrap()).await;
+    assert_eq!(harness::transitions(&d, 2).await[0]["epoch"], first.epoch);
+    wait_for("the named endpoint", PATIENCE, async || {
+        let answer: Value = d.cli(["primary", "model", "-o", "json"]).await?.success()?.json()?;
+        ensure!(answer["member"] == "north" && answer["state"] == "serving", "{answer}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    for id in [1, 2] {
+        d.cluster.node_mut(id).unwrap().respawn().unwrap();
+    }
+    for id in [1, 2] {
+        let node = d.cluster.node(id).unwrap();
+        assert_eq!(node.process().wait_exit(PATIENCE).await.unwrap().code(), Some(1));
+        assert!(node.process().log_tail(5).contains("founded anew without"));
+        edit(node, |text| text.replace("[node]\n", "[node]\nrejoin = \"automatic\"\n"));
+    }
+    lose_data(&mut d, 1);
+    lose_data(&mut d, 2);
+    voters_are(&d, [3, 1_000_001, 1_000_002]).await;
+
+    // The new nodes have the record, and go on without the survivor.
+    d.cluster.node(3).unwrap().kill().unwrap();
+    harness::can_go_to(&d, "east-a").await;
+    ok(&d, "switchover features --to east-a").await;
+    harness::writes_go_on(&load, 10).await;
+    let trail = ok(&d, "audit -o json").await;
+    assert!(
+        ["access grant", "cluster refound", "flood"].iter().all(|words| trail.contains(words)),
+        "{trail}"
+    );
+    harness::reckon(&d, load, 0).await;
+}
