@@ -69,7 +69,9 @@ impl RedisApplication {
         let prefix = format!("{library}-{}", now_ms());
         let writer = if library == REDIS_RS {
             let urls = addresses.iter().map(|address| format!("redis://{address}")).collect::<Vec<_>>();
-            let client = SentinelClient::build(urls, group.to_owned(), None, SentinelServerType::Master)?;
+            // Without its feature for TLS, `redis` takes only a `String`.
+            let name = group.to_owned();
+            let client = SentinelClient::build(urls, name, None, SentinelServerType::Master)?;
             let (acks, mut task) = (Arc::default(), JoinSet::new());
             task.spawn(write(client, prefix.clone(), Arc::clone(&acks)));
             ApplicationWriter::Task { acks, _task: task }

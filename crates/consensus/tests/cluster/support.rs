@@ -4,7 +4,7 @@ use primacy_consensus::{Config, Consensus, Grpc, HaltReason, Peer, StartError, T
 use primacy_core::{Command, NodeId, SiteName, State, Term, WallTime};
 use primacy_wire::v1;
 use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,8 +60,7 @@ pub(crate) fn peer(id: u64, address: &str) -> Peer {
 }
 
 fn free_address() -> String {
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    listener.local_addr().unwrap().to_string()
+    format!("127.0.0.1:{}", primacy_testbed::ports::free().unwrap())
 }
 
 pub(crate) struct Node {

@@ -37,7 +37,6 @@ fn failover(group: &str, at_us: u64, took_us: u64, lost: Loss) -> v1::RecoveryRe
         closed_at_us: Some(at_us),
         opened_at_us: Some(at_us + took_us),
         lost: Some((&lost).into()),
-        evidence: vec!["n1 (east): east-a refuses connections".into()],
         ..Default::default()
     };
     let objectives = v1::Policy { rto_ms: Some(10_000), rpo: Some("1 KiB".into()), ..Default::default() };
