@@ -24,7 +24,9 @@ fn sources(directory: &str) -> Vec<String> {
         let path = format!("{directory}/{}", entry.unwrap().file_name().to_str().unwrap());
         match path.rsplit_once('.') {
             None => sources(&path),
-            Some((_, "rs")) => vec![read(&path).split("#[cfg(test)]").next().unwrap().to_owned()],
+            Some((name, "rs")) if !name.ends_with("tests") => {
+                vec![read(&path).split("#[cfg(test)]").next().unwrap().to_owned()]
+            }
             Some(_) => vec![],
         }
     });
@@ -194,7 +196,7 @@ fn kind(rust: &str) -> String {
     let list = inside("Vec<", ">").or(inside("&'a [", "]")).map(|item| item + " array");
     let wrapped = list.or(inside("Option<", ">").map(|some| some + " or null")).or(inside("Box<", ">"));
     wrapped.unwrap_or_else(|| match rust {
-        "String" | "&'static str" => "string".to_owned(),
+        "String" | "&'static str" | "&'a str" | "Standing" | "FindingKind" => "string".to_owned(),
         "u64" | "u32" | "i32" | "usize" => "integer".to_owned(),
         "f64" => "number".to_owned(),
         "bool" => "boolean".to_owned(),
@@ -235,11 +237,14 @@ fn fields(item: &str) -> Option<Vec<String>> {
         let (field, kind) = (field.rsplit(' ').next()?, kind(rust));
         match std::mem::take(&mut attribute) {
             "" => Some(row(field, &kind)),
-            "#[serde(flatten)]" => None,
+            "#[serde(flatten)]" | "#[serde(skip)]" => None,
             "#[serde(skip_serializing_if = \"Option::is_none\")]" => {
                 Some(row(field, &kind.replace("null", "absent")))
             }
-            other => panic!("this test does not know what {other} does to {field}"),
+            other => match quoted(other, "#[serde(rename =").next() {
+                Some(renamed) => Some(row(renamed, &kind)),
+                None => panic!("this test does not know what {other} does to {field}"),
+            },
         }
     });
     Some(rows.collect())

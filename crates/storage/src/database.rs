@@ -3,11 +3,14 @@
 use crate::StorageError;
 use crate::files::Context;
 use crate::record::Fault;
+use std::fs::{File, TryLockError};
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// sled's cache of pages.
 const SLED_CACHE_BYTES: u64 = 8 << 20;
+const CLOSES_WITHIN_MS: u32 = 5_000;
 
 /// The data file in a sled directory.
 pub(crate) fn data_file(dir: &Path) -> PathBuf {
@@ -16,8 +19,26 @@ pub(crate) fn data_file(dir: &Path) -> PathBuf {
 
 /// Opens the sled database in `dir`.
 pub(crate) fn open_sled(dir: &Path) -> Result<sled::Db, StorageError> {
-    let config = sled::Config::new().path(dir).flush_every_ms(None).cache_capacity(SLED_CACHE_BYTES);
-    guarded(&data_file(dir), "open", || config.open())
+    guarded(&data_file(dir), "open", || open_unguarded(dir, SLED_CACHE_BYTES))
+}
+
+/// The same for a caller that handles sled's errors and panics itself.
+pub(crate) fn open_unguarded(dir: &Path, cache_bytes: u64) -> sled::Result<sled::Db> {
+    wait_closed(dir);
+    sled::Config::new().path(dir).flush_every_ms(None).cache_capacity(cache_bytes).open()
+}
+
+/// Waits while threads of sled still hold a database that was dropped. An open would fail meanwhile.
+pub(crate) fn wait_closed(dir: &Path) {
+    let Ok(file) = File::open(data_file(dir)) else { return };
+    for _ in 0..CLOSES_WITHIN_MS {
+        if !matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+            // A process that is being started may hold a copy of the descriptor, so closing is not enough.
+            drop(file.unlock());
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// The only tree of a log of schema version 1.

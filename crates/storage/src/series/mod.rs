@@ -14,6 +14,7 @@ mod frame;
 mod read;
 
 use crate::StorageError;
+use crate::database::{open_unguarded, wait_closed};
 use crate::files::{Context, remove_tree};
 use primacy_core::series::{Inventory, Point, STEP_SECONDS, Slot};
 use primacy_wire::v1;
@@ -116,6 +117,8 @@ impl SeriesStore {
         if is_copied {
             self.open = None;
             let db = self.dir.join("db");
+            wait_closed(&db);
+            wait_closed(&next);
             remove_tree(&db)?;
             fs::rename(next, &db).context(&db, "replace the time series")?;
         }
@@ -155,8 +158,11 @@ impl Frames {
         fs::create_dir_all(dir)?;
         fs::write(&opening, "")?;
         remove_tree(&dir.join("next")).map_err(std::io::Error::from)?;
-        let mut frames =
-            Frames { db: open_sled(&dir.join("db"))?, inventory: Inventory::default(), bytes: 0 };
+        let mut frames = Frames {
+            db: open_unguarded(&dir.join("db"), CACHE_BYTES)?,
+            inventory: Inventory::default(),
+            bytes: 0,
+        };
         for entry in frames.db.iter() {
             let (stored_key, value) = entry?;
             let checked = frame::check(&decode(&value)?).filter(|(slot, _)| stored_key == key(*slot));
@@ -211,7 +217,7 @@ impl Frames {
     }
 
     fn copy_to(&self, dir: &Path) -> sled::Result<()> {
-        let copy = open_sled(dir)?;
+        let copy = open_unguarded(dir, CACHE_BYTES)?;
         for entry in self.db.iter() {
             let (key, value) = entry?;
             copy.insert(key, value)?;
@@ -224,10 +230,6 @@ const DAMAGED: std::io::ErrorKind = std::io::ErrorKind::InvalidData;
 
 fn damaged() -> sled::Error {
     sled::Error::Io(DAMAGED.into())
-}
-
-fn open_sled(dir: &Path) -> sled::Result<sled::Db> {
-    sled::Config::new().path(dir).flush_every_ms(None).cache_capacity(CACHE_BYTES).open()
 }
 
 /// No two frames begin at the same time.

@@ -81,7 +81,7 @@ impl Files {
 #[test]
 fn a_file_in_another_format_is_read_or_named_with_its_conversion() {
     Files::make(
-        r#"
+        r"
 openssl x509 -in node.crt -outform der -out crt.der
 openssl pkey -in node.key -outform der -out key.der
 openssl pkey -in node.key -aes128 -passout pass:secret -out locked.key
@@ -100,7 +100,7 @@ base64 node.crt >twice.crt
 list empty ca
 openssl crl -in empty.crl -outform der -out crl.der
 : >nothing
-"#,
+",
     )
     .expect(&[
         ("ca.crt bag.pem bag.pem", "valid"),
@@ -213,7 +213,7 @@ person long2 "/O=2/OU=$long/OU=$long/CN=Jo"
 #[tokio::test]
 async fn a_revocation_counts_in_any_list_and_is_remembered_without_one() {
     let files = Files::make(
-        r#"
+        r"
 root next Next
 issue middle ca basicConstraints=CA:TRUE
 issue alice ca extendedKeyUsage=clientAuth -set_serial 7
@@ -222,7 +222,7 @@ issue carol middle extendedKeyUsage=clientAuth
 list old ca
 list new ca alice.crt middle.crt
 list next next
-"#,
+",
     );
     let server = |lists: &str| files.pems(&format!("ca.crt+next.crt+middle.crt node.crt node.key {lists}"));
     let admitted = async |server: &Tls| {

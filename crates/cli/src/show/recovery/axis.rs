@@ -5,34 +5,8 @@ use crate::show::Stamp;
 
 const DAY: u64 = 86_400;
 /// The distances of ticks on an axis of time, in seconds.
-const TIME_STEPS: [u64; 26] = [
-    1,
-    2,
-    5,
-    10,
-    15,
-    30,
-    60,
-    120,
-    300,
-    600,
-    900,
-    1_800,
-    3_600,
-    7_200,
-    10_800,
-    21_600,
-    43_200,
-    DAY,
-    2 * DAY,
-    4 * DAY,
-    7 * DAY,
-    14 * DAY,
-    28 * DAY,
-    56 * DAY,
-    112 * DAY,
-    364 * DAY,
-];
+const TIME_STEPS: [u64; 18] =
+    [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 10_800, 21_600, 43_200, DAY];
 
 /// A label, and its place from 0 to 1.
 pub(super) type Tick = (f64, String);

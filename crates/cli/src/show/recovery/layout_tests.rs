@@ -123,7 +123,25 @@ fn two_hundred() -> RecoveryReport {
 #[test]
 fn the_report_begins_with_the_verdicts_and_what_needs_action() {
     let text = text(&three(), PLAIN);
-    expect![[""]].assert_eq(text.split("\nAvailability. ").next().unwrap());
+    expect![[r#"
+        Recovery report of production, from 2028-02-27 00:00:00 to 2028-05-27 00:00:00 UTC
+
+        An objective was missed by 1 of 3 groups. 2 groups need action.
+        No leader watched for 4.0 s of this period. No verdict covers that time.
+
+        What needs action.
+        FINDING         GROUPS    WHAT TO DO
+        RTO missed      orders    The longest outage lasted 3.4 min from 2028-03-25 01:02:03. Review the causes under Outages
+                                  and Recoveries.
+        RPO not proven  sessions  At 2028-04-01 01:02:03: up to 12 KiB lost. Only a bound of the loss is known; see Recoveries.
+        drill failed    sessions  sessions: west-a is down. Remove the cause, then run `primacy drill GROUP`.
+
+        Verdicts. RTO is the longest time without writes that a group allows, and RPO the most that it may lose.
+        GROUP     VERDICT     RTO            RPO                 AVAILABILITY  LAST DRILL         NEEDS ACTION
+        orders    missed      missed (10 s)  met (1 KiB)         99.9974 %     passed 2028-03-30  RTO missed
+        sessions  not proven  met (10 s)     not proven (1 KiB)  99.9999 %     failed 2028-04-06  RPO not proven, drill failed
+        features  met         met (10 s)     met (1 KiB)         99.9999 %     passed 2028-03-23  -
+    "#]].assert_eq(text.split("\nAvailability. ").next().unwrap());
 }
 
 #[test]
@@ -194,7 +212,7 @@ fn axes_have_round_ticks_and_a_gap_in_a_series_is_not_drawn() {
     let of_time = |us| labels(TimeAxis { from: Stamp(BEGIN - SECOND), to: Stamp(BEGIN + us) }.ticks(3));
     assert_eq!(
         [50 * SECOND, DAY, 10 * DAY].map(of_time),
-        ["2028-02-27, 00:00:30", "2028-02-27, 12:00, 2028-02-28", "2028-02-29, 2028-03-04, 2028-03-08"]
+        ["2028-02-27, 00:00:30", "2028-02-27, 12:00, 2028-02-28", "2028-03-01, 2028-03-05"]
     );
     assert_eq!(
         [0.0, 47.0, 1_300.0].map(|ms| labels(axis::linear(ms, axis::OF_MS).1)),

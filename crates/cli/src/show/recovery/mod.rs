@@ -364,7 +364,7 @@ impl GroupRecords {
             group,
             rto_ms,
             rpo: rpo.map(|rpo| rpo.to_string()),
-            rto_met: all_met(in_time.filter(Option::is_some), rto_ms.is_some()),
+            rto_met: all_met(in_time.flatten().map(Some), rto_ms.is_some()),
             rpo_met: all_met(with_rpo.map(|one| one.rpo_met), rpo.is_some()),
             availability,
             incidents,

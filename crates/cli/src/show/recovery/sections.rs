@@ -9,7 +9,7 @@ use super::{
 };
 use crate::screen::table::Tone;
 use crate::screen::units::{bytes, millis};
-use crate::show::outlook::{AtRiskReport, OutlookReport};
+use crate::show::outlook::{AtRiskReport, ForecastReport, OutlookReport};
 use crate::show::run::RunReport;
 use crate::show::{gathered, ms};
 use std::collections::BTreeMap;
@@ -268,8 +268,9 @@ fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
         planned => Cell::from(or_dash(planned.map(date))),
     };
     let mut row = row![&*group.group, or_dash(rto(group.rto_ms)), or_dash(group.rpo.clone())];
-    row.cells
-        .extend((0..3).map(|fault| Cell::from(or_dash(outlook.forecasts.get(fault).map(|f| f.words())))));
+    row.cells.extend(
+        (0..3).map(|fault| Cell::from(or_dash(outlook.forecasts.get(fault).map(ForecastReport::words)))),
+    );
     row.cells.extend([AtRiskReport::words(outlook.at_risk).into(), forecast, next]);
     row.noting(
         outlook.would_block.iter().chain(&outlook.problems).chain(&outlook.drill_waits_because).cloned(),

@@ -123,9 +123,10 @@ fn a_clock_that_steps_back_and_an_empty_history_give_no_false_figure() {
 fn an_objective_is_missed_only_by_what_is_known() {
     let changes =
         [(1, Loss::AtMost(1_024)), (2, Loss::Exact(2_000)), (1, Loss::AtMost(2_000)), (1, Loss::Unknown)];
-    let report = report(0, 10, changes.map(|(hours, lost)| change(false, 1, 1 + hours, lost)).into());
-    let verdicts: Vec<_> =
-        report.groups[0].incidents.iter().map(|one| (one.rto_met.unwrap(), one.rpo_met)).collect();
+    let verdicts = changes.map(|(hours, lost)| {
+        let one = &report(0, 10, vec![change(false, 1, 1 + hours, lost)]).groups[0].incidents[0];
+        (one.rto_met.unwrap(), one.rpo_met)
+    });
     assert_eq!(verdicts, [(true, Some(true)), (false, Some(false)), (true, None), (true, None)]);
 }
 

@@ -59,7 +59,9 @@ fn widths(section: &Section) -> Vec<usize> {
     };
     let (mut widths, words): (Vec<usize>, Vec<usize>) = titles.iter().enumerate().map(measure).unzip();
     let room = WIDTH - GAP.len() * (titles.len() - 1);
-    widths.iter_mut().for_each(|width| *width = room.min(*width));
+    for width in widths.iter_mut() {
+        *width = room.min(*width);
+    }
     // A very long word must not squeeze all other columns.
     let floors: Vec<usize> = words.iter().map(|word| (*word).min(WIDTH / 3)).collect();
     for _ in room..widths.iter().sum() {

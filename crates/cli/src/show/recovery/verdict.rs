@@ -49,6 +49,13 @@ pub(super) struct LastDrill {
     pub(super) failure: Option<String>,
 }
 
+#[derive(Serialize)]
+struct JudgedRecoveryReport<'a> {
+    #[serde(flatten)]
+    report: &'a RecoveryReport,
+    verdicts: Vec<Verdict<'a>>,
+}
+
 /// A finding, and the groups that have it.
 pub(super) struct Action {
     pub(super) kind: FindingKind,
@@ -97,13 +104,7 @@ impl LastDrill {
 
 /// The report with its verdicts, for programs.
 pub(crate) fn json(report: &RecoveryReport) -> impl Serialize {
-    #[derive(Serialize)]
-    struct Judged<'a> {
-        #[serde(flatten)]
-        report: &'a RecoveryReport,
-        verdicts: Vec<Verdict<'a>>,
-    }
-    Judged { report, verdicts: verdicts(report) }
+    JudgedRecoveryReport { report, verdicts: verdicts(report) }
 }
 
 /// One for each group, the worst first.
