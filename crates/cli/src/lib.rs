@@ -16,10 +16,10 @@ mod command;
 mod demo;
 mod exit;
 mod logging;
-mod screen;
 mod show;
 
 use clap::{CommandFactory, FromArgMatches};
+use primacy_show::screen;
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;

@@ -259,7 +259,7 @@ fn the_page_has_every_field_of_json() {
     };
     let in_page =
         tables(json).into_iter().filter(|(heading, _)| !heading.is_empty()).flat_map(of_table).collect();
-    let sources = [sources("crates/cli/src/show"), sources("crates/cli/src/demo")].concat();
+    let sources = ["crates/show/src", "crates/cli/src/show", "crates/cli/src/demo"].map(sources).concat();
     let items = sources.iter().flat_map(|source| source.split("#[derive(").skip(1));
     compare("commands.md", &in_page, &items.filter_map(fields).flatten().collect());
 }

@@ -25,6 +25,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ("runtime", &["core"]),
     ("wire", &["core"]),
     ("tls", &["core"]),
+    ("show", &["core", "wire"]),
     ("storage", &["core", "runtime", "wire"]),
     ("consensus", &["core", "runtime", "wire", "storage"]),
     ("redis", &["core", "runtime", "resp", "tls"]),
@@ -61,7 +62,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         "cluster-sim",
         &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "config", "node", "sim"],
     ),
-    ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "testbed"]),
+    ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "show", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
     (

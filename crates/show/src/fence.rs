@@ -1,0 +1,122 @@
+//! The fence quorum of a primary, as `status` shows it.
+
+use crate::screen::units::{bytes, count, millis, plural};
+use primacy_wire::v1;
+use serde::Serialize;
+
+/// The fence quorum, which keeps the primary open.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct FenceReport {
+    /// The primary accepts writes only while this many of `replicas` and the witness are attached.
+    pub min_replicas: u64,
+    /// The `min-replicas-to-write` of the primary, as of its last answer.
+    pub min_replicas_in_force: Option<u64>,
+    pub replicas: Vec<String>,
+    /// How many of `replicas` and the witness are attached, as of the primary's last answer.
+    pub attached: Option<u64>,
+    /// Attached replicas that do not belong to the fence quorum.
+    pub unmanaged_replicas: u64,
+    /// The same under its first name.
+    pub strangers: u64,
+    pub witness_node: Option<u64>,
+    /// None if the answering node does not know.
+    pub witness: Option<WitnessStatusReport>,
+    /// The time until the last lease ends. None if the answering node has granted none.
+    pub lease_left_ms: Option<u64>,
+    /// The node that keeps the remote copy.
+    pub copy_node: Option<u64>,
+    /// The same under its first name.
+    pub holder_node: Option<u64>,
+    /// Whether gates stay open without a remote copy.
+    pub degraded: bool,
+}
+
+/// What a witness reports about its connection.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct WitnessStatusReport {
+    pub attached: bool,
+    pub end_bytes: u64,
+    pub tail_bytes: u64,
+    /// Full copies that the primary sent and the witness discarded.
+    pub copies: u64,
+    pub age_ms: u64,
+}
+
+impl FenceReport {
+    /// `2.4 s`, `over`, or `-` if it is not known.
+    pub fn lease_words(&self) -> String {
+        match self.lease_left_ms {
+            None => "-".to_owned(),
+            Some(0) => "over".to_owned(),
+            Some(left) => millis(left as f64),
+        }
+    }
+
+    /// The fence quorum, the connection of the witness, and the remote copy.
+    pub fn lines(&self) -> Vec<String> {
+        let witness = self.witness_node.map(|node| format!("witness n{node}"));
+        let all: Vec<String> = self.replicas.iter().cloned().chain(witness).collect();
+        let mut lines = Vec::new();
+        if !all.is_empty() {
+            let attached = self.attached.map_or_else(|| "?".to_owned(), |n| n.to_string());
+            let lease = match self.lease_left_ms {
+                None => String::new(),
+                Some(_) => format!("; lease {}", self.lease_words()),
+            };
+            lines.push(format!(
+                "fence: {attached} of {} attached ({}), {} must be{lease}",
+                all.len(),
+                all.join(", "),
+                self.min_replicas
+            ));
+        }
+        lines.extend(self.witness_node.zip(self.witness.as_ref()).map(|(node, witness)| witness.line(node)));
+        let copy_node = if self.degraded {
+            "is to hold the stream at another site"
+        } else {
+            "has the stream at another site"
+        };
+        lines.extend(self.copy_node.map(|node| format!("remote copy: n{node} {copy_node}")));
+        lines
+    }
+}
+
+impl WitnessStatusReport {
+    fn line(&self, node: u64) -> String {
+        let attached = if self.attached { "attached" } else { "not attached" };
+        let copies = match self.copies {
+            0 => String::new(),
+            n => format!(", {} thrown away", plural(n, "full sync")),
+        };
+        format!(
+            "witness: n{node} {attached}, at offset {}, keeps the last {}{copies}",
+            count(self.end_bytes),
+            bytes(self.tail_bytes)
+        )
+    }
+}
+
+impl From<v1::FenceStatus> for FenceReport {
+    fn from(fence: v1::FenceStatus) -> Self {
+        FenceReport {
+            min_replicas: fence.min_replicas,
+            min_replicas_in_force: fence.min_replicas_in_force,
+            replicas: fence.replicas,
+            attached: fence.attached,
+            unmanaged_replicas: fence.strangers,
+            strangers: fence.strangers,
+            witness_node: fence.witness_node,
+            witness: fence.witness.map(|witness| WitnessStatusReport {
+                attached: witness.attached,
+                end_bytes: witness.end_bytes,
+                tail_bytes: witness.tail_bytes,
+                copies: witness.copies,
+                age_ms: witness.age_ms,
+            }),
+            lease_left_ms: fence.lease_left_ms,
+            copy_node: fence.holder_node,
+            holder_node: fence.holder_node,
+            degraded: fence.degraded,
+        }
+    }
+}

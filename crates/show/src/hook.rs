@@ -1,0 +1,50 @@
+//! What the hooks of the nodes have done about the last change of a group's primary.
+
+use super::Stamp;
+use super::group::REASON_WIDTH;
+use crate::screen::table::wrapped;
+use crate::screen::units::{ago, plural};
+use primacy_wire::v1;
+use serde::Serialize;
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct HookReport {
+    pub name: String,
+    pub node: u64,
+    /// The primary that the program was told of.
+    pub member: String,
+    pub epoch: u64,
+    /// `running`, `retrying`, `failed` or `succeeded`.
+    pub state: String,
+    pub attempts: u32,
+    pub since: Stamp,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}
+
+impl HookReport {
+    /// In the order of names and nodes.
+    pub fn all(runs: Vec<v1::HookStatus>) -> Vec<HookReport> {
+        let report = |run| {
+            let v1::HookStatus { name, node, member, epoch, state, attempts, since_us, error, .. } = run;
+            HookReport { name, node, member, epoch, state, attempts, since: Stamp(since_us), error }
+        };
+        let mut all: Vec<HookReport> = runs.into_iter().map(report).collect();
+        all.sort_by(|a, b| (&a.name, a.node).cmp(&(&b.name, b.node)));
+        all
+    }
+
+    /// What the list of groups shows.
+    pub fn notice(&self) -> Option<String> {
+        let words = format!("hook {} on n{} fails: {}", self.name, self.node, self.error.as_ref()?);
+        Some(wrapped(&words, REASON_WIDTH))
+    }
+
+    pub fn line(&self, now_us: u64) -> String {
+        let HookReport { name, node, member, epoch, state, .. } = self;
+        let (attempts, since) = (plural(u64::from(self.attempts), "attempt"), ago(now_us, self.since.0));
+        let remedy =
+            if state == "failed" { format!("; correct it, and restart n{node}") } else { String::new() };
+        format!("hook {name} on n{node}: {state} for {member} (epoch {epoch}), {attempts}, {since}{remedy}")
+    }
+}

@@ -1,0 +1,144 @@
+//! A member of a group: its health, lag, fence and evidence.
+
+use super::mirror::{self, KafkaReport, MirrorLinkReport};
+use super::{gathered, ms, word};
+use crate::screen::table::{Tone, wrapped};
+use crate::screen::units::{bytes, count, millis, plural};
+use primacy_core::Evidence;
+use primacy_wire::{WireError, v1};
+use serde::Serialize;
+
+/// A member as the leader sees it.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct MemberReport {
+    pub member: String,
+    pub site: String,
+    pub address: String,
+    /// `primary` or `standby`.
+    pub role: String,
+    /// Higher is preferred; 0 is never promoted.
+    pub priority: u32,
+    /// `up`, `suspected`, `silent`, `dead`, ...
+    pub health: String,
+    /// The sites whose nodes get an answer from it.
+    pub reachable_from: Vec<String>,
+    pub offset_bytes: Option<u64>,
+    pub lag_bytes: Option<u64>,
+    /// Whether its replication link is up; none for a primary.
+    pub link_up: Option<bool>,
+    /// Whether it receives or loads a full copy of the primary's data.
+    pub syncing: bool,
+    /// Whether it refuses writes of clients: the fence.
+    pub shut: Option<bool>,
+    pub rtt_ms: Option<f64>,
+    pub version: Option<String>,
+    /// What a Redis server does after a restart, according to the configuration on its disk: `fenced`, `open`
+    /// or `unproven`.
+    pub restarts: Option<String>,
+    /// Whether it could be promoted, and why not.
+    pub eligible: bool,
+    pub why_not: Option<String>,
+    pub evidence: Vec<String>,
+    /// Set for a Kafka cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<KafkaReport>,
+    /// The mirror that copies into this Kafka cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<MirrorLinkReport>,
+}
+
+impl MemberReport {
+    /// Whether the member must be replaced.
+    pub(super) fn is_lost(&self) -> bool {
+        ["dead", "silent"].contains(&&*self.health)
+    }
+
+    /// Its line in the table of members.
+    pub(super) fn cells(&self) -> Vec<(String, Tone)> {
+        let plain = |text: Option<String>| (text.unwrap_or_else(|| "-".to_owned()), Tone::Plain);
+        let seen =
+            if self.reachable_from.is_empty() { "nowhere".to_owned() } else { self.reachable_from.join(" ") };
+        vec![
+            (self.member.clone(), Tone::Plain),
+            (self.site.clone(), Tone::Plain),
+            (self.address.clone(), Tone::Plain),
+            (self.role.clone(), Tone::Plain),
+            (self.health.clone(), health_tone(&self.health)),
+            (seen, Tone::Plain),
+            plain(self.offset_bytes.or(self.cluster.as_ref().map(|c| c.end_records)).map(count)),
+            plain(self.lag_words()),
+            plain(self.shut.map(|shut| if shut { "shut" } else { "open" }.to_owned())),
+            plain(self.rtt_ms.map(millis)),
+            (self.remark(), Tone::Plain),
+        ]
+    }
+
+    /// What it lacks: bytes of the replication stream, or records of a Kafka cluster.
+    pub(super) fn lag_words(&self) -> Option<String> {
+        let of_mirror = self.mirror.as_ref().filter(|mirror| mirror.sample_age_ms.is_some());
+        let records = of_mirror.map(|mirror| {
+            let age = mirror.sample_age_ms.filter(|_| mirror.silent().is_some());
+            let age = age.map(|ms| format!(", {} ago", millis(ms as f64))).unwrap_or_default();
+            plural(mirror.lag.records, "record") + &age
+        });
+        records.or(self.lag_bytes.map(bytes)).filter(|_| self.role == "standby")
+    }
+
+    /// Its problems. Empty if there are none.
+    fn remark(&self) -> String {
+        let mut remarks: Vec<String> = Vec::new();
+        if self.syncing {
+            remarks.push("takes a full copy".to_owned());
+        } else if self.role == "standby" && self.link_up == Some(false) {
+            remarks.push("replication link down".to_owned());
+        }
+        if !self.eligible && self.role == "standby" {
+            remarks.extend(self.why_not.clone());
+        }
+        if self.health != "up" {
+            remarks.extend(gathered(&self.evidence));
+        }
+        remarks.dedup();
+        remarks.iter().map(|remark| wrapped(remark, 50)).collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl TryFrom<v1::MemberStatus> for MemberReport {
+    type Error = WireError;
+
+    fn try_from(status: v1::MemberStatus) -> Result<Self, WireError> {
+        let reachable = !status.reachable_from.is_empty();
+        let evidence =
+            status.evidence.into_iter().map(|evidence| Ok(Evidence::try_from(evidence)?.to_string()));
+        Ok(MemberReport {
+            role: word(v1::Role::try_from(status.role).ok().map(|role| role.as_str_name()), "ROLE_"),
+            evidence: evidence.collect::<Result<_, WireError>>()?,
+            member: status.name,
+            site: status.site,
+            address: status.address,
+            priority: status.priority,
+            health: status.health,
+            reachable_from: status.reachable_from,
+            offset_bytes: status.offset_bytes,
+            lag_bytes: status.lag_bytes,
+            link_up: status.link_up,
+            syncing: status.syncing,
+            shut: status.shut,
+            rtt_ms: status.rtt_us.map(ms),
+            version: status.version,
+            restarts: status.boot.map(|boot| word(Some(boot.verdict().as_str_name()), "VERDICT_")),
+            eligible: status.eligible,
+            why_not: status.why_not,
+            cluster: status.cluster.and_then(|cluster| KafkaReport::of(cluster, reachable)),
+            mirror: status.mirror.and_then(mirror::link),
+        })
+    }
+}
+
+fn health_tone(health: &str) -> Tone {
+    match health {
+        "up" => Tone::Good,
+        "unseen" | "suspected" => Tone::Busy,
+        _ => Tone::Bad,
+    }
+}

@@ -1,0 +1,206 @@
+//! What a fault would cost a group now.
+
+use super::{Stamp, ms};
+use crate::screen::table::wrapped;
+use crate::screen::units::{bytes, millis, plural};
+use primacy_wire::v1;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct OutlookReport {
+    /// One for each kind of fault.
+    pub forecasts: Vec<ForecastReport>,
+    /// What the loss of the primary's site would lose now. `null`: unknown.
+    pub at_risk: Option<AtRiskReport>,
+    /// One for each standby.
+    pub links: Vec<LinkReport>,
+    /// Why an objective would be missed, each with the setting that meets it.
+    pub problems: Vec<String>,
+    /// When the last drill passed.
+    pub drill_passed_at: Option<Stamp>,
+    /// When the announced drill may start.
+    pub drill_planned_at: Option<Stamp>,
+    /// Whether that drill has missed its window.
+    pub drill_overdue: bool,
+    /// Why the loss of the primary's host would leave the group waiting for an operator now, with the remedy.
+    pub would_block: Option<String>,
+    /// For how much longer an automatic failover would pause, because the last ones followed each other closely.
+    pub failover_pause_ms: Option<u64>,
+    /// `null` while clients can write.
+    pub outage: Option<PresentOutageReport>,
+    /// What holds back a drill that is due, with the remedy.
+    pub drill_waits_because: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PresentOutageReport {
+    /// Its begin.
+    pub since: Stamp,
+    /// For how long it has lasted.
+    pub for_ms: u64,
+    /// `all`, or `gates` if clients that connect directly can write.
+    pub clients: &'static str,
+    /// Why they cannot write now.
+    pub reason: String,
+    /// What an operator can do. `null` while the leader acts.
+    pub remedy: Option<String>,
+    /// Whether it has lasted longer than `rto`.
+    pub rto_missed: bool,
+}
+
+/// Which clients an outage affects.
+pub(super) fn clients_word(gates_only: bool) -> &'static str {
+    if gates_only { "gates" } else { "all" }
+}
+
+impl PresentOutageReport {
+    /// `told` is the reason that the group has shown already.
+    pub fn words(&self, told: Option<&str>) -> String {
+        let way = if self.clients == "gates" { " through gates" } else { "" };
+        let late = if self.rto_missed { ", longer than rto" } else { "" };
+        let why = if told == Some(&self.reason) { String::new() } else { format!(": {}", self.reason) };
+        format!("outage: no writes{way} for {}{late}{why}", millis(self.for_ms as f64))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ForecastReport {
+    /// `process killed`, `process frozen` or `site lost`.
+    pub fault: String,
+    /// The estimated time without writes. `null`: the group waits for an operator.
+    pub ms: Option<u64>,
+    /// What shortens it most.
+    pub remedy: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct AtRiskReport {
+    /// The size of the acknowledged writes that a standby lacks.
+    pub bytes: u64,
+    /// Their number, for Kafka.
+    pub records: Option<u64>,
+    /// The time in which they were written.
+    pub ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct LinkReport {
+    /// The standby.
+    pub member: String,
+    /// Its site.
+    pub site: String,
+    /// The round trip between both sites.
+    pub round_trip_ms: f64,
+    /// The rest of the delay. `null`: the link is down.
+    pub processing_ms: Option<f64>,
+    /// `rising`, `steady` or `falling`.
+    pub trend: String,
+    /// What the standby lacks. `null`: the link is down.
+    pub at_risk: Option<AtRiskReport>,
+    /// The rate of the link. For Redis it is the highest of the last ten seconds.
+    pub bytes_per_second: u64,
+}
+
+impl AtRiskReport {
+    pub fn words(risk: Option<AtRiskReport>) -> String {
+        risk.map_or("an unknown amount".to_owned(), |risk| {
+            risk.records.map_or_else(|| bytes(risk.bytes), |n| plural(n, "record"))
+        })
+    }
+}
+
+impl ForecastReport {
+    pub fn words(&self) -> String {
+        self.ms.map_or_else(|| "an operator".to_owned(), |ms| millis(ms as f64))
+    }
+}
+
+impl LinkReport {
+    pub fn words(&self) -> String {
+        let Some(processing) = self.processing_ms else { return "down".to_owned() };
+        let [sum, round_trip, processing] =
+            [self.round_trip_ms + processing, self.round_trip_ms, processing].map(millis);
+        format!("{sum} = {round_trip} round trip + {processing} processing, {}", self.trend)
+    }
+}
+
+impl OutlookReport {
+    /// What the list of groups shows.
+    pub fn notices(&self) -> Vec<String> {
+        let late = if self.drill_overdue { "a drill is overdue; the next" } else { "a drill" };
+        let drill = self.drill_planned_at.map(|at| format!("{late} may start from {at}"));
+        let pause = self.failover_pause_ms.map(|ms| {
+            format!("after repeated failovers, the next automatic one pauses for up to {}", millis(ms as f64))
+        });
+        let problems = self.would_block.iter().chain(&self.problems).chain(&pause);
+        let waits =
+            self.drill_waits_because.iter().map(|why| wrapped(&format!("the drill waits: {why}"), 60));
+        problems.map(|problem| wrapped(problem, 60)).chain(drill).chain(waits).collect()
+    }
+
+    pub fn lines(&self) -> Vec<String> {
+        let faults: Vec<String> =
+            self.forecasts.iter().map(|f| format!("{} {}", f.fault, f.words())).collect();
+        let recovery = format!(
+            "recovery would take: {}; {} at risk",
+            faults.join(", "),
+            AtRiskReport::words(self.at_risk)
+        );
+        [recovery]
+            .into_iter()
+            .chain(self.links.iter().map(|link| format!("delay to {}: {}", link.member, link.words())))
+            .collect()
+    }
+
+    /// Removes the numbers that change all the time.
+    pub fn rest(&mut self) {
+        let problems = vec![String::new(); self.problems.len()];
+        let would_block = self.would_block.as_ref().map(|_| String::new());
+        *self = OutlookReport {
+            problems,
+            would_block,
+            drill_overdue: self.drill_overdue,
+            outage: self.outage.take().map(|outage| PresentOutageReport { for_ms: 0, ..outage }),
+            ..OutlookReport::default()
+        };
+    }
+}
+
+impl From<v1::Outlook> for OutlookReport {
+    fn from(outlook: v1::Outlook) -> Self {
+        let risk = |v1::AtRisk { bytes, records, ms }| AtRiskReport { bytes, records, ms };
+        let link = |link: v1::LinkDelay| LinkReport {
+            member: link.member,
+            site: link.site,
+            round_trip_ms: ms(link.round_trip_us),
+            processing_ms: link.processing_us.map(ms),
+            trend: link.trend,
+            at_risk: link.at_risk.map(risk),
+            bytes_per_second: link.bytes_per_second,
+        };
+        OutlookReport {
+            forecasts: outlook
+                .forecasts
+                .into_iter()
+                .map(|v1::Forecast { fault, ms, remedy }| ForecastReport { fault, ms, remedy })
+                .collect(),
+            at_risk: outlook.at_risk.map(risk),
+            links: outlook.links.into_iter().map(link).collect(),
+            problems: outlook.problems,
+            drill_passed_at: outlook.drill_passed_us.map(Stamp),
+            drill_planned_at: outlook.drill_planned_us.map(Stamp),
+            drill_overdue: outlook.drill_overdue,
+            would_block: outlook.would_block,
+            failover_pause_ms: outlook.failover_pause_ms,
+            outage: outlook.outage.map(|outage| PresentOutageReport {
+                since: Stamp(outage.since_us),
+                for_ms: outage.for_ms,
+                clients: clients_word(outage.gates_only),
+                reason: outage.reason,
+                remedy: outage.remedy,
+                rto_missed: outage.rto_missed,
+            }),
+            drill_waits_because: outlook.drill_waits_because,
+        }
+    }
+}

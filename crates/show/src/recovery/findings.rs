@@ -1,0 +1,145 @@
+//! What needs action in a group, and what to do about it.
+
+use super::GroupRecoveryReport;
+use super::verdict::LastDrill;
+use super::words::{date, time};
+use crate::outlook::OutlookReport;
+use crate::screen::table::Tone;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Finding {
+    pub(super) kind: FindingKind,
+    /// What was found, and what to do.
+    pub(super) advice: String,
+}
+
+/// The most urgent comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FindingKind {
+    Outage,
+    RtoMissed,
+    RpoMissed,
+    RpoNotProven,
+    DrillFailed,
+    StandbyDown,
+    WouldBlock,
+    WouldMiss,
+    AboveRpo,
+    DrillOverdue,
+    NeverDrilled,
+    NoObjective,
+}
+
+impl FindingKind {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            FindingKind::Outage => "outage now",
+            FindingKind::RtoMissed => "RTO missed",
+            FindingKind::RpoMissed => "RPO missed",
+            FindingKind::RpoNotProven => "RPO not proven",
+            FindingKind::DrillFailed => "drill failed",
+            FindingKind::StandbyDown => "standby down",
+            FindingKind::WouldBlock => "failover would wait",
+            FindingKind::WouldMiss => "objective at risk",
+            FindingKind::AboveRpo => "lag above RPO",
+            FindingKind::DrillOverdue => "drill overdue",
+            FindingKind::NeverDrilled => "never drilled",
+            FindingKind::NoObjective => "no objective",
+        }
+    }
+
+    /// What to do, in words that hold for every group.
+    pub(super) fn advice(self) -> &'static str {
+        match self {
+            FindingKind::Outage => "`primacy status GROUP` has the cause and the remedy.",
+            FindingKind::RtoMissed => "Review the causes under Outages and Recoveries.",
+            FindingKind::RpoMissed => "Review the losses under Recoveries.",
+            FindingKind::RpoNotProven => "Only a bound of the loss is known; see Recoveries.",
+            FindingKind::DrillFailed => "Remove the cause, then run `primacy drill GROUP`.",
+            FindingKind::StandbyDown => "Bring the standby back; `primacy status GROUP` says what it lacks.",
+            FindingKind::WouldBlock => "A failover would wait for an operator; Readiness has the remedies.",
+            FindingKind::WouldMiss => "A fault would miss an objective now; Readiness has the remedies.",
+            FindingKind::AboveRpo => "A lost site would have missed the RPO at times; see Risks.",
+            FindingKind::DrillOverdue => "`primacy drill GROUP --rehearse` says what holds it back.",
+            FindingKind::NeverDrilled => "Run `primacy drill GROUP`, and schedule drills in groups.toml.",
+            FindingKind::NoObjective => "Set rto and rpo in groups.toml.",
+        }
+    }
+
+    pub(super) fn tone(self) -> Tone {
+        if self <= FindingKind::RpoMissed || self == FindingKind::DrillFailed {
+            Tone::Bad
+        } else {
+            Tone::Busy
+        }
+    }
+
+    fn found(self) -> Finding {
+        Finding { kind: self, advice: self.advice().to_owned() }
+    }
+
+    fn because(self, fact: &str) -> Finding {
+        Finding { kind: self, advice: format!("{} {}", sentence(fact), self.advice()) }
+    }
+
+    /// For a fact that has its own remedy.
+    fn saying(self, advice: &str) -> Finding {
+        Finding { kind: self, advice: sentence(advice) }
+    }
+}
+
+/// The most urgent first.
+pub(super) fn of(group: &GroupRecoveryReport, last_drill: Option<&LastDrill>) -> Vec<Finding> {
+    let mut all = of_record(group);
+    if let Some(outlook) = &group.outlook {
+        all.extend(of_present(outlook));
+        all.extend(match last_drill {
+            None => Some(FindingKind::NeverDrilled.found()),
+            Some(drill) => drill.failure.as_deref().map(|why| FindingKind::DrillFailed.because(why)),
+        });
+        all.extend((group.rto_ms.is_none() && group.rpo.is_none()).then(|| FindingKind::NoObjective.found()));
+    }
+    all.sort_by_key(|finding| finding.kind);
+    all
+}
+
+fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
+    let outages = group.outages.iter().map(|outage| (outage.rto_met, outage.ms, outage.from));
+    let changes = group.incidents.iter().map(|one| (one.rto_met, one.recovery_ms, one.transition.started_at));
+    let longest =
+        outages.chain(changes).filter(|(met, ..)| *met == Some(false)).max_by(|a, b| a.1.total_cmp(&b.1));
+    let late = longest.map(|(_, ms, at)| {
+        FindingKind::RtoMissed.because(&format!("The longest outage lasted {} from {}", time(ms), date(at)))
+    });
+    let lossy =
+        [(FindingKind::RpoMissed, Some(false)), (FindingKind::RpoNotProven, None)].map(|(kind, met)| {
+            let t = &group.incidents.iter().rfind(|one| one.rpo.is_some() && one.rpo_met == met)?.transition;
+            Some(kind.because(&format!("At {}: {}", date(t.started_at), t.loss_words())))
+        });
+    let above = group.spans.iter().rfind(|span| span.kind == "above_rpo" && span.to.is_some());
+    let above = above.map(|span| FindingKind::AboveRpo.because(&format!("Last at {}", date(span.from))));
+    lossy.into_iter().chain([late, above]).flatten().collect()
+}
+
+fn of_present(outlook: &OutlookReport) -> Vec<Finding> {
+    let outage = outlook.outage.iter().map(|outage| {
+        let fact = format!("No writes since {}: {}", date(outage.since), outage.reason);
+        match &outage.remedy {
+            Some(remedy) => FindingKind::Outage.saying(&format!("{fact}; {remedy}")),
+            None => FindingKind::Outage.because(&fact),
+        }
+    });
+    let down = outlook.links.iter().filter(|link| link.processing_ms.is_none());
+    let down = down.map(|link| FindingKind::StandbyDown.because(&format!("{} does not follow", link.member)));
+    let blocks = outlook.would_block.iter().map(|why| FindingKind::WouldBlock.saying(why));
+    let problems = outlook.problems.iter().map(|problem| FindingKind::WouldMiss.saying(problem));
+    let waits = outlook.drill_waits_because.as_deref().map(|why| FindingKind::DrillOverdue.saying(why));
+    let overdue = waits.or_else(|| outlook.drill_overdue.then(|| FindingKind::DrillOverdue.found()));
+    outage.chain(down).chain(blocks).chain(problems).chain(overdue).collect()
+}
+
+fn sentence(text: &str) -> String {
+    format!("{}.", text.trim_end_matches('.'))
+}

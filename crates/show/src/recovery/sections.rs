@@ -1,0 +1,292 @@
+//! The tables of a report, for a terminal and for HTML alike.
+
+use super::series::{Quantity, SeriesReport};
+use super::table::{Cell, Row, Section, row};
+use super::verdict::{self, Standing, Verdict};
+use super::words::{date, or_dash, percent, time};
+use super::{
+    ClientLossReport, GroupRecoveryReport, IncidentReport, OutageReport, RecoveryReport, SpanReport,
+};
+use crate::outlook::{AtRiskReport, ForecastReport, OutlookReport};
+use crate::run::RunReport;
+use crate::screen::table::Tone;
+use crate::screen::units::{bytes, millis};
+use crate::{gathered, ms};
+use std::collections::BTreeMap;
+
+pub(super) const AVAILABILITY: &str = "Availability";
+pub(super) const RECOVERIES: &str = "Recoveries";
+pub(super) const MEASUREMENTS: &str = "Lag, round trip and write rate";
+
+pub(super) fn of_verdicts(verdicts: &[Verdict<'_>]) -> Section {
+    Section {
+        title: "Verdicts",
+        remark: "RTO is the longest time without writes that a group allows, and RPO the most that it may lose.",
+        columns: "GROUP,VERDICT,RTO,RPO,AVAILABILITY,LAST DRILL,NEEDS ACTION",
+        rows: verdicts.iter().map(summary).collect(),
+    }
+}
+
+pub(super) fn of_actions(verdicts: &[Verdict<'_>]) -> Section {
+    let one = |a: verdict::Action| row![Cell::new(a.kind.word(), a.kind.tone()), a.groups, a.advice];
+    let rows = verdict::actions(verdicts).into_iter().map(one).collect();
+    Section { title: "What needs action", remark: "", columns: "FINDING,GROUPS,WHAT TO DO", rows }
+}
+
+/// The evidence for the verdicts. Only the sections that have rows.
+pub(super) fn of_evidence(report: &RecoveryReport) -> Vec<Section> {
+    of_record(report)
+        .into_iter()
+        .chain(of_present(report))
+        .filter(|section| !section.rows.is_empty())
+        .collect()
+}
+
+fn of_record(report: &RecoveryReport) -> [Section; 6] {
+    let groups = || report.groups.iter();
+    let risks =
+        groups().flat_map(|g| g.spans.iter().filter(|s| s.kind != "outage").map(|s| risk(&g.group, s)));
+    [
+        Section {
+            title: AVAILABILITY,
+            remark: "Availability is MTBF / (MTBF + MTTR), of unplanned outages. MTBF is the time up, and MTTR the time \
+                     down, for each outage. Unknown time is in no ratio.",
+            columns: "GROUP,AVAILABILITY,WITH PLANNED,UP,DOWN,OUTAGES,MTBF,MTTR,PLANNED,UNKNOWN",
+            rows: groups().map(availability).collect(),
+        },
+        Section {
+            title: "Outages",
+            remark: "Every unplanned time in which clients could not write, with or without a failover.",
+            columns: "GROUP,FROM,LASTED,RTO,CLIENTS,FAILOVER",
+            rows: groups().flat_map(|g| g.outages.iter().map(|one| outage(&g.group, one))).collect(),
+        },
+        Section {
+            title: RECOVERIES,
+            remark: "Each change of primary beside the objectives of its time. RPO is not proven where only a bound \
+                     of the loss is known.",
+            columns: "GROUP,TIME,TOOK,RTO,CLIENTS,LOSS,RPO",
+            rows: groups().flat_map(|group| &group.incidents).flat_map(incident).collect(),
+        },
+        Section {
+            title: "Risks",
+            remark: "Times in which a fault would have missed the RPO, a drill was overdue, or no leader watched.",
+            columns: "GROUP,FROM,LASTED,KIND,DETAIL",
+            rows: risks.chain(report.unwatched.iter().map(|span| risk("all", span))).collect(),
+        },
+        Section {
+            title: "Drills, evacuations and returns",
+            remark: "",
+            columns: "TIME,WHAT,BY,VERDICT",
+            rows: report.runs.iter().map(run).collect(),
+        },
+        Section {
+            title: MEASUREMENTS,
+            remark: "The lag is that of the slowest standby that followed, and the round trip that to the farthest site.",
+            columns: "GROUP,SINCE,MEAN LAG,PEAK,MEAN ROUND TRIP,PEAK,MEAN WRITE RATE,PEAK",
+            rows: report.series.iter().map(|series| measurements(series, report)).collect(),
+        },
+    ]
+}
+
+fn of_present(report: &RecoveryReport) -> [Section; 5] {
+    let present = || report.groups.iter().filter_map(|group| Some((group, group.outlook.as_ref()?)));
+    let links = present().flat_map(|(group, outlook)| outlook.links.iter().map(move |link| (group, link)));
+    let cost = |(g, _): (&GroupRecoveryReport, _)| {
+        let price = or_dash(g.cost.map(|cost| format!("{cost:.2}")));
+        row![&*g.group, bytes(g.traffic_bytes), or_dash(g.standby_memory_bytes.map(bytes)), price]
+    };
+    [
+        Section {
+            title: "Readiness",
+            remark: "The time without writes that each fault would cost now, and what a lost site would lose. Both \
+                     are estimates.",
+            columns: "GROUP,RTO,RPO,KILLED,FROZEN,SITE LOST,AT RISK,FORECAST,NEXT DRILL",
+            rows: present().map(readiness).collect(),
+        },
+        Section {
+            title: "Tiers",
+            remark: "Technically capable of, not certified: the standards also ask for people, premises and procedures.",
+            columns: "STANDARD,TIER,WHY NOT HIGHER",
+            rows: tiers(report),
+        },
+        Section {
+            title: "Links",
+            remark: "",
+            columns: "GROUP,STANDBY,DELAY,AT RISK",
+            rows: links
+                .map(|(g, l)| row![&*g.group, &*l.member, l.words(), AtRiskReport::words(l.at_risk)])
+                .collect(),
+        },
+        Section {
+            title: "Sites",
+            remark: "",
+            columns: "FROM,TO,ROUND TRIP,TREND",
+            rows: report
+                .delays
+                .iter()
+                .map(|d| row![&*d.from, &*d.to, millis(d.round_trip_ms), &*d.trend])
+                .collect(),
+        },
+        Section {
+            title: "Cost",
+            remark: "For 30 days, if the present rate of writes lasts.",
+            columns: "GROUP,TRAFFIC BETWEEN SITES,STANDBY MEMORY,PRICE",
+            rows: present().map(cost).collect(),
+        },
+    ]
+}
+
+fn rto(rto_ms: Option<u64>) -> Option<String> {
+    rto_ms.map(|ms| time(ms as f64))
+}
+
+fn summary(one: &Verdict<'_>) -> Row {
+    let record = one.record;
+    let mut rpo = Cell::judged(one.rpo, record.rpo.clone());
+    if one.rpo == Standing::Met && record.incidents.iter().any(|i| i.rpo_met != i.direct.rpo_met) {
+        rpo.text += " through gates";
+    }
+    let drill = match &one.last_drill {
+        Some(drill) => {
+            Cell::new(drill.words(), if drill.failure.is_some() { Tone::Bad } else { Tone::Plain })
+        }
+        None => Cell::from("never"),
+    };
+    let mut kinds: Vec<_> = one.actions.iter().map(|finding| finding.kind.word()).collect();
+    kinds.dedup();
+    row![
+        one.group,
+        Cell::new(one.standing.word(), one.standing.tone()),
+        Cell::judged(one.rto, rto(record.rto_ms)),
+        rpo,
+        percent(record.availability.ratio),
+        drill,
+        or_dash((!kinds.is_empty()).then(|| kinds.join(", "))),
+    ]
+}
+
+fn availability(group: &GroupRecoveryReport) -> Row {
+    let a = &group.availability;
+    row![
+        &*group.group,
+        percent(a.ratio),
+        percent(a.ratio_with_planned),
+        time(a.up_ms),
+        time(a.down_ms),
+        a.failures.to_string(),
+        or_dash(a.mtbf_ms.map(time)),
+        or_dash(a.mttr_ms.map(time)),
+        time(a.planned_ms),
+        time(a.unknown_ms),
+    ]
+}
+
+fn outage(group: &str, outage: &OutageReport) -> Row {
+    let lasted = format!("{}{}", time(outage.ms), if outage.to.is_none() { " so far" } else { "" });
+    let verdict = Cell::judged(Standing::of(outage.rto_ms.is_some(), outage.rto_met), rto(outage.rto_ms));
+    let epochs: Vec<_> = outage.epochs.iter().map(|epoch| format!("epoch {epoch}")).collect();
+    let failovers = if epochs.is_empty() { "none".to_owned() } else { epochs.join(", ") };
+    row![group, date(outage.from), lasted, verdict, outage.clients, failovers]
+        .noting([outage.reasons.join("; ")])
+}
+
+/// Two rows where more is proven for clients of gates than for direct clients.
+fn incident(incident: &IncidentReport) -> Vec<Row> {
+    let t = &incident.transition;
+    let loss = |of: &ClientLossReport| {
+        let within =
+            of.lost_ms.filter(|ms| *ms > 0).map(|ms| format!(", written within {}", time(ms as f64)));
+        of.lost.words() + &within.unwrap_or_default()
+    };
+    let rpo = |of: &ClientLossReport| {
+        Cell::judged(Standing::of(incident.rpo.is_some(), of.rpo_met), incident.rpo.clone())
+    };
+    let in_time =
+        Cell::judged(Standing::of(incident.rto_ms.is_some(), incident.rto_met), rto(incident.rto_ms));
+    let (gates, direct) = (&incident.gates, &incident.direct);
+    let clients = if gates == direct { "all" } else { "gates" };
+    let first = row![
+        &*t.group,
+        date(t.started_at),
+        time(incident.recovery_ms),
+        in_time,
+        clients,
+        loss(gates),
+        rpo(gates)
+    ];
+    let change =
+        format!("Epoch {}: {} to {}, {}", t.epoch, t.from.as_deref().unwrap_or("none"), t.to, t.cause);
+    let evidence = [change]
+        .into_iter()
+        .chain(t.requested_by.iter().map(|by| format!("by {by}")))
+        .chain(t.reason.iter().map(|reason| format!("reason: {reason}")))
+        .chain(t.failure.clone())
+        .chain(gathered(&t.evidence))
+        .chain(t.proof.iter().map(|proof| format!("fence: {proof}")));
+    let evidence = [evidence.collect::<Vec<_>>().join("; ")];
+    if gates == direct {
+        return vec![first.noting(evidence)];
+    }
+    vec![first, row!["", "", "", "", "direct", loss(direct), rpo(direct)].noting(evidence)]
+}
+
+fn risk(group: &str, span: &SpanReport) -> Row {
+    let lasted = span.to.map_or_else(|| "still".to_owned(), |to| time(ms(to.0.saturating_sub(span.from.0))));
+    row![group, date(span.from), lasted, span.kind.replace('_', " "), &*span.detail]
+}
+
+fn run(run: &RunReport) -> Row {
+    let tone = match run.outcome {
+        "passed" => Tone::Good,
+        "failed" => Tone::Bad,
+        _ => Tone::Plain,
+    };
+    let what = format!("{} {} of {}", run.kind, run.id, run.subject);
+    let reason = run.reason.iter().map(|reason| format!("Reason: {reason}"));
+    row![date(run.started_at), what, &*run.requested_by, Cell::new(run.verdict(), tone)]
+        .noting(reason.chain([run.result()]))
+}
+
+fn measurements(series: &SeriesReport, report: &RecoveryReport) -> Row {
+    let mut row = row![&*series.group, date(series.from.max(report.since))];
+    for quantity in Quantity::ALL {
+        let figure = quantity.of(&series.points);
+        let values = [figure.map(|figure| figure.mean), figure.map(|figure| figure.max)];
+        row.cells.extend(values.map(|value| Cell::from(or_dash(value.map(|value| quantity.words(value))))));
+    }
+    row
+}
+
+fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
+    let forecast = match &outlook.problems[..] {
+        [] if group.rto_ms.is_none() && group.rpo.is_none() => Cell::from("-"),
+        [] => Cell::new("would meet", Tone::Good),
+        _ => Cell::new("would miss", Tone::Bad),
+    };
+    let next = match outlook.drill_planned_at {
+        Some(at) if outlook.drill_overdue => Cell::new(format!("overdue: {}", date(at)), Tone::Bad),
+        planned => Cell::from(or_dash(planned.map(date))),
+    };
+    let mut row = row![&*group.group, or_dash(rto(group.rto_ms)), or_dash(group.rpo.clone())];
+    row.cells.extend(
+        (0..3).map(|fault| Cell::from(or_dash(outlook.forecasts.get(fault).map(ForecastReport::words)))),
+    );
+    row.cells.extend([AtRiskReport::words(outlook.at_risk).into(), forecast, next]);
+    row.noting(
+        outlook.would_block.iter().chain(&outlook.problems).chain(&outlook.drill_waits_because).cloned(),
+    )
+}
+
+/// Each tier once, with its groups.
+fn tiers(report: &RecoveryReport) -> Vec<Row> {
+    let mut all = BTreeMap::<_, Vec<&str>>::new();
+    for group in &report.groups {
+        for tier in &group.tiers {
+            all.entry((tier.standard, tier.tier, tier.why_not_higher)).or_default().push(&group.group);
+        }
+    }
+    let rows = all.into_iter().map(|((standard, tier, why), groups)| {
+        row![standard, tier.to_string(), why.unwrap_or("it is the highest")].noting([groups.join(", ")])
+    });
+    rows.collect()
+}

@@ -1,0 +1,590 @@
+//! The status of the nodes, the groups and their members.
+
+use super::Stamp;
+use super::away::AwayReport;
+use super::cluster::ClusterReport;
+use super::fence::FenceReport;
+use super::group::{GroupReport, REASON_WIDTH};
+use super::hook::HookReport;
+use super::member::MemberReport;
+use super::mirror::MirrorLinkReport;
+use super::outlook::OutlookReport;
+use super::transition::TransitionReport;
+use crate::screen::Screen;
+use crate::screen::table::{Table, Tone, left, right, wrapped};
+use crate::screen::units::{ago, millis};
+use primacy_core::Transition;
+use primacy_wire::{WireError, v1};
+use serde::Serialize;
+
+/// Who paused a group, and why.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct PausedReport {
+    pub by: String,
+    pub reason: Option<String>,
+    pub at: Stamp,
+}
+
+/// Why a group needs an operator.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct BlockedReport {
+    pub code: String,
+    pub reason: String,
+    pub remedy: String,
+    pub since: Stamp,
+}
+
+/// What the leader waits for before it acts.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct WaitReport {
+    pub reason: String,
+    pub for_ms: u64,
+    /// After so long it goes on at the latest, where that is known.
+    pub left_ms: Option<u64>,
+}
+
+/// A group with its members.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct GroupStatusReport {
+    #[serde(flatten)]
+    pub group: GroupReport,
+    pub members: Vec<MemberReport>,
+    /// None while it has no primary.
+    pub fence: Option<FenceReport>,
+    /// The transition under way.
+    pub transition: Option<TransitionReport>,
+    pub paused: Option<PausedReport>,
+    pub blocked: Option<BlockedReport>,
+    /// None while nothing is waited for.
+    pub wait: Option<WaitReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub away: Option<AwayReport>,
+    /// What else is worth knowing, such as weaker settings and missing sites.
+    pub notes: Vec<String>,
+    pub hooks: Vec<HookReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outlook: Option<OutlookReport>,
+}
+
+/// `status -o json`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct StatusReport {
+    #[serde(flatten)]
+    pub cluster: ClusterReport,
+    pub groups: Vec<GroupStatusReport>,
+}
+
+impl StatusReport {
+    /// All groups, one line each. Lists the members too if one group was asked for.
+    pub fn text(&self, now_us: u64, with_members: bool, screen: Screen) -> String {
+        let mut text = self.cluster.headline(screen) + "\n";
+        text += &self.cluster.troubles(screen);
+        text.push('\n');
+        if self.groups.is_empty() {
+            return text + "no groups yet; primacy apply -f groups.toml creates them\n";
+        }
+        text += &screen.text(&self.groups_table(now_us));
+        if with_members {
+            for group in &self.groups {
+                text.push('\n');
+                text += &screen.text(&group.members_table());
+                text += &group.remarks(now_us, screen.tty);
+            }
+        }
+        text
+    }
+
+    /// Removes the numbers that change all the time. If the rest differs, something has happened.
+    pub fn at_rest(mut self) -> Self {
+        self.cluster.revision = 0;
+        for node in &mut self.cluster.nodes {
+            node.last_heard_ms = None;
+            node.matched_index = None;
+        }
+        for status in &mut self.groups {
+            if let Some(primary) = &mut status.group.primary {
+                (primary.revision, primary.age_ms) = (0, 0);
+            }
+            for member in &mut status.members {
+                (member.offset_bytes, member.lag_bytes, member.rtt_ms) = (None, None, None);
+                member.evidence.clear();
+                if let Some(cluster) = &mut member.cluster {
+                    cluster.end_records = 0;
+                }
+                if let Some(mirror) = &mut member.mirror {
+                    mirror.rest();
+                }
+            }
+            status.outlook.iter_mut().for_each(OutlookReport::rest);
+            if let Some(away) = &mut status.away {
+                away.returns_in_ms = away.returns_in_ms.map(|_| 0);
+            }
+            if let Some(wait) = &mut status.wait {
+                (wait.for_ms, wait.left_ms) = (0, None);
+            }
+            if let Some(fence) = &mut status.fence {
+                fence.lease_left_ms = fence.lease_left_ms.map(|left| left.min(1));
+                if let Some(witness) = &mut fence.witness {
+                    (witness.end_bytes, witness.tail_bytes, witness.age_ms) = (0, 0, 0);
+                }
+            }
+        }
+        self
+    }
+
+    fn groups_table(&self, now_us: u64) -> Table {
+        let columns = [
+            left("GROUP"),
+            left("KIND"),
+            left("PRIMARY"),
+            right("EPOCH"),
+            left("STATE"),
+            left("STANDBYS"),
+            right("LAG"),
+            right("LEASE"),
+            left("LAST CHANGE"),
+        ];
+        let mut table = Table::new(columns);
+        for status in &self.groups {
+            let GroupStatusReport { group, members, fence, .. } = status;
+            table.row([
+                (group.group.clone(), Tone::Plain),
+                (group.kind.clone(), Tone::Plain),
+                (group.primary_words(), Tone::Plain),
+                (group.epoch_words(), Tone::Plain),
+                group.state_cell(),
+                (group.standbys_words(), Tone::Plain),
+                (lag_words(members), Tone::Plain),
+                (fence.as_ref().map_or_else(|| "-".to_owned(), FenceReport::lease_words), Tone::Plain),
+                (status.last_words(now_us), Tone::Plain),
+            ]);
+        }
+        table
+    }
+}
+
+impl GroupStatusReport {
+    /// The last change of the group, or its problem. Adds a lost primary that is not replaced because the
+    /// group is paused, and what the mirrors do not copy.
+    fn last_words(&self, now_us: u64) -> String {
+        let words = self.group.last_words(self.transition.as_ref(), now_us);
+        let lost = self.primary().filter(|member| self.paused.is_some() && member.is_lost());
+        let lost = lost.map(|member| {
+            let remedy = self.replaced_by_hand().map(|command| format!("\n{command}")).unwrap_or_default();
+            format!(
+                "{} is {}, and is not replaced while the group is paused{remedy}",
+                member.member, member.health
+            )
+        });
+        let outage = self.outlook.iter().flat_map(|outlook| &outlook.outage);
+        outage
+            .map(|outage| wrapped(&outage.words(self.group.reason.as_deref()), REASON_WIDTH))
+            .chain([words])
+            .chain(lost)
+            .chain(self.away.iter().map(|away| wrapped(&away.words(&self.group.group), REASON_WIDTH)))
+            .chain(self.mirror_words())
+            .chain(self.hooks.iter().filter_map(HookReport::notice))
+            .chain(self.outlook.iter().flat_map(OutlookReport::notices))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
+    /// How the primary is, for the answer to `pause`.
+    pub fn primary_while_paused(&self) -> String {
+        match self.primary() {
+            None => "it has no primary, and gets none meanwhile".to_owned(),
+            Some(member) if member.is_lost() => {
+                let remedy = self.replaced_by_hand().map(|command| format!(" ({command} does it)"));
+                let remedy = remedy.unwrap_or_default();
+                format!(
+                    "its primary {} is {}, and is not replaced meanwhile{remedy}",
+                    member.member, member.health
+                )
+            }
+            Some(member) if member.health == "up" => "its primary keeps serving".to_owned(),
+            Some(member) => format!("its primary {} is {}", member.member, member.health),
+        }
+    }
+
+    fn primary(&self) -> Option<&MemberReport> {
+        self.members.iter().find(|member| member.role == "primary")
+    }
+
+    /// The command that replaces the primary. None for a group of Kafka clusters.
+    fn replaced_by_hand(&self) -> Option<String> {
+        (self.group.kind != "kafka").then(|| format!("primacy failover {}", self.group.group))
+    }
+
+    /// Mirrors that do not reach a cluster, unless the group's reason says it, and topics that are not
+    /// copied.
+    fn mirror_words(&self) -> impl Iterator<Item = String> {
+        let told = self.members.iter().flat_map(|member| {
+            let silent = member.mirror.as_ref().filter(|_| self.group.reason.is_none());
+            let words = silent.and_then(MirrorLinkReport::silent).into_iter();
+            let words = words.chain(member.mirror.as_ref().and_then(MirrorLinkReport::not_copied));
+            words.map(|words| format!("mirror to {}: {words}", member.member))
+        });
+        told.map(|words| wrapped(&words, REASON_WIDTH))
+    }
+}
+
+/// The lag of the standby that is furthest behind.
+fn lag_words(members: &[MemberReport]) -> String {
+    let standbys = members.iter().filter(|member| member.role == "standby");
+    let by_much = |member: &&MemberReport| match &member.mirror {
+        Some(mirror) => Some(mirror.lag.records),
+        None => member.lag_bytes,
+    };
+    let furthest = standbys.max_by_key(by_much);
+    furthest.and_then(MemberReport::lag_words).unwrap_or_else(|| "-".to_owned())
+}
+
+impl GroupStatusReport {
+    fn members_table(&self) -> Table {
+        let columns = [
+            left("MEMBER"),
+            left("SITE"),
+            left("ADDRESS"),
+            left("ROLE"),
+            left("HEALTH"),
+            left("SEEN FROM"),
+            right("OFFSET"),
+            right("LAG"),
+            left("FENCE"),
+            right("RTT"),
+            left("REMARK"),
+        ];
+        let mut table = Table::new(columns);
+        for member in &self.members {
+            table.row(member.cells());
+        }
+        table
+    }
+
+    /// What does not belong to one member: the fence, the transition under way, the pause and the notes.
+    fn remarks(&self, now_us: u64, tty: bool) -> String {
+        let under_way = self.transition.iter().map(|transition| {
+            let phases: Vec<&str> = transition.phases.iter().map(|phase| phase.name.as_str()).collect();
+            let passed = if phases.is_empty() {
+                "no phase passed yet".to_owned()
+            } else {
+                phases.join(", ") + " passed"
+            };
+            let started = ago(now_us, transition.started_at.0);
+            format!(
+                "transition to {} under way ({}), started {started}: {passed}",
+                transition.to, transition.cause
+            )
+        });
+        let blocked = self
+            .blocked
+            .iter()
+            .map(|blocked| format!("blocked since {} ({}): {}", blocked.since, blocked.code, blocked.reason));
+        let waits = self.wait.iter().map(|wait| {
+            let left =
+                wait.left_ms.map(|ms| format!(", at most {} more", millis(ms as f64))).unwrap_or_default();
+            format!("has waited {}{left}: {}", millis(wait.for_ms as f64), wait.reason)
+        });
+        let paused = self.paused.iter().map(|paused| {
+            let why = paused.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+            format!("paused by {} {}{why}", paused.by, ago(now_us, paused.at.0))
+        });
+        let notes = self.notes.iter().map(|note| format!("note: {note}"));
+        let fence = self.fence.iter().flat_map(FenceReport::lines);
+        let of_member = |member: &MemberReport| {
+            let cluster = member.cluster.iter().map(|cluster| cluster.line(&member.member));
+            let mirror = member.mirror.iter().flat_map(|mirror| mirror.lines(&member.member, tty));
+            cluster.chain(mirror).collect::<Vec<_>>()
+        };
+        let kafka = self.members.iter().flat_map(of_member);
+        let lines: Vec<String> = fence
+            .chain(kafka)
+            .chain(under_way)
+            .chain(waits)
+            .chain(blocked)
+            .chain(paused)
+            .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
+            .chain(self.outlook.iter().flat_map(OutlookReport::lines))
+            .chain(notes)
+            .collect();
+        if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
+    }
+}
+
+impl TryFrom<v1::GroupStatus> for GroupStatusReport {
+    type Error = WireError;
+
+    fn try_from(status: v1::GroupStatus) -> Result<Self, WireError> {
+        let summary = status.summary.ok_or_else(|| WireError::missing("summary"))?;
+        let transition = status.transition.map(Transition::try_from).transpose()?;
+        Ok(GroupStatusReport {
+            group: summary.try_into()?,
+            members: status.members.into_iter().map(MemberReport::try_from).collect::<Result<_, _>>()?,
+            fence: status.fence.map(FenceReport::from),
+            transition: transition.as_ref().map(TransitionReport::from),
+            paused: status.paused.map(|paused| PausedReport {
+                by: paused.by,
+                reason: paused.reason,
+                at: Stamp(paused.at_us),
+            }),
+            blocked: status.blocked.map(|blocked| BlockedReport {
+                code: blocked.code,
+                reason: blocked.reason,
+                remedy: blocked.remedy,
+                since: Stamp(blocked.since_us),
+            }),
+            wait: status.wait.map(|wait| WaitReport {
+                reason: wait.reason,
+                for_ms: wait.for_ms,
+                left_ms: wait.left_ms,
+            }),
+            away: status.away.map(Into::into),
+            notes: status.notes,
+            hooks: HookReport::all(status.hooks),
+            outlook: status.outlook.map(Into::into),
+        })
+    }
+}
+
+impl TryFrom<v1::StatusResponse> for StatusReport {
+    type Error = WireError;
+
+    fn try_from(status: v1::StatusResponse) -> Result<Self, WireError> {
+        let cluster = status.cluster.ok_or_else(|| WireError::missing("cluster"))?;
+        let groups = status.groups.into_iter().map(GroupStatusReport::try_from).collect::<Result<_, _>>()?;
+        Ok(StatusReport { cluster: cluster.into(), groups })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+    use super::super::fence::WitnessStatusReport;
+    use super::super::primary::tests::PLAIN;
+    use super::super::transition::tests::NOW_US;
+    use super::super::{cluster, group, mirror};
+    use super::*;
+    use expect_test::expect;
+
+    fn member(name: &str, site: &str) -> MemberReport {
+        let primary = name == "east-a";
+        MemberReport {
+            member: name.into(),
+            site: site.into(),
+            address: "10.0.0.1:6379".into(),
+            role: if primary { "primary" } else { "standby" }.into(),
+            priority: 100,
+            health: "up".into(),
+            reachable_from: vec!["east".into(), "north".into(), "west".into()],
+            offset_bytes: Some(88_231_904),
+            lag_bytes: Some(0),
+            link_up: (!primary).then_some(true),
+            syncing: false,
+            shut: Some(!primary),
+            rtt_ms: Some(0.21),
+            version: Some("7.0.15".into()),
+            restarts: Some("fenced".into()),
+            eligible: !primary,
+            why_not: primary.then(|| "it is the primary".into()),
+            evidence: Vec::new(),
+            cluster: None,
+            mirror: None,
+        }
+    }
+
+    fn dead() -> MemberReport {
+        MemberReport {
+            health: "dead".into(),
+            reachable_from: Vec::new(),
+            offset_bytes: None,
+            lag_bytes: None,
+            link_up: Some(false),
+            shut: None,
+            rtt_ms: None,
+            eligible: false,
+            why_not: Some("it does not answer".into()),
+            evidence: vec!["n1 (east): west-a refuses connections".into()],
+            ..member("west-a", "west")
+        }
+    }
+
+    fn fence() -> FenceReport {
+        FenceReport {
+            min_replicas: 2,
+            min_replicas_in_force: Some(2),
+            replicas: vec!["north-a".into(), "west-a".into()],
+            attached: Some(2),
+            unmanaged_replicas: 0,
+            strangers: 0,
+            witness_node: Some(1),
+            witness: Some(WitnessStatusReport {
+                attached: true,
+                end_bytes: 88_231_904,
+                tail_bytes: 67_108_864,
+                copies: 0,
+                age_ms: 21,
+            }),
+            lease_left_ms: Some(2_400),
+            copy_node: None,
+            holder_node: None,
+            degraded: false,
+        }
+    }
+
+    fn report() -> StatusReport {
+        let status = |group, members, fence| GroupStatusReport {
+            group,
+            members,
+            fence,
+            wait: None,
+            away: None,
+            transition: None,
+            paused: None,
+            blocked: None,
+            notes: Vec::new(),
+            hooks: Vec::new(),
+            outlook: None,
+        };
+        let members = vec![member("east-a", "east"), member("north-a", "north"), dead()];
+        StatusReport {
+            cluster: cluster::tests::report(),
+            groups: vec![
+                status(group::tests::serving(), members, Some(fence())),
+                status(group::tests::blocked(), Vec::new(), None),
+            ],
+        }
+    }
+
+    #[test]
+    fn the_overview_puts_the_remedy_next_to_the_problem() {
+        expect![[r#"
+            prod  3/4 nodes  leader n1 east  term 4  revision 57
+            n3 west (10.0.0.3:7101) unreachable for 12 s
+
+            GROUP     KIND   PRIMARY        EPOCH  STATE    STANDBYS  LAG  LEASE  LAST CHANGE
+            features  redis  east-a (east)     42  serving  2/2       0 B  2.4 s  3m ago  death  61 ms  0 lost
+            sessions  redis  east-a (east)     42  blocked  0/2         -      -  failover would lose up to 3145728 bytes (budget 1 MiB)
+                                                                                  bring the old primary back, or accept the loss: primacy
+                                                                                  failover sessions --allow-data-loss
+        "#]]
+        .assert_eq(&report().text(NOW_US, false, PLAIN));
+    }
+
+    #[test]
+    fn a_primary_that_was_lost_while_paused_is_named_with_the_remedy() {
+        let mut status = report().groups.remove(0);
+        status.members[0].health = "dead".into();
+        assert!(!status.last_words(NOW_US).contains("paused"), "it is replaced");
+        status.paused = Some(PausedReport { by: "ann@ops1".into(), reason: None, at: Stamp(NOW_US) });
+        let words = status.last_words(NOW_US);
+        let added =
+            "\neast-a is dead, and is not replaced while the group is paused\nprimacy failover features";
+        assert!(words.ends_with(added), "{words}");
+        status.group.kind = "kafka".into();
+        assert!(status.last_words(NOW_US).ends_with("while the group is paused"), "nothing replaces it");
+    }
+
+    #[test]
+    fn pause_reports_the_state_of_the_primary() {
+        let mut status = report().groups.remove(0);
+        let mut told = |health: &str| {
+            status.members[0].health = health.into();
+            status.primary_while_paused()
+        };
+        assert_eq!(told("up"), "its primary keeps serving");
+        assert_eq!(told("suspected"), "its primary east-a is suspected");
+        let lost =
+            "its primary east-a is dead, and is not replaced meanwhile (primacy failover features does it)";
+        assert_eq!(told("dead"), lost);
+        status.members.clear();
+        assert_eq!(status.primary_while_paused(), "it has no primary, and gets none meanwhile");
+    }
+
+    #[test]
+    fn a_mirror_that_does_not_reach_its_source_shows_the_age_of_its_lag() {
+        let mut status = report().groups.remove(0);
+        let cut_off = MirrorLinkReport {
+            sample_age_ms: Some(41_000),
+            source_unreachable_ms: Some(40_000),
+            ..mirror::tests::mirror("connecting")
+        };
+        status.members[1].mirror = Some(cut_off);
+        assert_eq!(lag_words(&status.members), "340 records, 41 s ago");
+        let added = "\nmirror to north-a: the active cluster has been out of\nreach of n3 for 40 s";
+        assert!(status.last_words(NOW_US).ends_with(added), "{}", status.last_words(NOW_US));
+        status.group.reason = Some("the active cluster does not answer".into());
+        assert!(!status.last_words(NOW_US).contains("mirror to"), "the group says it");
+    }
+
+    #[test]
+    fn a_topic_that_is_not_copied_is_named_in_the_overview() {
+        let mut status = report().groups.remove(0);
+        let mut mirror = mirror::tests::mirror("live");
+        mirror.topics[1].state = Some("unaligned".into());
+        status.members[1].mirror = Some(mirror);
+        let words = status.last_words(NOW_US);
+        assert!(words.ends_with("\nmirror to north-a: 1 topic is not copied: clicks"), "{words}");
+    }
+
+    #[test]
+    fn one_group_is_shown_with_its_members() {
+        let mut report = report();
+        report.groups.truncate(1);
+        let reason = Some("kernel update".into());
+        report.groups[0].paused =
+            Some(PausedReport { by: "ann@ops1".into(), reason, at: Stamp(NOW_US - 5_000_000) });
+        report.groups[0].notes = vec!["fence = \"none\": two writers are possible".into()];
+        let text = report.text(NOW_US, true, PLAIN);
+        expect![[r#"
+            MEMBER   SITE   ADDRESS        ROLE     HEALTH  SEEN FROM            OFFSET  LAG  FENCE     RTT  REMARK
+            east-a   east   10.0.0.1:6379  primary  up      east north west  88,231,904    -  open   0.2 ms
+            north-a  north  10.0.0.1:6379  standby  up      east north west  88,231,904  0 B  shut   0.2 ms
+            west-a   west   10.0.0.1:6379  standby  dead    nowhere                   -    -  -           -  replication link down
+                                                                                                             it does not answer
+                                                                                                             west-a refuses connections (n1)
+
+            fence: 2 of 3 attached (north-a, west-a, witness n1), 2 must be; lease 2.4 s
+            witness: n1 attached, at offset 88,231,904, keeps the last 64 MiB
+            paused by ann@ops1 5s ago: kernel update
+            note: fence = "none": two writers are possible
+        "#]]
+        .assert_eq(text.split_once("0 lost\n\n").unwrap().1);
+    }
+
+    #[test]
+    fn a_weak_fence_quorum_is_shown() {
+        let witness = WitnessStatusReport { attached: false, copies: 2, ..fence().witness.unwrap() };
+        let weak = FenceReport {
+            attached: None,
+            witness: Some(witness),
+            lease_left_ms: Some(0),
+            copy_node: Some(3),
+            ..fence()
+        };
+        expect![[r"
+            fence: ? of 3 attached (north-a, west-a, witness n1), 2 must be; lease over
+            witness: n1 not attached, at offset 88,231,904, keeps the last 64 MiB, 2 full syncs thrown away
+            remote copy: n3 has the stream at another site"]]
+        .assert_eq(&weak.lines().join("\n"));
+        let none = FenceReport {
+            replicas: vec![],
+            witness_node: None,
+            witness: None,
+            lease_left_ms: None,
+            ..fence()
+        };
+        assert_eq!((none.lines(), none.lease_words()), (vec![], "-".to_owned()));
+    }
+
+    #[test]
+    fn json_always_has_the_members() {
+        let mut report = report();
+        report.cluster.nodes.clear();
+        report.groups.truncate(1);
+        report.groups[0].group.last_transition = None;
+        report.groups[0].group.primary = None;
+        report.groups[0].members.drain(1..);
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"warnings":[],"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"unmanaged_replicas":0,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"copy_node":null,"holder_node":null,"degraded":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[],"hooks":[]}]}"#]]
+            .assert_eq(&serde_json::to_string(&report).unwrap());
+    }
+}
