@@ -9,7 +9,6 @@
 // expect-test writes its findings in this form.
 #![cfg_attr(test, allow(clippy::needless_raw_string_hashes))]
 
-pub mod apply;
 pub mod audit;
 pub mod away;
 pub mod canary;

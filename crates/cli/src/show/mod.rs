@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod adoption;
+pub(crate) mod apply;
 pub(crate) mod export;
 pub(crate) mod refound;
 

@@ -9,48 +9,48 @@ use serde::Serialize;
 
 /// The change of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ChangeReport {
-    pub group: String,
+pub(crate) struct ChangeReport {
+    pub(crate) group: String,
     /// `created`, `changed`, `removed` or `unchanged`.
-    pub kind: String,
+    pub(crate) kind: String,
     /// The settings that differ, one a line.
-    pub lines: Vec<String>,
+    pub(crate) lines: Vec<String>,
 }
 
 /// A problem of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ProblemReport {
-    pub key: String,
-    pub reason: String,
-    pub remedy: String,
+pub(crate) struct ProblemReport {
+    pub(crate) key: String,
+    pub(crate) reason: String,
+    pub(crate) remedy: String,
 }
 
 /// `apply -o json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ApplyReport {
-    pub dry_run: bool,
-    pub changes: Vec<ChangeReport>,
+pub(crate) struct ApplyReport {
+    pub(crate) dry_run: bool,
+    pub(crate) changes: Vec<ChangeReport>,
     /// What changes beside the groups, such as a grant, one a line.
-    pub settings: Vec<String>,
-    pub problems: Vec<ProblemReport>,
+    pub(crate) settings: Vec<String>,
+    pub(crate) problems: Vec<ProblemReport>,
     /// None when nothing was changed.
-    pub revision: Option<u64>,
+    pub(crate) revision: Option<u64>,
 }
 
 /// `check -o json`, one object a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct FileReport {
-    pub file: String,
-    pub valid: bool,
-    pub problems: Vec<ProblemReport>,
+pub(crate) struct FileReport {
+    pub(crate) file: String,
+    pub(crate) valid: bool,
+    pub(crate) problems: Vec<ProblemReport>,
     /// Settings that work but should be corrected.
-    pub warnings: Vec<ProblemReport>,
+    pub(crate) warnings: Vec<ProblemReport>,
     /// What follows from the settings.
-    pub notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl ApplyReport {
-    pub fn text(&self, screen: Screen) -> String {
+    pub(crate) fn text(&self, screen: Screen) -> String {
         let mut text = String::new();
         let mut same = 0;
         for change in &self.changes {
@@ -90,7 +90,7 @@ impl ApplyReport {
 }
 
 impl ApplyReport {
-    pub fn new(answer: v1::ApplyGroupsResponse, dry_run: bool) -> Self {
+    pub(crate) fn new(answer: v1::ApplyGroupsResponse, dry_run: bool) -> Self {
         let changes = answer.changes.into_iter().map(|change| ChangeReport {
             kind: word(
                 v1::ChangeKind::try_from(change.kind).ok().map(|kind| kind.as_str_name()),
@@ -117,7 +117,7 @@ impl ApplyReport {
 }
 
 /// Problems as an error lists them: the key, the reason, and the remedy below.
-pub fn problems_text(problems: &[ProblemReport]) -> String {
+pub(crate) fn problems_text(problems: &[ProblemReport]) -> String {
     let line = |problem: &ProblemReport| match problem {
         ProblemReport { key, reason, remedy } if remedy.is_empty() => format!("  {key}: {reason}\n"),
         ProblemReport { key, reason, remedy } => format!("  {key}: {reason}\n      remedy: {remedy}\n"),
@@ -128,9 +128,10 @@ pub fn problems_text(problems: &[ProblemReport]) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-    use super::super::primary::tests::PLAIN;
     use super::*;
     use expect_test::expect;
+
+    const PLAIN: Screen = Screen { format: crate::screen::Format::Table, tty: false, colour: false };
 
     fn report() -> ApplyReport {
         let change = |group: &str, kind: &str, lines: &[&str]| ChangeReport {
