@@ -4,6 +4,7 @@
 # aggregate by job: one problem is one alert.
 groups:
   - name: primacy-nodes
+    interval: 15s
     rules:
       - alert: PrimacyClusterDown
         expr: max by (job) (up{job=~"primacy.*"}) == 0
@@ -38,6 +39,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacynodenotready
 
   - name: primacy-groups
+    interval: 15s
     rules:
       # Only ready nodes count, because a node that is cut off keeps its last state.
       - alert: PrimacyGroupBlocked
@@ -107,6 +109,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacygaterefusesclients
 
   - name: primacy-transitions
+    interval: 15s
     rules:
       # These counters appear with their first event, which increase() misses. So a counter also counts as grown if a
       # scrape of the last ten minutes had primacy_build_info and lacked the counter.
@@ -151,6 +154,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacydatalost
 
   - name: primacy-kafka-mirrors
+    interval: 15s
     rules:
       # After a switchover all gauges of the former mirror stay at 0. A present mirror has one mode at 1.
       - alert: PrimacyMirrorStopped
@@ -202,6 +206,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacymirrorunaligned
 
   - name: primacy-recovery
+    interval: 15s
     rules:
       - alert: PrimacyFailoverWouldBlock
         expr: max by (job, group) (primacy_failover_would_block) == 1
@@ -253,6 +258,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacyhookfailing
 
   - name: primacy-security
+    interval: 15s
     rules:
       # One alert for the cluster, because all nodes share the authority.
       - alert: PrimacyCertificateEndsSoon

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// An emergency is shown for so long.
 const EMERGENCY_SHOWN: Duration = Duration::from_hours(24);
+/// A webhook that works has an alert by then.
+const ALERT_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeStatus]) -> Vec<String> {
     let at = wall();
@@ -30,7 +32,7 @@ pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeSt
     let of_state = consensus.read(|state| {
             let no_admin = (config.is_closed() && !state.admin.settings.has_admin())
                 .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
-            no_admin.into_iter().chain(emergency(state, at)).chain(tokens(state, at))
+            no_admin.into_iter().chain(emergency(state, at)).chain(tokens(state, at)).chain(alerts(state, at))
         });
     open.into_iter().chain(old).chain(of_nodes).chain(of_state).collect()
 }
@@ -61,6 +63,15 @@ fn tokens(state: &State, at: WallTime) -> Vec<String> {
         )
     };
     state.admin.settings.tokens.iter().filter(|(_, token)| token.ends_near(at)).map(warning).collect()
+}
+
+fn alerts(state: &State, at: WallTime) -> Option<String> {
+    let oldest =
+        state.admin.journal.progress.alerts.first().filter(|alert| at.since(alert.at) > ALERT_WITHIN)?;
+    Some(format!(
+        "a webhook has not taken the alerts since {}; the log of the leader says which one, and why",
+        oldest.at
+    ))
 }
 
 fn emergency(state: &State, at: WallTime) -> Option<String> {

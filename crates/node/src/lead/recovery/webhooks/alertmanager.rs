@@ -86,7 +86,7 @@ pub(super) fn entry(
 }
 
 /// The alert with which the period began, if it had one. Its severity must be the one that the recorder gives.
-fn firing(period: &Period) -> Option<Alert> {
+pub(super) fn firing(period: &Period) -> Option<Alert> {
     if [PeriodKind::Managed, PeriodKind::Unwatched].contains(&period.kind) {
         return None;
     }

@@ -124,7 +124,8 @@ async fn secure(
             Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
                 "its certificate is from an unknown authority; name that in ca_file".to_owned()
             }
-            _ => format!("TLS fails: {error}"),
+            Some(error) => primacy_tls::explain::explain(error),
+            None => format!("TLS fails: {error}"),
         }
     })?;
     Ok(Box::new(secured))

@@ -5,7 +5,7 @@
 //! the refusals last, send each alert alone, and hold back only those that are refused. An alert is given up when the
 //! receiver calls it invalid, or keeps refusing it while it takes others.
 
-use super::alertmanager::Repeats;
+use super::alertmanager::{Repeats, firing};
 use super::formats::{self, HEARTBEAT};
 use super::post::{Failure, ReceiverClock, post};
 use metrics::{Counter, Gauge, counter, gauge};
@@ -40,6 +40,8 @@ pub(super) struct Sender<'a> {
     failures_in_a_row: u32,
     paused_until: Moment,
     heartbeat_at: Moment,
+    /// When PagerDuty is sent the open periods again, because it may lack one.
+    reopen_at: Option<Moment>,
     metrics: SenderMetrics,
 }
 
@@ -76,6 +78,7 @@ impl<'a> Sender<'a> {
             failures_in_a_row: 0,
             paused_until: Moment(0),
             heartbeat_at: Moment(0),
+            reopen_at: Some(Moment(0)),
             metrics: SenderMetrics {
                 pending: gauge!("primacy_webhook_pending", &labels),
                 failing: gauge!("primacy_webhook_failing", &labels),
@@ -108,6 +111,7 @@ impl<'a> Sender<'a> {
 
     async fn send_due(&mut self, pending: &[&Alert], progress: &Progress) -> Result<(), Failure> {
         self.send_pending(pending).await?;
+        self.reopen_incidents(progress).await;
         let mut repeated =
             self.repeats.as_ref().map(|repeats| repeats.due(progress, now())).unwrap_or_default();
         repeated.retain(|alert| self.webhook.wants(&alert.severity));
@@ -133,6 +137,22 @@ impl<'a> Sender<'a> {
             self.heartbeat_at = now().after(every);
         }
         Ok(())
+    }
+
+    /// PagerDuty answers a wrong key as it does an invalid alert. It joins a repeated alert to its incident.
+    async fn reopen_incidents(&mut self, progress: &Progress) {
+        let webhook = self.webhook;
+        if !matches!(webhook.format, WebhookFormat::PagerDuty { .. })
+            || self.reopen_at.take_if(|at| now() >= *at).is_none()
+        {
+            return;
+        }
+        for alert in progress.open.iter().filter_map(firing).filter(|alert| webhook.wants(&alert.severity)) {
+            if self.send(&[&alert]).await.is_err() {
+                self.reopen_at = Some(now().after(PAUSE_MAX));
+                return;
+            }
+        }
     }
 
     async fn send_pending(&mut self, pending: &[&Alert]) -> Result<(), Failure> {
@@ -238,6 +258,7 @@ impl<'a> Sender<'a> {
         self.finished.insert(alert.number);
         self.held.remove(&alert.number);
         self.failures_in_a_row = 0;
+        self.reopen_at = Some(now().after(PAUSE_MAX));
         self.metrics.dropped.increment(1);
         let (webhook, alert) = (&self.webhook.name, formats::line(self.cluster, alert));
         tracing::error!(webhook, %error, alert, "the webhook refuses this alert for good; it is not sent again");
@@ -247,6 +268,7 @@ impl<'a> Sender<'a> {
     #[cfg(test)]
     pub(super) fn skip_pauses(&mut self) {
         self.paused_until = Moment(0);
+        self.reopen_at = self.reopen_at.and(Some(Moment(0)));
         self.held.values_mut().for_each(|held| held.until = Moment(0));
     }
 }

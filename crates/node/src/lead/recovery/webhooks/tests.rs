@@ -115,6 +115,21 @@ async fn an_alert_that_fails_the_receiver_is_passed_except_by_its_own_end_and_at
 }
 
 #[tokio::test]
+async fn an_outage_that_lasts_pages_once_when_pagerduty_takes_the_key() {
+    let (receiver, status) = Receiver::switched(400).await;
+    let webhook = webhook(&receiver.url, "format = 'pagerduty'\nrouting_key_file = 'secret'");
+    let mut progress = journal(&["outage critical firing"]);
+    let (kind, group) = (primacy_core::PeriodKind::Outage, GroupName::new("features").ok());
+    progress.open.push(primacy_core::Period::new(kind, group, wall(), String::new()));
+    let mut sender = Sender::new("prod", &webhook, &|| true);
+    assert_eq!(rounds(&mut sender, &progress, 2).await, Some(1));
+    status.store(202, Ordering::SeqCst);
+    rounds(&mut sender, &progress, 3).await;
+    let keys: Vec<_> = receiver.bodies().iter().map(|body| body["dedup_key"].clone()).collect();
+    assert_eq!(keys, ["primacy/prod/features/outage"]);
+}
+
+#[tokio::test]
 async fn a_receiver_that_takes_nothing_loses_nothing() {
     for refusal in [401, 404, 500, 503] {
         let (receiver, status) = Receiver::switched(refusal).await;
