@@ -98,7 +98,10 @@ fn of_certificate(error: &CertificateError) -> (String, &'static str) {
                 "it or an intermediate is signed {}, which is not supported",
                 signature(signature_algorithm_id)
             );
-            return (reason, "have it signed with SHA-256 or SHA-384");
+            return (
+                reason,
+                "have it signed with SHA-256 or SHA-384; RSA-PSS needs a salt as long as the hash",
+            );
         }
         CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => (
             "an authority of it has a kind of key that is not supported, such as P-521",
@@ -141,7 +144,7 @@ fn of_path(error: Option<&webpki::Error>) -> (&'static str, &'static str) {
             "use only names of the permitted domains; tls.node_name changes that of a node",
         ),
         Some(webpki::Error::UnsupportedCriticalExtension) => (
-            "it or an intermediate has a critical extension that is not supported",
+            "it or an intermediate has a critical extension that is not supported, such as certificatePolicies",
             "have it issued with that extension not marked as critical",
         ),
         _ => ("it or an intermediate is malformed", ISSUE_ANEW),

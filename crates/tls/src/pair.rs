@@ -55,7 +55,7 @@ fn unsupported(certificate: Option<&X509Certificate<'_>>) -> Unusable {
     if let Some(kind) = certificate.and_then(unsupported_kind) {
         return Unusable::new("key_file", format!("it is {kind}, which is not supported"), KEY_REMEDY);
     }
-    let remedy = "name the key of the certificate; if Java has exported it, add its public part: openssl ec -in OLD -out NEW";
+    let remedy = "name the key of the certificate; if it lacks its public part or the name of its curve: openssl ec -in OLD -out NEW -param_enc named_curve";
     Unusable::new(
         "key_file",
         "the key is damaged, incomplete, or of another kind than the certificate's",

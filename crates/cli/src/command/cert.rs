@@ -179,11 +179,17 @@ fn create_client(args: &CreateClientArgs, now: WallTime) -> CertResult {
 fn revoke(args: &RevokeArgs, now: WallTime) -> CertResult {
     let (authority, _lock) = (args.place.authority()?, args.place.lock()?);
     let list = args.place.lists(&authority, Some(&args.file), now)?;
-    let files = vec![replace(&args.place.dir.join("ca.crl"), &list, 0o644)?];
+    let file = args.place.dir.join("ca.crl");
+    let is_new = !file.exists();
+    let files = vec![replace(&file, &list, 0o644)?];
     let mut lines = vec![
         "Copy it to crl_file of every node. The nodes then close the connections of that certificate."
             .to_owned(),
+        "The roles, tokens and waiting requests of its holder stay: see primacy access list, and primacy approve.".to_owned(),
     ];
+    lines.extend(is_new.then(|| {
+        "There was no list, so this one has no earlier revocation. Append it to crl_file.".to_owned()
+    }));
     let others = args.place.valid_namesakes(&args.file, &list, now);
     lines.extend(
         others.iter().map(|file| format!("{} has the same name, and is still valid.", file.display())),

@@ -111,7 +111,7 @@ openssl crl -in empty.crl -outform der -out crl.der
         ("ca.crt node.crt locked.key", "key_file: it has a passphrase"),
         ("ca.crt node.crt traditional.key", "key_file: it has a passphrase"),
         ("ca.crt node.crt locked.der", "in DER with a passphrase"),
-        ("ca.crt node.crt java.key", "add its public part"),
+        ("ca.crt node.crt java.key", "if it lacks its public part"),
         ("ca.crt node.p12 node.key", "PKCS #12; convert it: openssl pkcs12 -in OLD -nokeys"),
         ("ca.crt node.crt node.p12", "PKCS #12; convert it: openssl pkcs12 -in OLD -nocerts -nodes"),
         ("node.p7b node.crt node.key", "ca_file: it holds no PEM certificate, but a bundle of PKCS #7;"),

@@ -91,7 +91,14 @@ impl Api {
         };
         let detail = format!("the effect of request {id} is no longer the one that was shown; {now}");
         let message = format!("{detail}; nothing was changed, and {} must request it again", requester.by);
-        self.trail.audit(requester, &Operation { detail, ..operation }, ActOutcome::Refused, None).await?;
+        self.trail
+            .audit(
+                requester,
+                &Operation { detail, groups: approval.groups, ..operation },
+                ActOutcome::Refused,
+                None,
+            )
+            .await?;
         Err(Refusal::rule("effect_changed", message))
     }
 

@@ -2,6 +2,7 @@
 
 use super::approvals::ProtectedRequest;
 use crate::api::Api;
+use crate::api::caller::quoted;
 use crate::api::trail::{Operation, Requester};
 use primacy_core::approval::Effect;
 use primacy_core::{
@@ -10,6 +11,7 @@ use primacy_core::{
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, v1};
+use std::collections::BTreeSet;
 
 /// Each request of a caller reads all grants.
 const GRANTS_MAX: usize = 1_000;
@@ -185,5 +187,36 @@ fn differences(before: &Settings, next: &Settings) -> Vec<String> {
         of.drills.iter().filter(|_| of.drills != other.drills).map(line).collect::<Vec<_>>()
     };
     let drills = [drills(before, next, "removed"), drills(next, before, "scheduled")].concat();
-    created.chain(granted).chain(revoked).chain(kept).chain(drills).collect()
+    created.chain(granted).chain(revoked).chain(tokens_left(before, next)).chain(kept).chain(drills).collect()
+}
+
+/// A person who loses a role still knows the tokens that they have created. Programs may depend on those.
+fn tokens_left<'a>(before: &'a Settings, next: &'a Settings) -> impl Iterator<Item = String> + 'a {
+    let revoked: BTreeSet<String> =
+        before.grants.difference(&next.grants).map(|grant| grant.identity.to_string()).collect();
+    next.tokens.iter().filter(move |(_, token)| revoked.contains(&token.created_by)).map(|(name, token)| {
+        let (identity, by) = (quoted(&format!("token:{name}")), &token.created_by);
+        format!(
+            "still valid: {identity}, which {by} has created; end it by: primacy access revoke {identity}"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_role_names_the_tokens_that_its_holder_has_created() -> Result<(), primacy_wire::WireError>
+    {
+        let token = |by: &str| {
+            (by.to_owned(), Token { hash: String::new(), ends_at: WallTime(1), created_by: by.to_owned() })
+        };
+        let next = Settings { tokens: ["ann", "dave"].map(token).into(), ..Settings::default() };
+        let grant =
+            v1::Grant { identity: "dave".into(), role: v1::AccessRole::Admin.into(), groups: "*".into() };
+        let lines = differences(&Settings { grants: [grant.try_into()?].into(), ..next.clone() }, &next);
+        assert!(matches!(&lines[..], [_, left] if left.contains("which dave has created")), "{lines:?}");
+        Ok(())
+    }
 }
