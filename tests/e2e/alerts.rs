@@ -3,7 +3,7 @@
 use crate::harness::{self, PATIENCE};
 use anyhow::{Context, ensure};
 use axum::http::{HeaderMap, StatusCode, Uri};
-use primacy_testbed::{Alertmanager, Deployment, Haproxy, Workdir, http, wait_for};
+use primacy_testbed::{Alertmanager, Deployment, Haproxy, Workdir, wait_for};
 use serde_json::Value;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -92,9 +92,7 @@ async fn tunnel(mut client: TcpStream, to: String) -> anyhow::Result<()> {
 async fn metric(d: &Deployment, series: &str) -> anyhow::Result<f64> {
     let mut sum = 0.0;
     for node in d.cluster.nodes() {
-        let text = http::get(node.http(), "/metrics", PATIENCE).await?.body;
-        let lines = text.lines().filter(|line| line.starts_with(series));
-        sum += lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
+        sum += crate::security::metric(&d.cluster, node.id(), series).await?;
     }
     Ok(sum)
 }
@@ -163,6 +161,14 @@ async fn the_outage_of_a_paused_group_arrives_and_outlasts_alertmanager_and_the_
     wait_metric(&d, DOWN, false).await;
     wait_for("Alertmanager to resolve the outage", PATIENCE, async || {
         ensure!(alertmanager.firing("primacy_outage").await?.is_empty());
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    wait_for("status to name the alerts that wait", PATIENCE, async || {
+        let status = d.cli(["status"]).await?;
+        ensure!(status.stdout.contains("a webhook has not taken"), "{status:?}");
         Ok(())
     })
     .await

@@ -1,4 +1,4 @@
-//! The time series of a running cluster, and the report that shows them.
+//! The audit trail and the time series of a running cluster, and its report.
 
 use crate::harness::{self, GROUP, PATIENCE};
 use anyhow::{Context, ensure};
@@ -14,6 +14,20 @@ async fn points_at(d: &Deployment, node: u64) -> anyhow::Result<Vec<v1::SeriesPo
     let request = v1::ReadSeriesRequest { groups: vec![GROUP.to_owned()], ..Default::default() };
     let mut answer = SeriesClient::new(channel).read_series(request).await?.into_inner();
     Ok(answer.groups.pop().context("no series")?.points)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_trail_of_an_open_cluster_says_that_a_change_of_nodes_was_refused() {
+    let d = harness::deployment().await;
+    assert_ne!(harness::run(&d, "cluster promote 9").await.status, Some(0));
+    wait_for("the refusal", PATIENCE, async || {
+        let trail = d.cli(["audit", "--refused", "--action", "promote"]).await?.stdout;
+        ensure!(trail.contains("cluster promote"), "{trail}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert!(harness::refused(&d, "report --until 2020-01-01", 2).await.contains("the record has nothing"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -125,8 +125,10 @@ impl Canary<'_> {
             let record = FutureRecord::<(), _>::to(self.topic).partition(0).payload(&value);
             match producer.send(record, Duration::ZERO).await {
                 Ok(delivery) => {
+                    // An offset is given twice only by a topic that was truncated, or deleted and created again.
+                    let last = self.recent.lock().last_key_value().map_or(-1, |(_, offset)| *offset);
                     self.note_acknowledged(number, delivery.offset, verified);
-                    if epoch != verified {
+                    if epoch != verified || (0..=last).contains(&delivery.offset) {
                         match self.count_losses(group, number).await {
                             Ok(()) => progress.verified = Some(epoch),
                             Err(error) => self.tally.lock().note_error(&error),

@@ -75,7 +75,10 @@ impl Tally {
     pub(crate) fn note_error(&mut self, error: &dyn Display) {
         self.totals.errors_total += 1;
         let words = format!("{error:#}").replace(char::is_control, " ");
-        self.error = Some(words.chars().take(ERROR_CHARS_MAX).collect());
+        // An error of redis-rs repeats its source.
+        let mut causes: Vec<&str> = words.split(": ").collect();
+        causes.dedup();
+        self.error = Some(causes.join(": ").chars().take(ERROR_CHARS_MAX).collect());
     }
 
     pub(crate) fn note_acknowledged(&mut self, number: u64, epoch: u64, now: Instant) {

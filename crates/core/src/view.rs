@@ -218,6 +218,8 @@ pub struct View {
     pub leaving: BTreeSet<NodeId>,
     /// The sites that are evacuated, by the committed state.
     pub evacuated: BTreeSet<String>,
+    /// The begin of each outage of all clients that an earlier leader has recorded, and that lasts.
+    pub earlier_outages: BTreeMap<GroupName, WallTime>,
     /// When each node last reported to the leader, this node included.
     pub heard: BTreeMap<NodeId, Moment>,
     /// Since when this node has been awake without a gap. What arrived while it slept may not be read yet.
@@ -292,11 +294,24 @@ pub struct Facts<'a> {
 const GAP: Duration = Duration::from_millis(250);
 
 impl View {
-    /// Takes in how long the leases of earlier leaders may hold, and which sites are evacuated.
+    /// Takes in how long the leases of earlier leaders may hold, which of their outages last, and which sites are evacuated.
     pub fn follow_leadership(&mut self, state: &State) {
         let longest = state.leadership.map_or(0, |l| l.lease_ttl_us);
         self.times.lease_ttl_before = Duration::from_micros(longest);
         self.evacuated = crate::run::evacuated::sites(state);
+        let open = state.admin.journal.progress.open.iter();
+        let earlier = open.filter(|p| {
+            p.kind == crate::PeriodKind::Outage && !p.gates_only && p.from < self.leading_since_wall
+        });
+        self.earlier_outages =
+            earlier.filter_map(|period| Some((period.group.clone()?, period.from))).collect();
+    }
+
+    /// When the primary failed, for the record. A node that has started since has `seen` only a part of that.
+    pub(crate) fn failed_at(&self, group: &crate::Group, seen: WallTime) -> WallTime {
+        let opened_at = group.newest_first().find_map(|t| t.opened_at);
+        let earlier = self.earlier_outages.get(&group.spec.name).filter(|from| Some(**from) > opened_at);
+        earlier.map_or(seen, |from| seen.min(*from))
     }
 
     /// Whether a site gets work only where no other site can do it.

@@ -495,3 +495,17 @@ async fn a_server_whose_process_cannot_be_found_is_reported_as_unseen() {
     let mut watch = Watch::at(&open_access(), "a", &format!("127.0.0.1:{port}").parse().unwrap());
     watch.status("an unseen process", |s| s.condition.process_unseen).await;
 }
+
+#[tokio::test]
+async fn a_primary_that_keeps_writes_waiting_is_reported_and_still_answers() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &[]).await;
+    let (mut watch, mut admin) = (Watch::new(&open_access(), &a), a.connection().await.unwrap());
+    redis::cmd("CLIENT").arg(&["PAUSE", "600000", "WRITE"]).exec_async(&mut admin).await.unwrap();
+    let mut client = std::net::TcpStream::connect(a.address()).unwrap();
+    std::io::Write::write_all(&mut client, b"BLPOP jobs 0\r\n").unwrap();
+    watch.status("writes that wait", |s| s.condition.writes_wait).await;
+    // The client is still blocked afterwards.
+    redis::cmd("CLIENT").arg("UNPAUSE").exec_async(&mut admin).await.unwrap();
+    watch.status("writes that pass", |s| !s.condition.writes_wait).await;
+}

@@ -18,6 +18,10 @@ pub struct OutlookReport {
     pub problems: Vec<String>,
     /// When the last drill passed.
     pub drill_passed_at: Option<Stamp>,
+    /// When the last drill started, if it has failed.
+    pub drill_failed_at: Option<Stamp>,
+    /// Where the canary fails now, and why.
+    pub canary_failure: Option<String>,
     /// When the announced drill may start.
     pub drill_planned_at: Option<Stamp>,
     /// Whether that drill has missed its window.
@@ -132,15 +136,19 @@ impl OutlookReport {
         let pause = self.failover_pause_ms.map(|ms| {
             format!("after repeated failovers, the next automatic one pauses for up to {}", millis(ms as f64))
         });
-        let problems = self.would_block.iter().chain(&self.problems).chain(&pause);
+        let problems =
+            self.would_block.iter().chain(&self.problems).chain(&self.canary_failure).chain(&pause);
         let waits =
             self.drill_waits_because.iter().map(|why| wrapped(&format!("the drill waits: {why}"), 60));
         problems.map(|problem| wrapped(problem, 60)).chain(drill).chain(waits).collect()
     }
 
     pub fn lines(&self) -> Vec<String> {
-        let faults: Vec<String> =
-            self.forecasts.iter().map(|f| format!("{} {}", f.fault, f.words())).collect();
+        let faults: Vec<String> = self
+            .forecasts
+            .iter()
+            .map(|f| format!("{} {}{}", f.fault, if f.ms.is_none() { "needs " } else { "" }, f.words()))
+            .collect();
         let recovery = format!(
             "recovery would take: {}; {} at risk",
             faults.join(", "),
@@ -159,6 +167,7 @@ impl OutlookReport {
         *self = OutlookReport {
             problems,
             would_block,
+            canary_failure: self.canary_failure.take(),
             drill_overdue: self.drill_overdue,
             outage: self.outage.take().map(|outage| PresentOutageReport { for_ms: 0, ..outage }),
             ..OutlookReport::default()
@@ -188,6 +197,8 @@ impl From<v1::Outlook> for OutlookReport {
             links: outlook.links.into_iter().map(link).collect(),
             problems: outlook.problems,
             drill_passed_at: outlook.drill_passed_us.map(Stamp),
+            drill_failed_at: outlook.drill_failed_us.map(Stamp),
+            canary_failure: outlook.canary_failure,
             drill_planned_at: outlook.drill_planned_us.map(Stamp),
             drill_overdue: outlook.drill_overdue,
             would_block: outlook.would_block,

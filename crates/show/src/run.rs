@@ -150,8 +150,9 @@ impl RunReport {
         let done = self.steps.iter().filter(|step| step.state == "done").count();
         let took = self.ended_at.map_or(0.0, |ended| ms(ended.0.saturating_sub(self.started_at.0)));
         let (all, longest) = (plural(self.steps.len() as u64, "step"), millis(self.outage_ms));
+        let undone = if self.steps.iter().any(|step| step.undoes) { ", with a roll back" } else { "" };
         format!(
-            "{done} of {all} done in {}; at most {longest} without writes, {}{}{}",
+            "{done} of {all} done in {}{undone}; at most {longest} without writes, {}{}{}",
             millis(took),
             of_redis.words(),
             of_kafka.unwrap_or_default(),

@@ -18,6 +18,8 @@ pub const DOMAIN: &str = "primacy";
 
 /// The rule that refuses a caller without an identity.
 pub const NO_IDENTITY: &str = "no_identity";
+/// The rule that refuses the certificate of a node without which the cluster was founded anew.
+pub const FORMER_NODE: &str = "former_node";
 
 /// The rule that refuses a caller without the role for its request.
 pub const MISSING_ROLE: &str = "missing_role";

@@ -26,7 +26,7 @@ async fn the_canary_measures_a_drill_and_finds_the_records_that_a_failover_loses
     d.wait_checks("west").await.unwrap();
     let mut west = d.west;
     west.kill().unwrap();
-    wait_rise(d.nodes.node(1).unwrap(), "primacy_canary_writes_total", 6.0).await;
+    wait_rise(&d.nodes, "primacy_canary_writes_total", 6.0).await;
     d.east.kill().unwrap();
     west.restart().await.unwrap();
     let cli = d.nodes.cli();

@@ -4,9 +4,10 @@ mod kafka;
 mod redis;
 
 use crate::harness::{BINARY, PATIENCE};
+use crate::security::metric;
 use crate::tls::Certificates;
 use anyhow::ensure;
-use primacy_testbed::{Cli, Node, http, wait_for};
+use primacy_testbed::{Cli, Cluster, Node, wait_for};
 use serde_json::Value;
 use std::path::Path;
 
@@ -51,18 +52,11 @@ async fn wait_period(cli: &Cli, words: &str, has_ended: bool) {
     .unwrap();
 }
 
-/// The sum of a metric over the paths of a node.
-async fn metric(node: &Node, name: &str) -> f64 {
-    let text = http::get(node.http(), "/metrics", PATIENCE).await.unwrap().body;
-    let lines = text.lines().filter(|line| line.starts_with(name));
-    lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
-}
-
-/// Waits until a metric of a node has risen by `more`.
-async fn wait_rise(node: &Node, name: &str, more: f64) {
-    let before = metric(node, name).await;
+/// Waits until a metric of node 1 has risen by `more`.
+async fn wait_rise(cluster: &Cluster, name: &str, more: f64) {
+    let before = metric(cluster, 1, name).await.unwrap();
     wait_for(name, PATIENCE, async || {
-        let now = metric(node, name).await;
+        let now = metric(cluster, 1, name).await?;
         ensure!(now >= before + more, "{now} after {before}");
         Ok(())
     })

@@ -2,11 +2,13 @@
 
 use super::*;
 use crate::harness::{self, GROUP};
-use primacy_testbed::{Deployment, RedisAddress, Workdir};
+use primacy_testbed::{Credentials, Deployment, RedisAddress, Workdir};
 
 async fn run_at(d: &Deployment, member: &str, words: &str) -> ::redis::Value {
-    let mut connection =
-        RedisAddress::new(d.group.member(member).unwrap().address()).connect().await.unwrap();
+    let credentials = Some(Credentials { username: "admin".into(), password: "secret".into() });
+    let address =
+        RedisAddress { credentials, ..RedisAddress::new(d.group.member(member).unwrap().address()) };
+    let mut connection = address.connect().await.unwrap();
     let (name, arguments) = words.split_once(' ').unwrap();
     let arguments: Vec<_> = arguments.split(' ').collect();
     ::redis::cmd(name).arg(arguments).query_async(&mut connection).await.unwrap()
@@ -31,6 +33,7 @@ async fn the_canary_judges_drills_records_faults_and_losses_and_ends_with_its_no
     let (dir, mut options) = (Workdir::create().unwrap(), harness::options());
     let (certificates, program) = (Certificates::create(dir.path()), dir.path().join("canary"));
     (options.cluster.tls, options.cluster.sentinel) = (true, true);
+    options.member_lines = vec!["user admin on >secret ~* +@all".to_owned()];
     "wan".clone_into(&mut options.cluster.profile);
     options.cluster.gates = vec![GROUP.to_owned(); 2];
     options.cluster.gate_lines =
@@ -74,14 +77,16 @@ async fn the_canary_judges_drills_records_faults_and_losses_and_ends_with_its_no
     assert_eq!(keys, ["primacy:canary"]);
 
     apply("always").await;
-    wait_rise(node, "primacy_canary_writes_total", 9.0).await;
+    wait_rise(&d.cluster, "primacy_canary_writes_total", 9.0).await;
     run_at(&d, "east-a", "DEL primacy:canary").await;
     wait_period(&cli, "has lost acknowledged writes", true).await;
     set_rights(&d, "-hincrby").await;
     wait_period(&cli, "no permissions", false).await;
+    assert!(harness::ok(&d, "status").await.contains("the canary fails at"));
+    assert!(harness::ok(&d, "report").await.contains("canary fails  "));
     set_rights(&d, "+hincrby").await;
     wait_period(&cli, "no permissions", true).await;
-    assert!(metric(node, "primacy_canary_lost_writes_total").await > 0.0);
+    assert!(metric(&d.cluster, 1, "primacy_canary_lost_writes_total").await.unwrap() > 0.0);
 
     let [canary] = children(node).try_into().unwrap();
     node.kill().unwrap();

@@ -185,3 +185,14 @@ async fn an_evacuation_that_fails_rolls_back_and_an_ungraceful_one_leaves_a_dead
     harness::ok(&d, "evacuate east --ungraceful").await;
     assert_eq!(at_east(&cli).await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_that_has_evacuated_a_site_plans_no_drill_there() {
+    let d = harness::deployment().await;
+    let cli = d.cluster.cli();
+    plan(&cli, "evacuate east", 1).await;
+    harness::ok(&d, "evacuate east").await;
+    let drill = wait_for("a rehearsal", PATIENCE, async || json(&cli, "drill features --rehearse").await);
+    assert_eq!(drill.await.unwrap()["steps"][0]["to"], "west-a");
+    assert!(harness::ok(&d, "status").await.contains("east is evacuated"));
+}

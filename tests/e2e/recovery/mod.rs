@@ -13,7 +13,7 @@ async fn json(cli: &Cli, words: &str) -> anyhow::Result<Value> {
     cli.run(words.split(' ').chain(["-o", "json"])).await?.success()?.json()
 }
 
-async fn report_when(cli: &Cli, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) async fn report_when(cli: &Cli, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
     wait_for(what, 2 * PATIENCE, async || {
         let report = json(cli, "report").await?;
         ensure!(holds(&report), "{report}");

@@ -75,6 +75,19 @@ fn tls(certificates: &Certificates, stem: Option<&str>) -> Tls {
     Tls::new(&Pems { ca, own: stem.map(|_| (certificate, key)), crl: None }, now()).unwrap()
 }
 
+/// The sum of the series of a node that begin with `name`, also in a closed cluster.
+pub(crate) async fn metric(cluster: &primacy_testbed::Cluster, node: u64, name: &str) -> Result<f64> {
+    let address = cluster.node(node)?.http();
+    let text = match cluster.certificates() {
+        Some(certificates) => {
+            get(address, &tls(certificates, Some("client-admin")), "/metrics", None).await?.1
+        }
+        None => primacy_testbed::http::get(address, "/metrics", PATIENCE).await?.body,
+    };
+    let lines = text.lines().filter(|line| line.starts_with(name));
+    lines.map(|line| Ok(line.rsplit(' ').next().unwrap().parse::<f64>()?)).sum()
+}
+
 /// One connection, whose requests nothing repeats or redirects.
 fn channel(address: &str, tls: Option<Tls>) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap().timeout(PATIENCE);

@@ -36,6 +36,8 @@ async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
     let _services: tokio::task::JoinSet<()> = add_endpoints(&d).await.into_iter().map(serve).collect();
     let first = d.wait_settled(PATIENCE).await.unwrap();
     harness::last_transition(&d, 1).await;
+    let has_begun = |report: &Value| report["groups"][0]["availability"]["ratio"].is_f64();
+    crate::recovery::report_when(&d.cluster.cli(), "the record to begin", has_begun).await;
     harness::let_lead(&d, 3).await;
     d.cluster.node(3).unwrap().kill().unwrap();
     harness::can_go_to(&d, "north-a").await;
@@ -77,6 +79,8 @@ async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
     .await
     .unwrap();
 
+    ok(&d, &format!("apply -f {}", d.groups_toml().unwrap().display())).await;
+
     for id in [1, 2] {
         d.cluster.node_mut(id).unwrap().respawn().unwrap();
     }
@@ -88,6 +92,17 @@ async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
     }
     lose_data(&mut d, 1);
     lose_data(&mut d, 2);
+    for id in [1, 2] {
+        let log = d.cluster.node(id).unwrap().process();
+        wait_for("an admin to admit the node", PATIENCE, async || {
+            let tail = log.log_tail(20);
+            let remedy = tail.lines().find_map(|line| line.split_once("admits it: primacy "));
+            let Some((_, command)) = remedy else { anyhow::bail!("{tail}") };
+            d.cli(command.split(' ')).await?.success()
+        })
+        .await
+        .unwrap();
+    }
     voters_are(&d, [3, 1_000_001, 1_000_002]).await;
 
     // The new nodes have the record, and go on without the survivor.
@@ -97,8 +112,9 @@ async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
     harness::writes_go_on(&load, 10).await;
     let trail = ok(&d, "audit -o json").await;
     assert!(
-        ["access grant", "cluster refound", "flood"].iter().all(|words| trail.contains(words)),
+        ["granted: admin", "cluster refound", "flood"].iter().all(|words| trail.contains(words)),
         "{trail}"
     );
+    assert!(ok(&d, "report -o json").await.contains("the cluster was founded anew from one node"));
     harness::reckon(&d, load, 0).await;
 }

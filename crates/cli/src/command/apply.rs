@@ -1,9 +1,11 @@
+use super::rejoin::{is_older, status};
 use super::{Ask, Emergency, failure_of, invalid_file, requested_by};
 use crate::exit::Failure;
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
 use primacy_client::Client;
 use primacy_config::{FileSettings, GroupsFile};
+use primacy_core::{CanaryMode, GroupSpec, MaxLoss, MirrorSpec};
 use primacy_wire::v1;
 use std::path::{Path, PathBuf};
 
@@ -57,6 +59,7 @@ pub(super) async fn apply(
     client: &Client,
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
     let (groups, settings) = GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
+    check_versions(&groups, client).await?;
     let groups = groups.iter().map(v1::GroupSpec::from).collect();
     let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
     let admin = client.admin();
@@ -77,6 +80,35 @@ pub(super) async fn apply(
         }
     }
     Ok((admin.apply_groups(request).await.map_err(|error| failure_of(&error))?, lines))
+}
+
+/// A node before version 0.4.0 drops the keys of that version from a request, also if it only passes it on to the leader.
+async fn check_versions(groups: &[GroupSpec], client: &Client) -> Result<(), Failure> {
+    let Some((group, key)) = groups.iter().find_map(|group| Some((&group.name, new_key(group)?))) else {
+        return Ok(());
+    };
+    let nodes = status(client).await?.nodes;
+    nodes.iter().find(|node| is_older(node)).map_or(Ok(()), |node| {
+        let message =
+            format!("{group} has {key}, and n{} runs a version before 0.4.0; nothing was changed", node.id);
+        Err(Failure::usage(message).remedy("upgrade that node first"))
+    })
+}
+
+fn new_key(group: &GroupSpec) -> Option<&'static str> {
+    let keys = [
+        ("failback", group.policy.failback_ms.is_some()),
+        ("canary", group.policy.canary != CanaryMode::Off),
+        (
+            "a duration in max_loss",
+            group.redis().is_some_and(|redis| matches!(redis.max_loss, MaxLoss::Ms(_))),
+        ),
+        (
+            "delete_after",
+            group.mirror().is_some_and(|mirror| mirror.delete_after_ms != MirrorSpec::DELETE_AFTER_MS),
+        ),
+    ];
+    keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
 }
 
 pub(super) fn refuse_problems(file: &Path, report: &ApplyReport) -> Result<(), Failure> {

@@ -100,15 +100,18 @@ impl AuditArgs {
             && self.until.is_none_or(|until| act.at <= until)
             && self.by.as_ref().is_none_or(|by| *by == act.by || Some(by) == act.approved_by.as_ref())
             && self.group.as_ref().is_none_or(|group| act.groups.contains(group))
-            && self.action.as_ref().is_none_or(|action| *action == act.action)
+            && self.action.as_ref().is_none_or(|action| {
+                *action == act.action || act.action.strip_prefix("cluster ") == Some(action)
+            })
             && (!self.refused || act.outcome == ActOutcome::Refused)
     }
 }
 
 fn incomplete(until: WallTime) -> Failure {
     Failure::failed(format!(
-        "entries up to {until} are missing: no node that answers has their volume of the archive"
+        "some entries up to {until} are missing: no node that answers has their volume of the archive"
     ))
+    .remedy("`primacy status` names the volume; start the nodes that are down, or copy it from a backup")
 }
 
 /// Passes each entry of the leader's trail to `take`, or of the own copy of `node`. Returns the time up to which entries

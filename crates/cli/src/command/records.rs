@@ -14,11 +14,16 @@ pub(super) fn time(text: &str) -> Result<WallTime, String> {
         return duration(text).map(|ago| WallTime(now_us()).before(ago));
     }
     let whole = if text.contains(':') { text.to_owned() } else { format!("{text}T00:00:00") };
+    let with_offset =
+        whole.parse::<jiff::Timestamp>().ok().and_then(|at| u64::try_from(at.as_microsecond()).ok());
     let since_1970 =
         humantime::parse_rfc3339_weak(&whole).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let remedy =
         "write a duration such as 90d, a date such as 2026-04-01, or a time such as 2026-04-01T12:00:00Z";
-    since_1970.map(|since| WallTime(0).after(since)).ok_or_else(|| remedy.to_owned())
+    with_offset
+        .map(WallTime)
+        .or(since_1970.map(|since| WallTime(0).after(since)))
+        .ok_or_else(|| remedy.to_owned())
 }
 
 /// Refuses a period that ends before it begins.
@@ -58,6 +63,7 @@ mod tests {
     fn a_time_is_a_duration_a_date_or_a_date_with_a_time() {
         assert_eq!(time("1970-01-02"), Ok(WallTime(86_400_000_000)));
         assert_eq!(time("1970-01-01T00:01:00Z"), Ok(WallTime(60_000_000)));
+        assert_eq!(time("1970-01-01T01:01:00+01:00"), Ok(WallTime(60_000_000)));
         assert!(time("1d").is_ok_and(|at| WallTime(now_us()).since(at).as_secs() / 3_600 == 24));
         assert!(time("2026-13-01").is_err_and(|remedy| remedy.contains("2026-04-01")));
     }

@@ -10,10 +10,12 @@ use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use crate::show::cluster::ClusterReport;
 use clap::Args;
-use primacy_client::Client;
+use primacy_client::{Client, ClientError};
 use primacy_config::NodeConfig;
 use primacy_core::NodeId;
+use primacy_wire::refusal::FORMER_NODE;
 use primacy_wire::v1;
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -46,7 +48,12 @@ pub(super) async fn run(args: &RejoinArgs, timeout: Duration, screen: Screen) ->
         |node: &v1::NodeStatus| NodeId(node.id).original() == id.original() && node.voter && node.reachable;
     let if_voting = async || status(&own).await.ok().filter(|answer| answer.nodes.iter().any(votes));
     if if_voting().await.is_none() {
-        status(&client_of_node(&config, timeout)?).await?;
+        match client_of_node(&config, timeout)?.admin().cluster_status(v1::ClusterStatusRequest {}).await {
+            Err(ClientError::Refused { rule, message }) if rule == FORMER_NODE => {
+                writeln!(std::io::stderr(), "{message}")?;
+            }
+            answer => drop(answer.map_err(|error| failure_of(&error))?),
+        }
         permit(&config)?;
         if !screen.json() {
             screen
@@ -124,11 +131,8 @@ async fn take_place(config: &NodeConfig) -> Result<(), Failure> {
     if predecessors.is_empty() && nodes.iter().any(|node| node.id == me.0 && node.voter) {
         return Ok(());
     }
-    let is_older = |node: &&v1::NodeStatus| {
-        let version = node.version.as_deref().filter(|_| !predecessors.contains(&node.id));
-        version.is_some_and(|version| ["0.1.", "0.2.", "0.3."].iter().any(|old| version.starts_with(old)))
-    };
-    if let Some(node) = nodes.iter().find(is_older).filter(|_| config.tls.is_some()) {
+    let older = nodes.iter().find(|node| is_older(node) && !predecessors.contains(&node.id));
+    if let Some(node) = older.filter(|_| config.tls.is_some()) {
         return Err(Failure::failed(format!("n{} would refuse its certificate; upgrade that node", node.id)));
     }
     let (site, address) = (config.node.site.to_string(), config.node.advertise.clone());
@@ -141,7 +145,12 @@ async fn take_place(config: &NodeConfig) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn status(client: &Client) -> Result<v1::ClusterStatusResponse, Failure> {
+/// Whether a node has reported a version before 0.4.0.
+pub(super) fn is_older(node: &v1::NodeStatus) -> bool {
+    ["0.1.", "0.2.", "0.3."].iter().any(|old| node.version().starts_with(old))
+}
+
+pub(super) async fn status(client: &Client) -> Result<v1::ClusterStatusResponse, Failure> {
     client.admin().cluster_status(v1::ClusterStatusRequest {}).await.map_err(|error| failure_of(&error))
 }
 

@@ -1,12 +1,15 @@
 mod series;
 
-use super::{Ask, failure_of, records, understood};
+use super::{Ask, failure_of, now_us, records, understood};
 use crate::exit::Failure;
 use crate::screen::Format;
 use crate::show::recovery::{self, Prices, RecoveryReport};
 use clap::Args;
 use primacy_core::{GroupName, WallTime};
 use primacy_wire::v1;
+use std::time::Duration;
+
+const PERIOD: Duration = Duration::from_hours(90 * 24);
 
 /// Reports availability, recoveries beside their objectives, drills and tiers
 ///
@@ -22,9 +25,9 @@ pub(crate) struct ReportArgs {
     #[arg(value_name = "GROUP")]
     groups: Vec<GroupName>,
 
-    /// The begin of the period: so long ago, or a date in UTC such as 2026-01-01
-    #[arg(long, value_name = "TIME", value_parser = records::time, default_value = "90d")]
-    since: WallTime,
+    /// The begin of the period: so long ago, or a date in UTC such as 2026-01-01; without it, 90 days before the end
+    #[arg(long, value_name = "TIME", value_parser = records::time)]
+    since: Option<WallTime>,
 
     /// The end of the period, in the same forms; without it, now
     #[arg(long, value_name = "TIME", value_parser = records::time)]
@@ -47,7 +50,13 @@ fn price(text: &str) -> Result<f64, &'static str> {
 }
 
 pub(crate) async fn run(args: ReportArgs, ask: &Ask) -> Result<(), Failure> {
-    let (admin, since) = (ask.client.admin(), args.since);
+    let (admin, now) = (ask.client.admin(), WallTime(now_us()));
+    let since = args.since.unwrap_or(args.until.map_or(now, |until| until.min(now)).before(PERIOD));
+    if since > now {
+        return Err(
+            Failure::usage(format!("the period would begin on {since}")).remedy("give a --since in the past")
+        );
+    }
     let (groups, until_us) =
         (args.groups.iter().map(ToString::to_string).collect(), args.until.map(|until| until.0));
     let all =
@@ -60,6 +69,11 @@ pub(crate) async fn run(args: ReportArgs, ask: &Ask) -> Result<(), Failure> {
     {
         return Err(Failure::usage(format!("there is no record of a group {group}"))
             .remedy("`primacy groups` lists them"));
+    }
+    if let Some(until) = args.until.filter(|until| until.0 <= report.since.0) {
+        return Err(
+            Failure::usage(format!("the record has nothing up to {until}")).remedy("give a later --until")
+        );
     }
     let report = series::add_to(report, ask).await?;
     Ok(match ask.screen.format {

@@ -18,7 +18,7 @@ pub(crate) fn check(facts: &Facts<'_>, group: &GroupName) -> Option<RunCheck> {
     has_canary(facts, group).then(|| {
         let problem = obstacle(&GroupReports::of(facts, group, |_| true));
         let passed = problem.is_none();
-        let detail = problem.unwrap_or_else(|| "no node reports a fault of its canary".to_owned());
+        let detail = problem.unwrap_or_else(|| "no node reports a fault of its canary; the drill itself tries every path before it moves the group".to_owned());
         RunCheck { name: "canary".to_owned(), passed, detail }
     })
 }

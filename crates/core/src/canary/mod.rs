@@ -12,7 +12,7 @@ mod record;
 pub(crate) use record::CanaryRecorder;
 
 use crate::view::{CanaryPath, CanaryReport, Facts};
-use crate::{GroupName, NodeId, State, StepState};
+use crate::{CanaryMode, Group, GroupName, NodeId, State, StepState};
 use std::time::Duration;
 
 /// A node that is silent for longer has no clients that could be asked.
@@ -28,6 +28,12 @@ pub fn step_of(state: &State) -> Option<(GroupName, String)> {
     let run = state.admin.journal.progress.run.as_ref()?;
     let moving = run.steps.iter().position(|step| step.state == StepState::Moving).unwrap_or(0);
     Some((run.request.drilled_group()?, run.reason_of_step(moving)))
+}
+
+/// Where the canary of a group fails now, and why.
+pub(crate) fn failure(facts: &Facts<'_>, group: &Group) -> Option<String> {
+    (group.spec.policy.canary != CanaryMode::Off)
+        .then(|| GroupReports::of(facts, &group.spec.name, |_| true).failure())?
 }
 
 /// The reports on one group, of the nodes that run.

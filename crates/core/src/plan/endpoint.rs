@@ -142,7 +142,7 @@ pub(crate) fn start(
         lost: Loss::Exact(0),
         lost_time: None,
         loss_accepted: origin.loss_accepted,
-        detected_at: c.wall.before(c.now.since(since)),
+        detected_at: c.view.failed_at(c.group, c.wall.before(c.now.since(since))),
         at: c.wall,
     }
 }

@@ -47,6 +47,9 @@ pub fn away<'a>(facts: &Facts<'_>, group: &'a Group) -> Option<Away<'a>> {
     let home = group.away_from()?;
     let failback = match group.spec.policy.failback_ms.map(Duration::from_millis) {
         None if group.primary_member()?.priority == home.priority => return None,
+        None if facts.view.is_evacuated(&home.site) => {
+            Failback::Waits(crate::run::evacuated_words(home.site.as_str()))
+        }
         None => Failback::Off,
         Some(after) => decide(facts, group, home, after).unwrap_or_else(Failback::Waits),
     };
@@ -55,7 +58,7 @@ pub fn away<'a>(facts: &Facts<'_>, group: &'a Group) -> Option<Away<'a>> {
 
 /// The step that starts the return, and when to plan again at the latest.
 pub(super) fn steps(facts: &Facts<'_>, group: &Group) -> (Vec<Step>, Option<Moment>) {
-    match away(facts, group).map(|away| away.failback) {
+    match group.spec.policy.failback_ms.and_then(|_| away(facts, group)).map(|away| away.failback) {
         None | Some(Failback::Off) => (vec![], None),
         Some(Failback::Waits(_)) => (vec![], Some(facts.now.after(LOOK_EVERY))),
         Some(Failback::At(at)) => (vec![], Some(at)),

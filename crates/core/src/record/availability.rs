@@ -16,6 +16,8 @@ pub struct Availability {
     pub planned_us: u64,
     /// No leader watched. This is in no ratio.
     pub unknown_us: u64,
+    /// The longest stretch of that time.
+    pub unknown_longest_us: u64,
     /// The number of unplanned outages.
     pub failures: usize,
 }
@@ -37,14 +39,21 @@ impl Availability {
         let managed = managed(window, periods);
         let down = Spans::of(changes(false).chain(of_kind(PeriodKind::Outage))).within(&managed);
         let not_serving = down.and(&Spans::of(changes(true))).within(&managed);
-        let not_up = not_serving.and(&Spans::of(of_kind(PeriodKind::Unwatched))).within(&managed);
+        let unwatched = Spans::of(of_kind(PeriodKind::Unwatched)).within(&managed);
+        let not_up = not_serving.and(&unwatched);
         Availability {
             up_us: managed.us() - not_up.us(),
             down_us: down.us(),
             planned_us: not_serving.us() - down.us(),
             unknown_us: not_up.us() - not_serving.us(),
+            unknown_longest_us: unwatched.0.iter().map(|span| span.end - span.start).max().unwrap_or(0),
             failures: down.0.len(),
         }
+    }
+
+    /// Whether a leader has watched at all, and no unwatched time could hide an outage of more than `rto_ms`.
+    pub fn could_show_miss(self, rto_ms: Option<u64>) -> bool {
+        self.ratio().is_some() && !outage::misses(rto_ms, Duration::from_micros(self.unknown_longest_us))
     }
 
     /// MTBF / (MTBF + MTTR); none if no time is known.
@@ -102,7 +111,7 @@ impl Outage {
             span: outage::of_transition(t),
             lasts: false,
             gates_only: false,
-            reasons: vec![outage::words(t)],
+            reasons: [outage::words(t)].into_iter().chain(t.failure.clone()).collect(),
             epochs: vec![t.epoch],
             rto_ms: *rto_ms,
         });

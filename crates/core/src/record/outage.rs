@@ -2,7 +2,7 @@
 
 use super::gates;
 use crate::detect::{self, Health};
-use crate::view::{Facts, View};
+use crate::view::{Condition, Facts, MemberStatus, View};
 use crate::{BlockReason, Cause, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -84,7 +84,9 @@ pub(super) fn of_transition(t: &Transition) -> Range<WallTime> {
 
 pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     let Facts { view, now, wall, .. } = *facts;
-    let Some(primary) = group.primary.as_ref().map(|primary| &primary.member) else { return Writes::Pass };
+    let Some(primary) = group.primary.as_ref().map(|primary| &primary.member) else {
+        return without_primary(facts, group);
+    };
     let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
     let since = verdict.since.map(|since| wall.before(now.since(since)));
     let serves = |reason: &BlockReason| {
@@ -122,10 +124,25 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
             down(&format!("is {}", verdict.health.word()), true)
         }
         Health::Busy => down("works on one command", false),
-        Health::Suspected if is_missed_by_quorum(group, primary, view, now) => down("does not answer", false),
+        Health::Suspected if is_seen_by_quorum(group, primary, view, now, |status| status.is_none()) => {
+            down("does not answer", false)
+        }
         Health::Suspected | Health::Unseen => Writes::Unknown,
         Health::Up => refusal(facts, group, primary).unwrap_or_else(|| gates::writes(facts, group)),
     }
+}
+
+/// A new group has no clients yet. After the cluster was founded anew, a server may still take the writes of direct ones.
+fn without_primary(&Facts { state, view, now, .. }: &Facts<'_>, group: &Group) -> Writes {
+    let (name, blocked) = (&group.spec.name, group.blocked.as_ref().map(|blocked| &blocked.reason));
+    let mut answers = group.spec.members.iter().filter_map(|member| view.answer(name, &member.name, now));
+    let gates_only = group.spec.is_redis() && answers.any(|(_, status)| status.accepts_writes());
+    if !group.has_served() || (gates_only && !state.admin.journal.progress.gate_nodes.contains_key(name)) {
+        return Writes::Pass;
+    }
+    let reason = "the group has had no primary since the cluster was founded anew".to_owned();
+    let cause = OutageCause { reason, remedy: blocked.map(|blocked| blocked.remedy(name)), gates_only };
+    Writes::Fail { cause, since: None, is_certain: false }
 }
 
 /// A planned change becomes an outage when it takes longer than `rto`.
@@ -139,13 +156,22 @@ fn in_transition(group: &Group, t: &Transition, wall: WallTime) -> Writes {
 
 /// A transition as the reason of an outage.
 pub(super) fn words(t: &Transition) -> String {
+    if t.from.as_ref() == Some(&t.to) {
+        return format!("{} becomes the primary again ({})", t.to, t.cause);
+    }
     let from = t.from.as_ref().map_or("the primary", MemberName::as_str);
     format!("{} takes over from {from} ({})", t.to, t.cause)
 }
 
-fn is_missed_by_quorum(group: &Group, primary: &MemberName, view: &View, now: Moment) -> bool {
+fn is_seen_by_quorum(
+    group: &Group,
+    primary: &MemberName,
+    view: &View,
+    now: Moment,
+    fits: fn(Option<&MemberStatus>) -> bool,
+) -> bool {
     let seen = view.current(&group.spec.name, primary, now);
-    let sites = seen.filter(|(_, _, seen)| seen.status().is_none()).map(|(_, site, _)| site);
+    let sites = seen.filter(|(_, _, seen)| fits(seen.status())).map(|(_, site, _)| site);
     sites.collect::<BTreeSet<_>>().len() >= view.site_quorum()
 }
 
@@ -163,6 +189,12 @@ fn refusal(
     let (_, status) = view.answer(name, primary, now)?;
     if status.is_primary() && status.is_fenced() {
         return Some(Writes::fail(format!("{primary} is fenced"), None, None, false));
+    }
+    if is_seen_by_quorum(group, primary, view, now, |status| status.is_some_and(|s| s.condition.writes_wait))
+    {
+        let remedy = Some(format!("run CLIENT UNPAUSE on {primary}, and find what has sent CLIENT PAUSE"));
+        let since = Some(wall.before(Condition::WRITE_WITHIN));
+        return Some(Writes::fail(format!("{primary} keeps writes waiting"), remedy, since, false));
     }
     let clusters = view.current(name, primary, now).filter_map(|(_, _, seen)| seen.status()?.as_cluster());
     // One node may be cut off from some brokers.

@@ -7,7 +7,7 @@ use crate::run::schedule::AnnouncedDrill;
 use crate::view::{Facts, MemberRole, View};
 use crate::{
     Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName,
-    Timings, WallTime, detect, plan, run,
+    Timings, WallTime, canary, detect, plan, run,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,6 +30,10 @@ pub struct Outlook {
     pub problems: Vec<String>,
     /// When the last drill passed.
     pub drill_passed_at: Option<WallTime>,
+    /// When the last drill started, if it has failed.
+    pub drill_failed_at: Option<WallTime>,
+    /// Where the canary fails now, and why.
+    pub canary_failure: Option<String>,
     /// When the announced drill may start.
     pub drill_planned_at: Option<WallTime>,
     /// Whether that drill has missed its window.
@@ -142,7 +146,11 @@ impl Outlook {
         let drill_planned_at = announced.as_ref().map(|drill| drill.next(wall));
         let drill_overdue = announced.is_some_and(|drill| drill.is_overdue(wall));
         let is_due = drill_overdue || drill_planned_at.is_some_and(|at| at <= wall);
+        let is_drilled = || canary::step_of(state).is_some_and(|(drilled, _)| drilled == spec.name);
+        let failed = drills.filter(|drills| drills.tried_at > drills.passed_at && !is_drilled());
         Some(Outlook {
+            drill_failed_at: failed.and_then(|drills| drills.tried_at),
+            canary_failure: canary::failure(facts, group),
             outage: PresentOutage::of(facts, group),
             drill_waits_because: is_due
                 .then(|| run::why_drill_waits(facts, &spec.name, times.rtt()))

@@ -18,7 +18,13 @@ pub(super) fn mark_watched(facts: &Facts<'_>, contact: &Contact, draft: &mut Dra
     let recorded = draft.progress.watched_until;
     let gap = contact.gap(recorded);
     if let Some((from, to)) = gap {
-        let detail = format!("no leader is known to have watched from {from} to {to}");
+        let is_refounded = facts.state.refounding.as_ref().is_some_and(|refounding| refounding.at > recorded);
+        let lost = if is_refounded {
+            "; the cluster was founded anew from one node, so records of that time may be missing"
+        } else {
+            ""
+        };
+        let detail = format!("no leader is known to have watched from {from} to {to}{lost}");
         draft.alert("unwatched", None, ("warning", "event"), detail.clone());
         close(Period::new(PeriodKind::Unwatched, None, from, detail), to, draft);
         if let Some(since) = contact.leaderless_since(recorded, MARK_EVERY) {
@@ -56,8 +62,14 @@ pub(super) fn open_and_close(
         if let Some(found) = period.group.clone().and_then(|group| present.remove(&(group, period.kind))) {
             open.push(Period { gates_only: period.gates_only && found.gates_only, ..period });
         } else {
-            let known =
-                period.group.as_ref().filter(|_| period.kind == PeriodKind::Outage).and_then(&ended_at);
+            let known = match period.kind {
+                PeriodKind::Outage => period.group.as_ref().and_then(&ended_at),
+                PeriodKind::AboveRpo => Some(draft.at.before(super::recorder::LASTS)),
+                PeriodKind::Managed
+                | PeriodKind::DrillOverdue
+                | PeriodKind::Canary
+                | PeriodKind::Unwatched => None,
+            };
             let to = known.filter(|at| *at > period.from).unwrap_or(draft.at);
             end(period, to, draft);
         }

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// A cause that also appears for a moment while all is well begins an outage only when it lasts.
 const OUTAGE_LASTS: Duration = Duration::from_secs(1);
 /// A risk begins and ends a period only when it lasts.
-const LASTS: Duration = Duration::from_secs(5);
+pub(super) const LASTS: Duration = Duration::from_secs(5);
 /// How often an idle group is looked at, while nothing is wrong with it.
 const IDLE_EVERY: Duration = Duration::from_secs(5);
 
@@ -90,7 +90,7 @@ impl Recorder {
             gates::follow_nodes(group, view, &mut draft.progress);
             let mut add = |period: Period| drop(present.insert((name.clone(), period.kind), period));
             let period = |kind, (from, detail)| Period::new(kind, Some(name.clone()), from, detail);
-            if group.primary.is_some() {
+            if group.primary.is_some() || group.has_served() {
                 add(period(PeriodKind::Managed, (wall, String::new())));
             }
             if let Some(outage) =
@@ -146,17 +146,24 @@ impl GroupMemory {
                 continue;
             }
             let key = Journal::key_of_epoch(t.epoch);
+            let mut latest = Box::new(t.clone());
             let (objectives, at_risk_ms) =
                 match journal.records.get(&key).and_then(|record| decode(&record.bytes)) {
-                    Some(Record::Transition { transition, .. }) if *transition == *t => continue,
-                    Some(Record::Transition { objectives, at_risk_ms, .. }) => (objectives, at_risk_ms),
+                    Some(Record::Transition { transition, objectives, at_risk_ms }) => {
+                        // A snapshot of version 0.3.0 has dropped this from the history.
+                        latest.lost_time = latest.lost_time.or(transition.lost_time);
+                        if transition == latest {
+                            continue;
+                        }
+                        (objectives, at_risk_ms)
+                    }
                     Some(Record::Period(_) | Record::Run(_)) | None => {
                         alert_transition(t, draft);
                         let Policy { rto_ms, rpo, .. } = group.spec.policy;
                         (Policy { rto_ms, rpo, ..Policy::default() }, self.at_risk_ms)
                     }
                 };
-            let record = Record::Transition { transition: Box::new(t.clone()), objectives, at_risk_ms };
+            let record = Record::Transition { transition: latest, objectives, at_risk_ms };
             draft.put(key, t.opened_at.unwrap_or(t.started_at), record);
         }
     }
@@ -185,7 +192,7 @@ impl GroupMemory {
         };
         let first = self.failing.map_or(now, |(first, _)| first);
         self.failing = Some((first, wall));
-        let from = since.unwrap_or(wall.before(now.since(first)));
+        let from = since.unwrap_or(wall).min(wall.before(now.since(first)));
         // Gates stay closed from a planned change on, which is not part of the outage.
         let from = if cause.gates_only { from.max(opened_at.unwrap_or_default()) } else { from };
         (is_open || is_certain || now.since(first) >= OUTAGE_LASTS)
@@ -228,7 +235,10 @@ impl GroupMemory {
         outlook: &Outlook,
         is_open: bool,
     ) -> Option<(WallTime, String)> {
-        let above = above_rpo(group, outlook.at_risk);
+        // Nothing is at risk while no write passes, and the links of a transition are not yet measured.
+        let takes_writes = group.transition.is_none()
+            && outlook.outage.as_ref().is_none_or(|outage| outage.cause.gates_only);
+        let above = above_rpo(group, outlook.at_risk).filter(|_| takes_writes);
         if let Some(at_risk) = outlook.at_risk.filter(|_| group.transition.is_none()) {
             self.at_risk_ms = Some(at_risk.ms);
         }

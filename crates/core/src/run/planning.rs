@@ -125,8 +125,11 @@ impl Planner<'_> {
             step.note = format!("{}; then no standby is outside {site}", step.note);
         }
         let problem = (!unprotected.is_empty() && !self.request.allow_unprotected).then(|| {
+            let others = self.facts.view.evacuated.iter().filter(|other| *other != site);
+            let others =
+                others.map(|other| format!(" and the evacuated {other}")).collect::<Vec<_>>().concat();
             format!(
-                "{} would have no standby outside {site}; accept that with --allow-unprotected",
+                "{} would have no standby outside {site}{others}; accept that with --allow-unprotected",
                 unprotected.join(", ")
             )
         });

@@ -398,6 +398,11 @@ impl Group {
         self.newest_first().take_while(|t| t.phase != Phase::Settle).any(|t| t.from.is_none())
     }
 
+    /// Whether any primary has accepted writes. Such a group is without one only after the cluster was founded anew.
+    pub fn has_served(&self) -> bool {
+        self.history.iter().any(|t| t.outcome == Some(crate::TransitionOutcome::Settled))
+    }
+
     /// The member that an operator named when the cluster was founded anew, until the group has a primary.
     pub fn named_primary(&self) -> Option<&MemberName> {
         let named = self.newest_first().find(|t| t.cause == Cause::Initial && t.requested_by.is_some());

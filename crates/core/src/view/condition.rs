@@ -30,6 +30,13 @@ pub struct Condition {
     pub process_unseen: bool,
     /// Its memory and its disk; none if its node does not report them.
     pub resources: Option<Resources>,
+    /// Whether a write of the node that reports has had no answer within [`Condition::WRITE_WITHIN`], and still waits.
+    pub writes_wait: bool,
+}
+
+impl Condition {
+    /// The time in which a primary that serves answers a write.
+    pub const WRITE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 }
 
 /// How much of a server's data survives its process, in rising order.

@@ -17,7 +17,7 @@ impl Scene {
     }
 
     /// Why an outage that the record has open goes on, and for which clients.
-    fn outage(&self) -> Option<String> {
+    pub(crate) fn outage(&self) -> Option<String> {
         let mut state = self.state();
         let progress = Arc::make_mut(&mut state.admin.journal.progress);
         progress.open.push(Period::new(
@@ -51,6 +51,10 @@ fn a_primary_that_takes_no_writes_is_an_outage_for_all_clients() {
         of(&|scene| scene.answers("east", NOW, |s| s.role = MemberRole::Primary { replicas: vec![] })),
         "all: east refuses writes: too few replicas are attached (NOREPLICAS)"
     );
+    assert_eq!(
+        of(&|scene| scene.answers("east", NOW, |s| s.condition.writes_wait = true)),
+        "all: east keeps writes waiting"
+    );
     assert_eq!(of(&|scene| scene.silent("east", ago(600))), "all: east does not answer");
     assert_eq!(
         of(&|scene| {
@@ -63,6 +67,19 @@ fn a_primary_that_takes_no_writes_is_an_outage_for_all_clients() {
         of(&|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)),
         "all: north takes over from east (silence)"
     );
+}
+
+#[test]
+fn a_failover_counts_from_the_outage_that_an_earlier_leader_has_recorded() {
+    let (mut scene, from) = (scene::redis(), WALL.before(std::time::Duration::from_secs(9)));
+    scene.dead("east", ago(100));
+    let mut state = scene.state();
+    let period = Period::new(PeriodKind::Outage, Some(scene.name()), from, String::new());
+    Arc::make_mut(&mut state.admin.journal.progress).open.push(period);
+    scene.view.leading_since_wall = WALL;
+    scene.view.follow_leadership(&state);
+    let Command::StartTransition(start) = scene.proposed() else { panic!("{:?}", scene.steps()) };
+    assert_eq!(start.detected_at, from);
 }
 
 #[test]

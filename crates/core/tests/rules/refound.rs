@@ -50,6 +50,22 @@ fn a_redis_primary_is_adopted_as_found_and_waits_for_every_member() {
 }
 
 #[test]
+fn replicas_of_a_primary_that_the_survivor_does_not_know_stay_replicas_and_that_is_an_outage() {
+    let mut scene = redis();
+    scene.in_phase(Phase::Settle, Cause::Death);
+    refound(&mut scene, &[]);
+    for name in ["east", "north", "west"] {
+        scene.answers(name, NOW, |s| s.role = replica_of("10.0.0.9", 6379, true, 5_000));
+    }
+    let why = "east follows 10.0.0.9:6379, which is no member; add that server to groups.toml";
+    assert_eq!(scene.steps(), [format!("block: no member is primary yet: {why}")]);
+    assert_eq!(
+        scene.outage().unwrap(),
+        "all: the group has had no primary since the cluster was founded anew"
+    );
+}
+
+#[test]
 fn the_first_transition_of_the_new_cluster_outlasts_a_full_history() {
     let mut scene = redis();
     scene.in_phase(Phase::Settle, Cause::Death);

@@ -5,7 +5,7 @@
 
 use super::acceptor::Origin;
 use super::caller::{CALLER, Caller, bearer, text_of};
-use super::guard::{Guard, stranger};
+use super::guard::Guard;
 use super::limits::{self, Slot, Slots};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -98,10 +98,7 @@ impl<S> Admission<S> {
         if let Some(Identity::Node(node)) = proven {
             // Raft must hear a leader that was added while this node was away.
             if !is_raft && !guard.may_be_member(node) {
-                return Err(stranger(
-                    &origin,
-                    &format!("node {node} is not in this cluster; use the files of one that is"),
-                ));
+                return Err(guard.not_a_member(&origin, node));
             }
             if let Some(named) = text_of(&metadata, CALLER) {
                 (caller.identity, caller.via) = (named.parse().ok(), Some(Identity::Node(node).to_string()));

@@ -10,7 +10,7 @@ use primacy_consensus::Consensus;
 use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope};
 use primacy_runtime::wall;
 use primacy_wire::Refusal;
-use primacy_wire::refusal::{MISSING_ROLE, NO_IDENTITY};
+use primacy_wire::refusal::{FORMER_NODE, MISSING_ROLE, NO_IDENTITY};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -27,6 +27,21 @@ impl Guard {
     pub(super) fn may_be_member(&self, node: NodeId) -> bool {
         let nodes = self.consensus.membership().nodes;
         nodes.is_empty() || nodes.keys().any(|member| *member == node || member.succeeds(node))
+    }
+
+    /// The refusal of a node that is no member. The key of a former node may be lost with its host, so an admin decides.
+    pub(super) fn not_a_member(&self, origin: &Origin, node: NodeId) -> Refusal {
+        let refusal =
+            stranger(origin, &format!("node {node} is not in this cluster; use the files of one that is"));
+        let admission = self.consensus.read(|state| {
+            let former = state.refounding.as_ref()?.former_nodes.iter().rfind(|former| former.id.original() == node)?;
+            Some(format!(
+                "the cluster was founded anew without node {node}; when it runs with an empty data directory, an admin \
+                 admits it: primacy cluster add {} --site {} --address {}",
+                former.id.successor()?, former.site, former.address
+            ))
+        });
+        admission.map_or(refusal, |message| Refusal::rule(FORMER_NODE, message))
     }
 
     /// Refuses a caller that lacks the role for one of the groups, or for the cluster if there are none.
@@ -80,7 +95,8 @@ impl Guard {
     pub(crate) fn check_open(&self, origin: &Origin) -> Result<(), Refusal> {
         if self.config.is_closed() {
             let message = "this cluster serves only callers with an identity; name its authority and your certificate or \
-                           token: --ca-file, with --cert-file and --key-file, or with --token-file";
+                           token: --ca-file, with --cert-file and --key-file, or with --token-file; a certificate \
+                           needs a name that has no space at its ends, and does not begin with node: or token:";
             return Err(stranger(origin, message));
         }
         counter!("primacy_plain_requests_total").increment(1);
@@ -133,7 +149,7 @@ impl Guard {
 }
 
 /// Strangers are only counted, so that they cannot fill the log of Raft.
-pub(super) fn stranger(origin: &Origin, message: &str) -> Refusal {
+fn stranger(origin: &Origin, message: &str) -> Refusal {
     counter!("primacy_requests_refused_total", "reason" => "no_identity").increment(1);
     origin.refusals.fetch_add(1, Ordering::Relaxed);
     Refusal::rule(NO_IDENTITY, message)

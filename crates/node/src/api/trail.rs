@@ -69,7 +69,10 @@ impl Requester {
     }
 
     fn act(&self, operation: &Operation, outcome: ActOutcome) -> Act {
-        let clip = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+        let clip = |text: &str| match text.len() {
+            ..=TEXT_BYTES_MAX => text.to_owned(),
+            _ => format!("{}...", &text[..text.floor_char_boundary(TEXT_BYTES_MAX - 3)]),
+        };
         Act {
             at: wall(),
             by: clip(&self.by),
@@ -159,6 +162,12 @@ impl Trail {
             );
         }
         refusal
+    }
+
+    /// Queues the refusal of an operation that the trail has as begun, also for a caller without an identity.
+    pub(crate) fn note_failure(&self, requester: &Requester, operation: Operation, refusal: &Refusal) {
+        let detail = format!("{refusal} ({})", operation.detail);
+        self.queue_refusal(requester.act(&Operation { detail, ..operation }, ActOutcome::Refused));
     }
 
     /// Queues the refusal of a caller that has any role.

@@ -85,6 +85,7 @@ pub(super) fn questions(scope: Scope, known: Option<&FullProbeValues>) -> Packed
 pub(super) struct FullProbeValues {
     pub(super) server: info::Server,
     pub(super) clients: u64,
+    pub(super) blocked_clients: u64,
     pub(super) keys: u64,
     /// Whether a primary closes silent links in time. True for a replica: it gets the shorter `repl-timeout`
     /// before it accepts writes.
@@ -132,6 +133,7 @@ pub(super) fn status(
         *known = Some(FullProbeValues {
             server: info::Server::parse(reply::text(server).unwrap_or_default()),
             clients: info::number(reply::text(clients).unwrap_or_default(), "connected_clients"),
+            blocked_clients: info::number(reply::text(clients).unwrap_or_default(), "blocked_clients"),
             keys: info::of_databases(keyspace, "keys"),
             closes_silent_links: !replication.is_primary() || (1..=2).contains(&timeout_s),
             idle_timeout_s: reply::setting_number(idle_timeout).unwrap_or_default(),

@@ -12,6 +12,7 @@ mod ask;
 mod busy;
 mod condition;
 mod exit;
+mod paused;
 mod rate;
 mod waits;
 mod watcher;

@@ -2,6 +2,7 @@
 
 use super::ask::{self, FullProbeValues, Scope, Unusable};
 use super::exit::{self, Claim};
+use super::paused::PauseCheck;
 use super::rate::RatePeak;
 use super::waits::{Rare, Wait, Waits};
 use super::{Orders, Sighting};
@@ -107,6 +108,7 @@ pub(super) struct Watcher {
     refused: bool,
     last_up: Option<(Moment, Arc<MemberStatus>)>,
     rate: RatePeak,
+    paused: PauseCheck,
     owed: Option<Sighting>,
 }
 
@@ -154,6 +156,7 @@ impl Watcher {
             refused: false,
             last_up: None,
             rate: RatePeak::default(),
+            paused: PauseCheck::default(),
             owed: None,
         }
     }
@@ -466,7 +469,7 @@ impl Watcher {
             // The status is dated by the question: the network may have delayed the answer.
             Ok(status) => {
                 let uptime_s = status.uptime_s + asked_at.since(self.known_at).as_secs();
-                let status = self.with_boot(MemberStatus { uptime_s, ..status });
+                let status = self.completed(MemberStatus { uptime_s, ..status });
                 self.on_status(status, asked_at);
             }
             Err(unusable) => {
@@ -508,14 +511,15 @@ impl Watcher {
         !self.pause.is_zero() && self.orders.may_skip()
     }
 
-    /// Adds the verdict on the configuration, and whether the process is watched. Both are found out anew for
-    /// each process: in a container it has the id of the last one.
-    fn with_boot(&mut self, mut status: MemberStatus) -> MemberStatus {
+    /// Adds whether writes wait, the verdict on the configuration, and whether the process is watched. The last two
+    /// are found out anew for each process: in a container it has the id of the last one.
+    fn completed(&mut self, mut status: MemberStatus) -> MemberStatus {
         let Some(known) = &self.known else { return status };
         if self.boot.as_ref().is_none_or(|(run_id, _)| *run_id != status.run_id) {
             let watch = BootWatch::start(known.server.clone(), self.link.clone());
             (self.boot, self.pid) = (Some((status.run_id.clone(), watch)), None);
         }
+        self.paused.complete(&self.link, known.blocked_clients, &mut status);
         status.condition.process_unseen = self.pid.is_some() && !self.waits.has(Wait::ProcessWatched);
         let verdict = self.boot.as_ref().map(|(_, watch)| watch.verdict());
         MemberStatus { boot: verdict.unwrap_or_else(boot::unread), ..status }

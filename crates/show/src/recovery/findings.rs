@@ -3,6 +3,7 @@
 use super::GroupRecoveryReport;
 use super::verdict::LastDrill;
 use super::words::{date, time};
+use crate::Stamp;
 use crate::outlook::OutlookReport;
 use crate::screen::table::Tone;
 use serde::Serialize;
@@ -21,6 +22,9 @@ pub(super) enum FindingKind {
     Outage,
     RtoMissed,
     RpoMissed,
+    CanaryFails,
+    CanaryLost,
+    RtoNotProven,
     RpoNotProven,
     DrillFailed,
     StandbyDown,
@@ -38,6 +42,9 @@ impl FindingKind {
             FindingKind::Outage => "outage now",
             FindingKind::RtoMissed => "RTO missed",
             FindingKind::RpoMissed => "RPO missed",
+            FindingKind::CanaryFails => "canary fails",
+            FindingKind::CanaryLost => "canary lost writes",
+            FindingKind::RtoNotProven => "RTO not proven",
             FindingKind::RpoNotProven => "RPO not proven",
             FindingKind::DrillFailed => "drill failed",
             FindingKind::StandbyDown => "standby down",
@@ -56,7 +63,10 @@ impl FindingKind {
             FindingKind::Outage => "`primacy status GROUP` has the cause and the remedy.",
             FindingKind::RtoMissed => "Review the causes under Outages and Recoveries.",
             FindingKind::RpoMissed => "Review the losses under Recoveries.",
-            FindingKind::RpoNotProven => "Only a bound of the loss is known; see Recoveries.",
+            FindingKind::CanaryFails => "Applications may fail too; `primacy status GROUP` has the cause.",
+            FindingKind::CanaryLost => "Applications may have lost writes too; see Risks.",
+            FindingKind::RtoNotProven => "A time in which no leader watched could hide an outage; see Risks.",
+            FindingKind::RpoNotProven => "The exact loss is not known; see Recoveries.",
             FindingKind::DrillFailed => "Remove the cause, then run `primacy drill GROUP`.",
             FindingKind::StandbyDown => "Bring the standby back; `primacy status GROUP` says what it lacks.",
             FindingKind::WouldBlock => "A failover would wait for an operator; Readiness has the remedies.",
@@ -100,17 +110,28 @@ pub(super) fn of(group: &GroupRecoveryReport, last_drill: Option<&LastDrill>) ->
             Some(drill) => drill.failure.as_deref().map(|why| FindingKind::DrillFailed.because(why)),
         });
         all.extend((group.rto_ms.is_none() && group.rpo.is_none()).then(|| FindingKind::NoObjective.found()));
+    } else if let Some(outage) = group.outages.last().filter(|outage| outage.to.is_none()) {
+        all.push(FindingKind::Outage.because(&format!("No writes since {}", date(outage.from))));
     }
     all.sort_by_key(|finding| finding.kind);
     all
 }
 
+/// The length, the begin and the `rto_ms` of the longest time without writes that has missed its objective.
+pub(super) fn longest_miss(group: &GroupRecoveryReport) -> Option<(f64, Stamp, Option<u64>)> {
+    let outages = group
+        .outages
+        .iter()
+        .filter(|one| one.rto_met == Some(false))
+        .map(|one| (one.ms, one.from, one.rto_ms));
+    let changes = group.incidents.iter().filter(|one| one.rto_met == Some(false));
+    // Of two with the same length the last counts, and only an outage begins with the fault.
+    let changes = changes.map(|one| (one.recovery_ms, one.transition.started_at, one.rto_ms));
+    changes.chain(outages).max_by(|a, b| a.0.total_cmp(&b.0))
+}
+
 fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
-    let outages = group.outages.iter().map(|outage| (outage.rto_met, outage.ms, outage.from));
-    let changes = group.incidents.iter().map(|one| (one.rto_met, one.recovery_ms, one.transition.started_at));
-    let longest =
-        outages.chain(changes).filter(|(met, ..)| *met == Some(false)).max_by(|a, b| a.1.total_cmp(&b.1));
-    let late = longest.map(|(_, ms, at)| {
+    let late = longest_miss(group).map(|(ms, at, _)| {
         FindingKind::RtoMissed.because(&format!("The longest outage lasted {} from {}", time(ms), date(at)))
     });
     let lossy =
@@ -120,7 +141,15 @@ fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
         });
     let above = group.spans.iter().rfind(|span| span.kind == "above_rpo" && span.to.is_some());
     let above = above.map(|span| FindingKind::AboveRpo.because(&format!("Last at {}", date(span.from))));
-    lossy.into_iter().chain([late, above]).flatten().collect()
+    let lost = group.spans.iter().rfind(|span| span.kind == "canary" && span.to == Some(span.from));
+    let lost = lost.map(|span| FindingKind::CanaryLost.because(&format!("Last at {}", date(span.from))));
+    let is_unproven =
+        group.rto_ms.is_some() && group.rto_met.is_none() && group.availability.unknown_ms > 0.0;
+    lossy
+        .into_iter()
+        .chain([late, above, lost, is_unproven.then(|| FindingKind::RtoNotProven.found())])
+        .flatten()
+        .collect()
 }
 
 fn of_present(outlook: &OutlookReport) -> Vec<Finding> {
@@ -137,7 +166,8 @@ fn of_present(outlook: &OutlookReport) -> Vec<Finding> {
     let problems = outlook.problems.iter().map(|problem| FindingKind::WouldMiss.saying(problem));
     let waits = outlook.drill_waits_because.as_deref().map(|why| FindingKind::DrillOverdue.saying(why));
     let overdue = waits.or_else(|| outlook.drill_overdue.then(|| FindingKind::DrillOverdue.found()));
-    outage.chain(down).chain(blocks).chain(problems).chain(overdue).collect()
+    let canary = outlook.canary_failure.iter().map(|why| FindingKind::CanaryFails.saying(why));
+    outage.chain(canary).chain(down).chain(blocks).chain(problems).chain(overdue).collect()
 }
 
 fn sentence(text: &str) -> String {

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::axis::{self, TimeAxis};
-use super::verdict::{self, Standing};
+use super::verdict;
 use super::*;
 use crate::outlook::{AtRiskReport, ForecastReport};
 use crate::primary::tests::PLAIN;
@@ -133,7 +133,7 @@ fn the_report_begins_with_the_verdicts_and_what_needs_action() {
         FINDING         GROUPS    WHAT TO DO
         RTO missed      orders    The longest outage lasted 3.4 min from 2028-03-25 01:02:03. Review the causes under Outages
                                   and Recoveries.
-        RPO not proven  sessions  At 2028-04-01 01:02:03: up to 12 KiB lost. Only a bound of the loss is known; see Recoveries.
+        RPO not proven  sessions  At 2028-04-01 01:02:03: up to 12 KiB lost. The exact loss is not known; see Recoveries.
         drill failed    sessions  sessions: west-a is down. Remove the cause, then run `primacy drill GROUP`.
 
         Verdicts. RTO is the longest time without writes that a group allows, and RPO the most that it may lose.
@@ -180,12 +180,18 @@ fn the_first_page_of_200_groups_names_each_and_has_each_finding_once() {
 }
 
 #[test]
-fn an_objective_is_not_met_in_a_period_that_no_leader_watched() {
+fn a_drill_that_failed_before_the_period_counts_and_one_after_it_is_not_shown() {
     let mut report = three();
     report.groups.truncate(1);
-    assert_eq!(verdict::verdicts(&report)[0].standing, Standing::Met);
-    report.groups[0].availability.ratio = None;
-    assert_eq!(verdict::verdicts(&report)[0].standing, Standing::NotProven);
+    report.runs.clear();
+    let mut last = |passed_us, failed_us: Option<u64>| {
+        let outlook = report.groups[0].outlook.as_mut().unwrap();
+        (outlook.drill_passed_at, outlook.drill_failed_at) = (Some(Stamp(passed_us)), failed_us.map(Stamp));
+        let verdict = verdict::verdicts(&report).remove(0);
+        (verdict.last_drill.map(|drill| drill.words()), verdict.actions.len())
+    };
+    assert_eq!(last(BEGIN - 2 * DAY, Some(BEGIN - DAY)), (Some("failed 2028-02-26".to_owned()), 1));
+    assert_eq!(last(BEGIN + 91 * DAY, None), (None, 0));
 }
 
 #[test]

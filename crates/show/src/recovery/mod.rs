@@ -4,8 +4,6 @@ mod axis;
 mod charts;
 mod findings;
 mod html;
-#[cfg(test)]
-mod layout_tests;
 mod sections;
 mod series;
 mod table;
@@ -61,7 +59,7 @@ pub struct GroupRecoveryReport {
     pub rto_ms: Option<u64>,
     /// Its present recovery point objective.
     pub rpo: Option<String>,
-    /// Whether every outage and every change kept the `rto` of its time. `null` without an objective.
+    /// Whether every outage and every change kept the `rto` of its time. `null` without an objective, or if that is not proven.
     pub rto_met: Option<bool>,
     /// Whether every change kept the `rpo` of its time. `null` without an objective, or if that is not proven.
     pub rpo_met: Option<bool>,
@@ -341,7 +339,7 @@ impl GroupRecords {
     ) -> GroupRecoveryReport {
         let transitions: Vec<_> = self.transitions.iter().map(|(t, ..)| t).collect();
         let periods: Vec<_> = self.periods.iter().chain(unwatched).collect();
-        let availability = Availability::of(window, &transitions, &periods).into();
+        let availability = Availability::of(window, &transitions, &periods);
         let judged: Vec<_> = self.transitions.iter().map(|(t, objectives)| (t, objectives.rto_ms)).collect();
         let outages = Outage::all(window, &judged, &periods);
         let incidents = self.transitions.iter();
@@ -364,9 +362,12 @@ impl GroupRecords {
             group,
             rto_ms,
             rpo: rpo.map(|rpo| rpo.to_string()),
-            rto_met: all_met(in_time.flatten().map(Some), rto_ms.is_some()),
-            rpo_met: all_met(with_rpo.map(|one| one.rpo_met), rpo.is_some()),
-            availability,
+            rto_met: all_met(in_time.flatten().map(Some), rto_ms.is_some()).filter(|met| {
+                !met || availability.could_show_miss(rto_ms.or(incidents.last().and_then(|one| one.rto_ms)))
+            }),
+            rpo_met: all_met(with_rpo.map(|one| one.rpo_met), rpo.is_some())
+                .filter(|met| !met || availability.could_show_miss(None)),
+            availability: availability.into(),
             incidents,
             outages: outages.iter().map(Into::into).collect(),
             spans: self
@@ -411,5 +412,7 @@ fn incident(
     })
 }
 
+#[cfg(test)]
+mod layout_tests;
 #[cfg(test)]
 mod tests;

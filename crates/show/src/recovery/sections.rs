@@ -1,5 +1,6 @@
 //! The tables of a report, for a terminal and for HTML alike.
 
+use super::findings::{FindingKind, longest_miss};
 use super::series::{Quantity, SeriesReport};
 use super::table::{Cell, Row, Section, row};
 use super::verdict::{self, Standing, Verdict};
@@ -69,7 +70,7 @@ fn of_record(report: &RecoveryReport) -> [Section; 6] {
         },
         Section {
             title: "Risks",
-            remark: "Times in which a fault would have missed the RPO, a drill was overdue, or no leader watched.",
+            remark: "Times in which a fault would have missed the RPO, a drill was overdue, the canary failed, or no leader watched.",
             columns: "GROUP,FROM,LASTED,KIND,DETAIL",
             rows: risks.chain(report.unwatched.iter().map(|span| risk("all", span))).collect(),
         },
@@ -142,7 +143,9 @@ fn rto(rto_ms: Option<u64>) -> Option<String> {
 
 fn summary(one: &Verdict<'_>) -> Row {
     let record = one.record;
-    let mut rpo = Cell::judged(one.rpo, record.rpo.clone());
+    // An objective may have changed since it was missed.
+    let missed = record.incidents.iter().rfind(|incident| incident.rpo_met == Some(false));
+    let mut rpo = Cell::judged(one.rpo, missed.map_or(&record.rpo, |incident| &incident.rpo).clone());
     if one.rpo == Standing::Met && record.incidents.iter().any(|i| i.rpo_met != i.direct.rpo_met) {
         rpo.text += " through gates";
     }
@@ -150,14 +153,17 @@ fn summary(one: &Verdict<'_>) -> Row {
         Some(drill) => {
             Cell::new(drill.words(), if drill.failure.is_some() { Tone::Bad } else { Tone::Plain })
         }
-        None => Cell::from("never"),
+        None if one.actions.iter().any(|found| found.kind == FindingKind::NeverDrilled) => {
+            Cell::from("never")
+        }
+        None => Cell::from("-"),
     };
     let mut kinds: Vec<_> = one.actions.iter().map(|finding| finding.kind.word()).collect();
     kinds.dedup();
     row![
         one.group,
         Cell::new(one.standing.word(), one.standing.tone()),
-        Cell::judged(one.rto, rto(record.rto_ms)),
+        Cell::judged(one.rto, rto(longest_miss(record).map_or(record.rto_ms, |(.., rto_ms)| rto_ms))),
         rpo,
         percent(record.availability.ratio),
         drill,

@@ -120,6 +120,19 @@ fn a_clock_that_steps_back_and_an_empty_history_give_no_false_figure() {
 }
 
 #[test]
+fn an_objective_is_not_met_if_unwatched_time_could_hide_a_miss() {
+    let met = |from, to| {
+        let records = vec![change(true, 1, 2, Loss::Exact(0)), period(PeriodKind::Unwatched, from, Some(to))];
+        let group = &report(0, 10, records).groups[0];
+        (group.rto_met, group.rpo_met)
+    };
+    assert_eq!(
+        [met(4, 5), met(4, 6), met(0, 10)],
+        [(Some(true), Some(true)), (None, Some(true)), (None, None)]
+    );
+}
+
+#[test]
 fn an_objective_is_missed_only_by_what_is_known() {
     let changes =
         [(1, Loss::AtMost(1_024)), (2, Loss::Exact(2_000)), (1, Loss::AtMost(2_000)), (1, Loss::Unknown)];

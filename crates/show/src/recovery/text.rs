@@ -59,7 +59,7 @@ fn widths(section: &Section) -> Vec<usize> {
     };
     let (mut widths, words): (Vec<usize>, Vec<usize>) = titles.iter().enumerate().map(measure).unzip();
     let room = WIDTH - GAP.len() * (titles.len() - 1);
-    for width in widths.iter_mut() {
+    for width in &mut widths {
         *width = room.min(*width);
     }
     // A very long word must not squeeze all other columns.

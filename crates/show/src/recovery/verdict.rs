@@ -117,25 +117,34 @@ pub(super) fn verdicts(report: &RecoveryReport) -> Vec<Verdict<'_>> {
     drills.sort_by_key(|run| run.ended_at);
     let last: BTreeMap<&str, &RunReport> =
         drills.into_iter().map(|run| (run.subject.as_str(), run)).collect();
-    let mut all: Vec<_> =
-        report.groups.iter().map(|group| verdict(group, last.get(group.group.as_str()).copied())).collect();
+    let mut all: Vec<_> = report
+        .groups
+        .iter()
+        .map(|group| verdict(group, last.get(group.group.as_str()).copied(), report.until))
+        .collect();
     all.sort_by_key(|one| {
         (one.standing.min(Standing::Met), one.actions.is_empty(), one.actions.first().map(|first| first.kind))
     });
     all
 }
 
-fn verdict<'a>(record: &'a GroupRecoveryReport, drill: Option<&RunReport>) -> Verdict<'a> {
-    // Time that no leader has watched proves nothing.
-    let proven = |met: Option<bool>| met.filter(|met| !met || record.availability.ratio.is_some());
+fn verdict<'a>(record: &'a GroupRecoveryReport, drill: Option<&RunReport>, until: Stamp) -> Verdict<'a> {
     let had_rpo = record.rpo.is_some() || record.incidents.iter().any(|incident| incident.rpo.is_some());
-    let rto = Standing::of(record.rto_ms.is_some(), proven(record.rto_met));
-    let rpo = Standing::of(had_rpo, proven(record.rpo_met));
+    let had_rto =
+        record.rto_ms.is_some() || record.incidents.iter().any(|incident| incident.rto_ms.is_some());
+    let rto = Standing::of(had_rto, record.rto_met);
+    let rpo = Standing::of(had_rpo, record.rpo_met);
     let recorded = drill.and_then(|run| Some(LastDrill { at: run.ended_at?, failure: run.failure() }));
     let passed = record.outlook.as_ref().and_then(|outlook| outlook.drill_passed_at);
     let passed = passed.map(|at| LastDrill { at, failure: None });
-    let last_drill = passed.into_iter().chain(recorded).max_by_key(|drill| drill.at);
-    let actions = findings::of(record, last_drill.as_ref());
+    let failed = record.outlook.as_ref().and_then(|outlook| outlook.drill_failed_at);
+    let failed = failed.map(|at| LastDrill {
+        at,
+        failure: Some(format!("A report that includes {} has the cause", day(at))),
+    });
+    let known: Vec<_> = [passed, failed, recorded].into_iter().flatten().collect();
+    let actions = findings::of(record, known.iter().max_by_key(|drill| drill.at));
+    let last_drill = known.into_iter().filter(|drill| drill.at <= until).max_by_key(|drill| drill.at);
     Verdict { group: &record.group, standing: rto.min(rpo), rto, rpo, last_drill, actions, record }
 }
 

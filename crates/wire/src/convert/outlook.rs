@@ -23,6 +23,8 @@ impl From<Outlook> for v1::Outlook {
             links: outlook.links.into_iter().map(link).collect(),
             problems: outlook.problems,
             drill_passed_us: outlook.drill_passed_at.map(|at| at.0),
+            drill_failed_us: outlook.drill_failed_at.map(|at| at.0),
+            canary_failure: outlook.canary_failure,
             drill_planned_us: outlook.drill_planned_at.map(|at| at.0),
             drill_overdue: outlook.drill_overdue,
             would_block: outlook.would_block.map(|would_block| would_block.to_string()),

@@ -41,6 +41,7 @@ impl From<&Condition> for v1::Condition {
             from_disk: condition.from_disk,
             mark_collides: condition.mark_collides,
             process_unseen: condition.process_unseen,
+            writes_wait: condition.writes_wait,
             resources: condition.resources.map(Into::into),
         }
     }
@@ -57,6 +58,7 @@ impl From<v1::Condition> for Condition {
             from_disk: condition.from_disk,
             mark_collides: condition.mark_collides,
             process_unseen: condition.process_unseen,
+            writes_wait: condition.writes_wait,
             resources: condition.resources.map(Into::into),
         }
     }

@@ -53,9 +53,9 @@ fn condition() -> impl Strategy<Value = Condition> {
         let tuning = Tuning { backlog_bytes, large_buffer, diskless_sync };
         Resources { limit_bytes, free_bytes, save_failed, diskless_load, tuning }
     });
-    (any::<[bool; 5]>(), option::of(obstacle()), persistence, mark, option::of(resources)).prop_map(
+    (any::<[bool; 6]>(), option::of(obstacle()), persistence, mark, option::of(resources)).prop_map(
         |(
-            [syncing, markable, from_disk, mark_collides, process_unseen],
+            [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait],
             obstacle,
             persistence,
             mark,
@@ -63,6 +63,7 @@ fn condition() -> impl Strategy<Value = Condition> {
         )| Condition {
             mark_collides,
             process_unseen,
+            writes_wait,
             resources,
             syncing,
             obstacle,

@@ -226,7 +226,7 @@ pub(crate) fn start(
         lost: estimate.lost,
         lost_time: estimate.time,
         loss_accepted: origin.loss_accepted,
-        detected_at: wall_of(c, down_since(c, primary, verdict)),
+        detected_at: c.view.failed_at(c.group, wall_of(c, down_since(c, primary, verdict))),
         at: c.wall,
     }
 }

@@ -5,7 +5,7 @@
 //! different lineages, an operator decides.
 
 use crate::plan::{Context, Step};
-use crate::view::{MemberStatus, Reach};
+use crate::view::{MemberRole, MemberStatus, Reach};
 use crate::{BlockReason, Command, MemberSpec, StartTransition};
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -71,6 +71,9 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     if let Some(member) = serving(&seen) {
         return Ok(member);
     }
+    if let Some(detail) = foreign_primary(&seen).filter(|_| c.group.has_served()) {
+        return Err(NoChoice::Ambiguous(detail));
+    }
     let eligible = || seen.iter().filter(|(m, _)| m.priority > 0);
     let with_data: Vec<_> = seen.iter().filter(|(_, s)| s.keys > 0).collect();
     let chosen = match with_data.as_slice() {
@@ -93,6 +96,19 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     };
     let undecided = || NoChoice::Ambiguous("the members that hold data have priority 0".to_owned());
     chosen.map(|(m, _)| *m).ok_or_else(undecided)
+}
+
+/// A survivor that founds the cluster anew may have missed that a member was added and promoted.
+fn foreign_primary(seen: &[(&MemberSpec, &MemberStatus)]) -> Option<String> {
+    seen.iter().find_map(|(member, status)| {
+        let MemberRole::Replica { host, port, link_up: true, .. } = &status.role else { return None };
+        seen.iter().all(|(other, _)| !status.role.follows(&other.address)).then(|| {
+            format!(
+                "{} follows {host}:{port}, which is no member; add that server to groups.toml",
+                member.name
+            )
+        })
+    })
 }
 
 /// The only primary, if all other members follow it. A deployment that ran before Primacy is adopted as it

@@ -269,7 +269,10 @@ fn begin(
     best: &MemberData<'_>,
     lost: Estimate,
 ) -> Vec<Step> {
-    let origin = Origin { loss_accepted: true, ..Origin::by_rule(Cause::Death) };
+    let is_empty = best.status.keys == 0 && lost != Estimate::NOTHING;
+    let reason = is_empty
+        .then(|| format!("{} has restarted without any key, and no member has newer data", best.spec.name));
+    let origin = Origin { loss_accepted: true, reason, ..Origin::by_rule(Cause::Death) };
     let best = candidate(best, primary);
     let start = start(c, primary, &best, verdict, None, lost, origin);
     Context::propose(RULE, Command::StartTransition(Box::new(start)))

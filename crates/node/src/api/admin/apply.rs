@@ -124,14 +124,22 @@ impl Api {
         Ok((changes, turn.commit(requester, operation, command).await?.revision.0))
     }
 
-    /// Members at sites without a node: no node there could observe them.
+    /// New members at sites without a node: no node there could observe them. A site may have lost its node since.
     fn unknown_sites(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let nodes = self.consensus.membership().nodes;
         let sites: BTreeSet<&SiteName> = nodes.values().map(|n| &n.site).collect();
         let listed: Vec<&str> = sites.iter().map(|s| s.as_str()).collect();
         let mut problems = Vec::new();
         for group in groups {
-            for m in group.members.iter().filter(|m| !sites.contains(&m.site)) {
+            let site_before = |member| {
+                self.consensus
+                    .read(|state| Some(state.groups.get(&group.name)?.spec.member(member)?.site.clone()))
+            };
+            for m in group
+                .members
+                .iter()
+                .filter(|m| !sites.contains(&m.site) && site_before(&m.name).as_ref() != Some(&m.site))
+            {
                 problems.push(Problem {
                     key: format!("{}.{}.member.{}.site", group.kind, group.name, m.name),
                     reason: format!("no node is at site {}", m.site),

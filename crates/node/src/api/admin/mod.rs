@@ -327,9 +327,13 @@ impl Api {
             self.trail.audit(&requester, &operation, ActOutcome::Begun, None).await?;
         }
         let changed = change(requester.within).await;
-        changed.map_err(|status| {
-            Refusal::from_status(&status)
-                .map_or(status, |refusal| self.trail.refused(&requester, &operation, refusal).into())
+        changed.inspect_err(|status| {
+            if let Some(
+                refusal @ (Refusal::Rule { .. } | Refusal::Invalid { .. } | Refusal::NotFound { .. }),
+            ) = Refusal::from_status(status)
+            {
+                self.trail.note_failure(&requester, operation, &refusal);
+            }
         })
     }
 

@@ -76,7 +76,8 @@ impl<'a> RecoveryRounds<'a> {
             biased;
             Some(ended) = self.tasks.next() => match ended {
                 Ok(TaskResult::Trial(trial, result)) => self.runner.tried(&trial, result),
-                Ok(TaskResult::Write { is_committed: true }) => {}
+                // The journal says which sites are evacuated, and its change is no new revision.
+                Ok(TaskResult::Write { is_committed: true }) => self.cluster_view.follow(now(), &self.recovery.consensus),
                 Ok(TaskResult::Write { is_committed: false }) | Err(_) => {
                     self.recorder = Recorder::new(primacy_wire::decode_record);
                 }

@@ -136,7 +136,11 @@ impl LeaderState {
     }
 
     pub(super) fn follow(&mut self, state: &State, now: Moment) {
+        let evacuated = std::mem::take(&mut self.view.evacuated);
         self.view.follow_leadership(state);
+        if self.view.evacuated != evacuated {
+            self.all_due();
+        }
         // What is so when this node begins to lead may have begun earlier.
         let begins = self.known.is_empty();
         let mut has_removed = begins;
