@@ -24,7 +24,8 @@ pub(crate) const CHECK: Check = Check {
 const ROLES: [&str; 2] = [concat!("mas", "ter"), concat!("sla", "ve")];
 
 /// Where the words of the Redis protocol are allowed.
-const REDIS_SPOKEN: [&str; 6] = [
+const REDIS_SPOKEN: [&str; 7] = [
+    "crates/canary/src/redis.rs",
     "crates/redis",
     "crates/sentinel",
     "crates/testbed",
