@@ -147,7 +147,7 @@ async fn operators_are_answered_and_refused_with_reasons() {
     .await
     .unwrap();
     assert_eq!(d.primary(0, v1::Consistency::Linearizable).await.unwrap().member.as_deref(), Some("east-a"));
-    let resume = v1::ResumeRequest { group: GROUP.into(), requested_by: "test".into() };
+    let resume = v1::ResumeRequest { group: GROUP.into(), requested_by: "test".into(), ..Default::default() };
     d.admin(2).await.resume(resume).await.unwrap();
     d.wait_other_than("east-a").await;
     d.stop().await;
@@ -215,7 +215,12 @@ async fn an_early_lease_request_is_answered_with_the_promotion() {
 }
 
 fn pause(group: &str) -> v1::PauseRequest {
-    v1::PauseRequest { group: group.into(), reason: Some("maintenance".into()), requested_by: "test".into() }
+    v1::PauseRequest {
+        group: group.into(),
+        reason: Some("maintenance".into()),
+        requested_by: "test".into(),
+        seen_epoch: None,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -114,7 +114,11 @@ impl Call for Caller {
         if self.work == Work::Read {
             self.client.get_primary(&self.group, v1::Consistency::Linearizable).await?;
         } else {
-            let request = v1::ResumeRequest { group: self.group.clone(), requested_by: "bench".to_owned() };
+            let request = v1::ResumeRequest {
+                group: self.group.clone(),
+                requested_by: "bench".to_owned(),
+                ..Default::default()
+            };
             self.client.admin().resume(request).await?;
         }
         Ok(())

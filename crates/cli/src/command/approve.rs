@@ -27,7 +27,7 @@ pub(crate) async fn run(args: ApproveArgs, ask: &Ask) -> Result<(), Failure> {
     let admin = ask.client.admin();
     if let Some(id) = args.id {
         let answer = admin
-            .approve(v1::ApproveRequest { id, reject: args.reject })
+            .approve(v1::ApproveRequest { id, reject: args.reject, reason: None })
             .await
             .map_err(|error| failure_of(&error))?;
         return ChangedReport { changes: answer.lines, token: None }.show(ask.screen);

@@ -39,6 +39,7 @@ pub(crate) async fn run(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
         requested_by: requested_by(),
         failback: true,
         allow_differences: args.allow_differences,
+        seen_epoch: None,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
     follow(&wanted, news, ask).await

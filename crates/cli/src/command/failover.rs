@@ -50,6 +50,7 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         dry_run: args.dry_run,
         reason: args.asked.reason,
         requested_by: requested_by(),
+        seen_epoch: None,
     };
     let news = ask
         .client_in(&args.emergency)?

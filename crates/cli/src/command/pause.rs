@@ -27,6 +27,7 @@ pub(crate) async fn run(args: PauseArgs, ask: &Ask) -> Result<(), Failure> {
         group: args.group.clone(),
         reason: args.asked.reason,
         requested_by: requested_by(),
+        seen_epoch: None,
     };
     let answer = ask.client.admin().pause(request).await.map_err(|error| failure_of(&error))?;
     let group = args.group;

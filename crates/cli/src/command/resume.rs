@@ -15,7 +15,8 @@ pub(crate) struct ResumeArgs {
 }
 
 pub(crate) async fn run(args: ResumeArgs, ask: &Ask) -> Result<(), Failure> {
-    let request = v1::ResumeRequest { group: args.group.clone(), requested_by: requested_by() };
+    let request =
+        v1::ResumeRequest { group: args.group.clone(), requested_by: requested_by(), ..Default::default() };
     let answer = ask.client.admin().resume(request).await.map_err(|error| failure_of(&error))?;
     let group = args.group;
     if ask.screen.json() {

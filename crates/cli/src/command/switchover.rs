@@ -81,6 +81,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
         requested_by: requested_by(),
         failback: false,
         allow_differences: args.allow_differences,
+        seen_epoch: None,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
     follow(&wanted, news, ask).await

@@ -210,6 +210,7 @@ impl Stage {
             requested_by: "primacy demo".to_owned(),
             failback,
             allow_differences: false,
+            seen_epoch: None,
         };
         let news = self.client.admin().switchover(request).await?;
         let transition = ended(news).await?;

@@ -6,9 +6,11 @@ pub mod forecast;
 mod kafka;
 mod lost_host;
 mod redis;
+mod seen;
 
 pub use lost_host::{WouldBlock, blocks_under_load, lost_host};
 pub(crate) use redis::switchover as redis_switchover;
+pub use seen::unchanged_since;
 
 use crate::plan::Context;
 use crate::view::View;

@@ -37,7 +37,9 @@ impl Recovery for RecoveryService {
             request,
             RecoveryClient::start_run,
             async |message: v1::StartRunRequest, metadata| {
-                Ok(self.0.start_run(&Requester::of(metadata, &message.requested_by), message).await?)
+                let requester =
+                    Requester::of(metadata, &message.requested_by).having_seen(message.seen_epoch);
+                Ok(self.0.start_run(&requester, message).await?)
             }
         )
     }
@@ -154,6 +156,7 @@ impl Api {
         let detail =
             format!("of {}{ungraceful} {}", request.subject, request.reason.as_deref().unwrap_or_default());
         let mut operation = Operation::new(action, groups, detail.trim());
+        self.check_seen(requester, &operation)?;
         operation.emergency = self
             .emergency(&requester.caller, request, &operation.groups)
             .map_err(|refusal| self.trail.refused(requester, &operation, refusal))?;

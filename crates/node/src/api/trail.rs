@@ -43,6 +43,8 @@ pub(crate) struct Requester {
     /// The id of its approval, and who gave that.
     pub(crate) approved: Option<(String, Identity)>,
     pub(crate) within: Duration,
+    /// The epoch on which it has based its request.
+    pub(crate) seen: Option<primacy_core::Epoch>,
 }
 
 /// What a request would do.
@@ -64,8 +66,13 @@ impl Requester {
             by: caller.name(claimed),
             caller,
             approved: None,
+            seen: None,
             within: refuse::deadline(metadata, UNARY_WITHIN),
         }
+    }
+
+    pub(crate) fn having_seen(self, epoch: Option<u64>) -> Requester {
+        Requester { seen: epoch.map(primacy_core::Epoch), ..self }
     }
 
     fn act(&self, operation: &Operation, outcome: ActOutcome) -> Act {
@@ -177,8 +184,13 @@ impl Trail {
         {
             return;
         }
-        let requester =
-            Requester { caller: caller.clone(), by: caller.name(""), approved: None, within: UNARY_WITHIN };
+        let requester = Requester {
+            caller: caller.clone(),
+            by: caller.name(""),
+            approved: None,
+            seen: None,
+            within: UNARY_WITHIN,
+        };
         let act = requester.act(&Operation::new("", groups, detail), ActOutcome::Refused);
         self.queue_refusal(Act { action: action.to_owned(), ..act });
     }

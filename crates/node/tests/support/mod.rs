@@ -214,6 +214,7 @@ impl Deployment {
             requested_by: "test".into(),
             failback,
             allow_differences: false,
+            seen_epoch: None,
         };
         let mut stream = self.admin(2).await.switchover(request).await?.into_inner();
         let mut news = Vec::new();

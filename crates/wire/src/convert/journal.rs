@@ -194,6 +194,7 @@ impl From<&RunRequest> for v1::StartRunRequest {
             allow_unprotected,
             requested_by,
             reason,
+            seen_epoch: None,
         }
     }
 }

@@ -118,9 +118,9 @@ impl Client for PrimacyClient {
         let (group, requested_by) = (self.group.clone(), "bench".to_owned());
         self.paused = !self.paused;
         if self.paused {
-            self.admin.pause(PauseRequest { group, reason: None, requested_by }).await?;
+            self.admin.pause(PauseRequest { group, reason: None, requested_by, seen_epoch: None }).await?;
         } else {
-            self.admin.resume(ResumeRequest { group, requested_by }).await?;
+            self.admin.resume(ResumeRequest { group, requested_by, ..Default::default() }).await?;
         }
         Ok(())
     }

@@ -163,8 +163,10 @@ impl Api {
             "request {} of {}: {} {}",
             approval.id, approval.requested_by, approval.action, approval.detail
         );
-        let operation =
-            Operation::new(if answer.reject { "reject" } else { "approve" }, approval.groups.clone(), &told);
+        let action = if answer.reject { "reject" } else { "approve" };
+        let detail =
+            answer.reason.as_ref().map_or_else(|| told.clone(), |reason| format!("{reason} ({told})"));
+        let operation = Operation::new(action, approval.groups.clone(), detail);
         self.guard.permit_all(&requester.caller, approval.role, &approval.groups, operation.action)?;
         if answer.reject {
             let command = Trail::rejection(requester, &operation, &approval.id);
@@ -175,12 +177,17 @@ impl Api {
         let second =
             self.consensus.read(|state| approval::second_person(&state.admin.settings, &approval, by));
         let second = second.map_err(|refusal| self.trail.refused(requester, &operation, refusal.into()))?;
+        if answer.reason.is_some() {
+            // The entry of the effect has only the reason of the author.
+            self.trail.audit(requester, &operation, ActOutcome::Begun, None).await?;
+        }
         let caller = Caller { identity: Some(approval.requested_by.clone()), ..Caller::default() };
         let requester = Requester {
             by: caller.name(""),
             caller,
             approved: Some((approval.id.clone(), second)),
             within: requester.within,
+            seen: None,
         };
         let result = self.carry_out(requester, &approval).await?;
         Ok([format!("approved {told}")].into_iter().chain(result).collect())

@@ -56,7 +56,8 @@ macro_rules! streamed_at_leader {
                 Ok(Response::new(passed_on.boxed()))
             }
             Route::Here => {
-                let requester = Requester::of(&metadata, &message.requested_by);
+                let requester =
+                    Requester::of(&metadata, &message.requested_by).having_seen(message.seen_epoch);
                 let stream: Progress = $here(&$self.0, requester, message)?;
                 Ok(Response::new(stream))
             }
@@ -103,7 +104,10 @@ impl Admin for AdminService {
     ) -> Result<Response<v1::RevisionResponse>, Status> {
         at_leader!(self, request, AdminClient::pause, async |message: v1::PauseRequest, metadata| {
             let group: GroupName = refuse::name(&message.group, "group")?;
-            let (requester, reason) = (Requester::of(metadata, &message.requested_by), message.reason);
+            let (requester, reason) = (
+                Requester::of(metadata, &message.requested_by).having_seen(message.seen_epoch),
+                message.reason,
+            );
             let (by, operation) = (
                 requester.by.clone(),
                 Operation::new("pause", vec![group.clone()], reason.clone().unwrap_or_default()),
@@ -128,8 +132,8 @@ impl Admin for AdminService {
         at_leader!(self, request, AdminClient::resume, async |message: v1::ResumeRequest, metadata| {
             let group: GroupName = refuse::name(&message.group, "group")?;
             let (requester, operation) = (
-                Requester::of(metadata, &message.requested_by),
-                Operation::new("resume", vec![group.clone()], ""),
+                Requester::of(metadata, &message.requested_by).having_seen(message.seen_epoch),
+                Operation::new("resume", vec![group.clone()], message.reason.unwrap_or_default()),
             );
             let committed = self
                 .0
@@ -293,6 +297,13 @@ impl Admin for AdminService {
 }
 
 impl Api {
+    /// Refuses an operation on a group that has changed since the requester saw it.
+    pub(super) fn check_seen(&self, requester: &Requester, operation: &Operation) -> Result<(), Refusal> {
+        self.consensus
+            .read(|state| primacy_core::check::unchanged_since(state, &operation.groups, requester.seen))
+            .map_err(|refusal| self.trail.refused(requester, operation, refusal.into()))
+    }
+
     /// Commits the command of an operator.
     async fn operate(
         &self,
@@ -306,6 +317,7 @@ impl Api {
             &operation.groups,
             operation.action,
         )?;
+        self.check_seen(requester, operation)?;
         self.trail
             .commit(requester, operation, command)
             .await

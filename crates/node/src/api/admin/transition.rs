@@ -135,6 +135,8 @@ impl TransitionCall {
         let checks = checked.checks.iter().map(|c| (c.name, c.passed, c.detail.clone())).chain(approval);
         let checks = checks.map(|(name, passed, detail)| v1::Check { name: name.to_owned(), passed, detail });
         let mut operation = Operation::new(action, groups, request.reason.clone().unwrap_or_default());
+        // After the checks: their intent names its epoch, so `apply` refuses it after any later change.
+        api.check_seen(requester, &operation)?;
         // Before the checks are sent: the client leaves when one has failed.
         let start = checked.start.map_err(Refusal::from);
         let start =
