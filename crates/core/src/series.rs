@@ -56,13 +56,19 @@ impl Figure {
     }
 }
 
-/// The lag in microseconds, the round trip in microseconds, and the write rate in bytes a second.
+/// The lag in microseconds, the round trip in microseconds, the write rate in bytes a second, and the gate
+/// latency in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Point(pub [Figure; 3]);
+pub struct Point(pub [Figure; 4]);
 
 impl Point {
     /// One measurement of a group.
-    pub fn measure(&Facts { view, now, .. }: &Facts<'_>, group: &Group, outlook: &Outlook) -> Point {
+    pub fn measure(
+        &Facts { view, now, .. }: &Facts<'_>,
+        group: &Group,
+        outlook: &Outlook,
+        gate_us: Option<u64>,
+    ) -> Point {
         let following = || outlook.links.iter().filter_map(|link| Some((link, link.at_risk?)));
         let lag_us = following().map(|(_, at_risk)| at_risk.ms.saturating_mul(1_000)).max();
         let round_trip_us = outlook.links.iter().map(|link| link.round_trip.as_micros() as u64).max();
@@ -71,7 +77,10 @@ impl Point {
             GroupKind::Kafka(_) => (lag_us, following().map(|(link, _)| link.bytes_per_second).max()),
             GroupKind::Endpoint => (None, None),
         };
-        Point([lag_us, round_trip_us, rate].map(|x| x.map(|x| Figure::new(1, x, x)).unwrap_or_default()))
+        Point(
+            [lag_us, round_trip_us, rate, gate_us]
+                .map(|x| x.map(|x| Figure::new(1, x, x)).unwrap_or_default()),
+        )
     }
 
     /// Takes in another stretch of time.
@@ -201,7 +210,7 @@ mod tests {
     fn a_step_with_few_measurements_weighs_as_much_as_one_with_many() {
         let step = |times, value| {
             let mut point = Point::default();
-            (0..times).for_each(|_| point.add(Point([Figure::new(1, value, value); 3])));
+            (0..times).for_each(|_| point.add(Point([Figure::new(1, value, value); 4])));
             point.of_whole_step()
         };
         let mut both = step(10, 1_000);

@@ -77,6 +77,8 @@ pub(crate) struct HeldReplies {
 struct Generation {
     number: u64,
     queues: Vec<Arc<Queue>>,
+    /// When its first reply was read.
+    began_at: Moment,
 }
 
 /// A generation whose barrier has been answered with this offset.
@@ -144,6 +146,7 @@ impl HeldReplies {
         if enlisted != Some(present.number) {
             present.queues.push(queue.clone());
             if present.queues.len() == 1 {
+                present.began_at = now();
                 self.begun.notify_one();
             }
         }
@@ -300,11 +303,12 @@ impl HeldReplies {
         if present.queues.is_empty() {
             return None;
         }
-        let next = Generation { number: present.number + 1, queues: Vec::new() };
+        let next = Generation { number: present.number + 1, ..Generation::default() };
         Some(std::mem::replace(&mut *present, next))
     }
 
     async fn release(&self, generation: Generation, session: &UpstreamSession) {
+        self.counters.note_hold(now().since(generation.began_at));
         for queues in generation.queues.chunks(RELEASES_AT_ONCE) {
             for queue in queues {
                 queue.release(generation.number, self, session);

@@ -26,6 +26,10 @@ pub struct GateStats {
     pub barriers_total: u64,
     /// Barriers that failed. Each of them cut every connection.
     pub barriers_failed_total: u64,
+    /// How often replies were held and then released. Replies that are released together count once.
+    pub holds_total: u64,
+    /// For how long they were held, in microseconds.
+    pub held_us_total: u64,
 }
 
 /// The live counters behind [`GateStats`].
@@ -50,6 +54,8 @@ pub struct Counters {
     pub barriers: AtomicU64,
     /// See [`GateStats::barriers_failed_total`].
     pub barriers_failed: AtomicU64,
+    holds: AtomicU64,
+    held_us: AtomicU64,
 }
 
 impl Counters {
@@ -66,6 +72,12 @@ impl Counters {
             .map(|_| ConnectionSlot { counters: self.clone() })
     }
 
+    /// Notes that replies are released after that time.
+    pub fn note_hold(&self, held_for: std::time::Duration) {
+        add(&self.held_us, held_for.as_micros() as usize);
+        add(&self.holds, 1);
+    }
+
     /// The present values.
     pub fn snapshot(&self) -> GateStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -80,6 +92,8 @@ impl Counters {
             held_bytes: read(&self.held_bytes),
             barriers_total: read(&self.barriers),
             barriers_failed_total: read(&self.barriers_failed),
+            holds_total: read(&self.holds),
+            held_us_total: read(&self.held_us),
         }
     }
 }

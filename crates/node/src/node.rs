@@ -147,6 +147,7 @@ impl Node {
             let series = series.keep(config.node.id, dir, consensus.clone(), site.peers.clone());
             engine.tasks.add("series", spawn(series));
             engine.tasks.add("canary", spawn(crate::site::canary::run(site.clone())));
+            engine.tasks.add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));
             engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
             engine.tasks.add("archive", spawn(api.archivist.clone().run()));
             engine.tasks.add("audit", spawn(api.clone().keep_trail()));

@@ -18,7 +18,7 @@ fn name(group: usize) -> String {
 
 /// One step of idle groups with a round trip of 40 ms, apart from the lag.
 fn add(store: &mut SeriesStore, at: u64, groups: usize, lag_us: u64) {
-    let point = Point([lag_us, 40_000, 0].map(|value| Figure::new(10, value, value)));
+    let point = Point([lag_us, 40_000, 0, 0].map(|value| Figure::new(10, value, value)));
     store.add(Slot::step_at(BEGIN + at), &(0..groups).map(|group| (name(group), point)).collect()).unwrap();
 }
 

@@ -344,7 +344,8 @@ impl Site for SiteService {
     }
 
     async fn ping(&self, _: Request<v1::Nothing>) -> Result<Response<v1::NodeFacts>, Status> {
-        Ok(Response::new(self.0.neighbours.own_facts()))
+        let gates = self.0.neighbours.gates.at(self.0.services.me);
+        Ok(Response::new(v1::NodeFacts { gates, ..self.0.neighbours.own_facts() }))
     }
 
     async fn record_refusal(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {

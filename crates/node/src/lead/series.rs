@@ -40,11 +40,17 @@ pub(crate) struct Series {
 
 impl Series {
     /// Takes in one measurement of a group.
-    pub(crate) fn note(&self, facts: &Facts<'_>, group: &GroupName, outlook: Option<&Outlook>) {
+    pub(crate) fn note(
+        &self,
+        facts: &Facts<'_>,
+        group: &GroupName,
+        outlook: Option<&Outlook>,
+        gate_us: Option<u64>,
+    ) {
         let Some((committed, outlook)) = facts.state.groups.get(group).zip(outlook) else { return };
         let mut pending = self.pending.lock();
         let step = pending.entry(Slot::step_at(facts.wall.0 / 1_000_000)).or_default();
-        step.entry(group.clone()).or_default().add(Point::measure(facts, committed, outlook));
+        step.entry(group.clone()).or_default().add(Point::measure(facts, committed, outlook, gate_us));
         if pending.len() > PENDING_MAX {
             pending.pop_first();
         }

@@ -12,6 +12,7 @@
 mod active_clusters;
 mod cluster_view;
 mod endpoint;
+mod gate_table;
 mod kafka;
 mod neighbours;
 mod pace;

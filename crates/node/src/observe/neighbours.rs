@@ -4,6 +4,7 @@
 //! handshake.
 
 use super::ClusterView;
+use super::gate_table::GateTable;
 use crate::peers::Peers;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -27,6 +28,7 @@ const ROUNDS_PER_LOOKUP: u64 = 10;
 pub(crate) struct Neighbours {
     config: Arc<NodeConfig>,
     pub(crate) hosts: Arc<NodeHosts>,
+    pub(crate) gates: GateTable,
     known: Mutex<NodeReports>,
 }
 
@@ -53,7 +55,7 @@ impl NodeHosts {
 
 impl Neighbours {
     pub(crate) fn new(config: Arc<NodeConfig>) -> Neighbours {
-        Neighbours { config, hosts: Arc::default(), known: Mutex::default() }
+        Neighbours { config, hosts: Arc::default(), gates: GateTable::default(), known: Mutex::default() }
     }
 
     /// Notes the last runs of this node's hooks, for the other nodes.
@@ -117,6 +119,7 @@ impl Neighbours {
             knows_sentinel_name: true,
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
+            gates: Vec::new(),
             file_problems: known.file_problems.values().cloned().collect(),
         }
     }
@@ -172,8 +175,10 @@ impl Neighbours {
         let ping = async { (client.ping(v1::Nothing {}).await, now()) };
         let both = async { tokio::join!(ping, consensus.open_link(peer)).0 };
         let Ok((Ok(facts), at)) = timeout(EVERY, both).await else { return };
+        let mut facts = facts.into_inner();
+        self.gates.note(peer.id, std::mem::take(&mut facts.gates));
         let mut known = self.known.lock();
-        let before = known.facts.insert(peer.id, (facts.into_inner(), at));
+        let before = known.facts.insert(peer.id, (facts, at));
         // An answer after a silence has also paid for a connection.
         if before.is_some_and(|(_, before)| at.since(before) < 2 * EVERY) {
             let trend = known.round_trips.entry(peer.site.clone()).or_default();

@@ -27,7 +27,7 @@ mod remote_copy;
 mod tails;
 mod witness_session;
 
-pub(crate) use gates::Gates;
+pub(crate) use gates::{Gates, sample_gates};
 pub(crate) use remote_copy::watch_remote_copy;
 pub(crate) use tails::{RescueRequest, TailError, send};
 

@@ -3,6 +3,7 @@
 use crate::durability::Handover;
 use crate::reply::{Outcome, Refusal};
 use crate::request::{Part, Request};
+use primacy_core::Moment;
 
 /// A reply or a push that has not passed yet.
 pub(super) struct Held {
@@ -22,6 +23,7 @@ pub(super) struct Held {
     pub(super) offset: Option<u64>,
     pub(super) offset_before: Option<u64>,
     pub(super) generation: Option<u64>,
+    pub(super) read_at: Moment,
 }
 
 impl Held {
@@ -38,6 +40,7 @@ impl Held {
             offset: None,
             offset_before: None,
             generation: None,
+            read_at: Moment::default(),
         }
     }
 

@@ -306,6 +306,7 @@ impl Connection {
         let needs_barrier = shows_data && !is_probed && self.needs_offsets();
         self.is_refused |= refusal.is_some();
         self.held.push_back(Held {
+            read_at: self.now,
             request,
             bytes: std::mem::take(&mut self.frame.bytes),
             outcome,

@@ -34,6 +34,9 @@ impl Connection {
             };
             match (verdict, &self.primary) {
                 (Verdict::Passes(mark), _) => {
+                    if held.shows_data && passed.is_none() {
+                        self.shared.counters.note_hold(self.now.since(held.read_at));
+                    }
                     passed = if held.shows_data { Some((cover, mark)) } else { passed };
                     self.pass_first(mark);
                 }

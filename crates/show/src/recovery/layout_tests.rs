@@ -69,7 +69,14 @@ fn series(group: &str) -> SeriesReport {
         };
         let [lag_us, round_trip_us, write_bytes_per_second] = [55_000, 40_000, 300_000].map(figure);
         let (from_us, to_us) = (BEGIN + day * DAY, BEGIN + (day + 1) * DAY);
-        v1::SeriesPoint { from_us, to_us, lag_us, round_trip_us, write_bytes_per_second }
+        v1::SeriesPoint {
+            from_us,
+            to_us,
+            lag_us,
+            round_trip_us,
+            write_bytes_per_second,
+            gate_latency_us: None,
+        }
     };
     SeriesReport::new(v1::GroupSeries {
         group: group.into(),

@@ -5,7 +5,7 @@ use primacy_wire::v1;
 use std::collections::BTreeMap;
 
 /// The values of one group in a frame.
-pub(super) const VALUES: usize = 9;
+pub(super) const VALUES: usize = 12;
 
 pub(super) fn span(slot: Slot, measured_seconds: u64) -> v1::SeriesSpan {
     v1::SeriesSpan { from_seconds: slot.range().start, seconds: slot.seconds(), measured_seconds }
@@ -35,7 +35,7 @@ pub(super) fn points(frame: &v1::SeriesFrame) -> impl Iterator<Item = (&str, Poi
 }
 
 pub(super) fn point(values: &[u64]) -> Point {
-    Point([0, 3, 6].map(|at| Figure::new(values[at], values[at + 1], values[at + 2])))
+    Point([0, 3, 6, 9].map(|at| Figure::new(values[at], values[at + 1], values[at + 2])))
 }
 
 fn slot_of(span: &v1::SeriesSpan) -> Option<(Slot, u64)> {

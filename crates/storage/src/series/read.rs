@@ -75,8 +75,8 @@ impl Bucket {
                 measured_seconds: f.seconds,
             })
         };
-        let [lag_us, round_trip_us, write_bytes_per_second] = self.point.0.map(figure);
+        let [lag_us, round_trip_us, write_bytes_per_second, gate_latency_us] = self.point.0.map(figure);
         let [from_us, to_us] = [self.seconds.start, self.seconds.end].map(|seconds| seconds * 1_000_000);
-        v1::SeriesPoint { from_us, to_us, lag_us, round_trip_us, write_bytes_per_second }
+        v1::SeriesPoint { from_us, to_us, lag_us, round_trip_us, write_bytes_per_second, gate_latency_us }
     }
 }

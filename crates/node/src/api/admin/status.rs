@@ -44,6 +44,7 @@ impl Api {
         });
         let mut hooks = self.neighbours.hook_runs();
         for status in &mut groups {
+            status.gates = status.spec.iter().flat_map(|spec| self.neighbours.gates.of(&spec.name)).collect();
             status.hooks = status.spec.as_ref().and_then(|spec| hooks.remove(&spec.name)).unwrap_or_default();
         }
         match group {
@@ -113,6 +114,7 @@ impl GroupView<'_> {
             outlook: None,
             away: None,
             hooks: Vec::new(),
+            gates: Vec::new(),
         }
     }
 

@@ -94,7 +94,9 @@ impl<'a> RecoveryRounds<'a> {
             for (group, outlook) in
                 self.recorder.record(facts, &times, (&mut contact, &mut trends), &mut draft)
             {
-                recovery.series.note(facts, &group, outlook.as_ref());
+                let gates = recovery.neighbours.gates.of(group.as_str());
+                let gate_us = gates.iter().filter_map(|gate| gate.latency_us).max();
+                recovery.series.note(facts, &group, outlook.as_ref(), gate_us);
                 match outlook {
                     Some(outlook) => self.gauges.entry(group.clone()).or_default().set(&group, &outlook),
                     None => drop(self.gauges.remove(&group)),

@@ -1,0 +1,32 @@
+//! Reads the counters of this node's gates once a second, for the status and the time series.
+
+use crate::observe::Neighbours;
+use crate::site::SiteServices;
+use primacy_runtime::interval;
+use primacy_wire::v1;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Runs until it is dropped.
+pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Neighbours>) {
+    let (mut ticks, mut last) = (interval(Duration::from_secs(1)), BTreeMap::new());
+    loop {
+        ticks.tick().await;
+        let gates = services.gates.all().into_iter().map(|gate| {
+            let stats = gate.stats();
+            let before = last.insert(gate.config.listen, stats).unwrap_or(stats);
+            // A gate that is opened anew counts from 0.
+            let held_us = stats.held_us_total.saturating_sub(before.held_us_total);
+            v1::GateStatus {
+                group: gate.group().to_string(),
+                node_id: services.me.0,
+                listen: gate.config.listen.to_string(),
+                open: !gate.is_closed(),
+                connections: stats.open as u64,
+                latency_us: held_us.checked_div(stats.holds_total.saturating_sub(before.holds_total)),
+            }
+        });
+        neighbours.gates.note(services.me, gates.collect());
+    }
+}
