@@ -104,7 +104,7 @@ impl ClusterReport {
         sites.into_iter().map(line).collect()
     }
 
-    fn has_majority(&self) -> bool {
+    pub fn has_majority(&self) -> bool {
         let voters = self.nodes.iter().filter(|node| node.voter);
         let (up, all) = voters.fold((0, 0), |(up, all), node| (up + usize::from(node.reachable), all + 1));
         up * 2 > all
@@ -144,7 +144,7 @@ impl ClusterReport {
 }
 
 impl NodeReport {
-    fn role(&self) -> &'static str {
+    pub fn role(&self) -> &'static str {
         match (self.leader, self.voter) {
             (true, _) => "leader",
             (false, true) => "follower",

@@ -110,7 +110,7 @@ impl EventReport {
 }
 
 impl EventKind {
-    fn words(&self) -> (&str, String) {
+    pub fn words(&self) -> (&str, String) {
         match self {
             EventKind::LeadershipAssumed { node, term } => ("-", format!("n{node} leads in term {term}")),
             EventKind::GroupConfigured { group } => (group, "configured".to_owned()),

@@ -20,6 +20,7 @@ pub mod hook;
 pub mod member;
 pub mod mirror;
 pub mod outlook;
+pub mod pages;
 pub mod period;
 pub mod primary;
 pub mod recovery;

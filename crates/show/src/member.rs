@@ -54,7 +54,7 @@ impl MemberReport {
     }
 
     /// Its line in the table of members.
-    pub(super) fn cells(&self) -> Vec<(String, Tone)> {
+    pub fn cells(&self) -> Vec<(String, Tone)> {
         let plain = |text: Option<String>| (text.unwrap_or_else(|| "-".to_owned()), Tone::Plain);
         let seen =
             if self.reachable_from.is_empty() { "nowhere".to_owned() } else { self.reachable_from.join(" ") };
@@ -74,7 +74,7 @@ impl MemberReport {
     }
 
     /// What it lacks: bytes of the replication stream, or records of a Kafka cluster.
-    pub(super) fn lag_words(&self) -> Option<String> {
+    pub fn lag_words(&self) -> Option<String> {
         let of_mirror = self.mirror.as_ref().filter(|mirror| mirror.sample_age_ms.is_some());
         let records = of_mirror.map(|mirror| {
             let age = mirror.sample_age_ms.filter(|_| mirror.silent().is_some());
@@ -135,7 +135,7 @@ impl TryFrom<v1::MemberStatus> for MemberReport {
     }
 }
 
-fn health_tone(health: &str) -> Tone {
+pub fn health_tone(health: &str) -> Tone {
     match health {
         "up" => Tone::Good,
         "unseen" | "suspected" => Tone::Busy,

@@ -206,7 +206,7 @@ impl GroupStatusReport {
         }
     }
 
-    fn primary(&self) -> Option<&MemberReport> {
+    pub fn primary(&self) -> Option<&MemberReport> {
         self.members.iter().find(|member| member.role == "primary")
     }
 
@@ -217,7 +217,7 @@ impl GroupStatusReport {
 
     /// Mirrors that do not reach a cluster, unless the group's reason says it, and topics that are not
     /// copied.
-    fn mirror_words(&self) -> impl Iterator<Item = String> {
+    pub fn mirror_words(&self) -> impl Iterator<Item = String> {
         let told = self.members.iter().flat_map(|member| {
             let silent = member.mirror.as_ref().filter(|_| self.group.reason.is_none());
             let words = silent.and_then(MirrorLinkReport::silent).into_iter();
@@ -262,7 +262,7 @@ impl GroupStatusReport {
     }
 
     /// What does not belong to one member: the fence, the transition under way, the pause and the notes.
-    fn remarks(&self, now_us: u64, tty: bool) -> String {
+    pub fn remarks(&self, now_us: u64, tty: bool) -> String {
         let under_way = self.transition.iter().map(|transition| {
             let phases: Vec<&str> = transition.phases.iter().map(|phase| phase.name.as_str()).collect();
             let passed = if phases.is_empty() {

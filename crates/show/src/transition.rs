@@ -238,7 +238,10 @@ pub fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Scree
             (millis(transition.detected_ms), Tone::Plain),
             (outage.map_or_else(|| "-".to_owned(), millis), Tone::Plain),
             (transition.losses().join(",\n"), Tone::Plain),
-            (why(transition), Tone::Plain),
+            (
+                why(transition).iter().map(|line| wrapped(line, 60)).collect::<Vec<_>>().join("\n"),
+                Tone::Plain,
+            ),
         ]);
     }
     screen.text(&table)
@@ -270,7 +273,7 @@ fn change(transition: &TransitionReport) -> String {
     }
 }
 
-fn outcome_tone(outcome: &str) -> Tone {
+pub fn outcome_tone(outcome: &str) -> Tone {
     match outcome {
         "settled" => Tone::Good,
         "rolled_back" => Tone::Bad,
@@ -279,7 +282,7 @@ fn outcome_tone(outcome: &str) -> Tone {
 }
 
 /// Who asked and why, what failed, the evidence and the phases, one a line.
-fn why(transition: &TransitionReport) -> String {
+pub fn why(transition: &TransitionReport) -> Vec<String> {
     let mut lines = Vec::new();
     match (&transition.requested_by, &transition.reason) {
         (Some(by), Some(reason)) => lines.push(format!("{by}: {reason}")),
@@ -318,7 +321,7 @@ fn why(transition: &TransitionReport) -> String {
     if !phases.is_empty() {
         lines.push(phases.join(", "));
     }
-    lines.iter().map(|line| wrapped(line, 60)).collect::<Vec<_>>().join("\n")
+    lines
 }
 
 impl From<v1::Check> for CheckReport {

@@ -4,7 +4,6 @@ use super::{Ask, failure_of, now_us};
 use crate::args::duration;
 use crate::exit::Failure;
 use primacy_core::WallTime;
-use primacy_wire::archive::Selection;
 use primacy_wire::v1;
 use std::time::UNIX_EPOCH;
 
@@ -37,22 +36,8 @@ pub(super) fn check_period(since: WallTime, until: Option<WallTime>) -> Result<(
 /// All pages as one, the oldest record first. Its `now_us` is the end of the period.
 pub(super) async fn fetch(ask: &Ask, request: v1::RecordsRequest) -> Result<v1::RecordsResponse, Failure> {
     check_period(WallTime(request.since_us), request.until_us.map(WallTime))?;
-    let selection = Selection::from(&request);
-    let mut all = v1::RecordsResponse { next_key: Some(0), ..Default::default() };
-    while let Some(from_key) = all.next_key {
-        let request = v1::RecordsRequest { from_key, ..request.clone() };
-        let page = ask.client.admin().records(request).await.map_err(|error| failure_of(&error))?;
-        // A leader of version 0.3.0 ignores the groups and the end.
-        all.records.extend(page.records.into_iter().filter(|record| selection.contains_record(record)));
-        let dropped_until_us = all.dropped_until_us.max(page.dropped_until_us);
-        all = v1::RecordsResponse { records: all.records, dropped_until_us, ..page };
-    }
-    all.records.sort_by_cached_key(|record| {
-        let period = record.period.as_ref().map(|period| period.to_us.unwrap_or(u64::MAX));
-        (record.transition.as_ref().map(|t| t.epoch), record.run.as_ref().map(|run| run.id), period)
-    });
-    all.now_us = all.now_us.min(request.until_us.unwrap_or(u64::MAX));
-    Ok(all)
+    let read = |request| async move { ask.client.admin().records(request).await };
+    primacy_show::pages::records(request, read).await.map_err(|error| failure_of(&error))
 }
 
 #[cfg(test)]

@@ -13,9 +13,9 @@ pub(super) type Tick = (f64, String);
 
 /// A stretch of time from left to right.
 #[derive(Clone, Copy)]
-pub(super) struct TimeAxis {
-    pub(super) from: Stamp,
-    pub(super) to: Stamp,
+pub struct TimeAxis {
+    pub from: Stamp,
+    pub to: Stamp,
 }
 
 impl TimeAxis {

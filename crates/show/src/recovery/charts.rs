@@ -143,7 +143,7 @@ fn bar_chart(
     }
 }
 
-fn line_chart(series: &SeriesReport, quantity: Quantity, time: TimeAxis) -> Markup {
+pub fn line_chart(series: &SeriesReport, quantity: Quantity, time: TimeAxis) -> Markup {
     let whole = quantity.of(&series.points);
     let units = if quantity == Quantity::WriteRate { axis::OF_BYTES_PER_SECOND } else { axis::OF_MS };
     let (top, ticks) = axis::linear(whole.map_or(0.0, |figure| figure.max), units);

@@ -11,11 +11,13 @@ mod text;
 mod verdict;
 mod words;
 
-pub use charts::charted;
+pub use axis::TimeAxis;
+pub use charts::{charted, line_chart};
 pub use html::html;
-pub use series::SeriesReport;
+pub use series::{Quantity, SeriesReport};
 pub use text::text;
-pub use verdict::json;
+pub use verdict::{LastDrill, Standing, Verdict, caveat, headline, json, verdicts};
+pub use words::{date, percent};
 
 use super::outlook::{OutlookReport, clients_word};
 use super::run::RunReport;

@@ -34,13 +34,15 @@ pub struct FigureReport {
 
 /// What a series measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Quantity {
+pub enum Quantity {
     Lag,
     RoundTrip,
     WriteRate,
+    GateLatency,
 }
 
 impl Quantity {
+    /// Those that the report shows.
     pub(super) const ALL: [Quantity; 3] = [Quantity::Lag, Quantity::RoundTrip, Quantity::WriteRate];
 
     pub(super) fn title(self) -> &'static str {
@@ -48,12 +50,13 @@ impl Quantity {
             Quantity::Lag => "Lag",
             Quantity::RoundTrip => "Round trip",
             Quantity::WriteRate => "Write rate",
+            Quantity::GateLatency => "Gate latency",
         }
     }
 
     pub(super) fn words(self, value: f64) -> String {
         match self {
-            Quantity::Lag | Quantity::RoundTrip => time(value),
+            Quantity::Lag | Quantity::RoundTrip | Quantity::GateLatency => time(value),
             Quantity::WriteRate => rate(value),
         }
     }
@@ -62,6 +65,7 @@ impl Quantity {
     pub(super) fn of(self, points: &[v1::SeriesPoint]) -> Option<FigureReport> {
         let (field, per_unit): (fn(&v1::SeriesPoint) -> Option<v1::SeriesFigure>, f64) = match self {
             Quantity::Lag => (|point| point.lag_us, 1e3),
+            Quantity::GateLatency => (|point| point.gate_latency_us, 1e3),
             Quantity::RoundTrip => (|point| point.round_trip_us, 1e3),
             Quantity::WriteRate => (|point| point.write_bytes_per_second, 1.0),
         };

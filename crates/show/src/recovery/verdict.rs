@@ -18,7 +18,7 @@ const NAMES_CHARS_MAX: usize = 70;
 /// What the record says about an objective. The worst comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Standing {
+pub enum Standing {
     Missed,
     NotProven,
     Met,
@@ -26,24 +26,24 @@ pub(super) enum Standing {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Verdict<'a> {
+pub struct Verdict<'a> {
     /// The group.
-    pub(super) group: &'a str,
+    pub group: &'a str,
     /// The worse of `rto` and `rpo`.
     #[serde(rename = "verdict")]
     pub(super) standing: Standing,
-    pub(super) rto: Standing,
-    pub(super) rpo: Standing,
+    pub rto: Standing,
+    pub rpo: Standing,
     /// `null` if it never had one.
-    pub(super) last_drill: Option<LastDrill>,
+    pub last_drill: Option<LastDrill>,
     /// What needs action, the most urgent first.
     pub(super) actions: Vec<Finding>,
     #[serde(skip)]
-    pub(super) record: &'a GroupRecoveryReport,
+    pub record: &'a GroupRecoveryReport,
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct LastDrill {
+pub struct LastDrill {
     pub(super) at: Stamp,
     /// Why it failed. `null`: it passed.
     pub(super) failure: Option<String>,
@@ -77,7 +77,7 @@ impl Standing {
         }
     }
 
-    pub(super) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Standing::Missed => "missed",
             Standing::NotProven => "not proven",
@@ -86,7 +86,7 @@ impl Standing {
         }
     }
 
-    pub(super) fn tone(self) -> Tone {
+    pub fn tone(self) -> Tone {
         match self {
             Standing::Missed => Tone::Bad,
             Standing::NotProven => Tone::Busy,
@@ -97,7 +97,7 @@ impl Standing {
 }
 
 impl LastDrill {
-    pub(super) fn words(&self) -> String {
+    pub fn words(&self) -> String {
         format!("{} {}", if self.failure.is_some() { "failed" } else { "passed" }, day(self.at))
     }
 }
@@ -108,7 +108,7 @@ pub fn json(report: &RecoveryReport) -> impl Serialize {
 }
 
 /// One for each group, the worst first.
-pub(super) fn verdicts(report: &RecoveryReport) -> Vec<Verdict<'_>> {
+pub fn verdicts(report: &RecoveryReport) -> Vec<Verdict<'_>> {
     let mut drills: Vec<&RunReport> = report
         .runs
         .iter()
@@ -149,7 +149,7 @@ fn verdict<'a>(record: &'a GroupRecoveryReport, drill: Option<&RunReport>, until
 }
 
 /// The sentences with which the report begins, and their tone.
-pub(super) fn headline(verdicts: &[Verdict<'_>]) -> (String, Tone) {
+pub fn headline(verdicts: &[Verdict<'_>]) -> (String, Tone) {
     let worst = verdicts.iter().map(|one| one.standing).min().unwrap_or(Standing::NoObjective);
     let count = verdicts.iter().filter(|one| one.standing == worst).count();
     let part = format!("{count} of {}", plural(verdicts.len() as u64, "group"));
@@ -170,7 +170,7 @@ pub(super) fn headline(verdicts: &[Verdict<'_>]) -> (String, Tone) {
 }
 
 /// What the verdicts do not cover; none if a leader has watched all the time.
-pub(super) fn caveat(report: &RecoveryReport) -> Option<String> {
+pub fn caveat(report: &RecoveryReport) -> Option<String> {
     let within = |span: &super::SpanReport| {
         span.to.unwrap_or(report.until).min(report.until).0.saturating_sub(span.from.max(report.since).0)
     };

@@ -20,12 +20,12 @@ pub(super) fn rate(bytes_per_second: f64) -> String {
 }
 
 /// Rounds down, so that an outage never shows as 100 %.
-pub(super) fn percent(ratio: Option<f64>) -> String {
+pub fn percent(ratio: Option<f64>) -> String {
     or_dash(ratio.map(|ratio| format!("{:.4} %", (ratio * 1e6).floor() / 1e4)))
 }
 
 /// `2028-02-29 12:00:00`.
-pub(super) fn date(at: Stamp) -> String {
+pub fn date(at: Stamp) -> String {
     at.to_string().get(..19).unwrap_or_default().replace('T', " ")
 }
 
