@@ -20,6 +20,7 @@ mod settings;
 mod text;
 mod timings;
 mod tls;
+mod web;
 mod webhook;
 
 pub use canary::CanaryLogin;
@@ -38,6 +39,7 @@ pub use settings::FileSettings;
 pub use timings::lease_arithmetic;
 pub use tls::RENEW_BEFORE;
 pub use tls::{TlsFiles, TlsMode, TlsSection};
+pub use web::WebSection;
 pub use webhook::{HttpServer, Proxy, Webhook, WebhookFormat};
 
 #[cfg(test)]

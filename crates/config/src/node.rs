@@ -34,6 +34,8 @@ pub struct NodeConfig {
     pub tls: Option<TlsSection>,
     /// `[sentinel]`, if the node has that listener.
     pub sentinel: Option<SentinelSection>,
+    /// `[web]`.
+    pub web: super::WebSection,
     /// `[redis.*]`.
     pub redis: RedisAccess,
     /// `[kafka.*]`.
@@ -168,6 +170,8 @@ impl NodeConfig {
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
         let gates: Vec<Option<GateConfig>> =
             root.sections("gate").into_iter().map(|section| gate::read(section, base, &warned)).collect();
+        let web =
+            super::web::read(root.section("web").unwrap_or_else(|| Section::new("web", &none, &findings)));
         let webhooks = super::webhook::read_all(&root, base, &warned);
         let hooks = super::hook::read_all(&root, base, &warned);
         let canary = super::canary::read(&root, base, &warned);
@@ -185,6 +189,7 @@ impl NodeConfig {
             cluster,
             tls,
             sentinel,
+            web,
             redis,
             kafka,
             kafka_digests,
@@ -244,6 +249,7 @@ impl NodeConfig {
             ("[cluster]", self.cluster != next.cluster),
             ("[tls]", tls(self) != tls(next)),
             ("[sentinel]", sentinel(self) != sentinel(next)),
+            ("[web]", self.web != next.web),
         ];
         differences.into_iter().filter_map(|(section, differs)| differs.then_some(section)).collect()
     }
