@@ -49,7 +49,7 @@ pub struct MemberReport {
 
 impl MemberReport {
     /// Whether the member must be replaced.
-    pub(super) fn is_lost(&self) -> bool {
+    pub fn is_lost(&self) -> bool {
         ["dead", "silent"].contains(&&*self.health)
     }
 

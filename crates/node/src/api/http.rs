@@ -54,6 +54,8 @@ pub(crate) async fn serve(
         .route("/v1/status", get(status))
         .layer(from_fn_with_state(api.clone(), admit))
         .with_state(api.clone());
+    // In this order, unknown paths still pass `admit`.
+    let router = super::web::router(&api).merge(router);
     let acceptor =
         ConnectionAcceptor::new(listener, &api, "http", Protocol::Other, Silence::Between(SILENCE_MAX));
     axum::serve(acceptor, router.into_make_service_with_connect_info::<Connection>())
@@ -63,7 +65,7 @@ pub(crate) async fn serve(
 
 /// The connection of a request.
 #[derive(Clone)]
-struct Connection(Arc<Origin>);
+pub(super) struct Connection(pub(super) Arc<Origin>);
 
 impl Connected<IncomingStream<'_, ConnectionAcceptor>> for Connection {
     fn connect_info(stream: IncomingStream<'_, ConnectionAcceptor>) -> Connection {

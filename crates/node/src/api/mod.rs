@@ -28,6 +28,7 @@ mod site;
 mod trail;
 mod versions;
 mod watch;
+mod web;
 
 pub(crate) use clients::follow as follow_clients;
 pub(crate) use grpc::{Audience, routes, serve as serve_grpc};

@@ -15,6 +15,9 @@ const SHORT_CHARS: usize = 20;
 /// A longer word may break, so that no table becomes wider than the page.
 const WORD_CHARS_MAX: usize = 28;
 
+/// The content of the element `style`.
+pub const STYLE: &str = include_str!("style.css");
+
 pub fn html(report: &RecoveryReport) -> String {
     let title = format!("Recovery report of {}", report.cluster);
     let period = format!("From {} to {} UTC.", date(report.since), date(report.until));
@@ -26,7 +29,7 @@ pub fn html(report: &RecoveryReport) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) }
-                style { (PreEscaped(include_str!("style.css"))) }
+                style { (PreEscaped(STYLE)) }
             }
             body {
                 header {

@@ -13,7 +13,7 @@ mod words;
 
 pub use axis::TimeAxis;
 pub use charts::{charted, line_chart};
-pub use html::html;
+pub use html::{STYLE, html};
 pub use series::{Quantity, SeriesReport};
 pub use text::text;
 pub use verdict::{LastDrill, Standing, Verdict, caveat, headline, json, verdicts};

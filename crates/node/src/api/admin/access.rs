@@ -72,7 +72,7 @@ impl Access for AccessService {
     }
 }
 
-fn settings(state: &State, caller: &Caller) -> v1::GetSettingsResponse {
+pub(crate) fn settings(state: &State, caller: &Caller) -> v1::GetSettingsResponse {
     let (sees_all, name) = (caller.may(state, AccessRole::Viewer, Scope::Cluster), caller.name(""));
     let mut settings = v1::Settings::from(&state.admin.settings);
     settings.grants.retain(|grant| sees_all || grant.identity == name);

@@ -15,7 +15,7 @@ mod transition;
 mod turn;
 mod warnings;
 
-pub(super) use access::AccessService;
+pub(super) use access::{AccessService, settings};
 pub(super) use turn::Turns;
 
 use super::caller::Caller;
@@ -364,7 +364,7 @@ impl Api {
     }
 }
 
-fn history(state: &State, name: &GroupName, last: usize) -> Option<v1::HistoryResponse> {
+pub(super) fn history(state: &State, name: &GroupName, last: usize) -> Option<v1::HistoryResponse> {
     let group = state.groups.get(name)?;
     let running = group.transition_as_it_stands();
     let all: Vec<v1::Transition> = group.history.iter().chain(&running).map(Into::into).collect();

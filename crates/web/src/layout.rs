@@ -1,0 +1,114 @@
+//! What is around each page.
+
+use crate::pages::Screen;
+use crate::parts::notice;
+use crate::visit::Visit;
+use axum::response::Html;
+use maud::{DOCTYPE, Markup, html};
+use primacy_core::{AccessRole, Scope};
+use primacy_runtime::now;
+use primacy_show::Stamp;
+use primacy_show::recovery::date;
+use primacy_show::screen::table::Tone;
+
+pub(crate) struct Page {
+    pub(crate) title: String,
+    pub(crate) body: Markup,
+}
+
+const NAVIGATION: [(&str, &str, &[Screen]); 5] = [
+    ("./", "Overview", &[Screen::Overview, Screen::Group, Screen::Site]),
+    ("recovery", "Recovery", &[Screen::Recovery, Screen::Run]),
+    ("approvals", "Approvals", &[Screen::Approvals]),
+    ("audit", "Audit", &[Screen::Audit]),
+    ("nodes", "Nodes", &[Screen::Nodes]),
+];
+
+/// A page that tells nothing about the cluster.
+pub(crate) fn plain(page: &Page) -> Html<String> {
+    let body = html! {
+        header { div.bar { a.brand href="./" { img src="icon.svg" alt=""; "Primacy" } } }
+        main.narrow { (page.body) }
+    };
+    frame(&page.title, &body)
+}
+
+/// Only a page with a `screen` is updated. The script owns the elements with `data-script`.
+pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Html<String> {
+    let (cluster, me) = (&visit.snapshot.cluster, visit.web.options.node.0);
+    let age = now().since(visit.snapshot.at);
+    let others = cluster.nodes.iter().filter(|node| node.id != me).map(|node| node.site.as_str());
+    let body = html! {
+        header {
+            a.skip href="#main" { "Skip to the content" }
+            div.bar {
+                a.brand href="./" { img src="icon.svg" alt=""; "Primacy" span.soft { (cluster.cluster) } }
+                (navigation(visit, screen))
+                span #age data-script { "As of " (date(Stamp(visit.now_us.saturating_sub(age.as_micros() as u64)))) " UTC" }
+                (who(visit))
+            }
+        }
+        div #lost role="alert" data-script hidden {
+            strong { "This page has lost node n" (me) ". What you see is out of date. " }
+            "It keeps trying. Other nodes serve the same page: " (others.collect::<Vec<_>>().join(", ")) "."
+        }
+        main #main data-age-ms=(age.as_millis()) data-live[screen.is_some()] {
+            @if !visit.has_leader() {
+                (notice(Tone::Bad, "No leader: read-only", &html! {
+                    "This is what n" (me) " knows and sees by itself, and it may be out of date. Nothing is promoted until a "
+                    "majority of the nodes reach each other. Start the other nodes, or open the page of one."
+                }))
+            }
+            div #content { (page.body) }
+        }
+        footer.soft { "Served by n" (me) " · revision " (cluster.revision) " · times in UTC" }
+    };
+    frame(&format!("{} · {}", page.title, cluster.cluster), &body)
+}
+
+fn navigation(visit: &Visit, screen: Option<Screen>) -> Markup {
+    let waiting = visit.committed.access.approvals.len();
+    html! {
+        nav aria-label="Pages" {
+            @for (path, name, screens) in NAVIGATION {
+                a href=(path) aria-current=[screen.filter(|screen| screens.contains(screen)).map(|_| "page")] {
+                    (name)
+                    @if screens == [Screen::Approvals] && waiting > 0 { " " span.count { (waiting) } }
+                }
+            }
+        }
+    }
+}
+
+fn who(visit: &Visit) -> Markup {
+    let role = AccessRole::ALL.into_iter().rfind(|role| visit.visitor.may(*role, Scope::Some));
+    html! {
+        div.who {
+            @if let Some((identity, role)) = visit.visitor.identity().zip(role) {
+                span { (identity) span.soft { " · " (role.word()) } }
+                @if visit.has_session { form method="post" action="logout" { button { "Log out" } } }
+            } @else {
+                span.soft { @if visit.web.options.anonymous_actions { "No login" } @else { "Read-only" } }
+                @if visit.web.options.has_logins { a.button href="login" { "Log in" } }
+            }
+        }
+    }
+}
+
+fn frame(title: &str, body: &Markup) -> Html<String> {
+    let document = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Primacy" }
+                link rel="icon" href="icon.svg";
+                link rel="stylesheet" href="page.css";
+                script type="module" src="page.js" {}
+            }
+            body { (body) }
+        }
+    };
+    Html(document.into_string())
+}

@@ -1,0 +1,150 @@
+//! One group: its members, fence and gates, its charts, and its history.
+
+use super::{history, topology};
+use crate::action::{self, Verb};
+use crate::attention;
+use crate::layout::Page;
+use crate::parts::{badge, either, or_dash, prose, table};
+use crate::problem::Problem;
+use crate::snapshot::GroupView;
+use crate::visit::Visit;
+use maud::{Markup, html};
+use primacy_core::Scope;
+use primacy_core::series::STEP_SECONDS;
+use primacy_show::Stamp;
+use primacy_show::mirror::MirrorItemReport;
+use primacy_show::recovery::{Quantity, SeriesReport, TimeAxis, line_chart};
+use primacy_show::screen::table::Tone;
+use primacy_show::screen::units::millis;
+use primacy_wire::v1;
+use std::time::Duration;
+
+/// The value in the URL, the label, and the hours.
+const RANGES: [(&str, &str, u64); 3] =
+    [("1h", "1 hour", 1), ("1d", "1 day", 24), ("90d", "90 days", 90 * 24)];
+const MEMBER_COLUMNS: [&str; 11] =
+    ["Member", "Site", "Address", "Role", "Health", "Seen from", "Offset", "Lag", "Fence", "Probe", "Remark"];
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    let (params, name) = (&visit.params, visit.params.text("name"));
+    let group = visit.group(name)?;
+    let status = &group.status;
+    let range = RANGES.into_iter().find(|range| range.0 == params.text("range")).unwrap_or(RANGES[0]);
+    let (key, step) = (format!("charts {name} {}", range.0), Duration::from_secs(STEP_SECONDS));
+    let charts = visit.web.fragments.get(key, step, charts(visit, name, range.2)).await;
+    let mut verbs = vec![Verb::Switchover, Verb::Failover];
+    verbs.extend(status.away.as_ref().map(|_| Verb::Failback));
+    verbs.extend([if status.paused.is_some() { Verb::Resume } else { Verb::Pause }, Verb::Drill]);
+    let body = html! {
+        div.heading { h1 { (name) } (action::buttons(visit, &verbs, name, Scope::Group(group.name()))) }
+        (attention::group_notice(visit, group, false))
+        (history::in_focus(visit, group)?)
+        section #members { h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(group)) }
+        div.columns #fence {
+            section { h2 { "Fence, lease and outlook" } (remarks(visit, group)) }
+            section { h2 { "Gates" } (gates(group)) }
+        }
+        @for (member, mirror) in status.members.iter().filter_map(|member| Some((&member.member, member.mirror.as_ref()?))) {
+            div.columns id={ "mirror-" (member) } {
+                (mirrored(&format!("Topics at {member}"), &mirror.topics, mirror.topic_count))
+                (mirrored(&format!("Consumer groups at {member}"), &mirror.groups, mirror.group_count))
+            }
+        }
+        section #charts {
+            div.heading {
+                h2 { "Over time" }
+                div.buttons { @for (value, label, _) in RANGES {
+                    a.button href={ (params.with("range", value)) "#charts" } aria-current=[(value == range.0).then_some("true")] { (label) }
+                } }
+            }
+            (charts.unwrap_or_else(|problem| problem.notice()))
+        }
+        section #history { h2 { "History" } (history::list(visit, group)?) }
+    };
+    Ok(Page { title: name.to_owned(), body })
+}
+
+fn members(group: &GroupView) -> Markup {
+    let rows = html! {
+        @for member in &group.status.members {
+            tr { @for ((text, tone), column) in member.cells().into_iter().zip(MEMBER_COLUMNS) {
+                td.text[column == "Remark"] { @if tone == Tone::Plain { span.lines { (text) } } @else { (badge(tone, &text)) } }
+            } }
+        }
+    };
+    table("Members", &MEMBER_COLUMNS, "", &rows)
+}
+
+/// The lines of `primacy status`.
+fn remarks(visit: &Visit, group: &GroupView) -> Markup {
+    let status = &group.status;
+    let (text, away) = (
+        status.remarks(visit.now_us, false),
+        status.away.as_ref().map(|away| away.words(group.name().as_str())),
+    );
+    let lease = status
+        .fence
+        .as_ref()
+        .filter(|fence| fence.lines().is_empty())
+        .map(|fence| format!("lease: {}", fence.lease_words()));
+    html! {
+        ul.card.facts {
+            @for line in lease.as_deref().into_iter().chain(text.trim().lines()).chain(away.as_deref()) {
+                li { @match line.split_once(": ") {
+                    Some((topic, rest)) => { strong { (topic) ": " } (prose(rest)) },
+                    None => (line),
+                } }
+            }
+        }
+    }
+}
+
+fn gates(group: &GroupView) -> Markup {
+    let rows = html! {
+        @for gate in &group.gates {
+            tr {
+                td { "n" (gate.node_id) } td { (gate.listen) } td { (either(gate.open, "open", "closed")) } td { (gate.connections) }
+                td { (or_dash(gate.latency_us.map(|us| millis(us as f64 / 1e3)))) }
+            }
+        }
+    };
+    table(
+        "Gates",
+        &["Node", "Address", "State", "Clients", "Latency"],
+        "No node reports a gate. `[[gate]]` in node.toml opens one.",
+        &rows,
+    )
+}
+
+fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
+    let rows = html! {
+        @for item in items {
+            tr {
+                td { span.name { (item.name) } } td { (item.partitions) }
+                td.text { (item.lag.words()) @if let Some(problem) = &item.problem { p { (badge(Tone::Bad, "not copied")) " " (prose(problem)) } } }
+            }
+        }
+    };
+    html! {
+        section {
+            h2 { (title) }
+            (table(title, &["Name", "Partitions", "Lag"], "None is mirrored.", &rows))
+            @if count > items.len() as u64 { p.small { (items.len()) " of " (count) ". Those with a problem or a lag come first." } }
+        }
+    }
+}
+
+async fn charts(visit: &Visit, group: &str, hours: u64) -> Result<Markup, Problem> {
+    let axis =
+        TimeAxis { from: Stamp(visit.now_us.saturating_sub(hours * 3_600_000_000)), to: Stamp(visit.now_us) };
+    let request =
+        v1::ReadSeriesRequest { groups: vec![group.to_owned()], since_us: axis.from.0, ..Default::default() };
+    let series =
+        visit.series().read_series(request).await?.into_inner().groups.pop().and_then(SeriesReport::new);
+    Ok(html! {
+        @if let Some(series) = series {
+            div.charts { @for quantity in [Quantity::Lag, Quantity::WriteRate, Quantity::GateLatency, Quantity::RoundTrip] { (line_chart(&series, quantity, axis)) } }
+            p.small { "The line is the mean, and the area the peak. A gap was not measured. Gate latency is the time for which a Redis gate holds a reply." }
+        } @else { p.card.empty { "Nothing was measured yet. A point is added every " (STEP_SECONDS) " seconds." } }
+    })
+}

@@ -1,0 +1,118 @@
+//! The elements that several pages use.
+
+use crate::params::{Params, link};
+use maud::{Markup, html};
+use primacy_show::Stamp;
+use primacy_show::recovery::date;
+use primacy_show::screen::table::Tone;
+use primacy_show::screen::units::{ago, count};
+use primacy_show::transition::CheckReport;
+
+const ROWS_MAX: usize = 20;
+
+pub(crate) fn class(tone: Tone) -> &'static str {
+    match tone {
+        Tone::Plain | Tone::Faint => "plain",
+        Tone::Good => "good",
+        Tone::Busy => "warn",
+        Tone::Bad => "bad",
+    }
+}
+
+/// A state by its word, a shape and a colour.
+pub(crate) fn badge(tone: Tone, word: &str) -> Markup {
+    html! { span.badge.(class(tone)) { (word.replace('_', " ")) } }
+}
+
+pub(crate) fn either(is_good: bool, good: &str, bad: &str) -> Markup {
+    if is_good { badge(Tone::Good, good) } else { badge(Tone::Bad, bad) }
+}
+
+pub(crate) fn notice(tone: Tone, title: &str, body: &Markup) -> Markup {
+    html! { div.notice.(class(tone)) { strong.badge { (title) } div { (body) } } }
+}
+
+/// A message of a node. What stands between backticks is a command.
+pub(crate) fn prose(text: &str) -> Markup {
+    html! {
+        @for (number, part) in text.split('`').enumerate() {
+            @if number % 2 == 1 { code { (part) } } @else { (part) }
+        }
+    }
+}
+
+pub(crate) fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "–".to_owned())
+}
+
+pub(crate) fn when(now_us: u64, at: Stamp) -> Markup {
+    html! { time datetime=(at) title={ (date(at)) " UTC" } { (ago(now_us, at.0)) } }
+}
+
+/// A link to the page of a group or of a site.
+pub(crate) fn named(page: &str, name: &str) -> Markup {
+    html! { a.name href=(link(page, &[("name", name)])) { (name) } }
+}
+
+/// `empty` stands in the place of no rows. A wide table scrolls by itself, also by keyboard.
+pub(crate) fn table(label: &str, columns: &[&str], empty: &str, rows: &Markup) -> Markup {
+    html! {
+        @if rows.0.is_empty() { p.card.empty { (prose(empty)) } } @else {
+            div.table role="group" aria-label=(label) tabindex="0" {
+                table {
+                    thead { tr { @for column in columns { th scope="col" { (column) } } } }
+                    tbody { (rows) }
+                }
+            }
+        }
+    }
+}
+
+/// The failed ones first.
+pub(crate) fn checks(checks: &[CheckReport]) -> Markup {
+    let (passed, failed): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.passed);
+    let rows = html! {
+        @for check in failed.iter().chain(&passed) {
+            tr { td { (either(check.passed, "passed", "failed")) } td { (check.name.replace('_', " ")) } td.text { (prose(&check.detail)) } }
+        }
+    };
+    table("Checks", &["Result", "Check", "Finding"], "Nothing was checked.", &rows)
+}
+
+/// The page of `all` that the field `key` names, and the links to its neighbours. These lead to the element `key`.
+pub(crate) fn paged<'a, T>(all: &'a [T], params: &Params, key: &str) -> (&'a [T], Markup) {
+    let pages = all.len().div_ceil(ROWS_MAX).max(1);
+    let page = (params.number(key).unwrap_or(1) as usize).clamp(1, pages);
+    let (from, to) = ((page - 1) * ROWS_MAX, all.len().min(page * ROWS_MAX));
+    let href = |page: usize| format!("{}#{key}", params.with(key, &page.to_string()));
+    let links = html! {
+        @if pages > 1 {
+            div.pager {
+                span.soft { (from + 1) " to " (to) " of " (count(all.len() as u64)) }
+                @if page > 1 { a.button href=(href(page - 1)) { "Previous" } }
+                @if page < pages { a.button href=(href(page + 1)) { "Next" } }
+            }
+        }
+    };
+    (&all[from..to], links)
+}
+
+pub(crate) fn field(params: &Params, label: &str, key: &str, kind: &str) -> Markup {
+    html! { label { (label) input type=(kind) name=(key) value=(params.text(key)); } }
+}
+
+/// `unset` names the choice of no value.
+pub(crate) fn select(params: &Params, label: &str, key: &str, unset: &str, values: &[&str]) -> Markup {
+    html! {
+        label { (label) select name=(key) {
+            option value="" { (unset) }
+            @for value in values { option selected[params.text(key) == *value] { (value) } }
+        } }
+    }
+}
+
+/// Whether the text has what is searched for, in any case.
+pub(crate) fn is_found(params: &Params, text: &str) -> bool {
+    let wanted = params.text("q");
+    wanted.is_empty() || text.to_lowercase().contains(&wanted.to_lowercase())
+}

@@ -1,0 +1,87 @@
+//! The status that all open pages of a node share.
+//!
+//! The leader computes a status under the lock that its failovers need. So a node asks once for all pages, and less
+//! often the more groups there are. Without an open page it does not ask at all.
+
+use crate::Backend;
+use crate::attention::{self, Concern};
+use crate::problem::Problem;
+use primacy_core::{GroupName, GroupSpec, Moment, Revision};
+use primacy_runtime::now;
+use primacy_show::cluster::ClusterReport;
+use primacy_show::status::GroupStatusReport;
+use primacy_wire::{WireError, v1};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Default)]
+pub(crate) struct Snapshots(tokio::sync::Mutex<Option<Arc<Snapshot>>>);
+
+pub(crate) struct Snapshot {
+    /// What this node had applied when it asked.
+    pub(crate) revision: Revision,
+    pub(crate) at: Moment,
+    pub(crate) cluster: ClusterReport,
+    pub(crate) delays: Vec<v1::SiteDelay>,
+    /// Those that need a person come first.
+    pub(crate) groups: Vec<GroupView>,
+}
+
+pub(crate) struct GroupView {
+    pub(crate) spec: GroupSpec,
+    pub(crate) status: GroupStatusReport,
+    pub(crate) gates: Vec<v1::GateStatus>,
+    pub(crate) concern: Option<Concern>,
+}
+
+impl Snapshots {
+    pub(crate) async fn latest(&self, backend: &dyn Backend) -> Result<Arc<Snapshot>, Problem> {
+        let mut last = self.0.lock().await;
+        let revision = backend.revision();
+        if let Some(last) = last.as_ref().filter(|last| now() < last.ends_at(last.revision != revision)) {
+            return Ok(last.clone());
+        }
+        let snapshot = Snapshot::new(backend.status().await?, revision)?;
+        Ok(last.insert(Arc::new(snapshot)).clone())
+    }
+}
+
+impl Snapshot {
+    fn new(status: v1::StatusResponse, revision: Revision) -> Result<Snapshot, WireError> {
+        let (at, cluster) = (now(), status.cluster.unwrap_or_default());
+        let delays = cluster
+            .nodes
+            .iter()
+            .flat_map(|node| &node.facts)
+            .flat_map(|facts| facts.delays.clone())
+            .collect();
+        let mut groups = status.groups.into_iter().map(GroupView::new).collect::<Result<Vec<_>, _>>()?;
+        groups
+            .sort_by_key(|group| std::cmp::Reverse(group.concern.as_ref().map(|concern| concern.is_urgent)));
+        Ok(Snapshot { revision, at, cluster: cluster.into(), delays, groups })
+    }
+
+    /// Until when it is used: briefly if there was a commit since.
+    pub(crate) fn ends_at(&self, is_outdated: bool) -> Moment {
+        let groups = self.groups.len() as u64;
+        let ms = if is_outdated { groups.clamp(100, 2_000) } else { (5 * groups).clamp(1_000, 5_000) };
+        self.at.after(Duration::from_millis(ms))
+    }
+}
+
+impl GroupView {
+    pub(crate) fn new(mut status: v1::GroupStatus) -> Result<GroupView, WireError> {
+        let spec = status.spec.take().ok_or_else(|| WireError::missing("spec"))?.try_into()?;
+        let gates = std::mem::take(&mut status.gates);
+        let status = status.try_into()?;
+        Ok(GroupView { spec, gates, concern: attention::of_group(&status), status })
+    }
+
+    pub(crate) fn name(&self) -> &GroupName {
+        &self.spec.name
+    }
+
+    pub(crate) fn has_primary_at(&self, site: &str) -> bool {
+        self.status.primary().is_some_and(|primary| primary.site == site)
+    }
+}
