@@ -17,7 +17,7 @@ failover lost more than it reported.
 Needs redis-server, or with --kafka a Java and Kafka: scripts/setup installs them."
 )]
 pub(crate) struct DemoArgs {
-    /// Keep the directory with logs and data, and print its path
+    /// Run on until Ctrl-C, for the web page; keep the directory with logs and data
     #[arg(long)]
     keep: bool,
     /// Show a group of two real Kafka clusters instead: clients follow switchovers and a failover
@@ -35,13 +35,15 @@ pub(crate) async fn run(args: DemoArgs, screen: Screen) -> Result<(), Failure> {
     if args.keep && std::env::var_os(KEEP).is_none() {
         return Err(again_with_keep());
     }
-    if args.kafka {
+    let remains = if args.kafka {
         crate::demo::run_kafka(screen).await
     } else if args.active_active {
         crate::demo::run_active_active(screen).await
     } else {
         crate::demo::run(screen).await
-    }
+    }?;
+    // A program that reads JSON waits for the end of the command.
+    if args.keep && !screen.json() { crate::demo::keep_running(remains, screen).await } else { Ok(()) }
 }
 
 /// Replaces this process by the same command with the variable set: a running process cannot change its

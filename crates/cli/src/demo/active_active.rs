@@ -2,6 +2,7 @@
 
 mod report;
 
+use super::page::{Remains, announce};
 use super::redis::password;
 use super::timeline::Timeline;
 use crate::show::away::AwayReport;
@@ -46,14 +47,15 @@ struct Stage<'a> {
 }
 
 /// Runs the whole demo.
-pub(super) async fn run(timeline: &Timeline) -> Result<ActiveActiveDemoReport> {
+pub(super) async fn run(timeline: &Timeline) -> Result<(ActiveActiveDemoReport, Remains)> {
     let mut stage = Stage::set(timeline).await?;
+    let page = announce(&stage.deployment.cluster, timeline).await?;
     stage.measure(Phase::AtHome).await;
     stage.cut_off().await?;
     stage.measure(Phase::CutOff).await;
     stage.heal().await?;
     stage.measure(Phase::HomeAgain).await;
-    stage.finish().await
+    stage.finish(page).await
 }
 
 impl<'a> Stage<'a> {
@@ -163,7 +165,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Stops the clients, and looks for every acknowledged write.
-    async fn finish(mut self) -> Result<ActiveActiveDemoReport> {
+    async fn finish(mut self, page: String) -> Result<(ActiveActiveDemoReport, Remains)> {
         self.timeline.say("stopping the applications, and reading every key back");
         let stop = |(site, group, client): (_, _, SessionClient)| (site, group, client.stop());
         let (stopped, end): (Vec<_>, _) = (self.applications.drain(..).map(stop).collect(), Instant::now());
@@ -186,7 +188,10 @@ impl<'a> Stage<'a> {
                 reported: failovers.last().map(|failover| failover.lost),
             });
         }
-        Ok(ActiveActiveDemoReport::of(&self.phases, end, &clients, &groups))
+        Ok((
+            ActiveActiveDemoReport::of(&self.phases, end, &clients, &groups),
+            Remains::new(page, self.deployment),
+        ))
     }
 
     /// Waits until the home serves, with all standbys in its fence quorum.

@@ -8,6 +8,7 @@ mod report;
 
 pub(super) use report::KafkaDemoReport;
 
+use super::page::{Remains, announce};
 use super::timeline::Timeline;
 use crate::screen::units::{count, millis};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -39,15 +40,16 @@ struct Demo {
 }
 
 /// Runs the whole demo.
-pub(super) async fn run(timeline: &Timeline) -> Result<KafkaDemoReport> {
+pub(super) async fn run(timeline: &Timeline) -> Result<(KafkaDemoReport, Remains)> {
     let mut demo = Demo::start(timeline).await?;
+    let page = announce(&demo.deployment.nodes, timeline).await?;
     demo.kill_mirror().await?;
     demo.switch("switchover to west", "west").await?;
     demo.switch("failback", "east").await?;
     demo.drill().await?;
     demo.kill_active().await?;
     demo.switch("failback", "east").await?;
-    demo.finish().await
+    demo.finish(page).await
 }
 
 impl Demo {
@@ -173,7 +175,7 @@ impl Demo {
     }
 
     /// Stops the applications, and compares both clusters.
-    async fn finish(self) -> Result<KafkaDemoReport> {
+    async fn finish(self, page: String) -> Result<(KafkaDemoReport, Remains)> {
         self.timeline.say("stopping the applications, and reading both clusters from end to end");
         let (mut seen, deployment) = (Vec::new(), &self.deployment);
         for application in &self.applications {
@@ -195,7 +197,7 @@ impl Demo {
         .await?;
         let (east, west) =
             tokio::try_join!(self.read(&deployment.east, records), self.read(&deployment.west, records))?;
-        Ok(KafkaDemoReport::new(&self.acts, &seen, &east, &west))
+        Ok((KafkaDemoReport::new(&self.acts, &seen, &east, &west), Remains::new(page, self.deployment)))
     }
 
     /// Reads all records of a cluster with Kafka's own consumer, and returns those of the applications.

@@ -10,56 +10,66 @@
 mod active_active;
 mod kafka;
 mod locate;
+mod page;
 mod redis;
 mod timeline;
 mod verdict;
 
 use crate::exit::Failure;
 use crate::screen::Screen;
+use page::Remains;
 use primacy_testbed::KafkaVersion;
 use timeline::Timeline;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Runs the demo and prints its report. Fails when the report has a problem.
-pub(crate) async fn run(screen: Screen) -> Result<(), Failure> {
+pub(crate) async fn run(screen: Screen) -> Result<Remains, Failure> {
     check_redis().await?;
-    let rows = perform(screen, self::redis::run).await?;
+    let (rows, remains) = perform(screen, self::redis::run).await?;
     let problems = verdict::problems(&rows);
     if screen.json() {
         screen.object(&verdict::DemoReport::new(&rows, &problems))?;
     } else {
         screen.write(&verdict::text(&rows, &problems, screen))?;
     }
-    if problems.is_empty() { Ok(()) } else { Err(Failure::failed(problems.join("\n  "))) }
+    if problems.is_empty() { Ok(remains) } else { Err(Failure::failed(problems.join("\n  "))) }
 }
 
 /// Runs the demo of a Kafka group. Fails when more is lost than reported, or when the clusters differ at the
 /// end.
-pub(crate) async fn run_kafka(screen: Screen) -> Result<(), Failure> {
+pub(crate) async fn run_kafka(screen: Screen) -> Result<Remains, Failure> {
     if !KafkaVersion::V4_1.is_installed() {
         let message =
             format!("the demo needs a real Kafka, and {} is not there", KafkaVersion::V4_1.number());
         return Err(Failure::failed(message).remedy("run scripts/demo --kafka, which installs it"));
     }
-    let report = perform(screen, kafka::run).await?;
+    let (report, remains) = perform(screen, kafka::run).await?;
     if screen.json() {
         screen.object(&report)?;
     } else {
         screen.write(&report.text(screen))?;
     }
-    report.problem().map_or(Ok(()), |problem| Err(Failure::failed(problem)))
+    report.problem().map_or(Ok(remains), |problem| Err(Failure::failed(problem)))
 }
 
 /// Runs the demo of three active sites. Fails when the report has a problem.
-pub(crate) async fn run_active_active(screen: Screen) -> Result<(), Failure> {
+pub(crate) async fn run_active_active(screen: Screen) -> Result<Remains, Failure> {
     check_redis().await?;
-    let report = perform(screen, active_active::run).await?;
+    let (report, remains) = perform(screen, active_active::run).await?;
     if screen.json() {
         screen.object(&report)?;
     } else {
         screen.write(&report.text(screen))?;
     }
-    if report.passed { Ok(()) } else { Err(Failure::failed(report.problems.join("\n  "))) }
+    if report.passed { Ok(remains) } else { Err(Failure::failed(report.problems.join("\n  "))) }
+}
+
+/// Lets the nodes and servers run until a signal.
+pub(crate) async fn keep_running(remains: Remains, screen: Screen) -> Result<(), Failure> {
+    let interrupted = interrupted()?;
+    screen.line(&format!("\n{}\nthe nodes and servers run until Ctrl-C", remains.page))?;
+    interrupted.await;
+    Ok(())
 }
 
 /// Dropping a demo ends every process and removes every file that it started, even if it is interrupted.

@@ -1,6 +1,7 @@
 //! The steps of the demo: what it starts, and which faults it causes in which order.
 
 use super::locate::ByPrimacy;
+use super::page::{Remains, announce};
 use super::timeline::{SAMPLE_MS, Timeline};
 use super::verdict::DemoEvent;
 use crate::screen::units::{count, millis};
@@ -51,14 +52,15 @@ struct Stage {
 }
 
 /// Runs the whole demo, and returns the result of each step.
-pub(super) async fn run(timeline: &Timeline) -> Result<Vec<DemoEvent>> {
+pub(super) async fn run(timeline: &Timeline) -> Result<(Vec<DemoEvent>, Remains)> {
     let mut stage = Stage::set(timeline).await?;
+    let page = announce(&stage.deployment.cluster, timeline).await?;
     stage.kill_primary().await?;
     stage.kill_leader().await?;
     stage.lose_host().await?;
     stage.switch_over().await?;
     stage.fail_back().await?;
-    stage.finish().await
+    stage.finish(page).await
 }
 
 impl Stage {
@@ -223,7 +225,7 @@ impl Stage {
     }
 
     /// Stops the load, and counts the lost writes.
-    async fn finish(mut self) -> Result<Vec<DemoEvent>> {
+    async fn finish(mut self, page: String) -> Result<(Vec<DemoEvent>, Remains)> {
         let primary = self.calm().await?;
         self.timeline.say("stopping the writers, and reading every record back");
         self.watchers.shutdown().await;
@@ -236,7 +238,7 @@ impl Stage {
             count(ledger.acked()),
             count(lost.count())
         ));
-        Ok(rows(&self.acts, &ledger, &lost))
+        Ok((rows(&self.acts, &ledger, &lost), Remains::new(page, self.deployment)))
     }
 
     /// Waits a few seconds. Returns the name of the primary after that.
