@@ -21,6 +21,10 @@ install_clients_node() {
     install_clients node "$(node --version 2>&1)" "$CLIENTS_TESTS"/node/{*.js,package.json}
 }
 
+install_clients_browser() {
+    install_clients browser "$(node --version 2>&1)" "$CLIENTS_TESTS"/browser/{*.js,package.json}
+}
+
 install_clients_java() {
     install_clients java "$(javac -version 2>&1)" "${CLIENTS_PROTOS[@]}" \
         "$CLIENTS_TESTS"/java/{*.java,pom.xml} "$CLIENTS_EXAMPLES"/java/{src/main/java/*.java,pom.xml}
@@ -37,7 +41,7 @@ install_clients_go() {
 lint_clients() {
     local language scratch status=0
     scratch=$(mktemp -d) || return 1
-    for language in python node java go; do
+    for language in python node browser java go; do
         if [[ $language == go ]] && ! command -v go >/dev/null; then
             warn "there is no Go: its clients are not linted"
         elif [[ ! -f $CLIENTS_HOME/$language/complete ]]; then
@@ -90,6 +94,12 @@ build_clients_node() {
     write_launchers kafka-kafkajs "$node" "$PWD/kafka.js" NAME &&
         write_launchers 'redis-ioredis redis-ioredis-detector redis-node-redis' "$node" "$PWD/redis.js" NAME &&
         write_launchers 'gate-ioredis gate-bullmq' "$node" "$PWD/gate.js" NAME
+}
+
+build_clients_browser() {
+    cd "$CLIENTS_TESTS/browser" || return 1
+    npm install --include=dev --ignore-scripts --no-audit --no-fund --loglevel=error || return 1
+    write_launchers browser "$(node -p process.execPath)" "$PWD/browser.js"
 }
 
 build_clients_java() {
@@ -156,6 +166,14 @@ lint_clients_node() {
         cp "$CLIENTS_TESTS"/node/*.{js,json} "$2/node" &&
         ln -s "$1/$CLIENTS_TESTS/node/node_modules" "$2/node" &&
         "$2/node/node_modules/.bin/tsc" --project "$2/node"
+}
+
+# Also checks the script of the web page.
+lint_clients_browser() {
+    mkdir "$2/browser" &&
+        cp "$CLIENTS_TESTS"/{browser/*.{js,json},node/tsconfig.json} crates/web/assets/*.js "$2/browser" &&
+        ln -s "$1/$CLIENTS_TESTS/browser/node_modules" "$2/browser" &&
+        "$2/browser/node_modules/.bin/tsc" --project "$2/browser"
 }
 
 lint_clients_java() {

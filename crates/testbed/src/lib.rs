@@ -10,10 +10,12 @@
 
 mod alertmanager;
 mod binary;
+mod browser;
 pub mod cli;
 pub mod coordinator;
 pub mod deployment;
 mod distance;
+mod endpoint_groups;
 pub mod haproxy;
 mod host;
 pub mod http;
@@ -37,10 +39,12 @@ mod workdir;
 
 pub use alertmanager::Alertmanager;
 pub use binary::on_path;
+pub use browser::{Browser, Tab};
 pub use cli::{Cli, CliOutput};
 pub use coordinator::{Certificates, Cluster, ClusterOptions, Node};
 pub use deployment::{Deployment, DeploymentOptions, MemberConfig, PrimaryAnswer};
 pub use distance::Distance;
+pub use endpoint_groups::EndpointGroups;
 pub use haproxy::Haproxy;
 pub use host::Host;
 pub use kafka::{Broker, KafkaCluster, KafkaOptions, KafkaVersion};

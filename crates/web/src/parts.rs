@@ -116,3 +116,20 @@ pub(crate) fn is_found(params: &Params, text: &str) -> bool {
     let wanted = params.text("q");
     wanted.is_empty() || text.to_lowercase().contains(&wanted.to_lowercase())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_of_a_list_stays_within_it_and_its_links_keep_the_search() {
+        let all = Vec::from_iter(0..45);
+        let page = |query| paged(&all, &Params::parse(query), "rows");
+        assert_eq!(
+            ["rows=0", "rows=x", "rows=2", "rows=999"].map(|query| page(query).0),
+            [&all[..20], &all[..20], &all[20..40], &all[40..]]
+        );
+        assert!(page("q=%22a").1.0.contains("href=\"?q=%22a&amp;rows=2#rows\""));
+        assert!(paged(&all[..0], &Params::default(), "rows").0.is_empty());
+    }
+}

@@ -25,6 +25,7 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
     consumers_have(&consumers, &send_all(&client(&gates).create().unwrap(), TOPIC, "first", 9).await).await;
     goes_on(&producer).await;
     d.wait_checks("west").await.unwrap();
+    the_web_page_lists_what_is_mirrored(&d).await;
     let ids = [&d.east, &d.west].map(|cluster| topic_id(cluster, TOPIC));
 
     for to in ["west", "east"].into_iter().cycle().take(switchovers()) {
@@ -52,6 +53,22 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
     consumers_have(&consumers, &acknowledged).await;
     reads(&reader, &mut read_so_far, &acknowledged);
     assert_eq!([&d.east, &d.west].map(|cluster| topic_id(cluster, TOPIC)), ids, "a topic was copied anew");
+}
+
+async fn the_web_page_lists_what_is_mirrored(d: &KafkaDeployment) {
+    wait_for("the page to list the topic and a consumer group", PATIENCE, async || {
+        let page =
+            primacy_testbed::http::get(d.nodes.node(1)?.http(), &format!("/group?name={GROUP}"), PATIENCE)
+                .await?
+                .body;
+        ensure!(
+            ["Topics at west", TOPIC, "classic"].iter().all(|text| page.contains(&format!(">{text}<"))),
+            "{page}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// Reads until the consumer has had these records.

@@ -4,6 +4,7 @@ mod approvals;
 mod certificates;
 mod limits;
 mod roles;
+mod web;
 
 use crate::harness::{self, PATIENCE};
 use anyhow::Result;
@@ -104,10 +105,23 @@ fn channel(address: &str, tls: Option<Tls>) -> Channel {
 
 /// The status code and the body of an HTTPS request.
 async fn get(address: &str, tls: &Tls, path: &str, token: Option<&str>) -> Result<(u16, String)> {
-    let mut stream = tls.connect(TcpStream::connect(address).await?, "localhost", Protocol::Other).await?;
     let header = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n{header}\r\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
+    let answer = exchange(address, Some(tls), &format!("GET {path}"), &header, "").await?;
     Ok((answer[9..12].parse()?, answer.split_once("\r\n\r\n").unwrap().1.to_owned()))
+}
+
+/// The whole answer to one request. `line` has the method and the path.
+async fn exchange(address: &str, tls: Option<&Tls>, line: &str, headers: &str, body: &str) -> Result<String> {
+    async fn over(mut stream: impl AsyncReadExt + AsyncWriteExt + Unpin, request: &str) -> Result<String> {
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await?;
+        Ok(answer)
+    }
+    let request = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
+    let stream = TcpStream::connect(address).await?;
+    match tls {
+        Some(tls) => over(tls.connect(stream, "localhost", Protocol::Other).await?, &request).await,
+        None => over(stream, &request).await,
+    }
 }

@@ -50,6 +50,21 @@ const ROUTES: [(Who, &str); 7] = [
     ),
 ];
 
+/// The same for the web page, with the method.
+const PAGES: [(Who, &str, &str); 5] = [
+    (Who::Plain, "GET", "/login /page.css /page.js /icon.svg"),
+    (Who::Plain, "POST", "/logout"),
+    (Who::Viewer, "GET", "/ /group /site /recovery /run /report /approvals /audit /nodes"),
+    (Who::Operator, "GET", "/act"),
+    (Who::Operator, "POST", "/act"),
+];
+
+fn pages() -> impl Iterator<Item = (Who, &'static str, &'static str)> {
+    PAGES
+        .into_iter()
+        .flat_map(|(least, method, paths)| paths.split(' ').map(move |path| (least, method, path)))
+}
+
 fn routes() -> impl Iterator<Item = (Who, &'static str)> {
     ROUTES.into_iter().flat_map(|(least, routes)| routes.split(' ').map(move |route| (least, route)))
 }
@@ -57,6 +72,7 @@ fn routes() -> impl Iterator<Item = (Who, &'static str)> {
 #[test]
 fn the_table_has_every_route() {
     let http = include_str!("../../../crates/node/src/api/http.rs").split(".route(\"").skip(1);
+    let http = http.chain(include_str!("../../../crates/web/src/lib.rs").split(".route(\"").skip(1));
     let mut all: BTreeSet<String> = http.map(|rest| rest.split('"').next().unwrap().to_owned()).collect();
     for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/primacy/v1")).unwrap() {
         let (text, mut service) = (std::fs::read_to_string(file.unwrap().path()).unwrap(), "");
@@ -68,7 +84,27 @@ fn the_table_has_every_route() {
             }
         }
     }
-    assert_eq!(all, routes().map(|(_, route)| route.to_owned()).collect());
+    assert_eq!(
+        all,
+        routes()
+            .map(|(_, route)| route.to_owned())
+            .chain(pages().map(|(.., path)| path.to_owned()))
+            .collect()
+    );
+}
+
+async fn ask_for_pages(who: Who, node: &str, tls: Option<&primacy_tls::Tls>) {
+    let fields = "do=resume&name=features&reason=test&epoch=99999";
+    let headers = format!("Host: localhost\r\nOrigin: {}://localhost\r\n", tls.map_or("http", |_| "https"));
+    for (least, method, path) in pages() {
+        let form = if (method, path) == ("POST", "/act") { fields } else { "" };
+        let answer =
+            super::exchange(node, tls, &format!("{method} {path}?{fields}"), &headers, form).await.unwrap();
+        let expected = (who < least).then_some(if who <= Who::Nameless { "401" } else { "403" });
+        let refusal = Some(&answer[9..12]).filter(|status| ["401", "403"].contains(status));
+        assert_eq!(refusal, expected, "{who:?} got {answer} from {method} {path}");
+        assert!(who >= Who::Viewer || !answer.contains("north"), "{who:?} got {answer} from {method} {path}");
+    }
 }
 
 /// How an RPC without a message begins to answer.
@@ -99,6 +135,7 @@ async fn each_route_serves_its_role_and_refuses_every_lesser_caller() {
         (Who::Admin, with(Some("client-admin"))),
         (Who::Node, with(Some("node-2"))),
     ] {
+        ask_for_pages(who, leader.http(), tls.as_ref()).await;
         let channel = channel(leader.address(), tls.clone());
         for (least, route) in routes() {
             let expected = match who {

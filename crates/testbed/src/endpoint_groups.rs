@@ -1,0 +1,35 @@
+//! Many cheap groups: endpoints whose members are listeners of this process.
+
+use crate::Cluster;
+use anyhow::Result;
+use std::ffi::OsStr;
+use std::fmt::Write;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+/// Dropping it closes the listeners.
+#[derive(Debug)]
+pub struct EndpointGroups {
+    _listeners: JoinSet<()>,
+}
+
+impl EndpointGroups {
+    /// Applies a group for each name, with a member at each of two sites. `settings` are further lines of each group.
+    pub async fn apply(cluster: &Cluster, names: &[String], settings: &str) -> Result<EndpointGroups> {
+        let (mut listeners, mut text) = (JoinSet::new(), String::new());
+        for (n, name) in names.iter().enumerate() {
+            writeln!(text, "[[endpoint]]\nname = {name:?}\n{settings}")?;
+            for (node, priority) in cluster.nodes().iter().cycle().skip(n).zip([100, 50]) {
+                let listener = TcpListener::bind("127.0.0.1:0").await?;
+                let (site, address) = (node.site(), listener.local_addr()?);
+                writeln!(text, "[[endpoint.member]]\nname = \"{site}-{name:.50}\"\nsite = {site:?}")?;
+                writeln!(text, "address = \"{address}\"\npriority = {priority}")?;
+                listeners.spawn(async move { while listener.accept().await.is_ok() {} });
+            }
+        }
+        let file = cluster.dir().join("endpoints.toml");
+        std::fs::write(&file, text)?;
+        cluster.cli().run([OsStr::new("apply"), "-f".as_ref(), file.as_ref()]).await?.success()?;
+        Ok(EndpointGroups { _listeners: listeners })
+    }
+}

@@ -1,0 +1,37 @@
+//! The web page: in headless Chromium, and by single requests.
+
+mod incident;
+mod open_cluster;
+mod requests;
+
+use crate::harness::PATIENCE;
+use anyhow::ensure;
+use primacy_testbed::{Tab, wait_for};
+use serde_json::json;
+
+/// Runs a command of the browser for each line: `see main | serving`. `inspect` must find nothing.
+#[track_caller]
+fn script(tab: Tab<'_>, lines: &str) {
+    for line in lines.lines().map(str::trim) {
+        let (command, args) = line.split_once(' ').unwrap();
+        let answer = tab.run(command, &args.split(" | ").collect::<Vec<_>>()).unwrap();
+        assert!(command != "inspect" || answer == json!([]), "{line}: {answer:#}");
+    }
+}
+
+/// Waits until the cluster is ready for the action that the tab shows.
+async fn dry_run_passes(tab: Tab<'_>) {
+    wait_for("the dry run to pass", PATIENCE, async || {
+        tab.run("go", &[""])?;
+        let text = tab.run("evaluate", &["document.body.innerText"])?.to_string();
+        ensure!(text.contains("The dry run has passed"), "{text}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+async fn confirm(tab: Tab<'_>, reason: &str) {
+    dry_run_passes(tab).await;
+    script(tab, &format!("fill reason | {reason}\nclick #confirmation button"));
+}

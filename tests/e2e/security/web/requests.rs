@@ -1,0 +1,152 @@
+//! What a browser with the page's own forms would not send.
+
+use crate::harness::{self, GROUP, PATIENCE};
+use crate::security::{certificates, closed, distant, exchange, objects, person, tls};
+use anyhow::ensure;
+use primacy_testbed::{Deployment, RedisAddress, http, wait_for};
+use primacy_tls::Tls;
+use primacy_wire::v1;
+
+const OWN: &str = "Host: localhost\r\nOrigin: https://localhost\r\n";
+const PAUSE: &str = "do=pause&name=features&reason=disks&epoch=99999";
+
+/// Returns the whole answer, which must have that status.
+async fn expect(
+    status: u16,
+    (node, tls): (&str, Option<&Tls>),
+    line: &str,
+    headers: &str,
+    form: &str,
+) -> String {
+    let answer = exchange(node, tls, line, headers, form).await.unwrap();
+    assert_eq!(answer[9..12], status.to_string(), "{line} {headers} {form}: {answer}");
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
+    let d = closed(distant).await;
+    person(&d, "viewer", "viewer").await;
+    person(&d, "shop", "operator --groups shop-*").await;
+    let node = d.cluster.node(d.cluster.leader().await.unwrap()).unwrap().http();
+    let logins = [Some("client-admin"), Some("client-viewer"), Some("client-shop"), None]
+        .map(|stem| tls(certificates(&d), stem));
+    let [admin, viewer, shop, nameless] = logins.each_ref().map(|tls| (node, Some(tls)));
+
+    let page = expect(200, admin, &format!("GET /act?{PAUSE}"), OWN, "").await;
+    assert!(page.contains("content-security-policy: default-src 'none'; script-src 'self';"), "{page}");
+    for origin in [
+        "",
+        "Origin: null\r\n",
+        "Origin: https://example.com\r\n",
+        "Origin: https://localhost:1\r\n",
+        "Origin: http://localhost\r\n",
+    ] {
+        expect(403, admin, "POST /act", &format!("Host: localhost\r\n{origin}"), PAUSE).await;
+    }
+    expect(421, admin, "POST /act", &OWN.replace("localhost", "example.com"), PAUSE).await;
+    expect(421, admin, "GET /", "Host: example.com\r\n", "").await;
+    expect(200, admin, "GET /v1/status", "Host: example.com\r\n", "").await;
+    expect(401, nameless, "GET /unknown", OWN, "").await;
+    expect(401, nameless, "POST /act", OWN, PAUSE).await;
+    expect(403, viewer, "POST /act", OWN, PAUSE).await;
+    expect(404, shop, "POST /act", OWN, PAUSE).await;
+    for change in [
+        "reason=",
+        "epoch=",
+        "do=failover&confirm=feature",
+        "do=evacuate&name=east&ungraceful=on",
+        "do=switchover&to=;reboot",
+    ] {
+        expect(400, admin, "POST /act", OWN, &format!("{PAUSE}&{change}")).await;
+    }
+    harness::at_rest(&d).await;
+    let before = d.primary().await.unwrap();
+    for verb in ["switchover", "failover&confirm=features", "failback", "pause", "resume", "drill"] {
+        let answer =
+            expect(409, admin, "POST /act", OWN, &format!("{PAUSE}&do={verb}&epoch={}", before.epoch - 1))
+                .await;
+        assert!(answer.contains("features has changed since you saw it"), "{answer}");
+    }
+    let after = d.primary().await.unwrap();
+    assert_eq!((after.epoch, &*after.state), (before.epoch, "serving"));
+    wait_for("the viewer's refusal to be in the trail", PATIENCE, async || {
+        ensure!(objects(&d.cluster.cli(), "audit --refused --by viewer").await.len() == 1);
+        Ok(())
+    })
+    .await
+    .unwrap();
+
+    // The admin comes first, and fills what the pages share.
+    for (status, path) in
+        [(200, "/"), (200, "/site?name=east"), (200, "/recovery"), (200, "/report"), (403, "/audit")]
+    {
+        assert!(expect(200, admin, &format!("GET {path}"), OWN, "").await.contains(GROUP), "{path}");
+        assert!(!expect(status, shop, &format!("GET {path}"), OWN, "").await.contains(GROUP), "{path}");
+    }
+    expect(404, shop, "GET /group?name=features", OWN, "").await;
+
+    let token = harness::ok(&d, "access token screen viewer").await.trim().to_owned();
+    let log_in = async || {
+        let answer = expect(303, nameless, "POST /login", OWN, &format!("token={token}")).await;
+        assert!(!answer.contains(&token) && answer.contains("Max-Age=3600"), "{answer}");
+        format!(
+            "{OWN}Cookie: {}\r\n",
+            answer.split_once("set-cookie: ").unwrap().1.split_once(';').unwrap().0
+        )
+    };
+    let (first, second) = (log_in().await, log_in().await);
+    expect(303, nameless, "POST /logout", &first, "").await;
+    expect(401, nameless, "GET /", &first, "").await;
+    expect(200, nameless, "GET /", &second, "").await;
+    expect(401, (node, None), "GET /", &second, "").await;
+    harness::ok(&d, "access revoke token:screen").await;
+    expect(401, nameless, "GET /", &second, "").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_cluster_is_read_only_pages_its_trail_and_charts_its_gates() {
+    let mut options = harness::options();
+    distant(&mut options);
+    options.cluster.gates = vec![GROUP.to_owned()];
+    let d = Deployment::start_serving(options).await.unwrap();
+    let leader = d.cluster.leader().await.unwrap();
+    let node = d.cluster.node(leader).unwrap().http();
+    let get = async |path: &str| http::get(node, path, PATIENCE).await.unwrap().body;
+    let refusal = expect(403, (node, None), "POST /act", &OWN.replace("https", "http"), PAUSE).await;
+    assert!(refusal.contains("anonymous_actions"), "{refusal}");
+    assert_eq!(d.primary().await.unwrap().state, "serving");
+
+    let gate = RedisAddress::new(d.cluster.node(leader % 3 + 1).unwrap().gate(GROUP).unwrap());
+    wait_for("the latency of a follower's gate to be charted", PATIENCE, async || {
+        redis::cmd("INCR").arg("n").exec_async(&mut gate.connect().await?).await?;
+        ensure!(get("/group?name=features").await.contains("Gate latency, peak"));
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert!(
+        get("/?q=FEAT").await.contains("group-features")
+            && get("/?q=kafka").await.contains("No group matches")
+    );
+
+    let admin = harness::client(&d).admin();
+    for n in 0..60 {
+        admin
+            .resume(v1::ResumeRequest {
+                group: GROUP.into(),
+                reason: Some(format!("round {n}.")),
+                ..Default::default()
+            })
+            .await
+            .unwrap();
+    }
+    let rounds = |page: &str| (0..60).filter(|n| page.contains(&format!("round {n}."))).collect::<Vec<_>>();
+    let newest = get("/audit?q=round").await;
+    let before = newest.split_once("before=").unwrap().1.split_once('"').unwrap().0;
+    assert_eq!(rounds(&newest), Vec::from_iter(10..60));
+    assert_eq!(rounds(&get(&format!("/audit?q=round&before={before}")).await), Vec::from_iter(0..10));
+    for filter in ["outcome=refused", "group=other", "by=other", "until=2020-01-01"] {
+        assert!(get(&format!("/audit?{filter}")).await.contains("No entry matches"), "{filter}");
+    }
+}
