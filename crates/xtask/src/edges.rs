@@ -65,7 +65,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
         &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "config", "node", "sim"],
     ),
     ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "show", "testbed"]),
-    ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim"]),
+    ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim", "web"]),
     ("chaos", &["testbed", "wan", "client", "core", "wire"]),
     (
         "fuzz",

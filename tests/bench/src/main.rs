@@ -30,6 +30,7 @@ mod tls;
 mod usage;
 mod wan_failover;
 mod watch;
+mod web;
 mod witness;
 
 use std::path::{Path, PathBuf};
@@ -125,6 +126,8 @@ enum Subject {
     Watch100,
     /// Memory and CPU time with up to 1,000 groups, and all their primaries killed at once.
     Many,
+    /// The web page in Chromium, and the cost of open pages.
+    Web,
 }
 
 #[tokio::main]
@@ -201,6 +204,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Tls => Box::pin(tls::figures(binary, plan)).await,
         Subject::Watch100 => watch::beside_sentinel(binary, plan).await,
         Subject::Many => watch::many(binary, plan).await,
+        Subject::Web => Box::pin(web::figures(binary, plan)).await,
     }
 }
 
