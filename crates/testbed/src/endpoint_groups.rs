@@ -1,6 +1,6 @@
-//! Many cheap groups: endpoints whose members are listeners of this process.
+//! Groups of endpoints whose members are listeners of this process.
 
-use crate::Cluster;
+use crate::{Cluster, ports};
 use anyhow::Result;
 use std::ffi::OsStr;
 use std::fmt::Write;
@@ -14,13 +14,13 @@ pub struct EndpointGroups {
 }
 
 impl EndpointGroups {
-    /// Applies a group for each name, with a member at each of two sites. `settings` are further lines of each group.
-    pub async fn apply(cluster: &Cluster, names: &[String], settings: &str) -> Result<EndpointGroups> {
+    /// Applies a group for each name, with a member at each of two sites.
+    pub async fn apply(cluster: &Cluster, names: &[String]) -> Result<EndpointGroups> {
         let (mut listeners, mut text) = (JoinSet::new(), String::new());
         for (n, name) in names.iter().enumerate() {
-            writeln!(text, "[[endpoint]]\nname = {name:?}\n{settings}")?;
+            writeln!(text, "[[endpoint]]\nname = {name:?}")?;
             for (node, priority) in cluster.nodes().iter().cycle().skip(n).zip([100, 50]) {
-                let listener = TcpListener::bind("127.0.0.1:0").await?;
+                let listener = TcpListener::bind(("127.0.0.1", ports::free()?)).await?;
                 let (site, address) = (node.site(), listener.local_addr()?);
                 writeln!(text, "[[endpoint.member]]\nname = \"{site}-{name:.50}\"\nsite = {site:?}")?;
                 writeln!(text, "address = \"{address}\"\npriority = {priority}")?;

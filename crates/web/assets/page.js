@@ -136,7 +136,7 @@ async function checkAgain(options) {
 function showReason() {
   const [input, flag] = [document.querySelector("[name=reason]"), document.getElementById("reason-flag")];
   if (!(input instanceof HTMLInputElement) || !flag) return;
-  flag.textContent = input.value && ` --reason='${input.value.replaceAll("'", "'\\''")}'`;
+  flag.textContent = input.value && `--reason='${input.value.replaceAll("'", "'\\''")}'`;
 }
 
 const options = document.forms.namedItem("options");

@@ -81,7 +81,7 @@ pub(crate) fn group_notice(visit: &Visit, group: &GroupView, has_links: bool) ->
     let Some(concern) = &group.concern else { return html! {} };
     let name = group.name().as_str();
     let body = html! {
-        @for finding in &concern.findings { p { (prose(finding)) } }
+        ul.evidence { @for finding in &concern.findings { li { (prose(finding)) } } }
         @if let Some(remedy) = &concern.remedy { p { strong { "What to do: " } (prose(remedy)) } }
         @if has_links {
             div.buttons {

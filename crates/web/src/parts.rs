@@ -73,10 +73,10 @@ pub(crate) fn checks(checks: &[CheckReport]) -> Markup {
     let (passed, failed): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.passed);
     let rows = html! {
         @for check in failed.iter().chain(&passed) {
-            tr { td { (either(check.passed, "passed", "failed")) } td { (check.name.replace('_', " ")) } td.text { (prose(&check.detail)) } }
+            tr { td { (either(check.passed, "passed", "failed")) } td.text { (prose(&check.detail)) } td.soft { code { (check.name) } } }
         }
     };
-    table("Checks", &["Result", "Check", "Finding"], "Nothing was checked.", &rows)
+    table("Checks", &["Result", "Finding", "Rule"], "Nothing was checked.", &rows)
 }
 
 /// The page of `all` that the field `key` names, and the links to its neighbours. These lead to the element `key`.

@@ -10,6 +10,9 @@ use crate::problem::Problem;
 use maud::{Markup, html};
 use primacy_show::screen::table::Tone;
 
+/// The checks that say what would happen.
+const DECISIVE: [&str; 3] = ["candidate", "loss_over_budget", "approval"];
+
 pub(super) fn page(action: &Action<'_>, dry: &DryRun, refusal: Option<&Problem>) -> Page {
     let title = format!("{} {}", action.verb.label(), action.name);
     let body = html! {
@@ -65,7 +68,9 @@ fn result(dry: &DryRun) -> Markup {
         @if let Some(primary) = dry.group.as_ref().and_then(|group| group.status.primary()) {
             p { "The primary is " strong { (primary.member) } " at " (primary.site) ", and is " (primary.health) ". The epoch is " (dry.epoch) "." }
         }
-        p { "A dry run changes nothing." }
+        @for check in dry.checks.iter().filter(|check| check.passed && DECISIVE.contains(&check.name.as_str())) {
+            p { strong { (check.detail) } }
+        }
     };
     html! { div role="status" { (notice(tone, title, &body)) } }
 }
@@ -95,7 +100,10 @@ fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup 
                 a.button href=(back) { "Cancel" }
             }
             p.small { "The same on the command line:" }
-            code.command { (action.command()) @if !matches!(action.verb, Verb::Resume | Verb::Approve | Verb::Reject) { span #reason-flag data-script {} } }
+            code.command {
+                @for word in action.command().split(' ') { span { (word) } " " }
+                @if !matches!(action.verb, Verb::Resume | Verb::Approve | Verb::Reject) { span #reason-flag data-script {} }
+            }
         }
     }
 }

@@ -52,7 +52,7 @@ async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_le
     );
 
     let name = "checkout_service_of_the_european_market_with_a_very_long_name_1";
-    let services = EndpointGroups::apply(&d.cluster, &[name.to_owned()], "").await.unwrap();
+    let services = EndpointGroups::apply(&d.cluster, &[name.to_owned()]).await.unwrap();
     script(tab, &format!("go ./\nsee #group-{name} | serving"));
     drop(services);
     script(
@@ -79,4 +79,6 @@ async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_le
          go ./
          inspect overview-no-leader",
     );
+    assert!(d.cluster.node(1).unwrap().process().terminate(PATIENCE).await.unwrap().success());
+    script(tab, "see #lost | This page has lost node n1");
 }
