@@ -71,7 +71,8 @@ function showAge() {
   const isOld = Date.now() - dataAt > AGE_MAX_MS;
   // A tab that was hidden gets a moment to catch up.
   const isStale = isLive && (isLost || (isOld && Date.now() - visibleAt > RECONNECT_AFTER_MS));
-  const [word, tone] = isStale ? ["Out of date", "bad"] : isLive && !isOld ? ["Live", "good"] : ["Not live", "plain"];
+  const fresh = main?.dataset.leaderless === undefined ? ["Live", "good"] : ["This node only", "warn"];
+  const [word, tone] = isStale ? ["Out of date", "bad"] : isLive && !isOld ? fresh : ["Not live", "plain"];
   age.textContent = `${word} · ${time} old`;
   age.className = `badge ${tone}`;
   lost.hidden = !isStale;

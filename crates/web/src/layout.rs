@@ -52,7 +52,7 @@ pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Ht
             strong { "This page has lost node n" (me) ". What you see is out of date. " }
             "It keeps trying. Other nodes serve the same page: " (others.collect::<Vec<_>>().join(", ")) "."
         }
-        main #main data-age-ms=(age.as_millis()) data-live[screen.is_some()] {
+        main #main data-age-ms=(age.as_millis()) data-live[screen.is_some()] data-leaderless[!visit.has_leader()] {
             @if !visit.has_leader() {
                 (notice(Tone::Bad, "No leader: read-only", &html! {
                     "This is what n" (me) " knows and sees by itself, and it may be out of date. Nothing is promoted until a "

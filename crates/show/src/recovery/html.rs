@@ -106,7 +106,7 @@ fn section(section: &Section, chart: Option<Markup>) -> Markup {
     // A row whose first cell is empty continues the one before, and stays on its page.
     let entries = section.rows.chunk_by(|_, next| next.cells[0].text.is_empty());
     html! {
-        section {
+        section tabindex="0" {
             h2 { (section.title) }
             @if !section.remark.is_empty() { p { (section.remark) } }
             @if let Some(chart) = chart { (chart) }

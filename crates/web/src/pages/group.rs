@@ -143,6 +143,7 @@ async fn charts(visit: &Visit, group: &str, hours: u64) -> Result<Markup, Proble
         visit.series().read_series(request).await?.into_inner().groups.pop().and_then(SeriesReport::new);
     Ok(html! {
         @if let Some(series) = series {
+            @let axis = TimeAxis { from: axis.from.max(series.from), ..axis };
             div.charts { @for quantity in [Quantity::Lag, Quantity::WriteRate, Quantity::GateLatency, Quantity::RoundTrip] { (line_chart(&series, quantity, axis)) } }
             p.small { "The line is the mean, and the area the peak. A gap was not measured. Gate latency is the time for which a Redis gate holds a reply." }
         } @else { p.card.empty { "Nothing was measured yet. A point is added every " (STEP_SECONDS) " seconds." } }

@@ -47,7 +47,8 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
     let (shown, pager) = paged(&found, params, "groups");
     let rows = html! {
         @for group in shown {
-            tr { (cost(group, keeps_majority)) td.text { @if let Some(forecast) = forecast(group) { (prose(&forecast.remedy)) } } }
+            @let remedy = obstacle(group).or(forecast(group).map(|forecast| forecast.remedy.as_str()));
+            tr { (cost(group, keeps_majority)) td.text { (prose(remedy.unwrap_or_default())) } }
         }
     };
     let body = html! {
@@ -61,6 +62,10 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
             (summary(visit, site, all.len()))
             @if !all.is_empty() { (table("Outage and loss", &["Group", "Outage", "Loss", "What shortens the outage"], "No group matches.", &rows)) }
             (pager)
+            p.small {
+                "Estimates. The loss is what no other site has yet. "
+                "A site that is only cut off also loses what its primaries accept until they are fenced."
+            }
         }
     };
     Ok(Page { title: format!("Site {site}"), body })
@@ -73,7 +78,14 @@ pub(super) fn is_evacuated(visit: &Visit, site: &str) -> bool {
 }
 
 fn nodes_at(visit: &Visit, site: &str) -> Markup {
-    let delays = visit.snapshot.delays.iter().filter(|delay| delay.from == site);
+    // The last round trip of a node that is gone stays in the status.
+    let answers =
+        |site: &str| visit.snapshot.cluster.nodes.iter().any(|node| node.site == site && node.reachable);
+    let delays = visit
+        .snapshot
+        .delays
+        .iter()
+        .filter(|delay| delay.from == site && answers(site) && answers(&delay.to));
     let delays: Vec<_> =
         delays.map(|delay| format!("{} {}", delay.to, millis(delay.round_trip_us as f64 / 1e3))).collect();
     html! {
@@ -120,7 +132,20 @@ fn forecast(group: &GroupView) -> Option<&ForecastReport> {
 }
 
 fn outage_ms(group: &GroupView) -> Option<u64> {
-    forecast(group)?.ms.filter(|_| group.status.paused.is_none() && group.status.blocked.is_none())
+    forecast(group)?.ms.filter(|_| obstacle(group).is_none())
+}
+
+/// The remedy for what would keep the group from a failover now, whatever its settings promise.
+fn obstacle(group: &GroupView) -> Option<&str> {
+    let status = &group.status;
+    let has_standby =
+        status.members.iter().any(|member| member.eligible && !group.has_primary_at(&member.site));
+    status
+        .blocked
+        .as_ref()
+        .map(|block| block.remedy.as_str())
+        .or(status.paused.as_ref().map(|_| "resume the group"))
+        .or((!has_standby).then_some("bring up a standby at another site"))
 }
 
 fn cost(group: &GroupView, keeps_majority: bool) -> Markup {

@@ -47,7 +47,8 @@ async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_le
          see #runs | Evacuation of east
          inspect recovery
          click text=Open the report
-         see .headline | {verdict}"
+         see .headline | {verdict}
+         inspect report"
         ),
     );
 
