@@ -85,12 +85,16 @@ pub(crate) fn group_notice(visit: &Visit, group: &GroupView, has_links: bool) ->
         @if let Some(remedy) = &concern.remedy { p { strong { "What to do: " } (prose(remedy)) } }
         @if has_links {
             div.buttons {
-                @if let Some(verb) = concern.action { (action::button(visit, verb, name, Scope::Group(group.name()))) }
+                @if let Some(verb) = concern.action {
+                    (action::button(visit, verb, name, Scope::Group(group.name())))
+                }
                 a.button href=(link("group", &[("name", name)])) { "Open the group" }
             }
         }
     };
-    html! { div id={ "concern-" (name) } { (notice(concern.tone(), &format!("{name} {}", concern.summary), &body)) } }
+    html! {
+        div id={ "concern-" (name) } { (notice(concern.tone(), &format!("{name} {}", concern.summary), &body)) }
+    }
 }
 
 /// The headline of the overview, its tone, and the notices below it.
@@ -114,7 +118,11 @@ pub(crate) fn of_cluster(visit: &Visit) -> (String, Tone, Markup) {
     let notices = html! {
         @for group in groups.iter().take(GROUPS_MAX) { (group_notice(visit, group, true)) }
         @if groups.len() > GROUPS_MAX {
-            p { a href="?state=needs+attention#groups" { "All " (plural(groups.len() as u64, "group")) " that need attention" } }
+            p {
+                a href="?state=needs+attention#groups" {
+                    "All " (plural(groups.len() as u64, "group")) " that need attention"
+                }
+            }
         }
         @for node in nodes {
             (notice(Tone::Busy, &format!("Node n{} at {} does not answer", node.id, node.site), &html! {
@@ -122,7 +130,9 @@ pub(crate) fn of_cluster(visit: &Visit) -> (String, Tone, Markup) {
             }))
         }
         @if approvals > 0 {
-            (notice(Tone::Busy, "A second person is needed", &html! { a href="approvals" { "Review " (plural(approvals as u64, "request")) } }))
+            (notice(Tone::Busy, "A second person is needed", &html! {
+                a href="approvals" { "Review " (plural(approvals as u64, "request")) }
+            }))
         }
         (crate::pages::run::under_way(visit))
         (warnings(visit))
@@ -134,7 +144,9 @@ pub(crate) fn warnings(visit: &Visit) -> Markup {
     let warnings = &visit.snapshot.cluster.warnings;
     html! {
         @if !warnings.is_empty() {
-            (notice(Tone::Busy, &plural(warnings.len() as u64, "warning"), &html! { @for warning in warnings { p { (prose(warning)) } } }))
+            (notice(Tone::Busy, &plural(warnings.len() as u64, "warning"), &html! {
+                @for warning in warnings { p { (prose(warning)) } }
+            }))
         }
     }
 }

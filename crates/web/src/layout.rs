@@ -44,7 +44,9 @@ pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Ht
             div.bar {
                 a.brand href="./" { img src="icon.svg" alt=""; "Primacy" span.soft { (cluster.cluster) } }
                 (navigation(visit, screen))
-                span #age data-script { "As of " (date(Stamp(visit.now_us.saturating_sub(age.as_micros() as u64)))) " UTC" }
+                span #age data-script {
+                    "As of " (date(Stamp(visit.now_us.saturating_sub(age.as_micros() as u64)))) " UTC"
+                }
                 (who(visit))
             }
         }
@@ -52,10 +54,12 @@ pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Ht
             strong { "This page has lost node n" (me) ". What you see is out of date. " }
             "It keeps trying. Other nodes serve the same page: " (others.collect::<Vec<_>>().join(", ")) "."
         }
-        main #main data-age-ms=(age.as_millis()) data-live[screen.is_some()] data-leaderless[!visit.has_leader()] {
+        main #main data-age-ms=(age.as_millis())
+            data-live[screen.is_some()] data-leaderless[!visit.has_leader()] {
             @if !visit.has_leader() {
                 (notice(Tone::Bad, "No leader: read-only", &html! {
-                    "This is what n" (me) " knows and sees by itself, and it may be out of date. Nothing is promoted until a "
+                    "This is what n" (me)
+                    " knows and sees by itself, and it may be out of date. Nothing is promoted until a "
                     "majority of the nodes reach each other. Start the other nodes, or open the page of one."
                 }))
             }

@@ -130,16 +130,24 @@ fn page(web: &Web, request: &Parts, next: &str, problem: Option<&Problem>) -> Pa
         h1 { "Log in" }
         @if let Some(problem) = problem { (problem.notice()) }
         @if !web.options.has_logins {
-            p.card { "This node has no " code { "[tls]" } ", and so no logins. " a href="./" { "Go to the overview" } }
+            p.card {
+                "This node has no " code { "[tls]" } ", and so no logins. " a href="./" { "Go to the overview" }
+            }
         } @else if !web.backend.is_tls(&request.extensions) {
             p.card { "A login needs TLS. Open " a href=(secure) { (secure) } "." }
         } @else {
             form.card.stack method="post" action="login" {
                 input type="hidden" name="next" value=(next);
-                label { "Token" input type="password" name="token" required autofocus autocomplete="current-password"; }
+                label {
+                    "Token" input type="password" name="token"
+                    required autofocus autocomplete="current-password";
+                }
                 div { button.primary { "Log in" } }
             }
-            p.soft { "An admin creates a token with " code { "primacy access token NAME ROLE" } ". A browser with your client certificate needs none." }
+            p.soft {
+                "An admin creates a token with " code { "primacy access token NAME ROLE" }
+                ". A browser with your client certificate needs none."
+            }
             // A strict cookie is not sent along a link from another site.
             @if text(&request.headers, header::HeaderName::from_static("sec-fetch-site")) == "cross-site" {
                 p { "Logged in already? " a href=(own_page(next)) { "Continue" } }

@@ -73,7 +73,10 @@ pub(crate) fn checks(checks: &[CheckReport]) -> Markup {
     let (passed, failed): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.passed);
     let rows = html! {
         @for check in failed.iter().chain(&passed) {
-            tr { td { (either(check.passed, "passed", "failed")) } td.text { (prose(&check.detail)) } td.soft { code { (check.name) } } }
+            tr {
+                td { (either(check.passed, "passed", "failed")) }
+                td.text { (prose(&check.detail)) } td.soft { code { (check.name) } }
+            }
         }
     };
     table("Checks", &["Result", "Finding", "Rule"], "Nothing was checked.", &rows)

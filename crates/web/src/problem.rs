@@ -50,7 +50,9 @@ impl Problem {
     }
 
     pub(crate) fn page(&self) -> layout::Page {
-        let body = html! { h1 { (self.title()) } p.card { (prose(&self.message)) } p { a href="./" { "Go to the overview" } } };
+        let body = html! {
+            h1 { (self.title()) } p.card { (prose(&self.message)) } p { a href="./" { "Go to the overview" } }
+        };
         layout::Page { title: self.title().to_owned(), body }
     }
 }

@@ -39,7 +39,10 @@ pub(super) fn page(action: &Action<'_>, dry: &DryRun, refusal: Option<&Problem>)
 }
 
 fn subject(action: &Action<'_>) -> Markup {
-    html! { input type="hidden" name="do" value=(action.verb.word()); input type="hidden" name="name" value=(action.name); }
+    html! {
+        input type="hidden" name="do" value=(action.verb.word());
+        input type="hidden" name="name" value=(action.name);
+    }
 }
 
 fn options(action: &Action<'_>) -> Markup {
@@ -49,7 +52,12 @@ fn options(action: &Action<'_>) -> Markup {
             @for flag in action.flags() {
                 @match &flag.choices {
                     Some((unset, values)) => (select(action.params, flag.label, flag.name, unset, values)),
-                    None => { label.whole { input type="checkbox" name=(flag.name) checked[action.params.is_on(flag.name)]; span { (flag.label) " " code { "--" (flag.name) } } } },
+                    None => {
+                        label.whole {
+                            input type="checkbox" name=(flag.name) checked[action.params.is_on(flag.name)];
+                            span { (flag.label) " " code { "--" (flag.name) } }
+                        }
+                    },
                 }
             }
             button { "Check again" }
@@ -66,7 +74,10 @@ fn result(dry: &DryRun) -> Markup {
     let body = html! {
         @if let Some(why) = &dry.refusal { p { (prose(why)) } }
         @if let Some(primary) = dry.group.as_ref().and_then(|group| group.status.primary()) {
-            p { "The primary is " strong { (primary.member) } " at " (primary.site) ", and is " (primary.health) ". The epoch is " (dry.epoch) "." }
+            p {
+                "The primary is " strong { (primary.member) }
+                " at " (primary.site) ", and is " (primary.health) ". The epoch is " (dry.epoch) "."
+            }
         }
         @for check in dry.checks.iter().filter(|check| check.passed && DECISIVE.contains(&check.name.as_str())) {
             p { strong { (check.detail) } }
@@ -89,11 +100,19 @@ fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup 
             div hidden {
                 (subject(action))
                 input type="hidden" name="epoch" value=(dry.epoch);
-                @for flag in action.flags() { input type="hidden" name=(flag.name) value=(action.params.text(flag.name)); }
+                @for flag in action.flags() {
+                    input type="hidden" name=(flag.name) value=(action.params.text(flag.name));
+                }
             }
-            label { "Reason, for the audit trail" input name="reason" required maxlength=(REASON_CHARS_MAX) value=[is_repeated.then(|| action.params.text("reason"))]; }
+            label {
+                "Reason, for the audit trail" input name="reason" required maxlength=(REASON_CHARS_MAX)
+                value=[is_repeated.then(|| action.params.text("reason"))];
+            }
             @if let Some(name) = typed {
-                label #typed { span { "This can lose data. Type " strong { (name) } " to confirm" } input name="confirm" required autocapitalize="off" spellcheck="false"; }
+                label #typed {
+                    span { "This can lose data. Type " strong { (name) } " to confirm" }
+                    input name="confirm" required autocapitalize="off" spellcheck="false";
+                }
             }
             div.buttons {
                 button.primary.danger[typed.is_some()] disabled[dry.refusal.is_some()] { (action.verb.label()) }
@@ -102,7 +121,9 @@ fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup 
             p.small { "The same on the command line:" }
             code.command {
                 @for word in action.command().split(' ') { span { (word) } " " }
-                @if !matches!(action.verb, Verb::Resume | Verb::Approve | Verb::Reject) { span #reason-flag data-script {} }
+                @if !matches!(action.verb, Verb::Resume | Verb::Approve | Verb::Reject) {
+                    span #reason-flag data-script {}
+                }
             }
         }
     }

@@ -40,7 +40,9 @@ pub(crate) async fn perform(visit: Visit, body: String) -> Response {
 pub(crate) fn button(visit: &Visit, verb: Verb, subject: &str, scope: Scope<'_>) -> Markup {
     html! {
         @match visit.check_may_act(scope) {
-            Ok(()) => { a.button href=(link("act", &[("do", verb.word()), ("name", subject)])) { (verb.label()) "…" } },
+            Ok(()) => {
+                a.button href=(link("act", &[("do", verb.word()), ("name", subject)])) { (verb.label()) "…" }
+            },
             Err(problem) => { button disabled title=(problem.message) { (verb.label()) "…" } },
         }
     }
@@ -50,7 +52,9 @@ pub(crate) fn button(visit: &Visit, verb: Verb, subject: &str, scope: Scope<'_>)
 pub(crate) fn buttons(visit: &Visit, verbs: &[Verb], subject: &str, scope: Scope<'_>) -> Markup {
     html! {
         div.buttons { @for verb in verbs { (button(visit, *verb, subject, scope)) } }
-        @if let Err(problem) = visit.check_may_act(scope) { p.small.whole { "No actions: " (prose(&problem.message)) "." } }
+        @if let Err(problem) = visit.check_may_act(scope) {
+            p.small.whole { "No actions: " (prose(&problem.message)) "." }
+        }
     }
 }
 

@@ -21,15 +21,29 @@ pub(super) fn page(visit: &Visit) -> Page {
     let found: Vec<_> = all.iter().filter(is_wanted).collect();
     let (shown, pager) = paged(&found, params, "requests");
     let body = html! {
-        div.heading { h1 { "Approvals" } form.filter role="search" { (field(params, "Group, person or action", "q", "search")) button { "Search" } } }
+        div.heading {
+            h1 { "Approvals" }
+            form.filter role="search" {
+                (field(params, "Group, person or action", "q", "search")) button { "Search" }
+            }
+        }
         section #requests {
-            @if found.is_empty() { p.card.empty { @if all.is_empty() { "No request waits for an approval." } @else { "No request matches." } } }
+            @if found.is_empty() {
+                p.card.empty {
+                    @if all.is_empty() { "No request waits for an approval." } @else { "No request matches." }
+                }
+            }
             @for approval in shown {
                 @let is_own = visit.committed.access.caller.as_ref() == Some(&approval.requested_by);
                 @let verbs: &[Verb] = if is_own { &[Verb::Reject] } else { &[Verb::Approve, Verb::Reject] };
                 article.card.stack id={ "request-" (approval.id) } {
                     (request(visit, approval))
-                    @if is_own { p { strong { "Nothing has changed yet. " } "Your request waits for a second person: send them the address of this page." } }
+                    @if is_own {
+                        p {
+                            strong { "Nothing has changed yet. " }
+                            "Your request waits for a second person: send them the address of this page."
+                        }
+                    }
                     (action::buttons(visit, verbs, &approval.id, Scope::Some))
                 }
             }
@@ -45,8 +59,10 @@ pub(crate) fn request(visit: &Visit, approval: &v1::Approval) -> Markup {
         h2 { (approval.requested_by) " requests: " (approval.action) " " (approval.groups.join(", ")) }
         p { (approval.detail) }
         p.small {
-            "Request " (approval.id) " needs a second " (word(Some(approval.role().as_str_name()), "ACCESS_ROLE_"))
-            " with a client certificate. It ends in " (millis(ms(approval.ends_at_us.saturating_sub(visit.now_us)))) "."
+            "Request " (approval.id) " needs a second "
+            (word(Some(approval.role().as_str_name()), "ACCESS_ROLE_"))
+            " with a client certificate. It ends in "
+            (millis(ms(approval.ends_at_us.saturating_sub(visit.now_us)))) "."
         }
     }
 }

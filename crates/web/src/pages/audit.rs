@@ -30,7 +30,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let body = html! {
         h1 { "Audit" }
         form.card.filter role="search" {
-            (field(params, "Action or reason", "q", "search")) (field(params, "Person", "by", "text")) (field(params, "Group", "group", "text"))
+            (field(params, "Action or reason", "q", "search")) (field(params, "Person", "by", "text"))
+            (field(params, "Group", "group", "text"))
             (select(params, "Outcome", "outcome", "any", &["done", "begun", "waiting", "refused"]))
             (field(params, "From", "since", "date")) (field(params, "To", "until", "date"))
             button { "Search" }
@@ -61,7 +62,9 @@ async fn list(visit: &Visit, mut before: u64) -> Result<Markup, Problem> {
         if older > 1 { "None of these entries matches. Older ones may." } else { "No entry matches." };
     Ok(html! {
         @if let Some(until_us) = search.missing_until_us {
-            (notice(Tone::Busy, "Entries may be missing", &html! { "No node that answers has all entries up to " (date(Stamp(until_us))) "." }))
+            (notice(Tone::Busy, "Entries may be missing", &html! {
+                "No node that answers has all entries up to " (date(Stamp(until_us))) "."
+            }))
         }
         (table("Audit trail", &["Entry", "Time", "Person", "Action", "Groups", "Outcome", "Detail"], empty, &rows))
         div.pager {

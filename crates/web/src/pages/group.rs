@@ -39,7 +39,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         div.heading { h1 { (name) } (action::buttons(visit, &verbs, name, Scope::Group(group.name()))) }
         (attention::group_notice(visit, group, false))
         (history::in_focus(visit, group)?)
-        section #members { h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(group)) }
+        section #members {
+            h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(group))
+        }
         div.columns #fence {
             section { h2 { "Fence, lease and outlook" } (remarks(visit, group)) }
             section { h2 { "Gates" } (gates(group)) }
@@ -54,7 +56,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             div.heading {
                 h2 { "Over time" }
                 div.buttons { @for (value, label, _) in RANGES {
-                    a.button href={ (params.with("range", value)) "#charts" } aria-current=[(value == range.0).then_some("true")] { (label) }
+                    a.button href={ (params.with("range", value)) "#charts" } aria-current=[(value == range.0).then_some("true")] {
+                        (label)
+                    }
                 } }
             }
             (charts.unwrap_or_else(|problem| problem.notice()))
@@ -68,7 +72,9 @@ fn members(group: &GroupView) -> Markup {
     let rows = html! {
         @for member in &group.status.members {
             tr { @for ((text, tone), column) in member.cells().into_iter().zip(MEMBER_COLUMNS) {
-                td.text[column == "Remark"] { @if tone == Tone::Plain { span.lines { (text) } } @else { (badge(tone, &text)) } }
+                td.text[column == "Remark"] {
+                    @if tone == Tone::Plain { span.lines { (text) } } @else { (badge(tone, &text)) }
+                }
             } }
         }
     };
@@ -103,7 +109,8 @@ fn gates(group: &GroupView) -> Markup {
     let rows = html! {
         @for gate in &group.gates {
             tr {
-                td { "n" (gate.node_id) } td { (gate.listen) } td { (either(gate.open, "open", "closed")) } td { (gate.connections) }
+                td { "n" (gate.node_id) }
+                td { (gate.listen) } td { (either(gate.open, "open", "closed")) } td { (gate.connections) }
                 td { (or_dash(gate.latency_us.map(|us| millis(us as f64 / 1e3)))) }
             }
         }
@@ -121,7 +128,11 @@ fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
         @for item in items {
             tr {
                 td { span.name { (item.name) } } td { (item.partitions) }
-                td.text { (item.lag.words()) @if let Some(problem) = &item.problem { p { (badge(Tone::Bad, "not copied")) " " (prose(problem)) } } }
+                td.text {
+                    (item.lag.words()) @if let Some(problem) = &item.problem {
+                        p { (badge(Tone::Bad, "not copied")) " " (prose(problem)) }
+                    }
+                }
             }
         }
     };
@@ -129,7 +140,9 @@ fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
         section {
             h2 { (title) }
             (table(title, &["Name", "Partitions", "Lag"], "None is mirrored.", &rows))
-            @if count > items.len() as u64 { p.small { (items.len()) " of " (count) ". Those with a problem or a lag come first." } }
+            @if count > items.len() as u64 {
+                p.small { (items.len()) " of " (count) ". Those with a problem or a lag come first." }
+            }
         }
     }
 }
@@ -144,8 +157,16 @@ async fn charts(visit: &Visit, group: &str, hours: u64) -> Result<Markup, Proble
     Ok(html! {
         @if let Some(series) = series {
             @let axis = TimeAxis { from: axis.from.max(series.from), ..axis };
-            div.charts { @for quantity in [Quantity::Lag, Quantity::WriteRate, Quantity::GateLatency, Quantity::RoundTrip] { (line_chart(&series, quantity, axis)) } }
-            p.small { "The line is the mean, and the area the peak. A gap was not measured. Gate latency is the time for which a Redis gate holds a reply." }
-        } @else { p.card.empty { "Nothing was measured yet. A point is added every " (STEP_SECONDS) " seconds." } }
+            div.charts {
+                @for quantity in [Quantity::Lag, Quantity::WriteRate, Quantity::GateLatency, Quantity::RoundTrip] {
+                    (line_chart(&series, quantity, axis))
+                }
+            }
+            p.small {
+                "The line is the mean, and the area the peak. A gap was not measured. Gate latency is the time for which a Redis gate holds a reply."
+            }
+        } @else {
+            p.card.empty { "Nothing was measured yet. A point is added every " (STEP_SECONDS) " seconds." }
+        }
     })
 }

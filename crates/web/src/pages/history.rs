@@ -19,7 +19,9 @@ pub(super) fn in_focus(visit: &Visit, group: &GroupView) -> Result<Markup, Probl
         @if let Some(transition) = transitions(visit, group)?.into_iter().find(is_meant) {
             section #transition {
                 h2 { "Transition " (transition.epoch.0) }
-                div.card.stack { div.summary { (summary(visit, &(&transition).into())) } (timeline(visit, &transition)) }
+                div.card.stack {
+                    div.summary { (summary(visit, &(&transition).into())) } (timeline(visit, &transition))
+                }
             }
         }
     })
@@ -35,11 +37,15 @@ pub(super) fn list(visit: &Visit, group: &GroupView) -> Result<Markup, Problem> 
             details.card id={ "epoch-" (epoch) } {
                 summary { span.summary { (summary(visit, &transition.into())) } }
                 (timeline(visit, transition))
-                a.small href=(link("group", &[("name", name), ("epoch", &epoch)])) { "Link to transition " (epoch) }
+                a.small href=(link("group", &[("name", name), ("epoch", &epoch)])) {
+                    "Link to transition " (epoch)
+                }
             }
         }
         (pager)
-        @if all.len() >= Group::HISTORY_MAX { p { a href=(link("report", &[("group", name)])) { "The report has the earlier transitions." } } }
+        @if all.len() >= Group::HISTORY_MAX {
+            p { a href=(link("report", &[("group", name)])) { "The report has the earlier transitions." } }
+        }
     })
 }
 
@@ -53,8 +59,16 @@ fn summary(visit: &Visit, t: &TransitionReport) -> Markup {
     html! {
         strong { @if let Some(from) = &t.from { (from) " " } "→ " (t.to) }
         (badge(outcome_tone(&t.outcome), if t.outcome == "waiting" { "under way" } else { &t.outcome }))
-        span { @if t.from.is_none() { "first primary" } @else { @if t.planned { "switchover" } @else { "failover" } " (" (t.cause) ")" } }
-        @if let Some(outage) = t.outage_ms.filter(|_| t.from.is_some()) { span { (millis(outage)) " without writes, " (t.loss_words()) } }
+        span {
+            @if t.from.is_none() {
+                "first primary"
+            } @else {
+                @if t.planned { "switchover" } @else { "failover" } " (" (t.cause) ")"
+            }
+        }
+        @if let Some(outage) = t.outage_ms.filter(|_| t.from.is_some()) {
+            span { (millis(outage)) " without writes, " (t.loss_words()) }
+        }
         span.soft { (when(visit.now_us, t.started_at)) }
     }
 }
@@ -90,7 +104,10 @@ fn timeline(visit: &Visit, transition: &Transition) -> Markup {
             @for phase in &phases {
                 li {
                     span { (phase.name) }
-                    svg aria-hidden="true" { rect x=(share(begin_ms(phase), 0.0)) width=(share(phase.ms, 1.0)) height="100%" rx="2" {} }
+                    svg aria-hidden="true" {
+                        rect x=(share(begin_ms(phase), 0.0)) width=(share(phase.ms, 1.0)) height="100%"
+                            rx="2" {}
+                    }
                     span { (millis(phase.ms)) }
                     span.soft { (phase.note) }
                 }

@@ -51,7 +51,9 @@ pub(super) fn page(visit: &Visit) -> Page {
     let body = html! {
         div.heading {
             h1 { "Nodes" }
-            @if let Some(leader) = cluster.leader.as_ref().filter(|_| visit.has_leader()) { span.soft { "n" (leader.id) " leads in term " (leader.term) } }
+            @if let Some(leader) = cluster.leader.as_ref().filter(|_| visit.has_leader()) {
+                span.soft { "n" (leader.id) " leads in term " (leader.term) }
+            }
         }
         (attention::warnings(visit))
         (table("Nodes", &COLUMNS, "This node knows no cluster yet.", &rows))

@@ -36,9 +36,13 @@ pub(super) async fn page(visit: &Visit) -> Page {
         }
         section #report {
             h2 { "Report" }
-            p.soft { "The verdicts with their evidence, to print or to save. Without dates it covers " (report::DAYS) " days." }
+            p.soft {
+                "The verdicts with their evidence, to print or to save. Without dates it covers "
+                (report::DAYS) " days."
+            }
             form.card.filter action="report" {
-                (field(params, "Only the group", "group", "text")) (field(params, "From", "since", "date")) (field(params, "To", "until", "date"))
+                (field(params, "Only the group", "group", "text")) (field(params, "From", "since", "date"))
+                (field(params, "To", "until", "date"))
                 button { "Open the report" }
             }
         }
@@ -55,12 +59,18 @@ fn objectives(visit: &Visit, report: &RecoveryReport) -> Markup {
         ["Group", "Recovery time", "Recovery point", "Availability", "Last drill", "Next drill", "Action"];
     html! {
         (notice(tone, &headline, &html! {
-            "Since " (date(report.since)) ", judged " (when(visit.now_us, report.until)) ". " (recovery::caveat(report).unwrap_or_default())
+            "Since " (date(report.since)) ", judged " (when(visit.now_us, report.until)) ". "
+            (recovery::caveat(report).unwrap_or_default())
             " " a href="report" { "The report has the evidence, and what to do." }
         }))
         section #objectives {
-            div.heading { h2 { "Objectives" } form.filter role="search" { (field(&visit.params, "Group", "q", "search")) button { "Search" } } }
-            (table("Objectives", &columns, "No such group has a record.", &html! { @for verdict in shown { (objective(visit, verdict)) } }))
+            div.heading {
+                h2 { "Objectives" }
+                form.filter role="search" { (field(&visit.params, "Group", "q", "search")) button { "Search" } }
+            }
+            (table("Objectives", &columns, "No such group has a record.", &html! {
+                @for verdict in shown { (objective(visit, verdict)) }
+            }))
             (pager)
         }
     }
@@ -72,7 +82,11 @@ fn objective(visit: &Visit, verdict: &Verdict<'_>) -> Markup {
         tr {
             td { (named("group", verdict.group)) }
             @for (standing, objective) in [(verdict.rto, record.rto_ms.map(|ms| millis(ms as f64))), (verdict.rpo, record.rpo.clone())] {
-                td { (badge(standing.tone(), standing.word())) @if let Some(objective) = objective { span.soft { " · " (objective) } } }
+                td {
+                    (badge(standing.tone(), standing.word())) @if let Some(objective) = objective {
+                        span.soft { " · " (objective) }
+                    }
+                }
             }
             td { (percent(record.availability.ratio)) }
             td { (or_dash(verdict.last_drill.as_ref().map(LastDrill::words))) }
@@ -80,7 +94,11 @@ fn objective(visit: &Visit, verdict: &Verdict<'_>) -> Markup {
                 (or_dash(outlook.and_then(|outlook| outlook.drill_planned_at).map(date)))
                 @if outlook.is_some_and(|outlook| outlook.drill_overdue) { " " (badge(Tone::Busy, "overdue")) }
             }
-            td { @if let Ok(group) = visit.group(verdict.group) { (action::button(visit, Verb::Drill, verdict.group, Scope::Group(group.name()))) } }
+            td {
+                @if let Ok(group) = visit.group(verdict.group) {
+                    (action::button(visit, Verb::Drill, verdict.group, Scope::Group(group.name())))
+                }
+            }
         }
     }
 }
@@ -93,7 +111,8 @@ fn runs(visit: &Visit, report: &RecoveryReport) -> Markup {
         @for one in shown {
             tr {
                 td { a.name href={ "run?id=" (one.id) } { (run::title(one)) } }
-                td { (when(visit.now_us, one.started_at)) } td { (one.requested_by) } td { (run::state(one.outcome)) }
+                td { (when(visit.now_us, one.started_at)) }
+                td { (one.requested_by) } td { (run::state(one.outcome)) }
                 td.text { @if one.ended_at.is_some() { (one.failure().unwrap_or_else(|| one.result())) } }
             }
         }
@@ -111,7 +130,8 @@ fn schedule(visit: &Visit) -> Markup {
     let rows = html! {
         @for plan in visit.committed.access.settings.iter().flat_map(|settings| &settings.drills) {
             tr {
-                td { span.name { (plan.groups.join(", ")) } } td { (millis(plan.every_ms as f64)) } td { (millis(plan.notice_ms as f64)) }
+                td { span.name { (plan.groups.join(", ")) } }
+                td { (millis(plan.every_ms as f64)) } td { (millis(plan.notice_ms as f64)) }
                 td { (plan.window.as_deref().unwrap_or("any time")) }
             }
         }
@@ -128,9 +148,17 @@ fn sites(visit: &Visit) -> Markup {
     let rows = html! {
         @for name in visit.sites() {
             tr {
-                td { (named("site", name)) @if site::is_evacuated(visit, name) { " " (badge(Tone::Busy, "evacuated")) } }
+                td {
+                    (named("site", name)) @if site::is_evacuated(visit, name) {
+                        " " (badge(Tone::Busy, "evacuated"))
+                    }
+                }
                 td { (visit.groups().filter(|group| group.has_primary_at(name)).count()) }
-                td { @for verb in [Verb::Evacuate, Verb::Return] { (action::button(visit, verb, name, Scope::Cluster)) " " } }
+                td {
+                    @for verb in [Verb::Evacuate, Verb::Return] {
+                        (action::button(visit, verb, name, Scope::Cluster)) " "
+                    }
+                }
             }
         }
     };

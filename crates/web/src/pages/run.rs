@@ -20,7 +20,11 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let body = html! {
         div.heading { h1 { (title(&run)) } (state(run.outcome)) }
         div.card.stack {
-            p { "Started " (when(visit.now_us, run.started_at)) " by " (run.requested_by) @if let Some(reason) = &run.reason { ": " (reason) } }
+            p {
+                "Started " (when(visit.now_us, run.started_at)) " by " (run.requested_by) @if let Some(reason) = &run.reason {
+                    ": " (reason)
+                }
+            }
             @if run.ended_at.is_some() { p { (run.result()) } } @else { (progress(&run)) }
         }
         @if let Some(why) = run.failure() { (notice(Tone::Bad, "It has failed", &prose(&why))) }
@@ -34,7 +38,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
 pub(crate) fn under_way(visit: &Visit) -> Markup {
     html! {
         @if let Some(run) = visit.committed.run.clone().map(RunReport::from) {
-            (notice(Tone::Busy, &format!("{} is under way", title(&run)), &html! { (progress(&run)) a href={ "run?id=" (run.id) } { "Follow it" } }))
+            (notice(Tone::Busy, &format!("{} is under way", title(&run)), &html! {
+                (progress(&run)) a href={ "run?id=" (run.id) } { "Follow it" }
+            }))
         }
     }
 }
@@ -47,7 +53,11 @@ pub(crate) fn steps(run: &RunReport, params: &Params) -> Markup {
                 td { (named("group", &step.group)) }
                 td { span.name { (step.from) " → " (step.to) @if step.undoes { " (back)" } } }
                 td { (state(&step.state)) }
-                td { @match step.outage_ms { Some(ms) => (millis(ms)), None => { "about " (millis(step.expected_ms as f64)) } } }
+                td {
+                    @match step.outage_ms {
+                        Some(ms) => (millis(ms)), None => { "about " (millis(step.expected_ms as f64)) }
+                    }
+                }
                 td.text {
                     @if let Some(lost) = step.lost { (lost.words()) "; " } (prose(&step.note))
                     @if let Some(canary) = &step.canary { p { (canary.words()) } }
@@ -55,7 +65,13 @@ pub(crate) fn steps(run: &RunReport, params: &Params) -> Markup {
             }
         }
     };
-    html! { section #steps { h2 { "Plan" } (table("Plan", &["Group", "Primary", "State", "Outage", "Note"], "No group has to move.", &rows)) (pager) } }
+    html! {
+        section #steps {
+            h2 { "Plan" }
+            (table("Plan", &["Group", "Primary", "State", "Outage", "Note"], "No group has to move.", &rows))
+            (pager)
+        }
+    }
 }
 
 pub(super) fn title(run: &RunReport) -> String {

@@ -28,11 +28,17 @@ pub(super) fn card(visit: &Visit, site: &str) -> Markup {
             (summary(visit, site, groups.len()))
             @if !groups.is_empty() {
                 table {
-                    thead { tr { th scope="col" { "Group" } th scope="col" { "Outage" } th scope="col" { "Loss" } } }
-                    tbody { @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, keeps_majority)) } } }
+                    thead {
+                        tr { th scope="col" { "Group" } th scope="col" { "Outage" } th scope="col" { "Loss" } }
+                    }
+                    tbody {
+                        @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, keeps_majority)) } }
+                    }
                 }
             }
-            @if groups.len() > WORST_MAX { a href=(link("site", &[("name", site)])) { "All " (plural(groups.len() as u64, "group")) } }
+            @if groups.len() > WORST_MAX {
+                a href=(link("site", &[("name", site)])) { "All " (plural(groups.len() as u64, "group")) }
+            }
         }
     }
 }
@@ -52,15 +58,23 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
         }
     };
     let body = html! {
-        div.heading { h1 { "Site " (site) } (action::buttons(visit, &[Verb::Evacuate, Verb::Return], site, Scope::Cluster)) }
+        div.heading {
+            h1 { "Site " (site) }
+            (action::buttons(visit, &[Verb::Evacuate, Verb::Return], site, Scope::Cluster))
+        }
         div.card { (nodes_at(visit, site)) }
         section #groups {
             div.heading {
                 h2 { "If it is lost now" }
-                form.filter role="search" { input type="hidden" name="name" value=(site); (field(params, "Group", "q", "search")) button { "Search" } }
+                form.filter role="search" {
+                    input type="hidden" name="name" value=(site);
+                    (field(params, "Group", "q", "search")) button { "Search" }
+                }
             }
             (summary(visit, site, all.len()))
-            @if !all.is_empty() { (table("Outage and loss", &["Group", "Outage", "Loss", "What shortens the outage"], "No group matches.", &rows)) }
+            @if !all.is_empty() {
+                (table("Outage and loss", &["Group", "Outage", "Loss", "What shortens the outage"], "No group matches.", &rows))
+            }
             (pager)
             p.small {
                 "Estimates. The loss is what no other site has yet. "
@@ -90,7 +104,11 @@ fn nodes_at(visit: &Visit, site: &str) -> Markup {
         delays.map(|delay| format!("{} {}", delay.to, millis(delay.round_trip_us as f64 / 1e3))).collect();
     html! {
         @for node in visit.snapshot.cluster.nodes.iter().filter(|node| node.site == site) {
-            p { (nodes::state(visit, node)) " · node n" (node.id) @if node.leader && visit.has_leader() { " " span.tag { "leader" } } }
+            p {
+                (nodes::state(visit, node)) " · node n" (node.id) @if node.leader && visit.has_leader() {
+                    " " span.tag { "leader" }
+                }
+            }
         }
         @if is_evacuated(visit, site) { p { (badge(Tone::Busy, "evacuated")) } }
         @if !delays.is_empty() { p.small { "Round trip to " (delays.join(", ")) } }
@@ -102,10 +120,16 @@ fn summary(visit: &Visit, site: &str, primaries: usize) -> Markup {
     let standbys = visit.groups().filter(has_standby).count();
     html! {
         @if !visit.has_leader() { p.soft { "Unknown without a leader." } }
-        @else if !keeps_majority(visit, site) { p { (badge(Tone::Bad, "No majority")) " of the nodes would be left, so no group could fail over." } }
+        @else if !keeps_majority(visit, site) {
+            p { (badge(Tone::Bad, "No majority")) " of the nodes would be left, so no group could fail over." }
+        }
         @else {
             p.soft {
-                @if primaries == 0 { "No primary is here." } @else { (plural(primaries as u64, "group")) " would need a new primary." }
+                @if primaries == 0 {
+                    "No primary is here."
+                } @else {
+                    (plural(primaries as u64, "group")) " would need a new primary."
+                }
                 @if standbys > 0 { " " (plural(standbys as u64, "group")) " would lose a standby." }
             }
         }
@@ -159,6 +183,14 @@ fn cost(group: &GroupView, keeps_majority: bool) -> Markup {
                 None => (badge(Tone::Busy, "until you act")),
             }
         }
-        td { @if !group.spec.has_data() { "none" } @else if at_risk.is_none() { "unknown" } @else { (AtRiskReport::words(at_risk)) } }
+        td {
+            @if !group.spec.has_data() {
+                "none"
+            } @else if at_risk.is_none() {
+                "unknown"
+            } @else {
+                (AtRiskReport::words(at_risk))
+            }
+        }
     }
 }

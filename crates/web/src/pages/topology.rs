@@ -35,8 +35,12 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
                         @if replicates {
                             @if first < here && here <= last { path d="M0 10H32" {} }
                             @if first <= here && here < last { line x1="32" y1="10" x2="100%" y2="10" {} }
-                            @if group.has_primary_at(site) { path d="M32 10V26" {} circle cx="32" cy="10" r="3" {} }
-                            @else if members.iter().any(|m| m.site == *site && follows(group, m)) { path d="M32 10V25m-4-5 4 5 4-5" {} }
+                            @if group.has_primary_at(site) {
+                                path d="M32 10V26" {} circle cx="32" cy="10" r="3" {}
+                            }
+                            @else if members.iter().any(|m| m.site == *site && follows(group, m)) {
+                                path d="M32 10V25m-4-5 4 5 4-5" {}
+                            }
                             @else if has_member(site) { path.broken d="M28 14l8 8m0-8-8 8" {} }
                         }
                     }
@@ -68,7 +72,9 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
         div.member.(member.role).(class(tone)) {
             div { span.name { (member.member) } " " span.role { (member.role) } }
             div.small {
-                @if tone != Tone::Good || member.role == "primary" || !group.spec.has_data() { (badge(tone, &member.health)) }
+                @if tone != Tone::Good || member.role == "primary" || !group.spec.has_data() {
+                    (badge(tone, &member.health))
+                }
                 @else if member.syncing { (badge(Tone::Busy, "full copy")) }
                 @else if !follows(group, member) { (badge(Tone::Busy, "link down")) }
                 @else { "lag " (member.lag_words().as_deref().unwrap_or("unknown")) }
@@ -84,7 +90,11 @@ fn gates(visit: &Visit, group: &GroupView, site: &str) -> Markup {
     html! {
         @for gate in group.gates.iter().filter(|gate| is_here(gate.node_id)) {
             div.gate.small {
-                @if gate.open { "gate open · " (plural(gate.connections, "client")) } @else { (badge(Tone::Bad, "gate closed")) }
+                @if gate.open {
+                    "gate open · " (plural(gate.connections, "client"))
+                } @else {
+                    (badge(Tone::Bad, "gate closed"))
+                }
             }
         }
     }
