@@ -105,8 +105,9 @@ fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup 
                 }
             }
             label {
-                "Reason, for the audit trail" input name="reason" required maxlength=(REASON_CHARS_MAX)
-                value=[is_repeated.then(|| action.params.text("reason"))];
+                "Reason, for the audit trail"
+                input name="reason" required maxlength=(REASON_CHARS_MAX)
+                    value=[is_repeated.then(|| action.params.text("reason"))];
             }
             @if let Some(name) = typed {
                 label #typed {
