@@ -15,7 +15,7 @@ use primacy_show::Stamp;
 use primacy_show::mirror::MirrorItemReport;
 use primacy_show::recovery::{Quantity, SeriesReport, TimeAxis, line_chart};
 use primacy_show::screen::table::Tone;
-use primacy_show::screen::units::millis;
+use primacy_show::screen::units::{millis, plural};
 use primacy_wire::v1;
 use std::time::Duration;
 
@@ -88,14 +88,9 @@ fn remarks(visit: &Visit, group: &GroupView) -> Markup {
         status.remarks(visit.now_us, false),
         status.away.as_ref().map(|away| away.words(group.name().as_str())),
     );
-    let lease = status
-        .fence
-        .as_ref()
-        .filter(|fence| fence.lines().is_empty())
-        .map(|fence| format!("lease: {}", fence.lease_words()));
     html! {
         ul.card.facts {
-            @for line in lease.as_deref().into_iter().chain(text.trim().lines()).chain(away.as_deref()) {
+            @for line in text.trim().lines().chain(away.as_deref()) {
                 li { @match line.split_once(": ") {
                     Some((topic, rest)) => { strong { (topic) ": " } (prose(rest)) },
                     None => (line),
@@ -127,7 +122,10 @@ fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
     let rows = html! {
         @for item in items {
             tr {
-                td { span.name { (item.name) } } td { (item.partitions) }
+                td {
+                    span.name { (item.name) }
+                    @if item.partitions > 0 { span.soft { " · " (plural(item.partitions, "partition")) } }
+                }
                 td.text {
                     (item.lag.words()) @if let Some(problem) = &item.problem {
                         p { (badge(Tone::Bad, "not copied")) " " (prose(problem)) }
@@ -139,7 +137,7 @@ fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
     html! {
         section {
             h2 { (title) }
-            (table(title, &["Name", "Partitions", "Lag"], "None is mirrored.", &rows))
+            (table(title, &["Name",  "Lag"], "None is mirrored.", &rows))
             @if count > items.len() as u64 {
                 p.small { (items.len()) " of " (count) ". Those with a problem or a lag come first." }
             }
