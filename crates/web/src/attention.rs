@@ -8,6 +8,7 @@ use crate::visit::Visit;
 use maud::{Markup, html};
 use primacy_core::Scope;
 use primacy_show::hook::HookReport;
+use primacy_show::member::MemberReport;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::plural;
 use primacy_show::status::GroupStatusReport;
@@ -28,7 +29,7 @@ pub(crate) struct Concern {
 pub(crate) fn of_group(status: &GroupStatusReport) -> Option<Concern> {
     let (group, outlook) = (&status.group, status.outlook.as_ref());
     let outage = outlook.and_then(|outlook| outlook.outage.as_ref());
-    let is_primary_lost = status.primary().is_some_and(|primary| primary.is_lost());
+    let is_primary_lost = status.primary().is_some_and(MemberReport::is_lost);
     let members = status.members.iter().filter_map(|member| match &member.why_not {
         _ if member.health != "up" => {
             Some(format!("{} at {} is {}", member.member, member.address, member.health))
@@ -44,9 +45,11 @@ pub(crate) fn of_group(status: &GroupStatusReport) -> Option<Concern> {
             .would_block
             .iter()
             .chain(&outlook.problems)
+            .chain(&outlook.canary_failure)
             .chain(&outlook.drill_waits_because)
             .cloned()
             .chain(overdue)
+            .chain(outlook.drill_failed_at.map(|_| "the last drill has failed; Recovery says why".to_owned()))
     });
     let findings: Vec<String> = (outage.map(|outage| outage.words(group.reason.as_deref())).into_iter())
         .chain(group.reason.clone())

@@ -114,5 +114,6 @@ fn frame(title: &str, body: &Markup) -> Html<String> {
             body { (body) }
         }
     };
-    Html(document.into_string())
+    // These characters would let a reason reverse the text around it.
+    Html(document.0.replace(|c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'), "\u{fffd}"))
 }

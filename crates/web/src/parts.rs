@@ -32,11 +32,17 @@ pub(crate) fn notice(tone: Tone, title: &str, body: &Markup) -> Markup {
     html! { div.notice.(class(tone)) { strong.badge { (title) } div { (body) } } }
 }
 
-/// A message of a node. What stands between backticks is a command.
+/// A message of a node, in which commands and sections are set as code. Other backticks may be those of a user, and stay.
 pub(crate) fn prose(text: &str) -> Markup {
+    let is_code = |part: &str| part.starts_with("primacy ") || part.starts_with('[');
+    let parts: Vec<_> = text.split('`').collect();
     html! {
-        @for (number, part) in text.split('`').enumerate() {
-            @if number % 2 == 1 { code { (part) } } @else { (part) }
+        (parts[0])
+        @for pair in parts[1..].chunks(2) {
+            @match pair {
+                [quoted, rest] if is_code(quoted) => { code { (quoted) } (rest) },
+                _ => { "`" (pair.join("`")) },
+            }
         }
     }
 }
@@ -125,8 +131,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_commands_become_code() {
+        assert_eq!(prose("`primacy status` `<a>` `").0, "<code>primacy status</code> `&lt;a&gt;` `");
+    }
+
+    #[test]
     fn a_page_of_a_list_stays_within_it_and_its_links_keep_the_search() {
-        let all = Vec::from_iter(0..45);
+        let all: Vec<_> = (0..45).collect();
         let page = |query| paged(&all, &Params::parse(query), "rows");
         assert_eq!(
             ["rows=0", "rows=x", "rows=2", "rows=999"].map(|query| page(query).0),

@@ -80,7 +80,7 @@ impl Visit {
             return Ok(());
         }
         Err(Problem::forbidden(
-            "this page is read-only without a login; `anonymous_actions = true` in `[web]` of node.toml allows more",
+            "this page is read-only without a login; anonymous_actions = true in `[web]` of node.toml allows more",
         ))
     }
 

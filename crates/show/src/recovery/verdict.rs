@@ -96,6 +96,13 @@ impl Standing {
     }
 }
 
+impl Verdict<'_> {
+    /// What needs action, the most urgent first.
+    pub fn advice(&self) -> impl Iterator<Item = &str> {
+        self.actions.iter().map(|finding| finding.advice.as_str())
+    }
+}
+
 impl LastDrill {
     pub fn words(&self) -> String {
         format!("{} {}", if self.failure.is_some() { "failed" } else { "passed" }, day(self.at))

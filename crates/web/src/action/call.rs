@@ -1,6 +1,7 @@
 //! An action as a request of the API. The dry run and the real request are built by the same code.
 
 use super::request::{Action, Subject, Verb};
+use crate::pages::site::is_evacuated;
 use crate::params::link;
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
@@ -23,6 +24,13 @@ pub(super) struct DryRun {
     pub(super) checks: Vec<CheckReport>,
     pub(super) plan: Option<RunReport>,
     pub(super) refusal: Option<String>,
+}
+
+impl DryRun {
+    /// When the present pause began.
+    pub(super) fn paused_at_us(&self) -> Option<u64> {
+        Some(self.group.as_ref()?.status.paused.as_ref()?.at.0)
+    }
 }
 
 pub(super) async fn dry_run(action: &Action<'_>) -> Result<DryRun, Problem> {
@@ -54,12 +62,23 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
             }
         }
         Verb::Drill | Verb::Evacuate | Verb::Return => {
-            dry.checks = dry.plan.insert(run(action, true).await?).checks.clone();
+            let plan = dry.plan.insert(run(action, true).await?);
+            dry.checks.clone_from(&plan.checks);
+            if action.verb == Verb::Return
+                && plan.steps.is_empty()
+                && !is_evacuated(action.visit, action.name)
+            {
+                return Err(Status::failed_precondition(format!("{} is not evacuated", action.name)));
+            }
         }
         Verb::Pause | Verb::Resume => {
             let pause = dry.group.as_ref().and_then(|group| group.status.paused.as_ref());
             let detail = pause.map_or("the group is not paused".to_owned(), |pause| {
-                format!("{} has paused the group", pause.by)
+                format!(
+                    "{} has paused the group: {}",
+                    pause.by,
+                    pause.reason.as_deref().unwrap_or("no reason")
+                )
             });
             dry.checks = vec![CheckReport {
                 name: "state".to_owned(),
@@ -74,6 +93,13 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
 
 /// Returns the link to the page that shows the effect.
 pub(super) async fn perform(action: &Action<'_>) -> Result<String, Problem> {
+    // A pause has no epoch, so the leader cannot tell it from the one that the visitor saw.
+    if matches!(action.verb, Verb::Pause | Verb::Resume)
+        && dry_run(action).await?.paused_at_us() != action.params.number("paused")
+    {
+        let message = format!("{} was paused or resumed since you saw it; decide anew", action.name);
+        return Err(Status::failed_precondition(message).into());
+    }
     match send(action).await {
         Err(status)
             if action.visit.visitor.identity().is_some()

@@ -93,13 +93,15 @@ fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup 
         Subject::Site => link("site", &[("name", action.name)]),
         Subject::Request(_) => "approvals".to_owned(),
     };
+    let address = link("act", &[("do", action.verb.word()), ("name", action.name)]);
     let typed = action.confirmation();
     html! {
-        form.card.stack #confirmation method="post" action="act" autocomplete="off" {
+        form.card.stack #confirmation method="post" action=(address) autocomplete="off" {
             h2 { "Confirm" }
             div hidden {
                 (subject(action))
                 input type="hidden" name="epoch" value=(dry.epoch);
+                input type="hidden" name="paused" value=[dry.paused_at_us()];
                 @for flag in action.flags() {
                     input type="hidden" name=(flag.name) value=(action.params.text(flag.name));
                 }

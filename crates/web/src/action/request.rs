@@ -208,7 +208,7 @@ impl<'a> Action<'a> {
             ));
         }
         match self.confirmation().filter(|name| *name != self.params.text("confirm")) {
-            Some(name) => Err(Problem::invalid(format!("this can lose data; type `{name}` to confirm it"))),
+            Some(name) => Err(Problem::invalid(format!("this can lose data; type {name} to confirm it"))),
             None => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! The transitions of a group, each as a timeline of its phases with the evidence.
 
 use crate::params::link;
-use crate::parts::{badge, paged, prose, when};
+use crate::parts::{badge, paged, when};
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
@@ -23,6 +23,8 @@ pub(super) fn in_focus(visit: &Visit, group: &GroupView) -> Result<Markup, Probl
                     div.summary { (summary(visit, &(&transition).into())) } (timeline(visit, &transition))
                 }
             }
+        } @else if let Some(epoch) = visit.params.number("epoch") {
+            p.card { "This node has no transition " (epoch) " of this group. The report has old ones." }
         }
     })
 }
@@ -115,7 +117,7 @@ fn timeline(visit: &Visit, transition: &Transition) -> Markup {
         }
         ul.evidence aria-label="Evidence" {
             li { "started " (date(report.started_at)) " UTC" }
-            @for line in why(&report) { li { (prose(&line)) } }
+            @for line in why(&report) { li { (line) } }
         }
     }
 }

@@ -9,7 +9,7 @@ mod overview;
 mod recovery;
 pub(crate) mod report;
 pub(crate) mod run;
-mod site;
+pub(crate) mod site;
 mod topology;
 
 use crate::layout::Page;

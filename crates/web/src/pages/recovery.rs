@@ -3,7 +3,7 @@
 use super::{report, run, site};
 use crate::action::{self, Verb};
 use crate::layout::Page;
-use crate::parts::{badge, field, is_found, named, notice, or_dash, paged, table, when};
+use crate::parts::{badge, field, is_found, named, notice, or_dash, paged, prose, table, when};
 use crate::visit::Visit;
 use maud::{Markup, html};
 use primacy_core::{AccessRole, Scope};
@@ -61,7 +61,7 @@ fn objectives(visit: &Visit, report: &RecoveryReport) -> Markup {
         (notice(tone, &headline, &html! {
             "Since " (date(report.since)) ", judged " (when(visit.now_us, report.until)) ". "
             (recovery::caveat(report).unwrap_or_default())
-            " " a href="report" { "The report has the evidence, and what to do." }
+            " " a href="report" { "The report has the evidence." }
         }))
         section #objectives {
             div.heading {
@@ -99,6 +99,9 @@ fn objective(visit: &Visit, verdict: &Verdict<'_>) -> Markup {
                     (action::button(visit, Verb::Drill, verdict.group, Scope::Group(group.name())))
                 }
             }
+        }
+        @for advice in verdict.advice() {
+            tr.advice { td colspan="7" { (badge(Tone::Busy, "needs action")) " " (prose(advice)) } }
         }
     }
 }

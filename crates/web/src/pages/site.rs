@@ -86,7 +86,7 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
 }
 
 /// Whether an evacuation keeps primaries away from the site.
-pub(super) fn is_evacuated(visit: &Visit, site: &str) -> bool {
+pub(crate) fn is_evacuated(visit: &Visit, site: &str) -> bool {
     let note = primacy_core::run::evacuated_words(site);
     visit.groups().any(|group| group.status.notes.contains(&note))
 }

@@ -77,6 +77,13 @@ async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
     .await
     .unwrap();
 
+    harness::ok(&d, "pause features --reason \u{202e}later").await;
+    let answer = expect(409, admin, "POST /act", OWN, &format!("{PAUSE}&do=resume&paused=1")).await;
+    assert!(answer.contains("since you saw it") && answer.contains("\u{fffd}later"), "{answer}");
+    assert!(
+        expect(200, admin, "GET /act?do=return&name=west", OWN, "").await.contains("west is not evacuated")
+    );
+
     // The admin comes first, and fills what the pages share.
     for (status, path) in
         [(200, "/"), (200, "/site?name=east"), (200, "/recovery"), (200, "/report"), (403, "/audit")]
@@ -144,8 +151,8 @@ async fn an_open_cluster_is_read_only_pages_its_trail_and_charts_its_gates() {
     let rounds = |page: &str| (0..60).filter(|n| page.contains(&format!("round {n}."))).collect::<Vec<_>>();
     let newest = get("/audit?q=round").await;
     let before = newest.split_once("before=").unwrap().1.split_once('"').unwrap().0;
-    assert_eq!(rounds(&newest), Vec::from_iter(10..60));
-    assert_eq!(rounds(&get(&format!("/audit?q=round&before={before}")).await), Vec::from_iter(0..10));
+    assert_eq!(rounds(&newest), (10..60).collect::<Vec<_>>());
+    assert_eq!(rounds(&get(&format!("/audit?q=round&before={before}")).await), (0..10).collect::<Vec<_>>());
     for filter in ["outcome=refused", "group=other", "by=other", "until=2020-01-01"] {
         assert!(get(&format!("/audit?{filter}")).await.contains("No entry matches"), "{filter}");
     }

@@ -31,6 +31,7 @@ impl Api {
                 let status = |group| {
                     let wait = plan::wait(group, view, at, wall).filter(|_| leads);
                     let mut status = GroupView { group, view, at }.status(state.revision, fresh);
+                    status.gates = self.gates(&group.spec.name, view);
                     let facts = Facts { state, view, now: at, wall };
                     let outlook = Outlook::of(&facts, group, &times, &trends).filter(|_| leads);
                     let outage = outlook.as_ref().and_then(|outlook| outlook.outage.as_ref());
@@ -44,13 +45,22 @@ impl Api {
         });
         let mut hooks = self.neighbours.hook_runs();
         for status in &mut groups {
-            status.gates = status.spec.iter().flat_map(|spec| self.neighbours.gates.of(&spec.name)).collect();
             status.hooks = status.spec.as_ref().and_then(|spec| hooks.remove(&spec.name)).unwrap_or_default();
         }
         match group {
             Some(name) if groups.is_empty() => Err(refuse::unknown_group(name)),
             _ => Ok(v1::StatusResponse { cluster: Some(self.cluster_status()), groups }),
         }
+    }
+
+    /// The counters are up to two seconds old. That gates have opened or closed is reported at once.
+    fn gates(&self, group: &GroupName, view: &View) -> Vec<v1::GateStatus> {
+        let mut gates = self.neighbours.gates.of(group.as_str());
+        for gate in &mut gates {
+            let report = view.gates.get(&(group.clone(), primacy_core::NodeId(gate.node_id)));
+            gate.open = report.map_or(gate.open, |report| report.open);
+        }
+        gates
     }
 }
 
