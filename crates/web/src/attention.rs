@@ -23,13 +23,21 @@ pub(crate) struct Concern {
     pub(crate) summary: String,
     findings: Vec<String>,
     remedy: Option<String>,
-    action: Option<Verb>,
+    actions: Vec<Verb>,
 }
 
-pub(crate) fn of_group(status: &GroupStatusReport) -> Option<Concern> {
+pub(crate) fn of_group(
+    status: &GroupStatusReport,
+    gates: &[primacy_wire::v1::GateStatus],
+) -> Option<Concern> {
     let (group, outlook) = (&status.group, status.outlook.as_ref());
     let outage = outlook.and_then(|outlook| outlook.outage.as_ref());
     let is_primary_lost = status.primary().is_some_and(MemberReport::is_lost);
+    // Only a leader reports an outage.
+    let are_closed = outlook.is_none()
+        && status.primary().is_some()
+        && !gates.is_empty()
+        && gates.iter().all(|gate| !gate.open);
     let members = status.members.iter().filter_map(|member| match &member.why_not {
         _ if member.health != "up" => {
             Some(format!("{} at {} is {}", member.member, member.address, member.health))
@@ -53,24 +61,30 @@ pub(crate) fn of_group(status: &GroupStatusReport) -> Option<Concern> {
     });
     let findings: Vec<String> = (outage.map(|outage| outage.words(group.reason.as_deref())).into_iter())
         .chain(group.reason.clone())
+        .chain(
+            are_closed
+                .then(|| "no writes through gates: every gate that this node hears of is closed".to_owned()),
+        )
         .chain(members)
         .chain(status.mirror_words())
         .chain(status.hooks.iter().filter_map(HookReport::notice))
         .chain(risks)
         .collect();
-    let is_urgent = outage.is_some() || is_primary_lost || group.state == "blocked";
+    let is_urgent = outage.is_some() || are_closed || is_primary_lost || group.state == "blocked";
     let summary = match group.state.as_str() {
         "serving" if findings.is_empty() => return None,
         "serving" if is_urgent => "has an outage".to_owned(),
         "serving" => "is at risk".to_owned(),
+        "paused" if is_urgent => "is paused, and has an outage".to_owned(),
         state => format!("is {state}"),
     };
     let lost = status.members.iter().find(|member| member.is_lost() && member.role == "standby");
     let restart = lost.map(|member| format!("start {}, or mend the network to it", member.member));
     let remedy = group.remedy.clone().or_else(|| outage?.remedy.clone()).or(restart);
     let is_stuck = is_primary_lost && (status.blocked.is_some() || status.paused.is_some());
-    let action = is_stuck.then_some(Verb::Failover).or(status.paused.as_ref().map(|_| Verb::Resume));
-    Some(Concern { is_urgent, summary, findings, remedy, action })
+    let actions =
+        status.paused.iter().map(|_| Verb::Resume).chain(is_stuck.then_some(Verb::Failover)).collect();
+    Some(Concern { is_urgent, summary, findings, remedy, actions })
 }
 
 impl Concern {
@@ -88,8 +102,8 @@ pub(crate) fn group_notice(visit: &Visit, group: &GroupView, has_links: bool) ->
         @if let Some(remedy) = &concern.remedy { p { strong { "What to do: " } (prose(remedy)) } }
         @if has_links {
             div.buttons {
-                @if let Some(verb) = concern.action {
-                    (action::button(visit, verb, name, Scope::Group(group.name())))
+                @for verb in &concern.actions {
+                    (action::button(visit, *verb, name, Scope::Group(group.name())))
                 }
                 a.button href=(link("group", &[("name", name)])) { "Open the group" }
             }
@@ -115,6 +129,7 @@ pub(crate) fn of_cluster(visit: &Visit) -> (String, Tone, Markup) {
         _ if !counts.is_empty() => {
             (format!("Needs attention: {}", counts.join(", ")), worst.unwrap_or(Tone::Busy))
         }
+        0 if !visit.sees_all => ("You may see no group".to_owned(), Tone::Plain),
         0 => ("No groups yet".to_owned(), Tone::Plain),
         _ => ("Every group is serving".to_owned(), Tone::Good),
     };

@@ -2,7 +2,7 @@
 
 use axum::http::{Extensions, Request, Response};
 use futures::future::BoxFuture;
-use primacy_core::{AccessRole, EventBatch, GroupName, Identity, NodeId, Revision, Scope};
+use primacy_core::{AccessRole, AuditEntry, EventBatch, GroupName, Identity, NodeId, Revision, Scope};
 use primacy_wire::{Refusal, v1};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -55,6 +55,10 @@ pub trait Visitor: Send + Sync {
     async fn call(&self, request: Request<Body>) -> Response<Body>;
     /// What this node has applied.
     fn committed(&self) -> Committed;
+    /// Whether it is a second person for a request, and that is not outdated.
+    fn check_approval(&self, id: &str) -> Result<(), Refusal>;
+    /// The approvals and rejections among the last entries of the audit trail, the newest first.
+    fn decisions(&self, entries_max: usize) -> Vec<AuditEntry>;
     /// The latest events, the newest batch first.
     fn events(&self, batches_max: usize) -> Vec<EventBatch>;
     /// The transitions that a group keeps; none without such a group.

@@ -37,7 +37,11 @@ pub(crate) fn plain(page: &Page) -> Html<String> {
 pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Html<String> {
     let (cluster, me) = (&visit.snapshot.cluster, visit.web.options.node.0);
     let age = now().since(visit.snapshot.at);
-    let others = cluster.nodes.iter().filter(|node| node.id != me).map(|node| node.site.as_str());
+    let others = cluster
+        .nodes
+        .iter()
+        .filter(|node| node.id != me)
+        .filter_map(|node| Some(format!("{} ({})", node.address.rsplit_once(':')?.0, node.site)));
     let body = html! {
         header {
             a.skip href="#main" { "Skip to the content" }
@@ -58,9 +62,9 @@ pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Ht
             data-live[screen.is_some()] data-leaderless[!visit.has_leader()] {
             @if !visit.has_leader() {
                 (notice(Tone::Bad, "No leader: read-only", &html! {
-                    "This is what n" (me)
-                    " knows and sees by itself, and it may be out of date. Nothing is promoted until a "
-                    "majority of the nodes reach each other. Start the other nodes, or open the page of one."
+                    "This is what n" (me) " knows and sees by itself, and it may be out of date. "
+                    "Without a majority of the nodes nothing is promoted, and gates to Kafka and to endpoints close. "
+                    "Start the other nodes, or open the page of one."
                 }))
             }
             div #content { (page.body) }

@@ -61,10 +61,11 @@ pub(crate) async fn form(State(web): State<Arc<Web>>, request: Parts) -> Respons
 
 /// The form in the place of a page that its visitor may not see.
 pub(crate) fn required(web: &Web, request: &Parts, problem: &Problem) -> Response {
-    let wanted = request.uri.path_and_query().filter(|_| request.method.is_safe());
+    let wanted = request.uri.path_and_query();
+    let had_session = !request.method.is_safe() || session_ids(web, &request.headers).next().is_some();
     let ended = Problem::invalid("your session has ended, and nothing was changed; log in again");
     let shown = match problem.status {
-        StatusCode::UNAUTHORIZED => wanted.is_none().then_some(&ended),
+        StatusCode::UNAUTHORIZED => had_session.then_some(&ended),
         _ => Some(problem),
     };
     let next = wanted.map_or("", |path| path.as_str().trim_start_matches('/'));

@@ -74,7 +74,7 @@ impl GroupView {
         let spec = status.spec.take().ok_or_else(|| WireError::missing("spec"))?.try_into()?;
         let gates = std::mem::take(&mut status.gates);
         let status = status.try_into()?;
-        Ok(GroupView { spec, gates, concern: attention::of_group(&status), status })
+        Ok(GroupView { spec, concern: attention::of_group(&status, &gates), gates, status })
     }
 
     pub(crate) fn name(&self) -> &GroupName {

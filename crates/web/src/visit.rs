@@ -23,6 +23,7 @@ pub(crate) struct Visit {
     pub(crate) params: Params,
     pub(crate) visitor: Arc<dyn Visitor>,
     pub(crate) has_session: bool,
+    pub(crate) sees_all: bool,
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) committed: Committed,
     pub(crate) now_us: u64,
@@ -49,6 +50,7 @@ impl Visit {
             request,
             visitor,
             snapshot,
+            sees_all,
         })
     }
 

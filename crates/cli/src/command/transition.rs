@@ -170,7 +170,7 @@ mod tests {
 
     fn checks(passed: bool) -> News {
         let check = v1::Check { name: "lag".into(), passed, detail: "north-a is 12 MiB behind".into() };
-        News::Checks(v1::Checks { checks: vec![check] })
+        News::Checks(v1::Checks { to: None, checks: vec![check] })
     }
 
     fn ended(outcome: v1::TransitionOutcome) -> News {

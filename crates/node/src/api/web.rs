@@ -8,7 +8,7 @@ use super::http::Connection;
 use super::{Api, grpc};
 use axum::extract::ConnectInfo;
 use axum::http::{Extensions, HeaderValue, Request, Response, header};
-use primacy_core::{AccessRole, Address, EventBatch, GroupName, Identity, Revision, Scope};
+use primacy_core::{AccessRole, Address, AuditEntry, EventBatch, GroupName, Identity, Revision, Scope};
 use primacy_web::{Backend, Committed, Options, Visitor};
 use primacy_wire::v1::admin_server::Admin;
 use primacy_wire::{Refusal, v1};
@@ -115,6 +115,23 @@ impl Visitor for WebVisitor {
                 run: run.map(Into::into),
                 audit_last: state.admin.audit.entries().back().map_or(0, |entry| entry.number),
             }
+        })
+    }
+
+    fn check_approval(&self, id: &str) -> Result<(), Refusal> {
+        self.backend.api.check_approval(&self.caller, id)
+    }
+
+    fn decisions(&self, entries_max: usize) -> Vec<AuditEntry> {
+        let (sees_all, name) = (self.may(AccessRole::Viewer, Scope::Cluster), self.caller.name(""));
+        self.backend.api.consensus.read(|state| {
+            let last = state.admin.audit.entries().iter().rev().take(entries_max);
+            let decisions =
+                last.filter(|entry| entry.act.approved_by.is_some() || entry.act.action == "reject");
+            decisions
+                .filter(|entry| sees_all || entry.act.by == name)
+                .map(|entry| AuditEntry::clone(entry))
+                .collect()
         })
     }
 

@@ -21,6 +21,8 @@ pub(super) struct DryRun {
     /// No later transition was known when it began.
     pub(super) epoch: u64,
     pub(super) group: Option<GroupView>,
+    /// The member that would become the primary.
+    pub(super) to: Option<String>,
     pub(super) checks: Vec<CheckReport>,
     pub(super) plan: Option<RunReport>,
     pub(super) refusal: Option<String>,
@@ -35,8 +37,15 @@ impl DryRun {
 
 pub(super) async fn dry_run(action: &Action<'_>) -> Result<DryRun, Problem> {
     let (mut dry, mut admin) = (DryRun::default(), action.visit.admin());
-    if let Subject::Group(_) = action.subject {
-        let request = v1::StatusRequest { group: Some(action.name.to_owned()) };
+    let group = match action.subject {
+        Subject::Group(_) => Some(action.name.to_owned()),
+        Subject::Request(approval) => {
+            approval.groups.first().filter(|name| action.visit.group(name).is_ok()).cloned()
+        }
+        Subject::Site => None,
+    };
+    if group.is_some() {
+        let request = v1::StatusRequest { group };
         let status = admin.status(request).await?.into_inner().groups.pop().unwrap_or_default();
         (dry.epoch, dry.group) = (status.epoch, Some(GroupView::new(status)?));
     } else {
@@ -57,6 +66,7 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
             let mut progress = transition(action, true).await?;
             while let Some(next) = progress.message().await? {
                 if let Some(News::Checks(found)) = next.news {
+                    dry.to = found.to;
                     dry.checks = found.checks.into_iter().map(Into::into).collect();
                 }
             }
@@ -64,6 +74,16 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
         Verb::Drill | Verb::Evacuate | Verb::Return => {
             let plan = dry.plan.insert(run(action, true).await?);
             dry.checks.clone_from(&plan.checks);
+            let mut groups = plan.steps.iter().filter_map(|step| action.visit.group(&step.group).ok());
+            if action.flag("ungraceful").is_some()
+                && let Some(group) = groups.find(|group| group.spec.policy.needs_approval)
+            {
+                let remedy = "fail it over by itself, or run the command with --emergency REASON";
+                return Err(Status::failed_precondition(format!(
+                    "{} needs a second person; {remedy}",
+                    group.name()
+                )));
+            }
             if action.verb == Verb::Return
                 && plan.steps.is_empty()
                 && !is_evacuated(action.visit, action.name)
@@ -86,7 +106,8 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
                 detail,
             }];
         }
-        Verb::Approve | Verb::Reject => {}
+        Verb::Approve => action.visit.visitor.check_approval(action.name)?,
+        Verb::Reject => {}
     }
     Ok(())
 }
@@ -170,7 +191,9 @@ fn fields(action: &Action<'_>, dry_run: bool) -> (String, String, Option<String>
 
 async fn transition(action: &Action<'_>, dry_run: bool) -> Result<Streaming<v1::TransitionProgress>, Status> {
     let (group, requested_by, reason, seen_epoch) = fields(action, dry_run);
-    let (to, mut admin) = (action.flag("to"), action.visit.admin());
+    // The API lets a failback name no member.
+    let shown = action.params.optional("shown").filter(|_| !dry_run && action.verb != Verb::Failback);
+    let (to, mut admin) = (action.flag("to").or(shown), action.visit.admin());
     let answer = if action.verb == Verb::Failover {
         let allow_data_loss = action.flag("allow-data-loss").is_some();
         admin

@@ -25,6 +25,7 @@ pub(super) fn page(action: &Action<'_>, dry: &DryRun, refusal: Option<&Problem>)
             div.stack {
                 @if let Subject::Request(approval) = action.subject {
                     div.card.stack { (approvals::request(action.visit, approval)) }
+                    @if action.verb == Verb::Approve { (result(dry)) }
                 } @else {
                     (options(action))
                     (result(dry))
@@ -101,6 +102,7 @@ fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup 
             div hidden {
                 (subject(action))
                 input type="hidden" name="epoch" value=(dry.epoch);
+                input type="hidden" name="shown" value=[dry.to.as_ref()];
                 input type="hidden" name="paused" value=[dry.paused_at_us()];
                 @for flag in action.flags() {
                     input type="hidden" name=(flag.name) value=(action.params.text(flag.name));

@@ -8,7 +8,10 @@ use maud::{Markup, html};
 use primacy_core::Scope;
 use primacy_show::screen::units::millis;
 use primacy_show::{ms, word};
-use primacy_wire::v1;
+use primacy_wire::{Refusal, v1};
+
+/// A decision is recent among so many entries of the audit trail.
+const ENTRIES_MAX: usize = 100;
 
 pub(super) fn page(visit: &Visit) -> Page {
     let (params, all) = (&visit.params, &visit.committed.access.approvals);
@@ -35,10 +38,14 @@ pub(super) fn page(visit: &Visit) -> Page {
             }
             @for approval in shown {
                 @let is_own = visit.committed.access.caller.as_ref() == Some(&approval.requested_by);
-                @let verbs: &[Verb] = if is_own { &[Verb::Reject] } else { &[Verb::Approve, Verb::Reject] };
+                @let refusal = visit.visitor.check_approval(&approval.id).err();
+                @let is_outdated = matches!(&refusal, Some(Refusal::Rule { code, .. }) if code == "stale_epoch");
+                @let verbs: &[Verb] = if refusal.is_some() { &[Verb::Reject] } else { &[Verb::Approve, Verb::Reject] };
                 article.card.stack id={ "request-" (approval.id) } {
                     (request(visit, approval))
-                    @if is_own {
+                    @if let Some(refusal) = refusal.filter(|_| is_outdated || !is_own) {
+                        p { strong { "You cannot approve it: " } (refusal) }
+                    } @else if is_own {
                         p {
                             strong { "Nothing has changed yet. " }
                             "Your request waits for a second person: send them the address of this page."
@@ -49,7 +56,10 @@ pub(super) fn page(visit: &Visit) -> Page {
             }
             (pager)
         }
-        p { a href="audit?outcome=waiting" { "Earlier requests are in the audit trail." } }
+        section #decisions {
+            h2 { "Recent decisions" }
+            (super::audit::entries(&visit.visitor.decisions(ENTRIES_MAX), "None. The audit trail has earlier ones."))
+        }
     };
     Page { title: "Approvals".to_owned(), body }
 }

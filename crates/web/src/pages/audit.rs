@@ -57,7 +57,6 @@ async fn list(visit: &Visit, mut before: u64) -> Result<Markup, Problem> {
         (before, window) = (from, window.saturating_mul(4));
     }
     let older = search.found.get(ROWS_MAX - 1).map_or(before, |last| last.number);
-    let rows = html! { @for entry in &search.found { (row(entry)) } };
     let empty =
         if older > 1 { "None of these entries matches. Older ones may." } else { "No entry matches." };
     Ok(html! {
@@ -66,12 +65,17 @@ async fn list(visit: &Visit, mut before: u64) -> Result<Markup, Problem> {
                 "No node that answers has all entries up to " (date(Stamp(until_us))) "."
             }))
         }
-        (table("Audit trail", &["Entry", "Time", "Person", "Action", "Groups", "Outcome", "Detail"], empty, &rows))
+        (entries(&search.found, empty))
         div.pager {
             @if params.number("before").is_some() { a.button href=(params.with("before", "")) { "Newest" } }
             @if older > 1 { a.button href=(params.with("before", &older.to_string())) { "Older" } }
         }
     })
+}
+
+pub(super) fn entries(entries: &[AuditEntry], empty: &str) -> Markup {
+    let columns = ["Entry", "Time", "Person", "Action", "Groups", "Outcome", "Detail"];
+    table("Audit trail", &columns, empty, &html! { @for entry in entries { (row(entry)) } })
 }
 
 impl Search {

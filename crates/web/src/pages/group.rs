@@ -31,7 +31,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let status = &group.status;
     let range = RANGES.into_iter().find(|range| range.0 == params.text("range")).unwrap_or(RANGES[0]);
     let (key, step) = (format!("charts {name} {}", range.0), Duration::from_secs(STEP_SECONDS));
-    let charts = visit.web.fragments.get(key, step, charts(visit, name, range.2)).await;
+    let charts = visit.web.fragments.get(key, step, charts(visit, group, range.2)).await;
     let mut verbs = vec![Verb::Switchover, Verb::Failover];
     verbs.extend(status.away.as_ref().map(|_| Verb::Failback));
     verbs.extend([if status.paused.is_some() { Verb::Resume } else { Verb::Pause }, Verb::Drill]);
@@ -145,11 +145,14 @@ fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
     }
 }
 
-async fn charts(visit: &Visit, group: &str, hours: u64) -> Result<Markup, Problem> {
+async fn charts(visit: &Visit, group: &GroupView, hours: u64) -> Result<Markup, Problem> {
     let axis =
         TimeAxis { from: Stamp(visit.now_us.saturating_sub(hours * 3_600_000_000)), to: Stamp(visit.now_us) };
-    let request =
-        v1::ReadSeriesRequest { groups: vec![group.to_owned()], since_us: axis.from.0, ..Default::default() };
+    let request = v1::ReadSeriesRequest {
+        groups: vec![group.name().to_string()],
+        since_us: axis.from.0,
+        ..Default::default()
+    };
     let series =
         visit.series().read_series(request).await?.into_inner().groups.pop().and_then(SeriesReport::new);
     Ok(html! {
@@ -157,7 +160,9 @@ async fn charts(visit: &Visit, group: &str, hours: u64) -> Result<Markup, Proble
             @let axis = TimeAxis { from: axis.from.max(series.from), ..axis };
             div.charts {
                 @for quantity in [Quantity::Lag, Quantity::WriteRate, Quantity::GateLatency, Quantity::RoundTrip] {
-                    (line_chart(&series, quantity, axis))
+                    @if quantity != Quantity::GateLatency || group.spec.is_redis() {
+                        (line_chart(&series, quantity, axis))
+                    }
                 }
             }
             p.small {

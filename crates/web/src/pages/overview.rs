@@ -22,8 +22,11 @@ pub(super) fn page(visit: &Visit) -> Page {
     let (params, sites, count) = (&visit.params, visit.sites(), visit.groups().count());
     let found: Vec<_> = visit.groups().filter(|group| is_wanted(visit, group)).collect();
     let (shown, pager) = paged(&found, params, "groups");
-    let empty =
-        if count == 0 { "`primacy apply -f groups.toml` creates groups." } else { "No group matches." };
+    let empty = if count == 0 && visit.sees_all {
+        "`primacy apply -f groups.toml` creates groups."
+    } else {
+        "No group matches."
+    };
     let body = html! {
         div.heading {
             h1.badge.(class(tone)) aria-live="polite" { (headline) }

@@ -6,7 +6,7 @@ use crate::layout::Page;
 use crate::parts::{badge, field, is_found, named, notice, or_dash, paged, prose, table, when};
 use crate::visit::Visit;
 use maud::{Markup, html};
-use primacy_core::{AccessRole, Scope};
+use primacy_core::Scope;
 use primacy_show::recovery::{self, LastDrill, RecoveryReport, Verdict, date, percent};
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::millis;
@@ -19,7 +19,7 @@ const REPORT_LASTS: Duration = Duration::from_secs(30);
 pub(super) async fn page(visit: &Visit) -> Page {
     let (params, committed) = (&visit.params, &visit.committed);
     // Viewers of all groups share a report. Each change of the grants is an entry of the audit trail.
-    let viewer = visit.visitor.identity().filter(|_| !visit.visitor.may(AccessRole::Viewer, Scope::Cluster));
+    let viewer = visit.visitor.identity().filter(|_| !visit.sees_all);
     let key = format!("{viewer:?} {} {}", committed.audit_last, committed.run.is_some());
     let read = async { report::read(visit, &[], (None, None)).await.map(Arc::new) };
     let report = visit.web.reports.get(key, REPORT_LASTS, read).await;

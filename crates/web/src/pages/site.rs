@@ -19,7 +19,7 @@ use std::cmp::Reverse;
 const WORST_MAX: usize = 3;
 
 pub(super) fn card(visit: &Visit, site: &str) -> Markup {
-    let (groups, keeps_majority) = (primaries(visit, site), keeps_majority(visit, site));
+    let (groups, keeps_majority) = (affected(visit, site), keeps_majority(visit, site));
     html! {
         article.card.site {
             h3 { (named("site", site)) }
@@ -32,7 +32,7 @@ pub(super) fn card(visit: &Visit, site: &str) -> Markup {
                         tr { th scope="col" { "Group" } th scope="col" { "Outage" } th scope="col" { "Loss" } }
                     }
                     tbody {
-                        @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, keeps_majority)) } }
+                        @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, site, keeps_majority)) } }
                     }
                 }
             }
@@ -48,13 +48,14 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
     if !visit.sites().contains(&site) {
         return Err(Problem::missing("site", site));
     }
-    let (all, keeps_majority) = (primaries(visit, site), keeps_majority(visit, site));
+    let (all, keeps_majority) = (affected(visit, site), keeps_majority(visit, site));
     let found: Vec<_> = all.iter().filter(|group| is_found(params, group.name().as_str())).collect();
     let (shown, pager) = paged(&found, params, "groups");
     let rows = html! {
         @for group in shown {
             @let remedy = obstacle(group).or(forecast(group).map(|forecast| forecast.remedy.as_str()));
-            tr { (cost(group, keeps_majority)) td.text { (prose(remedy.unwrap_or_default())) } }
+            @let remedy = if keeps_majority { remedy.unwrap_or_default() } else { "bring up nodes at other sites" };
+            tr { (cost(group, site, keeps_majority)) td.text { (prose(remedy)) } }
         }
     };
     let body = html! {
@@ -118,10 +119,14 @@ fn nodes_at(visit: &Visit, site: &str) -> Markup {
 fn summary(visit: &Visit, site: &str, primaries: usize) -> Markup {
     let has_standby = |group: &&GroupView| group.status.members.iter().any(|m| m.site == site && m.eligible);
     let standbys = visit.groups().filter(has_standby).count();
+    let has_no_other =
+        |group: &&GroupView| group.status.members.iter().all(|m| m.site == site || !m.eligible);
+    let last = visit.groups().filter(has_standby).filter(has_no_other).count();
     html! {
         @if !visit.has_leader() { p.soft { "Unknown without a leader." } }
         @else if !keeps_majority(visit, site) {
-            p { (badge(Tone::Bad, "No majority")) " of the nodes would be left, so no group could fail over." }
+            p { (badge(Tone::Bad, "No majority")) " of the nodes would be left, so no group could fail over. "
+                "Gates to Kafka and to endpoints would close at every site." }
         }
         @else {
             p.soft {
@@ -131,6 +136,8 @@ fn summary(visit: &Visit, site: &str, primaries: usize) -> Markup {
                     (plural(primaries as u64, "group")) " would need a new primary."
                 }
                 @if standbys > 0 { " " (plural(standbys as u64, "group")) " would lose a standby." }
+                @if last > 0 { " " strong { (plural(last as u64, "group")) " would have none left." } }
+                @if !visit.sees_all { " Only your groups are counted." }
             }
         }
     }
@@ -144,9 +151,12 @@ fn keeps_majority(visit: &Visit, site: &str) -> bool {
     cluster.has_majority()
 }
 
-/// The longest outage first.
-fn primaries<'a>(visit: &'a Visit, site: &str) -> Vec<&'a GroupView> {
-    let mut groups: Vec<_> = visit.groups().filter(|group| group.has_primary_at(site)).collect();
+/// The groups that would have an outage, the longest first. Only Redis gates stay open without a majority.
+fn affected<'a>(visit: &'a Visit, site: &str) -> Vec<&'a GroupView> {
+    let ends_leases = visit.has_leader() && !keeps_majority(visit, site);
+    let stops = |group: &GroupView| ends_leases && !group.spec.is_redis() && !group.gates.is_empty();
+    let mut groups: Vec<_> =
+        visit.groups().filter(|group| group.has_primary_at(site) || stops(group)).collect();
     groups.sort_by_cached_key(|group| Reverse(outage_ms(group).unwrap_or(u64::MAX)));
     groups
 }
@@ -172,7 +182,7 @@ fn obstacle(group: &GroupView) -> Option<&str> {
         .or((!has_standby).then_some("bring up a standby at another site"))
 }
 
-fn cost(group: &GroupView, keeps_majority: bool) -> Markup {
+fn cost(group: &GroupView, site: &str, keeps_majority: bool) -> Markup {
     let at_risk = group.status.outlook.as_ref().and_then(|outlook| outlook.at_risk);
     html! {
         td { (named("group", group.name().as_str())) }
@@ -184,7 +194,7 @@ fn cost(group: &GroupView, keeps_majority: bool) -> Markup {
             }
         }
         td {
-            @if !group.spec.has_data() {
+            @if !group.spec.has_data() || !group.has_primary_at(site) {
                 "none"
             } @else if at_risk.is_none() {
                 "unknown"

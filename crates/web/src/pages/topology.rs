@@ -21,12 +21,19 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
     let (summary, members) = (&group.status.group, &group.status.members);
     let has_member = |site: &&str| members.iter().any(|member| member.site == *site);
     let (first, last) = (sites.iter().position(has_member), sites.iter().rposition(has_member));
+    let state = match summary.state.as_str() {
+        "serving" if group.concern.as_ref().is_some_and(|concern| concern.is_urgent) => {
+            badge(Tone::Bad, "outage")
+        }
+        "serving" if !visit.has_leader() => badge(Tone::Busy, "unknown"),
+        state => badge(state_tone(state), state),
+    };
     let replicates = group.spec.has_data() && group.status.primary().is_some() && first != last;
     html! {
         tr id={ "group-" (summary.group) } {
             th scope="row" {
                 (named("group", &summary.group))
-                div { (badge(state_tone(&summary.state), &summary.state)) span.soft { " · " (summary.kind) } }
+                div { (state) span.soft { " · " (summary.kind) } }
             }
             @for (column, site) in sites.iter().enumerate() {
                 @let here = Some(column);

@@ -3,7 +3,7 @@
 //! So many real groups would leave the browser no CPU. The figures lack the time in which a leader computes the status.
 
 use axum::http::{Extensions, Request, Response};
-use primacy_core::{AccessRole, EventBatch, GroupName, Identity, NodeId, Revision, Scope};
+use primacy_core::{AccessRole, AuditEntry, EventBatch, GroupName, Identity, NodeId, Revision, Scope};
 use primacy_web::{Backend, Committed, Options, Visitor};
 use primacy_wire::{Refusal, v1};
 use std::sync::Arc;
@@ -84,6 +84,14 @@ impl Visitor for Guest {
 
     fn committed(&self) -> Committed {
         Committed::default()
+    }
+
+    fn check_approval(&self, _: &str) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    fn decisions(&self, _: usize) -> Vec<AuditEntry> {
+        Vec::new()
     }
 
     fn events(&self, _: usize) -> Vec<EventBatch> {

@@ -115,6 +115,10 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
          see .command | --to west-a --allow-data-loss",
     );
     dry_run_passes(operator).await;
+    assert_eq!(
+        operator.run("evaluate", &["document.querySelector('[name=shown]').value"]).unwrap(),
+        "west-a"
+    );
     script(
         operator,
         "fill reason | east is flooded
@@ -130,7 +134,11 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
     let second = browser.open(&format!("https://{node}/approvals"), &[&certificate, &key]).unwrap();
     script(
         second,
-        "click text=Approve…
+        "go act?do=evacuate&name=east&ungraceful=on
+         see [role=status] | features needs a second person
+         go approvals
+         click text=Approve…
+         see [role=status] | The primary is east-a
          fill reason | seen the water
          fill confirm | features
          press Enter
@@ -143,6 +151,8 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
     );
     let entry = objects(&d.cluster.cli(), "audit --action failover").await.pop().unwrap();
     assert!(entry["by"] == "token:on-call" && entry["approved_by"] == "second", "{entry}");
+
+    script(operator, "see #decisions | approved by second");
 
     // A frozen node closes no connection, so only its silence tells.
     d.cluster.node(follower).unwrap().freeze().unwrap();

@@ -9,6 +9,7 @@ async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_le
     let mut options = harness::options();
     crate::security::distant(&mut options);
     options.cluster.node_toml = "\n[web]\nanonymous_actions = true\n".to_owned();
+    options.cluster.gates = vec!["search".to_owned()];
     options.group_settings = vec!["rto = \"5m\"".to_owned()];
     let d = Deployment::start(options).await.unwrap();
     let browser = Browser::start().unwrap();
@@ -68,12 +69,16 @@ async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_le
          inspect group-blocked"
         ),
     );
-    for id in [2, 3] {
-        d.cluster.node(id).unwrap().kill().unwrap();
-    }
+
+    let _search = EndpointGroups::apply(&d.cluster, &["search".to_owned()]).await.unwrap();
+    script(tab, "go ./\nsee #group-search | gate open");
+    d.cluster.node(3).unwrap().kill().unwrap();
+    script(tab, "go site?name=north\nsee tr:has-text('search') | until you act\ngo group?name=search");
+    d.cluster.node(2).unwrap().kill().unwrap();
     script(
         tab,
         "see .notice | No leader: read-only
+         see .notice | search has an outage
          see button:disabled | Fail over
          go audit
          see tbody | disks are in

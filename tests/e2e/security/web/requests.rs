@@ -68,6 +68,8 @@ async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
                 .await;
         assert!(answer.contains("features has changed since you saw it"), "{answer}");
     }
+    // The member that was shown counts, although others could take over.
+    expect(409, admin, "POST /act", OWN, &format!("{PAUSE}&do=switchover&shown=east-a")).await;
     let after = d.primary().await.unwrap();
     assert_eq!((after.epoch, &*after.state), (before.epoch, "serving"));
     wait_for("the viewer's refusal to be in the trail", PATIENCE, async || {

@@ -193,6 +193,28 @@ impl Api {
         Ok([format!("approved {told}")].into_iter().chain(result).collect())
     }
 
+    /// Says beforehand whether this caller is no second person, or whether the request is outdated. Records nothing.
+    pub(crate) fn check_approval(&self, caller: &Caller, id: &str) -> Result<(), Refusal> {
+        let approval = self.waiting(id)?;
+        let waiting = decoded(&approval)?;
+        if let Some(Request::Failover(request)) = &waiting.request {
+            self.check_same_primary(&request.group, waiting.epoch)?;
+        }
+        self.consensus.read(|state| {
+            approval::second_person(&state.admin.settings, &approval, caller.identity.as_ref())
+        })?;
+        Ok(())
+    }
+
+    fn check_same_primary(&self, group: &str, epoch: u64) -> Result<(), Refusal> {
+        let primary = self.consensus.read(|state| state.groups.get(&group.parse().ok()?)?.primary.clone());
+        if primary.map_or(0, |primary| primary.epoch.0) == epoch {
+            return Ok(());
+        }
+        let message = format!("{group} has had another primary since the request; reject it, and ask anew");
+        Err(Refusal::rule("stale_epoch", message))
+    }
+
     async fn carry_out(
         self: &Arc<Self>,
         requester: Requester,
@@ -209,13 +231,7 @@ impl Api {
             },
             Request::Failover(request) => {
                 let group = request.group.clone();
-                let primary =
-                    self.consensus.read(|state| state.groups.get(&group.parse().ok()?)?.primary.clone());
-                if primary.map_or(0, |primary| primary.epoch.0) != waiting.epoch {
-                    let message =
-                        format!("{group} has had another primary since the request; reject it, and ask anew");
-                    return Err(Refusal::rule("stale_epoch", message).into());
-                }
+                self.check_same_primary(&group, waiting.epoch)?;
                 let mut progress = transition::failover(self, requester, request)?;
                 while let Some(next) = progress.next().await {
                     if let Some(News::Started(t)) = next?.news {

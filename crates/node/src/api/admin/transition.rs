@@ -143,7 +143,8 @@ impl TransitionCall {
             start.map_err(
                 |refusal| if dry_run { refusal } else { api.trail.refused(requester, &operation, refusal) },
             );
-        self.send(News::Checks(v1::Checks { checks: checks.collect() })).await;
+        let to = start.as_ref().ok().map(|start| start.to.to_string());
+        self.send(News::Checks(v1::Checks { checks: checks.collect(), to })).await;
         let start = start?;
         if dry_run {
             return Ok(());
