@@ -18,7 +18,8 @@ fn name(group: usize) -> String {
 
 /// One step of idle groups with a round trip of 40 ms, apart from the lag.
 fn add(store: &mut SeriesStore, at: u64, groups: usize, lag_us: u64) {
-    let point = Point([lag_us, 40_000, 0, 0].map(|value| Figure::new(10, value, value)));
+    let [lag, round_trip, rate] = [lag_us, 40_000, 0].map(|value| Figure::new(10, value, value));
+    let point = Point([lag, round_trip, rate, Figure::default()]);
     store.add(Slot::step_at(BEGIN + at), &(0..groups).map(|group| (name(group), point)).collect()).unwrap();
 }
 
@@ -66,6 +67,18 @@ fn thinning_keeps_the_mean_and_the_peak_until_the_series_are_too_old() {
 }
 
 #[test]
+fn a_gate_latency_stays_with_its_group_when_frames_without_any_are_joined_to_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = SeriesStore::new(dir.path());
+    add(&mut store, 0, 2, 0);
+    let busy = [(name(0), Point::default()), (name(1), Point([Figure::new(10, 300, 900); 4]))];
+    store.add(Slot::step_at(BEGIN + 10), &busy.into()).unwrap();
+    store.thin(BEGIN + 2 * HOUR).unwrap();
+    let read = store.read(&[name(0), name(1)].into(), 0..u64::MAX, 1).unwrap();
+    assert_eq!([0, 1].map(|at| read[at].points[0].gate_latency_us.map(|gate| gate.mean)), [None, Some(300)]);
+}
+
+#[test]
 fn a_read_has_the_period_and_the_points_that_were_asked_for() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SeriesStore::new(dir.path());
@@ -87,8 +100,11 @@ fn nodes_that_led_in_turn_get_the_whole_history_and_nothing_counts_twice() {
     assert_eq!([copy(&mut a, &mut b), copy(&mut b, &mut a)], [0, 0], "one clock is ahead");
     assert_eq!([copy(&mut a, &mut new), copy(&mut b, &mut new)], [2, 0]);
     let span = Some(v1::SeriesSpan { from_seconds: BEGIN + HOUR, seconds: 10, measured_seconds: 10 });
-    new.take(&[v1::SeriesFrame::default(), v1::SeriesFrame { span, groups: name(0), values: vec![1] }])
-        .unwrap();
+    new.take(&[
+        v1::SeriesFrame::default(),
+        v1::SeriesFrame { span, groups: name(0), values: vec![1], gate_values: vec![] },
+    ])
+    .unwrap();
     assert_eq!([&mut a, &mut b, &mut new].map(lag), [Some((400, 2_000, 3_000)); 3]);
 }
 

@@ -5,7 +5,7 @@ use primacy_wire::v1;
 use std::collections::BTreeMap;
 
 /// The values of one group in a frame.
-pub(super) const VALUES: usize = 12;
+const VALUES: usize = 9;
 
 pub(super) fn span(slot: Slot, measured_seconds: u64) -> v1::SeriesSpan {
     v1::SeriesSpan { from_seconds: slot.range().start, seconds: slot.seconds(), measured_seconds }
@@ -17,11 +17,14 @@ pub(super) fn inventory(spans: &[v1::SeriesSpan]) -> Inventory {
 }
 
 pub(super) fn encode(slot: Slot, measured_seconds: u64, points: &BTreeMap<String, Point>) -> v1::SeriesFrame {
-    let figures = points.values().flat_map(|point| point.0);
+    let values = |figure: &Figure| [figure.seconds, figure.mean(), figure.max];
+    let gates = || points.values().map(|Point([.., gate])| gate);
+    let has_gates = gates().any(|gate| gate.seconds > 0);
     v1::SeriesFrame {
         span: Some(span(slot, measured_seconds)),
         groups: points.keys().map(String::as_str).collect::<Vec<_>>().join(" "),
-        values: figures.flat_map(|figure| [figure.seconds, figure.mean(), figure.max]).collect(),
+        values: points.values().flat_map(|Point([others @ .., _])| others).flat_map(values).collect(),
+        gate_values: gates().filter(|_| has_gates).flat_map(values).collect(),
     }
 }
 
@@ -31,11 +34,15 @@ pub(super) fn check(frame: &v1::SeriesFrame) -> Option<(Slot, u64)> {
 }
 
 pub(super) fn points(frame: &v1::SeriesFrame) -> impl Iterator<Item = (&str, Point)> {
-    frame.groups.split(' ').zip(frame.values.chunks_exact(VALUES).map(point))
+    frame.groups.split(' ').enumerate().map(|(column, group)| (group, point(frame, column)))
 }
 
-pub(super) fn point(values: &[u64]) -> Point {
-    Point([0, 3, 6, 9].map(|at| Figure::new(values[at], values[at + 1], values[at + 2])))
+pub(super) fn point(frame: &v1::SeriesFrame, column: usize) -> Point {
+    let figure = |values: &[u64], at: usize| {
+        values.get(at..at + 3).map(|v| Figure::new(v[0], v[1], v[2])).unwrap_or_default()
+    };
+    let [lag, round_trip, rate] = [0, 3, 6].map(|at| figure(&frame.values, column * VALUES + at));
+    Point([lag, round_trip, rate, figure(&frame.gate_values, column * 3)])
 }
 
 fn slot_of(span: &v1::SeriesSpan) -> Option<(Slot, u64)> {

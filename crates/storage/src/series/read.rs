@@ -35,13 +35,13 @@ impl SeriesStore {
             for slot in &slots {
                 let frame = frames.get(*slot)?;
                 if frame.groups != names {
-                    names = frame.groups;
+                    names.clone_from(&frame.groups);
                     let all = names.split(' ').enumerate();
                     columns = all.filter_map(|(column, name)| Some((column, *places.get(name)?))).collect();
                 }
                 let number = (slot.range().start - begin) / width;
                 for &(column, place) in &columns {
-                    let point = frame::point(&frame.values[column * frame::VALUES..]);
+                    let point = frame::point(&frame, column);
                     add(&mut series[place], Bucket { number, seconds: slot.range(), point });
                 }
             }
