@@ -1,14 +1,20 @@
 //! Limits how many bytes a second the mirrors of a node copy between sites.
 //!
 //! The limit is a token bucket that may go into debt. The size of a fetch is known only afterwards, so a
-//! fetch may start while the balance is above zero, and pays when it ends. Waiting mirrors take turns in the
-//! order in which they asked. Each mirror waits with one fetch at a time, so a mirror with more partitions
-//! and connections gets no larger share.
+//! fetch may start while the balance is above zero, and pays when it ends. A mirror with more connections or larger
+//! batches takes more at each such moment. So a mirror that has copied fewer bytes may start a little earlier, while the
+//! balance is still below zero.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// A mirror counts as behind by at most what the limit allows in so many seconds. An idle one saves up no more.
+const BEHIND_SECONDS_MAX: u64 = 2;
+/// A mirror may borrow one in so many of the bytes by which it is behind.
+const BORROWS_ONE_IN: u64 = 4;
 
 /// A limit in bytes a second. Clones share it.
 #[derive(Clone, Debug)]
@@ -16,13 +22,13 @@ pub struct RateLimit {
     shared: Arc<RateLimitInner>,
     /// Held by the one fetch of this mirror that waits.
     asking: Arc<tokio::sync::Mutex<()>>,
+    /// What this mirror has copied, on the scale of [`Bucket::copied_max`].
+    copied: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
 struct RateLimitInner {
     bucket: Mutex<Bucket>,
-    /// Held by the mirror whose turn it is. The others queue here, first come, first served.
-    turn: tokio::sync::Mutex<()>,
     started: Instant,
 }
 
@@ -31,18 +37,15 @@ impl RateLimit {
     pub fn new(bytes_per_second: u64) -> RateLimit {
         let bucket = Mutex::new(Bucket::new(bytes_per_second.max(1024)));
         RateLimit {
-            shared: Arc::new(RateLimitInner {
-                bucket,
-                turn: tokio::sync::Mutex::new(()),
-                started: Instant::now(),
-            }),
+            shared: Arc::new(RateLimitInner { bucket, started: Instant::now() }),
             asking: Arc::default(),
+            copied: Arc::default(),
         }
     }
 
     /// The same limit for another mirror, which queues separately.
     pub(crate) fn for_a_mirror(&self) -> RateLimit {
-        RateLimit { shared: self.shared.clone(), asking: Arc::default() }
+        RateLimit { shared: self.shared.clone(), asking: Arc::default(), copied: Arc::default() }
     }
 
     /// The most bytes that one fetch should ask for: what the limit allows in 0.2 s, so that other mirrors
@@ -54,9 +57,8 @@ impl RateLimit {
     /// Waits until a fetch may start.
     pub(crate) async fn admit(&self) {
         let _asking = self.asking.lock().await;
-        let _turn = self.shared.turn.lock().await;
         loop {
-            let wait = self.with(Bucket::wait);
+            let wait = self.with(|bucket, now| bucket.wait(now, self.behind(bucket) / BORROWS_ONE_IN));
             if wait.is_zero() {
                 return;
             }
@@ -66,7 +68,17 @@ impl RateLimit {
 
     /// Deducts the bytes that a fetch brought.
     pub(crate) fn charge(&self, bytes: u64) {
-        self.with(|bucket, now| bucket.charge(now, bytes));
+        self.with(|bucket, now| {
+            let copied = bucket.copied_max - self.behind(bucket) + bytes;
+            self.copied.store(copied, Ordering::Relaxed);
+            bucket.copied_max = bucket.copied_max.max(copied);
+            bucket.charge(now, bytes);
+        });
+    }
+
+    fn behind(&self, bucket: &Bucket) -> u64 {
+        (bucket.copied_max - self.copied.load(Ordering::Relaxed))
+            .min(bucket.rate.saturating_mul(BEHIND_SECONDS_MAX))
     }
 
     fn with<R>(&self, act: impl FnOnce(&mut Bucket, Duration) -> R) -> R {
@@ -83,11 +95,13 @@ struct Bucket {
     /// Millionths of a byte. Below zero it is a debt.
     balance: i128,
     at: Duration,
+    /// The bytes of the mirror that has copied most.
+    copied_max: u64,
 }
 
 impl Bucket {
     fn new(rate: u64) -> Bucket {
-        Bucket { rate, balance: 0, at: Duration::ZERO }
+        Bucket { rate, balance: 0, at: Duration::ZERO, copied_max: 0 }
     }
 
     fn settle(&mut self, now: Duration) {
@@ -99,13 +113,14 @@ impl Bucket {
         self.balance = (self.balance + earned).min(most);
     }
 
-    /// How long until the balance is above zero.
-    fn wait(&mut self, now: Duration) -> Duration {
+    /// How long until the balance is above zero, with `borrowed` bytes more.
+    fn wait(&mut self, now: Duration, borrowed: u64) -> Duration {
         self.settle(now);
-        if self.balance > 0 {
+        let balance = self.balance + i128::from(borrowed) * 1_000_000;
+        if balance > 0 {
             return Duration::ZERO;
         }
-        let micros = (-self.balance) / i128::from(self.rate) + 1;
+        let micros = -balance / i128::from(self.rate) + 1;
         Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
     }
 
@@ -126,7 +141,7 @@ mod tests {
             let mut bucket = Bucket::new(1_000_000);
             let (mut now, mut crossed) = (Duration::ZERO, 0);
             while now < Duration::from_mins(1) {
-                now += bucket.wait(now);
+                now += bucket.wait(now, 0);
                 bucket.charge(now, size);
                 crossed += size;
             }
@@ -138,9 +153,9 @@ mod tests {
     fn a_pause_permits_no_burst() {
         let mut bucket = Bucket::new(1_000_000);
         bucket.charge(Duration::from_hours(1), 100_000);
-        assert!(bucket.wait(Duration::from_hours(1)) <= Duration::from_micros(1));
+        assert!(bucket.wait(Duration::from_hours(1), 0) <= Duration::from_micros(1));
         bucket.charge(Duration::from_hours(1), 1_000_000);
-        let wait = bucket.wait(Duration::from_hours(1));
+        let wait = bucket.wait(Duration::from_hours(1), 0);
         assert!((Duration::from_millis(990)..Duration::from_millis(1010)).contains(&wait), "{wait:?}");
     }
 
@@ -152,9 +167,9 @@ mod tests {
             let mut crossed = 0;
             while Instant::now() < until {
                 limit.admit().await;
+                tokio::time::sleep(Duration::from_millis(50)).await;
                 limit.charge(size);
                 crossed += size;
-                tokio::task::yield_now().await;
             }
             crossed
         };
@@ -166,5 +181,6 @@ mod tests {
         let other = first + second;
         let share = one as f64 / (one + other) as f64;
         assert!((0.45..0.55).contains(&share), "{one} {other}");
+        assert!((29_000_000..=31_500_000).contains(&(one + other)), "{one} {other}");
     }
 }
