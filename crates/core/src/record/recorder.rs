@@ -123,6 +123,9 @@ impl Recorder {
         present.extend(self.canaries.record(facts, draft));
         periods::open_and_close(present, |name| self.groups.get(name)?.reopened_at, draft);
         run::start_scheduled(facts, &due, times.rtt(), draft);
+        if draft.has_changes() {
+            draft.progress.watched_until = draft.progress.watched_until.max(draft.at);
+        }
         outlooks
     }
 }

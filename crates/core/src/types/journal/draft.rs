@@ -36,7 +36,7 @@ impl Draft {
         let alerts = &mut self.progress.alerts;
         alerts.retain(|alert| taken.is_some_and(|taken| alert.number > taken));
         alerts.drain(..alerts.len().saturating_sub(ALERTS_MAX));
-        if self.progress == *self.before && self.records.is_empty() {
+        if !self.has_changes() {
             return None;
         }
         let records = self
@@ -48,6 +48,10 @@ impl Draft {
             records: records.collect(),
             progress: Arc::new(self.progress),
         })
+    }
+
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.records.is_empty() || self.progress != *self.before
     }
 
     pub(crate) fn next_number(&mut self) -> u64 {
