@@ -10,6 +10,7 @@ use primacy_core::{
     JournalRecord, NodeId, State, WallTime,
 };
 use primacy_runtime::{now, wall};
+use primacy_show::recovery::{Prices, RecoveryReport, html};
 use primacy_testbed::wait_for;
 use primacy_wire::v1;
 use primacy_wire::v1::admin_client::AdminClient;
@@ -32,8 +33,14 @@ fn events(group: u64, month: u64, at_us: u64) -> [(u64, JournalRecord); 4] {
         transition: Some(v1::Transition {
             group: name.clone(),
             epoch,
+            from: Some("east-a".into()),
+            to: "west-a".into(),
+            cause: v1::Cause::Operator.into(),
+            phase: v1::Phase::Settle.into(),
+            lost: Some((&primacy_core::Loss::Exact(0)).into()),
             detected_at_us: at_us,
             started_at_us: at_us,
+            opened_at_us: Some(at_us),
             reason: Some("x".repeat(500)),
             ..Default::default()
         }),
@@ -41,7 +48,12 @@ fn events(group: u64, month: u64, at_us: u64) -> [(u64, JournalRecord); 4] {
     };
     let steps = vec![v1::RunStep { group: name.clone(), note: "x".repeat(100), ..Default::default() }; 2];
     let run = Some(v1::Run { id, started_at_us: at_us, steps, ..Default::default() });
-    let period = Some(v1::RecordedPeriod { group: name.clone(), from_us: at_us, ..Default::default() });
+    let period = Some(v1::RecordedPeriod {
+        kind: v1::PeriodKind::Outage.into(),
+        group: name.clone(),
+        from_us: at_us,
+        ..Default::default()
+    });
     let records = [
         (2 * id, transition(id)),
         (2 * id + 2, transition(id + 1)),
@@ -113,7 +125,13 @@ fn until(end: WallTime) -> v1::RecordsRequest {
     v1::RecordsRequest { until_us: Some(end.0 - DAY_US), ..Default::default() }
 }
 
-/// Prints the time of each query. `PRIMACY_TEST_GROUPS` sets the number of groups.
+/// Of this process, which has both the node and the report.
+fn peak_memory() -> String {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    status.lines().find(|line| line.starts_with("VmHWM")).unwrap().to_owned()
+}
+
+/// Prints the time of each report. `PRIMACY_TEST_GROUPS` sets the number of groups.
 #[tokio::test(flavor = "multi_thread")]
 async fn three_years_are_found_by_group_identity_and_time_and_expire_by_age() {
     let groups = std::env::var("PRIMACY_TEST_GROUPS").map_or(25, |groups| groups.parse().unwrap());
@@ -125,15 +143,24 @@ async fn three_years_are_found_by_group_identity_and_time_and_expire_by_age() {
     let of_quarter =
         v1::RecordsRequest { since_us: month_us(end, 12), until_us: Some(month_us(end, 14)), ..until(end) };
     let requests = [
-        ("all", until(end), 4 * MONTHS * groups),
-        ("a quarter", of_quarter, 4 * 3 * groups),
         ("a group", of_group, 4 * MONTHS),
+        ("a quarter", of_quarter, 4 * 3 * groups),
+        ("all", until(end), 4 * MONTHS * groups),
     ];
     for (what, request, count) in requests {
         let asked = now();
         let (records, dropped_until_us) = nodes.records(1, request).await;
-        println!("{what}: {} records in {:?}", records.len(), now().since(asked));
         assert_eq!((records.len() as u64, dropped_until_us), (count, 0));
+        let (read, all) =
+            (now().since(asked), v1::RecordsResponse { records, now_us: end.0, ..Default::default() });
+        let report =
+            RecoveryReport::new(all, v1::StatusResponse::default(), WallTime(0), &[], Prices::default());
+        assert_eq!(html(&report.unwrap()).matches("east-a").count() as u64, count / 2);
+        println!(
+            "{what}: {count} records read in {read:?}, and as HTML in {:?}; {}",
+            now().since(asked),
+            peak_memory()
+        );
     }
     let run = RecoveryClient::new(nodes.channel(1)).get_run(v1::GetRunRequest { id: 5_000_014 }).await;
     assert_eq!(run.unwrap().into_inner().steps[0].group, "g7");
@@ -233,13 +260,13 @@ async fn a_new_node_and_a_damaged_one_fetch_the_archive_and_a_lost_volume_is_rep
     }
 }
 
-/// `data/format-3.tar.gz` is the data directory of a single node without an archive, from January 2025. A group was
+/// `data/version-0.3.0.tar.gz` is the data directory of a single node of commit 5fceff3, from October 2026. A group was
 /// applied, switched over three times, paused 20 times and removed. A snapshot has the first half of that, the log the rest.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_history_of_an_earlier_version_moves_into_the_archive_whole() {
     let mut nodes = Nodes::new(1);
     let (packed, dir) =
-        (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-3.tar.gz"), nodes.data_dir(1));
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/version-0.3.0.tar.gz"), nodes.data_dir(1));
     fs::create_dir(&dir).unwrap();
     assert!(
         std::process::Command::new("tar")
