@@ -55,10 +55,18 @@ impl Snapshot {
             .flat_map(|node| &node.facts)
             .flat_map(|facts| facts.delays.clone())
             .collect();
-        let mut groups = status.groups.into_iter().map(GroupView::new).collect::<Result<Vec<_>, _>>()?;
+        let cluster = ClusterReport::from(cluster);
+        // A leader that has lost its majority still makes forecasts, and can record no outage.
+        let view = |group: v1::GroupStatus| {
+            GroupView::new(v1::GroupStatus {
+                outlook: group.outlook.filter(|_| cluster.has_majority()),
+                ..group
+            })
+        };
+        let mut groups = status.groups.into_iter().map(view).collect::<Result<Vec<_>, _>>()?;
         groups
             .sort_by_key(|group| std::cmp::Reverse(group.concern.as_ref().map(|concern| concern.is_urgent)));
-        Ok(Snapshot { revision, at, cluster: cluster.into(), delays, groups })
+        Ok(Snapshot { revision, at, cluster, delays, groups })
     }
 
     /// Until when it is used: briefly if there was a commit since.

@@ -12,6 +12,8 @@ async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_le
     options.cluster.gates = vec!["search".to_owned()];
     options.group_settings = vec!["rto = \"5m\"".to_owned()];
     let d = Deployment::start(options).await.unwrap();
+    // At the end this node is alone, and still takes itself for the leader.
+    harness::let_lead(&d, 1).await;
     let browser = Browser::start().unwrap();
     let tab = browser.open(&format!("http://{}/", d.cluster.node(1).unwrap().http()), &[]).unwrap();
     script(tab, "see h1 | No groups yet\ninspect overview-empty");
