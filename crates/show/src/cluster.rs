@@ -72,7 +72,7 @@ impl ClusterReport {
             })
             .collect();
         if !self.has_majority() {
-            let lost = "no majority of the nodes answers: primaries go on serving, nothing is promoted; start the others";
+            let lost = "no majority of the nodes answers: nothing is promoted, and gates to Kafka and endpoints are closed; start the others";
             lines += &(screen.tone(Tone::Bad, lost) + "\n");
         }
         lines + &self.warning_lines(screen)
@@ -264,7 +264,7 @@ pub(crate) mod tests {
         expect![[r"
             n2 north (10.0.0.2:7101) does not answer
             n3 west (10.0.0.3:7101) unreachable for 12 s
-            no majority of the nodes answers: primaries go on serving, nothing is promoted; start the others
+            no majority of the nodes answers: nothing is promoted, and gates to Kafka and endpoints are closed; start the others
         "]]
         .assert_eq(&lost.troubles(PLAIN));
     }

@@ -6,7 +6,7 @@ use super::trail::{Operation, Requester};
 use super::{Api, refuse};
 use futures::StreamExt;
 use primacy_core::{AccessRole, GroupName, MemberSpec, State};
-use primacy_core::{Period, PeriodKind, Record, RunKind, RunRequest, approval, run};
+use primacy_core::{Period, PeriodKind, Record, RunCheck, RunKind, RunRequest, approval, run};
 use primacy_runtime::{now, wall};
 use primacy_wire::Refusal;
 use primacy_wire::archive::Selection;
@@ -142,20 +142,26 @@ impl Api {
         let planned = self
             .cluster_view
             .read_facts(&self.consensus, (now(), wall()), |facts| run::plan(facts, request, rtt));
-        let planned = planned.ok_or_else(|| self.router.refuse_as_follower())??;
+        let mut planned = planned.ok_or_else(|| self.router.refuse_as_follower())??;
         let request = &planned.request;
-        if request.dry_run || (kind != RunKind::Drill && !planned.may_start()) {
-            return Ok((&planned).into());
-        }
-        let groups = if scope.is_empty() {
+        let groups: Vec<_> = if scope.is_empty() {
             planned.steps.iter().map(|step| step.group.clone()).collect()
         } else {
             scope
         };
+        if request.dry_run || (kind != RunKind::Drill && !planned.may_start()) {
+            let refusal = self.emergency(&requester.caller, request, &groups).err();
+            planned.checks.extend(refusal.map(|why| RunCheck {
+                name: "approval".to_owned(),
+                passed: false,
+                detail: why.to_string(),
+            }));
+            return Ok((&planned).into());
+        }
         let ungraceful = if request.ungraceful { ", ungraceful" } else { "" };
-        let detail =
-            format!("of {}{ungraceful} {}", request.subject, request.reason.as_deref().unwrap_or_default());
-        let mut operation = Operation::new(action, groups, detail.trim());
+        let reason = request.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        let mut operation =
+            Operation::new(action, groups, format!("of {}{ungraceful}{reason}", request.subject));
         self.check_seen(requester, &operation)?;
         operation.emergency = self
             .emergency(&requester.caller, request, &operation.groups)

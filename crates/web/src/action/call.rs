@@ -74,16 +74,6 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
         Verb::Drill | Verb::Evacuate | Verb::Return => {
             let plan = dry.plan.insert(run(action, true).await?);
             dry.checks.clone_from(&plan.checks);
-            let mut groups = plan.steps.iter().filter_map(|step| action.visit.group(&step.group).ok());
-            if action.flag("ungraceful").is_some()
-                && let Some(group) = groups.find(|group| group.spec.policy.needs_approval)
-            {
-                let remedy = "fail it over by itself, or run the command with --emergency REASON";
-                return Err(Status::failed_precondition(format!(
-                    "{} needs a second person; {remedy}",
-                    group.name()
-                )));
-            }
             if action.verb == Verb::Return
                 && plan.steps.is_empty()
                 && !is_evacuated(action.visit, action.name)

@@ -135,7 +135,7 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
     script(
         second,
         "go act?do=evacuate&name=east&ungraceful=on
-         see [role=status] | features needs a second person
+         see [role=status] | features has approvals = 2
          go approvals
          click text=Approve…
          see [role=status] | The primary is east-a
