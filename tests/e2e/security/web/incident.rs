@@ -1,9 +1,9 @@
 //! Three persons in a cluster with logins.
 
 use super::{confirm, dry_run_passes, script};
-use crate::harness::{self, GROUP};
+use crate::harness::{self, GROUP, PATIENCE};
 use crate::security::{certificates, closed, distant, objects, person};
-use primacy_testbed::{Browser, Haproxy, ports};
+use primacy_testbed::{Browser, Haproxy, ports, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
@@ -153,6 +153,26 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
     assert!(entry["by"] == "token:on-call" && entry["approved_by"] == "second", "{entry}");
 
     script(operator, "see #decisions | approved by second");
+
+    wait_for("another request", PATIENCE, async || {
+        let output = harness::run(&d, "failover features --to north-a --allow-data-loss").await;
+        anyhow::ensure!(output.stderr.contains("primacy approve"), "{output:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    script(
+        second,
+        "go approvals
+         click text=Reject…
+         fill reason | west is fine
+         press Enter
+         see #requests | No request waits
+         see #decisions | west is fine
+         go group?name=features&range=90d
+         see svg.series | Round trip, peak",
+    );
+    assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("west-a"));
 
     // A frozen node closes no connection, so only its silence tells.
     d.cluster.node(follower).unwrap().freeze().unwrap();
