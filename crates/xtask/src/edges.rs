@@ -54,6 +54,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
             "sentinel",
             "canary-protocol",
             "web",
+            "show",
         ],
     ),
     ("client", &["core", "wire", "tls"]),
