@@ -16,7 +16,10 @@ async fn site(persistence: &str, restarted: usize) -> Site {
     send(&site, 0, "SET kept 1").await;
     let at = site.servers[restarted].address();
     wait_for("the key to be on the disk", PATIENCE, async || {
-        ensure!(ask::<bool>(at, Some(&site.login), "EXISTS kept").await?);
+        // After a diskless copy, the stream begins up to a second after the link is up.
+        for server in &site.servers {
+            ensure!(ask::<bool>(server.address(), Some(&site.login), "EXISTS kept").await?);
+        }
         let info: String = ask(at, Some(&site.login), "INFO persistence").await?;
         ensure!(info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0"));
         ask::<()>(at, Some(&site.login), "SAVE").await
