@@ -125,7 +125,9 @@ async fn servers_that_cannot_be_members_are_refused() {
     let writable = plain(servers.path(), "writable", &[auth[0], &source, "replica-read-only no"]).await;
     bad.refuse(&with(writable.address()), &["replica-read-only"]).await;
 
-    let cluster = plain(servers.path(), "cluster", &[auth[0], "cluster-enabled yes"]).await;
+    // By default its second port is 10000 higher, among those of outgoing connections.
+    let bus = format!("cluster-port {}", primacy_testbed::ports::free().unwrap());
+    let cluster = plain(servers.path(), "cluster", &[auth[0], "cluster-enabled yes", &bus]).await;
     bad.refuse(&with(cluster.address()), &["cluster"]).await;
 
     let secret =

@@ -236,7 +236,9 @@ async fn a_sentinel_and_a_cluster_node_are_refused() {
     .unwrap();
     says(&refused(&a, &Access::default()).await, &["a Sentinel at", "SENTINEL REMOVE"]);
 
-    let cluster = server(&dir, "cluster", &["cluster-enabled yes"]).await;
+    // By default its second port is 10000 higher, among those of outgoing connections.
+    let bus = format!("cluster-port {}", primacy_testbed::ports::free().unwrap());
+    let cluster = server(&dir, "cluster", &["cluster-enabled yes", &bus]).await;
     says(&refused(&cluster, &Access::default()).await, &["cluster mode", "cluster-enabled no"]);
 }
 

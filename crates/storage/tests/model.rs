@@ -134,6 +134,8 @@ async fn a_purged_log_does_not_grow() {
         let upto = log_id(1, round * 1_000 + 900);
         opened.snapshots.save(&snapshot_meta(upto), "state".into()).await.unwrap();
         opened.log.purge(upto).await.unwrap();
+        // The writer removes segments after it has answered, and before its next write.
+        opened.log.save_vote(&primacy_storage::Vote::new(round + 1, 1)).await.unwrap();
         let size = |file: fs::DirEntry| file.metadata().unwrap().len() >> 10;
         let files = fs::read_dir(dir.path().join("log/segments")).unwrap();
         sizes.push(files.map(|file| size(file.unwrap())).sum::<u64>());
