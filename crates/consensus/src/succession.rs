@@ -13,13 +13,15 @@
 //! still accept a connection after it has closed the idle one. The voter holds that connection as its next idle
 //! one, and checks again when it ends.
 //!
-//! Of these voters, one with the longest log stands for election. The others would refuse a shorter log, and
-//! a refused candidate has voted for itself, so the next candidate in the same term lacks that vote.
+//! Of these voters, one with the most recent log stands for election: by the term of its last entry, then by its
+//! length. The others would refuse an older log, and a refused candidate has voted for itself, so the next candidate
+//! in the same term lacks that vote.
 
 use crate::context::{Core, peer};
 use crate::{LeaderHint, LeadershipView, Peer};
 use futures::FutureExt;
 use futures::future::{Either, join_all, select};
+use openraft::async_runtime::watch::WatchReceiver;
 use primacy_core::{Moment, NodeId, Term};
 use primacy_runtime::watch;
 use std::sync::Arc;
@@ -66,7 +68,12 @@ pub(crate) async fn run(core: Arc<Core>, mut leadership: watch::Receiver<Leaders
                     // This node or another one has started an election. Wait until that election can have
                     // ended.
                     memory.stood_at.get_or_insert_with(primacy_runtime::now);
-                    core.stand_for_election(&lost, &mut memory.stood_at).await;
+                    // On a busy host the check of the leader's port may take too long once.
+                    let until = primacy_runtime::now().after(TRIED_FOR);
+                    while primacy_runtime::now() < until {
+                        core.stand_for_election(&lost, &mut memory.stood_at).await;
+                        primacy_runtime::sleep(RECONNECT_PAUSE).await;
+                    }
                 }
                 (None, _) => {}
             }
@@ -99,9 +106,10 @@ impl Core {
             && self.leader_gone().await == Some(promised)
     }
 
-    /// The index of the last entry of this node's log.
-    pub(crate) fn last_log_index(&self) -> u64 {
-        self.metrics(|metrics| metrics.last_log_index.unwrap_or(0))
+    /// The term and the index of the last entry of this node's log.
+    pub(crate) fn last_log(&self) -> (u64, u64) {
+        let last = self.raft.data_metrics().borrow_watched().last_log;
+        last.map_or((0, 0), |id| (id.leader_id.term, id.index))
     }
 
     fn lost_leader(&self) -> Option<LeaderHint> {
@@ -161,14 +169,17 @@ impl Core {
         }
     }
 
-    /// Whether a majority of the voters finds the leader gone, and none of them has a longer log than this
-    /// node.
+    /// Whether a majority of the voters finds the leader gone, and none of them has a more recent log than
+    /// this node.
     async fn is_next(&self, leader: &LeaderHint, voters: &Voters) -> bool {
         let asked = join_all(voters.others.iter().map(|peer| self.identity.identify(peer))).await;
         let agree: Vec<_> =
             asked.iter().flatten().filter(|answer| answer.leader_gone_term == leader.term.0).collect();
-        let log = self.last_log_index();
-        agree.len() + 1 > voters.total / 2 && agree.iter().all(|answer| answer.last_log_index <= log)
+        let (term, index) = self.last_log();
+        agree.len() + 1 > voters.total / 2
+            && agree
+                .iter()
+                .all(|answer| (answer.last_log_term.unwrap_or(term), answer.last_log_index) <= (term, index))
     }
 
     /// The position of this node among the remaining voters, by id; none when it has no vote.

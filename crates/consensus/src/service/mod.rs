@@ -176,13 +176,16 @@ impl Link for Service {
         let core = self.core.clone();
         async move {
             let from = acquainted?;
+            let leader_gone_term = core.leader_gone().await.unwrap_or(0);
+            let (last_log_term, last_log_index) = core.last_log();
             Ok(v1::IdentifyResponse {
                 store_id: core.identity.store_id,
                 founded: is_successor || core.knows_leader(),
                 registered_store_id: core.replica().store_of(from),
                 founding: core.config().founding.iter().map(crate::founding::node_to).collect(),
-                leader_gone_term: core.leader_gone().await.unwrap_or(0),
-                last_log_index: core.last_log_index(),
+                leader_gone_term,
+                last_log_index,
+                last_log_term: Some(last_log_term),
                 site: Some(core.config().site.to_string()),
                 refounding_index: Some(core.refounding_index()),
             })

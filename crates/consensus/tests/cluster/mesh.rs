@@ -22,8 +22,8 @@ pub(crate) struct Mesh {
     idle_closes: watch::Sender<u64>,
     /// From which node to which one an idle connection was opened.
     idle_opened: Arc<Mutex<BTreeSet<(u64, u64)>>>,
-    /// Whether requests with entries are delayed. Heartbeats pass.
-    entries_held: watch::Sender<bool>,
+    /// The nodes whose requests with entries are delayed, in both directions. Heartbeats pass.
+    entries_held: watch::Sender<Vec<u64>>,
     /// The node whose process exits, and the nodes whose connections it has accepted since.
     exiting: Arc<Mutex<(u64, BTreeSet<u64>)>>,
     /// Whether the next vote that is granted is lost on its way.
@@ -36,7 +36,7 @@ impl Mesh {
             services: Arc::default(),
             cuts: watch::channel(Cuts::new()).0,
             idle_closes: watch::channel(0).0,
-            entries_held: watch::channel(false).0,
+            entries_held: watch::channel(Vec::new()).0,
             idle_opened: Arc::default(),
             exiting: Arc::default(),
             loses_vote: Arc::default(),
@@ -77,7 +77,7 @@ impl Mesh {
     /// The process of a node exits slowly. It ends the idle connections by EOF, and still accepts one connection
     /// of each node. It resets the next idle connections, and refuses all others.
     pub(crate) fn exit_slowly(&self, id: u64) {
-        self.exiting.lock().0 = id;
+        *self.exiting.lock() = (id, BTreeSet::new());
         self.leave(id);
         self.close_idle_connections();
     }
@@ -88,8 +88,8 @@ impl Mesh {
     }
 
     /// Delays entries and lets heartbeats pass, as a slow disk would.
-    pub(crate) fn hold_entries(&self) {
-        self.entries_held.send(true);
+    pub(crate) fn hold_entries_of(&self, nodes: &[u64]) {
+        self.entries_held.send(nodes.to_vec());
     }
 
     pub(crate) fn lose_next_vote(&self) {
@@ -98,7 +98,7 @@ impl Mesh {
 
     pub(crate) fn heal(&self) {
         self.cuts.send(Cuts::new());
-        self.entries_held.send(false);
+        self.entries_held.send(Vec::new());
     }
 }
 
@@ -163,7 +163,7 @@ impl MeshLink {
     async fn pass_entries(&self, request: &v1::AppendRequest) {
         if !request.entries.is_empty() {
             let mut held = self.mesh.entries_held.subscribe();
-            let _ = held.wait_for(|held| !held).await;
+            let _ = held.wait_for(|held| !held.contains(&self.from) && !held.contains(&self.to)).await;
         }
     }
 

@@ -133,7 +133,7 @@ async fn a_new_leader_without_a_committed_entry_makes_no_follower_fresh() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
-    mesh.hold_entries();
+    mesh.hold_entries_of(&[1, 2, 3]);
     mesh.isolate(&[leading as u64 + 1], 3);
     let others: Vec<usize> = (0..3).filter(|i| *i != leading).collect();
     let elected = |i: usize| nodes[i].consensus.leadership().borrow().leading;
@@ -251,7 +251,7 @@ async fn a_promotion_shows_as_unfinished_until_it_is_committed() {
     mesh.join(2, &second.consensus);
     first.add_learner(learner, SOON).await.unwrap();
 
-    mesh.hold_entries();
+    mesh.hold_entries_of(&[2]);
     let member = || first.membership().nodes[&NodeId(2)].clone();
     eventually("the joint configuration", async || {
         let refused = first.promote(NodeId(2), TIMINGS.election_max).await.unwrap_err();

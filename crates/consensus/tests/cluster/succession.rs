@@ -1,7 +1,7 @@
 //! The voters replace a leader whose process is gone without waiting for its lease.
 
 use crate::mesh::Mesh;
-use crate::support::{ClusterSetup, Node, all_hold, eventually, leader, mark, propose};
+use crate::support::{ClusterSetup, Node, all_hold, eventually, leader, mark, propose, registered};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_consensus::{Config, Consensus, Grpc, IdleConnection, Link, Peer, Plain, Timings, Transport};
@@ -123,6 +123,47 @@ async fn restarted_voters_replace_a_dead_leader_also_if_their_first_election_fai
     }
     mesh.lose_next_vote();
     replace_leader(&mesh, nodes).await;
+}
+
+/// A former leader is back with entries that were never committed. It hears the next leader, and has none of its
+/// entries yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_longer_log_of_an_earlier_term_does_not_delay_the_election() {
+    let mesh = Mesh::new();
+    let (site, mut nodes) = started_in(&mesh).await;
+    let leading = leader(&nodes).await;
+    let id = leading as u64 + 1;
+    propose(&nodes[leading], 0).await;
+    for other in 1..=3 {
+        registered(&nodes[leading], id, other).await;
+    }
+    propose(&nodes[leading], 1).await;
+    all_hold(&nodes.iter().collect::<Vec<_>>(), &[0, 1]).await;
+    both_watch(|| mesh.idle_connections(id)).await;
+    mesh.hold_entries_of(&[id]);
+    let former = nodes.remove(leading);
+    for n in 100..120 {
+        former.consensus.propose(mark(n), Duration::from_millis(10)).await.unwrap_err();
+    }
+    former.shutdown().await;
+    mesh.exit_slowly(id);
+
+    let leading = leader(&nodes).await;
+    propose(&nodes[leading], 2).await;
+    let next = nodes[leading].consensus.leadership().borrow().leader.as_ref().unwrap().id.0;
+    nodes.push(start(&site, id).await);
+    mesh.join(id, &nodes[2].consensus);
+    both_watch(|| mesh.idle_connections(next)).await;
+    let dead = nodes.remove(leading);
+    let term = dead.term();
+    dead.kill();
+    mesh.exit_slowly(next);
+    let mut view = nodes[0].consensus.leadership();
+    let elected = view.wait_for(|view| view.leading && view.term > term);
+    assert!(
+        tokio::time::timeout(BEFORE_ANY_TIMEOUT, elected).await.is_ok(),
+        "no leader before the lease ends"
+    );
 }
 
 async fn replace_leader(mesh: &Mesh, mut nodes: Vec<Node>) {

@@ -124,10 +124,9 @@ impl ClusterSetup {
     }
 
     pub(crate) fn over(nodes: u64, transport: impl Fn(u64) -> Arc<dyn Transport> + 'static) -> Self {
-        if std::env::var_os("RUST_LOG").is_some() {
-            // Another test may have installed the subscriber already.
-            let _ = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env()).try_init();
-        }
+        // A test that fails prints this log. Another test may have installed the subscriber already.
+        let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| "primacy_consensus=info".into());
+        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).try_init();
         let founding = (1..=nodes).map(|id| peer(id, &free_address())).collect();
         let dirs = tempfile::tempdir().unwrap();
         Self { dirs, founding, snapshot_every: 10_000, transport: Arc::new(transport) }
