@@ -20,6 +20,7 @@ pub(crate) const CHECK: Check = Check {
 const PERMITTED: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("resp", &[]),
+    ("base2histogram", &[]),
     ("canary-protocol", &[]),
     ("canary", &["canary-protocol"]),
     ("runtime", &["core"]),
