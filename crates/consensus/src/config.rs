@@ -73,6 +73,7 @@ impl Config {
             heartbeat_interval: ms(heartbeat),
             election_timeout_min: ms(election_min),
             election_timeout_max: ms(election_max),
+            // Counts from the last part that was sent.
             install_snapshot_timeout: 60_000,
             // A follower that lags by more entries gets a snapshot. Must exceed `snapshot_every`. Otherwise the
             // follower could lag as much after the snapshot.

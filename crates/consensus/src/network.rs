@@ -1,8 +1,8 @@
 //! openraft's network over [`Link`]s.
 //!
 //! openraft sets no time limit for a stream, so this module ends a stream when an answer takes longer than
-//! [`stall`](crate::Timings). A stream of a single request, such as a heartbeat, is sent as a plain call. A
-//! missing field in an answer is an error, never a granted vote.
+//! [`stall`](crate::Timings) and the time that a slow line needs for the bytes. A stream of a single request, such as a
+//! heartbeat, is sent as a plain call. A missing field in an answer is an error, never a granted vote.
 
 use crate::Link;
 use crate::codec;
@@ -22,16 +22,23 @@ use openraft::raft::{
 use primacy_core::{Moment, NodeId};
 use primacy_storage::{NodeInfo, TypeConfig};
 use primacy_wire::{WireError, v1};
+use prost::Message;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
 /// How many unanswered requests one stream may have.
 const PIPELINE_MAX: usize = 64;
+/// With so many unanswered bytes a stream sends no more. Heartbeats wait behind them on the line.
+const PIPELINE_BYTES_MAX: usize = 256 * 1024;
+/// The slowest line carries so many bytes in a second. That is about 1 Mbit/s.
+const SLOWEST_LINE_BYTES: usize = 128 * 1024;
+/// The time limit of any request covers so many bytes.
+const SMALL_BYTES: usize = 16 * 1024;
 
 /// The size of one part of a snapshot. Small enough to let heartbeats pass between two parts.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -95,6 +102,33 @@ impl PeerClient {
             .fetch_max(request.leader_commit.map_or(0, |id| id.index + 1), Ordering::SeqCst);
         let commit_bound = self.identity.commit_bound(request.vote.leader_id.term, now);
         codec::append_to(request, header, commit_bound, self.identity.heard(self.to), now)
+    }
+
+    /// How long an answer may take while so many bytes are on their way.
+    fn patience(&self, bytes: usize) -> Duration {
+        let line_ms = bytes.saturating_sub(SMALL_BYTES) as u64 * 1_000 / SLOWEST_LINE_BYTES as u64;
+        self.identity.config.timings.stall() + Duration::from_millis(line_ms)
+    }
+
+    /// Sends a snapshot of any size. Gives up when the line takes no part for `within`, or the answer takes that long.
+    async fn send_snapshot(
+        &self,
+        head: v1::SnapshotHead,
+        data: Bytes,
+        within: Duration,
+    ) -> Result<v1::InstallSnapshotResponse, Failure> {
+        let taken_us = Arc::new(AtomicU64::new(primacy_runtime::now().0));
+        let noted_us = taken_us.clone();
+        let parts = snapshot_parts(head, data)
+            .inspect(move |_| noted_us.store(primacy_runtime::now().0, Ordering::Relaxed));
+        let mut reply = self.link()?.install_snapshot(parts.boxed());
+        let deadline = || Moment(taken_us.load(Ordering::Relaxed)).after(within);
+        while primacy_runtime::now() < deadline() {
+            if let Ok(answer) = primacy_runtime::timeout_at(deadline(), &mut reply).await {
+                return answer.map_err(|status| failure(&status));
+            }
+        }
+        Err(self.timed_out(RPCTypes::InstallSnapshot, within))
     }
 
     /// Records the answer to a request that the leader of `term` sent at `sent`.
@@ -191,8 +225,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             size_bytes: snapshot.snapshot.len() as u64,
             crc32: crc32fast::hash(&snapshot.snapshot),
         };
-        let reply = self.link()?.install_snapshot(snapshot_parts(head, snapshot.snapshot));
-        let sent = self.call(RPCTypes::InstallSnapshot, option.hard_ttl(), reply);
+        let sent = self.send_snapshot(head, snapshot.snapshot, option.hard_ttl());
         futures::pin_mut!(cancel, sent);
         match futures::future::select(cancel, sent).await {
             Either::Left((closed, _)) => Err(closed.into()),
@@ -230,11 +263,12 @@ async fn append_once(
     request: &AppendEntriesRequest<TypeConfig>,
     hard_ttl: Duration,
 ) -> AppendResult {
-    // The follower must write entries to its disk, which may take longer than the limit for a heartbeat.
-    let stall = peer_client.identity.config.timings.stall();
-    let within = if request.entries.is_empty() { hard_ttl } else { stall };
     let sent = primacy_runtime::now();
-    let reply = peer_client.link()?.append_once(peer_client.message(request, Some(peer_client.header())));
+    let message = peer_client.message(request, Some(peer_client.header()));
+    // The follower must write entries to its disk, which may take longer than the limit for a heartbeat.
+    let within =
+        if request.entries.is_empty() { hard_ttl } else { peer_client.patience(message.encoded_len()) };
+    let reply = peer_client.link()?.append_once(message);
     let answer = peer_client.call(RPCTypes::AppendEntries, within, reply).await?;
     peer_client.answered(answer, request.vote.leader_id.term, sent)
 }
@@ -278,8 +312,17 @@ struct Pipeline<S> {
     input: Option<S>,
     requests: mpsc::UnboundedSender<v1::AppendRequest>,
     answers: BoxStream<'static, Result<v1::AppendResponse, Status>>,
-    /// Each unanswered request: the leader's term, and when it was sent.
-    unanswered: VecDeque<(u64, Moment)>,
+    unanswered: VecDeque<OpenRequest>,
+}
+
+/// A request without an answer.
+struct OpenRequest {
+    /// The leader's term.
+    term: u64,
+    sent: Moment,
+    bytes: usize,
+    /// How long after `sent` the answer may come.
+    within: Duration,
 }
 
 impl<S> Pipeline<S>
@@ -293,30 +336,44 @@ where
         second: Option<AppendEntriesRequest<TypeConfig>>,
     ) -> Result<Self, Failure> {
         let (requests, mut queue) = mpsc::unbounded_channel();
-        let mut unanswered = VecDeque::new();
         let header = Some(peer_client.header());
-        for (request, header) in [(Some(first), header), (second, None)] {
-            if let Some(request) = request {
-                unanswered.push_back((request.vote.leader_id.term, primacy_runtime::now()));
-                // Cannot fail: `queue` still lives.
-                let _ = requests.send(peer_client.message(&request, header));
-            }
+        let (answers, unanswered) = (futures::stream::empty().boxed(), VecDeque::new());
+        let mut pipeline = Self { peer_client, input: Some(input), requests, answers, unanswered };
+        pipeline.send(&first, header)?;
+        if let Some(second) = second {
+            pipeline.send(&second, None)?;
         }
         let queue = futures::stream::poll_fn(move |cx| queue.poll_recv(cx)).boxed();
-        let reply = peer_client.link()?.append(queue);
-        let stall = peer_client.identity.config.timings.stall();
-        let answers = peer_client.call(RPCTypes::AppendEntries, stall, reply).await?;
-        Ok(Self { peer_client, input: Some(input), requests, answers, unanswered })
+        let reply = pipeline.peer_client.link()?.append(queue);
+        let within = pipeline.peer_client.patience(pipeline.unanswered_bytes());
+        pipeline.answers = pipeline.peer_client.call(RPCTypes::AppendEntries, within, reply).await?;
+        Ok(pipeline)
+    }
+
+    fn send(
+        &mut self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        header: Option<v1::RaftHeader>,
+    ) -> Result<(), Failure> {
+        let (term, sent) = (request.vote.leader_id.term, primacy_runtime::now());
+        let message = self.peer_client.message(request, header);
+        let bytes = message.encoded_len();
+        let within = self.peer_client.patience(self.unanswered_bytes() + bytes);
+        self.unanswered.push_back(OpenRequest { term, sent, bytes, within });
+        self.requests.send(message).map_err(|_| failure(&Status::unavailable("the connection is gone")))
+    }
+
+    fn unanswered_bytes(&self) -> usize {
+        self.unanswered.iter().map(|request| request.bytes).sum()
     }
 
     async fn next(&mut self) -> Option<AppendResult> {
-        let stall = self.peer_client.identity.config.timings.stall();
         loop {
             if self.input.is_none() && self.unanswered.is_empty() {
                 return None;
             }
-            let deadline = self.unanswered.front().map(|(_, sent)| sent.after(stall));
-            let room = self.unanswered.len() < PIPELINE_MAX;
+            let oldest = self.unanswered.front().map(|request| (request.sent, request.within));
+            let room = self.unanswered.len() < PIPELINE_MAX && self.unanswered_bytes() < PIPELINE_BYTES_MAX;
             let request = async {
                 match &mut self.input {
                     Some(input) if room => input.next().await,
@@ -324,8 +381,10 @@ where
                 }
             };
             let limit = async {
-                match deadline {
-                    Some(at) => primacy_runtime::sleep_until(at).await,
+                match oldest {
+                    Some((sent, within)) => {
+                        primacy_runtime::sleep_until(sent.after(within)).map(|()| within).await
+                    }
                     None => std::future::pending().await,
                 }
             };
@@ -334,21 +393,20 @@ where
                 answer = self.answers.next() => {
                     let request = self.unanswered.pop_front();
                     return Some(match (answer?, request) {
-                        (Ok(answer), Some((term, sent))) => self.peer_client.answered(answer, term, sent),
+                        (Ok(answer), Some(open)) => self.peer_client.answered(answer, open.term, open.sent),
                         (Ok(_), None) => Err(failure(&Status::internal("an answer without a request"))),
                         (Err(status), _) => Err(failure(&status)),
                     });
                 }
                 request = request => match request {
                     Some(request) => {
-                        self.unanswered.push_back((request.vote.leader_id.term, primacy_runtime::now()));
-                        if self.requests.send(self.peer_client.message(&request, None)).is_err() {
-                            return Some(Err(failure(&Status::unavailable("the connection is gone"))));
+                        if let Err(gone) = self.send(&request, None) {
+                            return Some(Err(gone));
                         }
                     }
                     None => self.input = None,
                 },
-                () = limit => return Some(Err(self.peer_client.timed_out(RPCTypes::AppendEntries, stall))),
+                within = limit => return Some(Err(self.peer_client.timed_out(RPCTypes::AppendEntries, within))),
             }
         }
     }

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 const TERM: u64 = 7;
 const FOLLOWER: u64 = 2;
+const PART_TAKES: Duration = Duration::from_millis(50);
 
 /// A follower that passes on each request, and sends the answers that it gets.
 struct Follower {
@@ -49,9 +50,10 @@ impl Link for Follower {
 
     fn install_snapshot(
         &self,
-        _: Requests<v1::InstallSnapshotRequest>,
+        parts: Requests<v1::InstallSnapshotRequest>,
     ) -> Reply<v1::InstallSnapshotResponse> {
-        unimplemented!()
+        let taken = parts.for_each(|_| primacy_runtime::sleep(PART_TAKES));
+        taken.map(|()| Ok(v1::InstallSnapshotResponse::default())).boxed()
     }
 
     fn transfer_leader(&self, _: v1::TransferLeaderRequest) -> Reply<v1::TransferLeaderResponse> {
@@ -119,4 +121,19 @@ async fn a_late_answer_confirms_nothing_about_newer_requests() {
     let voters = [BTreeSet::from([1, FOLLOWER])];
     let confirmed = identity.confirmed.quorum_at(NodeId(1), TERM, &voters, primacy_runtime::now());
     assert!(confirmed.is_some_and(|at| at <= between), "{confirmed:?} {between:?}");
+}
+
+#[tokio::test]
+async fn a_snapshot_may_take_longer_than_its_time_limit_while_its_parts_move() {
+    let follower =
+        Arc::new(Follower { received: mpsc::unbounded_channel().0, answers: parking_lot::Mutex::default() });
+    let client = PeerClient {
+        identity: Arc::new(identity(follower.clone())),
+        to: NodeId(FOLLOWER),
+        link: Some(follower),
+    };
+    let send =
+        |within| client.send_snapshot(v1::SnapshotHead::default(), vec![0; 50 * CHUNK_BYTES].into(), within);
+    send(40 * PART_TAKES).await.unwrap();
+    assert!(matches!(send(PART_TAKES / 50).await, Err(RPCError::Timeout(_))));
 }

@@ -11,8 +11,8 @@ use primacy_wire::{WireError, v1};
 use std::time::Duration;
 use tonic::Status;
 
-/// The largest snapshot that this node accepts.
-const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// The largest snapshot that this node accepts: 2 KiB for each transition that 10,000 groups can keep.
+const SNAPSHOT_BYTES_MAX: u64 = 2 << 30;
 
 /// How long the next part may take.
 const PART_WITHIN: Duration = Duration::from_secs(10);

@@ -8,6 +8,7 @@ mod mesh;
 mod partitions;
 mod refound;
 mod restart;
+mod slow_line;
 mod succession;
 mod support;
 mod wire;

@@ -167,7 +167,7 @@ impl LogCache {
 }
 
 /// The approximate size of an entry in memory.
-fn weight(entry: &Entry) -> usize {
+pub(super) fn weight(entry: &Entry) -> usize {
     let own = size_of::<Entry>();
     match &entry.payload {
         Payload::Normal(Proposal::Command(command)) => own + command.bytes().len(),

@@ -1,12 +1,18 @@
 //! Reads the log while the writer writes.
 
 use super::LogShared;
+use super::memory::weight;
 use crate::{Entry, StorageError, TypeConfig, Vote};
 use openraft::RaftLogReader;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+
+/// The size of the entries in one request to a follower. A single entry may be larger.
+const BATCH_BYTES_MAX: usize = 128 << 10;
+/// So many entries are read first for a batch. Their size is known only afterwards.
+const FIRST_ENTRIES: u64 = 32;
 
 /// Reads the log of a [`LogStore`](crate::LogStore).
 #[derive(Clone, Debug)]
@@ -20,6 +26,24 @@ impl RaftLogReader<TypeConfig> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         self.shared.read(half_open(&range)).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+        let mut count = FIRST_ENTRIES;
+        loop {
+            // Each attempt begins at `start`, so that all entries are of one moment.
+            let until = end.min(start.saturating_add(count));
+            let (mut entries, mut bytes) = (self.shared.read(start..until).await?, 0);
+            let too_many = entries.iter().position(|entry| {
+                bytes += weight(entry);
+                bytes > BATCH_BYTES_MAX
+            });
+            if too_many.is_some() || until == end {
+                entries.truncate(too_many.unwrap_or(entries.len()).max(1));
+                return Ok(entries);
+            }
+            count = count.saturating_mul(4);
+        }
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
