@@ -41,8 +41,11 @@ async fn catches_up(setup: &ClusterSetup, records: u32, record_bytes: u32) {
     for version in 0..records.into() {
         let records =
             vec![(version, JournalRecord { at: WallTime(1), bytes: vec![7; record_bytes as usize] })];
-        commit(first, AdminCommand::Write(JournalChange { version, records, progress: Arc::default() }))
-            .await;
+        commit(
+            first,
+            AdminCommand::Write(JournalChange { version, records, progress: Arc::default(), kept: None }),
+        )
+        .await;
     }
     for mark in 1..=200 {
         propose(first, mark).await;

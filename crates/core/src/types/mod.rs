@@ -41,8 +41,8 @@ pub use group::{
 };
 pub use hindrance::{AccessFailure, Hindrance, WriteObstacle};
 pub use journal::{
-    Alert, Draft, DrillTimes, EvacuatedGroup, Journal, JournalChange, JournalRecord, Period, PeriodKind,
-    Progress, Record,
+    Alert, Draft, DrillTimes, EvacuatedGroup, Journal, JournalChange, JournalRecord, KeptItems, KeptProgress,
+    Period, PeriodKind, Progress, Record,
 };
 pub use kind::{
     Durability, Entrance, FencePolicy, GapPolicy, GroupKind, KafkaSpec, LagBudget, LagBudgetError,

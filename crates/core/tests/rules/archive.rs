@@ -36,7 +36,11 @@ fn request(state: &mut State, at: WallTime, emergency: Option<&str>) {
 fn write(state: &mut State, key: u64, at: WallTime, bytes: Vec<u8>) {
     let (version, records) = (state.admin.journal.version, vec![(key, JournalRecord { at, bytes })]);
     state
-        .apply(1, &AdminCommand::Write(JournalChange { version, records, progress: Arc::default() }).into())
+        .apply(
+            1,
+            &AdminCommand::Write(JournalChange { version, records, progress: Arc::default(), kept: None })
+                .into(),
+        )
         .unwrap();
 }
 

@@ -106,9 +106,11 @@ impl World {
                 vec![u8::try_from(all.len() - 1).unwrap()]
             })
         };
-        let Some(change) = draft.finish(["pager"], encode) else { return };
+        let Some(mut change) = draft.finish(["pager"], encode) else { return };
         let after = change.progress.clone();
+        self.state.admin.journal.shorten(&mut change);
         self.propose(&AdminCommand::Write(change).into()).unwrap();
+        assert_eq!(self.state.admin.journal.progress, after);
         for run in ended.iter().chain(&after.run) {
             self.say_steps(run, before.run.as_ref().filter(|known| known.id == run.id));
         }

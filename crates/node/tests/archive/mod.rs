@@ -77,6 +77,7 @@ async fn write_history(nodes: &Nodes, groups: u64, end: WallTime) {
                     version: *version,
                     records: records.clone(),
                     progress: progress.clone(),
+                    kept: None,
                 })
             };
             nodes.commit(write).await;

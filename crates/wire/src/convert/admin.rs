@@ -7,7 +7,7 @@ use crate::{WireError, v1};
 use primacy_core::apply::AdminState;
 use primacy_core::{
     AccessRole, Act, ActOutcome, AdminCommand, Approval, AuditEntry, DrillPlan, Grant, Journal,
-    JournalChange, JournalRecord, Retention, Settings, Token, WallTime,
+    JournalChange, JournalRecord, KeptItems, KeptProgress, Retention, Settings, Token, WallTime,
 };
 
 mirror!(AccessRole { Viewer, Operator, Admin });
@@ -88,6 +88,48 @@ impl TryFrom<v1::DrillPlan> for DrillPlan {
 
 fn written(key: u64, record: &JournalRecord) -> v1::JournalRecord {
     v1::JournalRecord { key, at_us: record.at.0, record: record.bytes.clone() }
+}
+
+fn change_from(change: v1::Journal, kept: Option<KeptProgress>) -> Result<JournalChange, WireError> {
+    let v1::Journal { version, records, state, .. } = change;
+    let records = records.into_iter().map(read).collect();
+    Ok(JournalChange { version, records, progress: decode_progress(&state)?.into(), kept })
+}
+
+fn difference_to(change: v1::Journal, kept: &KeptProgress) -> v1::JournalDifference {
+    let one = |items: &KeptItems| v1::journal_difference::KeptItems {
+        at: items.at as u64,
+        from: items.from as u64,
+        count: items.count as u64,
+    };
+    v1::JournalDifference {
+        change: Some(change),
+        open: kept.open.iter().map(one).collect(),
+        evacuated: kept.evacuated.iter().map(one).collect(),
+        gate_nodes: kept.gate_nodes.iter().map(one).collect(),
+        drills: kept.drills.iter().map(one).collect(),
+        alerts: kept.alerts.iter().map(one).collect(),
+        steps: kept.steps.iter().map(one).collect(),
+        checks: kept.checks.iter().map(one).collect(),
+    }
+}
+
+fn difference_from(sent: v1::JournalDifference) -> Result<JournalChange, WireError> {
+    let one = |items: &v1::journal_difference::KeptItems| KeptItems {
+        at: items.at as usize,
+        from: items.from as usize,
+        count: items.count as usize,
+    };
+    let kept = KeptProgress {
+        open: sent.open.iter().map(one).collect(),
+        evacuated: sent.evacuated.iter().map(one).collect(),
+        gate_nodes: sent.gate_nodes.iter().map(one).collect(),
+        drills: sent.drills.iter().map(one).collect(),
+        alerts: sent.alerts.iter().map(one).collect(),
+        steps: sent.steps.iter().map(one).collect(),
+        checks: sent.checks.iter().map(one).collect(),
+    };
+    change_from(sent.change.ok_or_else(|| WireError::missing("write_difference.change"))?, Some(kept))
 }
 
 fn read(record: v1::JournalRecord) -> (u64, JournalRecord) {
@@ -186,14 +228,18 @@ impl From<&AdminCommand> for v1::Oversight {
                 let effect = effect.as_deref().map(|effect| Box::new(effect.into()));
                 Kind::Audit(Box::new(Audit { act: Some(act.into()), ends: ends.clone(), effect }))
             }
-            AdminCommand::Write(JournalChange { version, records, progress }) => {
+            AdminCommand::Write(JournalChange { version, records, progress, kept }) => {
                 let records = records.iter().map(|(key, record)| written(*key, record)).collect();
-                Kind::Write(v1::Journal {
+                let change = v1::Journal {
                     version: *version,
                     records,
                     state: encode_progress(progress),
                     dropped_until_us: 0,
-                })
+                };
+                match kept {
+                    Some(kept) => Kind::WriteDifference(difference_to(change, kept)),
+                    None => Kind::Write(change),
+                }
             }
             AdminCommand::Archive(command) => command.into(),
             AdminCommand::ChangeSettings(settings) => Kind::ChangeSettings(settings.into()),
@@ -219,11 +265,8 @@ impl TryFrom<v1::Oversight> for AdminCommand {
             Kind::ChangeSettings(settings) => {
                 AdminCommand::ChangeSettings(required(Some(settings), "change_settings")?)
             }
-            Kind::Write(v1::Journal { version, records, state, .. }) => AdminCommand::Write(JournalChange {
-                version,
-                records: records.into_iter().map(read).collect(),
-                progress: decode_progress(&state)?.into(),
-            }),
+            Kind::Write(change) => AdminCommand::Write(change_from(change, None)?),
+            Kind::WriteDifference(difference) => AdminCommand::Write(difference_from(difference)?),
             Kind::ArchiveClockUs(us) => {
                 AdminCommand::Archive(primacy_core::ArchiveCommand::AdvanceClock(WallTime(us)))
             }

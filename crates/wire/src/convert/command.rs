@@ -87,12 +87,17 @@ impl TryFrom<command::StartTransition> for StartTransition {
 impl From<&Command> for v1::Command {
     fn from(command: &Command) -> Self {
         let format = match command {
-            Command::Admin(admin) if matches!(**admin, primacy_core::AdminCommand::Archive(_)) => FORMAT,
+            Command::Admin(admin) if needs_newest_format(admin) => FORMAT,
             Command::Admin(_) => super::FORMAT_ADMIN,
             _ => FORMAT_COMMON,
         };
         Self { format, kind: Some(kind_of(command)) }
     }
+}
+
+fn needs_newest_format(command: &primacy_core::AdminCommand) -> bool {
+    use primacy_core::{AdminCommand, JournalChange};
+    matches!(command, AdminCommand::Archive(_) | AdminCommand::Write(JournalChange { kept: Some(_), .. }))
 }
 
 fn kind_of(command: &Command) -> Kind {

@@ -116,6 +116,7 @@ fn change() -> impl Strategy<Value = JournalChange> {
         version: 0,
         records,
         progress: progress.into(),
+        kept: None,
     })
 }
 

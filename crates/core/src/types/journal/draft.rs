@@ -47,6 +47,7 @@ impl Draft {
             version: self.version,
             records: records.collect(),
             progress: Arc::new(self.progress),
+            kept: None,
         })
     }
 

@@ -3,9 +3,11 @@
 //! Only the leader writes it. A record stays in the bytes in which it was written, because every version must count
 //! the same size for it.
 
+mod difference;
 mod draft;
 mod progress;
 
+pub use difference::{KeptItems, KeptProgress};
 pub use draft::Draft;
 pub use progress::{Alert, DrillTimes, EvacuatedGroup, Period, PeriodKind, Progress, Record};
 
@@ -31,6 +33,8 @@ pub struct JournalChange {
     pub records: Vec<(u64, JournalRecord)>,
     /// What the next leader needs in order to go on.
     pub progress: Arc<Progress>,
+    /// What `progress` leaves out; none if it is whole.
+    pub kept: Option<KeptProgress>,
 }
 
 /// The records that are not in the archive, by their keys.
@@ -60,13 +64,28 @@ impl Journal {
         number.saturating_mul(2).saturating_add(1)
     }
 
+    /// Leaves out of a change what this journal has already. A node before version 0.4.0 cannot read the result.
+    pub fn shorten(&self, change: &mut JournalChange) {
+        if change.version == self.version && change.kept.is_none() {
+            let before = Progress::clone(&self.progress);
+            change.kept = Some(KeptProgress::leave_out(Arc::make_mut(&mut change.progress), before));
+        }
+    }
+
     /// Returns false if the change was made from another version.
     pub fn apply(&mut self, change: &JournalChange) -> bool {
         if change.version != self.version {
             return false;
         }
+        let whole = match &change.kept {
+            Some(kept) => kept
+                .put_back(Progress::clone(&change.progress), Progress::clone(&self.progress))
+                .map(Arc::new),
+            None => Some(change.progress.clone()),
+        };
+        let Some(whole) = whole else { return false };
         self.version += 1;
-        self.progress.clone_from(&change.progress);
+        self.progress = whole;
         self.records.extend(change.records.iter().map(|(key, record)| (*key, Arc::new(record.clone()))));
         true
     }
@@ -98,7 +117,12 @@ mod tests {
     fn the_oldest_records_go_when_all_are_too_large_and_a_stale_change_is_refused() {
         let change = |version| {
             let record = JournalRecord { at: WallTime(version + 1), bytes: vec![0; 1 << 19] };
-            JournalChange { version, records: vec![(100 - version, record)], progress: Arc::default() }
+            JournalChange {
+                version,
+                records: vec![(100 - version, record)],
+                progress: Arc::default(),
+                kept: None,
+            }
         };
         let mut journal = Journal::default();
         assert!((0..33).all(|version| journal.apply(&change(version))) && !journal.apply(&change(32)));

@@ -89,7 +89,14 @@ impl Recovery {
     pub(crate) fn command(&self, draft: Draft) -> Option<Command> {
         let config = self.config.borrow().clone();
         let webhooks = config.webhooks.iter().map(|webhook| webhook.name.as_str());
-        draft.finish(webhooks, primacy_wire::encode_record).map(|change| AdminCommand::Write(change).into())
+        let mut change = draft.finish(webhooks, primacy_wire::encode_record)?;
+        self.consensus.read(|state| {
+            // The archive begins when every node can read differences too.
+            if state.admin.archive.is_some() {
+                state.admin.journal.shorten(&mut change);
+            }
+        });
+        Some(AdminCommand::Write(change).into())
     }
 
     /// Wakes the leader's loop for a run that was committed.
