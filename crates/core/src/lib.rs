@@ -22,6 +22,7 @@ pub mod plan;
 pub mod record;
 pub mod run;
 pub mod series;
+pub mod shared_clusters;
 pub mod stale_replicas;
 pub mod stray_writers;
 pub mod tuning;

@@ -2,10 +2,12 @@
 
 use crate::commits::Commits;
 use crate::connection::{self, BrokerConnection};
+use crate::context::GateContext;
 use crate::fillers::FillerBudget;
 use crate::session::{Session, Stage};
 use parking_lot::Mutex;
-use primacy_core::{Epoch, Moment};
+use primacy_core::shared_clusters::ForeignPatterns;
+use primacy_core::{Epoch, MirrorSpec, Moment};
 use primacy_gate::{ConnectionSlot, Counters, GateStats, accept, add};
 use primacy_kafka::ClusterAccess;
 use primacy_runtime::{Task, now, spawn, timeout};
@@ -68,6 +70,7 @@ pub struct KafkaGate {
 
 struct GateState {
     options: Arc<KafkaGateOptions>,
+    context: Arc<GateContext>,
     counters: Arc<Counters>,
     session: watch::Sender<Option<Arc<Session>>>,
     /// Former sessions, until their last connection is closed. Locked before `session`.
@@ -88,6 +91,7 @@ impl KafkaGate {
         let (options, session) = (Arc::new(options), watch::Sender::new(None));
         let shared = Arc::new(GateState {
             options,
+            context: Arc::default(),
             counters: Arc::default(),
             session,
             ended: Mutex::default(),
@@ -126,10 +130,21 @@ impl KafkaGate {
             let Some(route) = route else { return false };
             tracing::info!(group = options.group, epoch = route.epoch.0, "the Kafka gate opened");
             let commits = self.shared.commits_for(&route.cluster.bootstrap);
-            *session =
-                Some(Arc::new(Session::new(route, options.clone(), counters.clone(), room.clone(), commits)));
+            *session = Some(Arc::new(Session::new(
+                route,
+                self.shared.context.clone(),
+                options.clone(),
+                counters.clone(),
+                room.clone(),
+                commits,
+            )));
             true
         });
+    }
+
+    /// Keeps clients to the topics of the group from now on, if other groups are on its clusters.
+    pub fn set_scope(&self, own: &MirrorSpec, foreign: ForeignPatterns) {
+        self.shared.context.set_scope(&self.shared.options.group, own, foreign);
     }
 
     /// Begins no further request, and passes on the answers to the others. Connections stay open until the

@@ -14,7 +14,10 @@ mod apis;
 mod brokers;
 mod commits;
 mod connection;
+mod context;
+mod edits;
 mod fetch;
+mod fields;
 mod fillers;
 mod gate;
 mod ids;
@@ -26,6 +29,7 @@ mod replay;
 mod requests;
 mod responses;
 mod rewrite;
+mod scope;
 mod session;
 mod transactions;
 

@@ -56,6 +56,15 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
         self.buffer[self.cursor..].first_chunk_mut().ok_or_else(|| malformed("a field beyond the buffer"))
     }
 
+    /// The next `count` bytes, or the rest of the frame if that is less. At most as many as the smallest buffer has.
+    pub(crate) async fn peek_some(&mut self, count: usize) -> io::Result<&mut [u8]> {
+        let count = count.min(self.left).min(BUFFER_BYTES_MIN);
+        while self.end - self.cursor < count {
+            self.read_more().await?;
+        }
+        Ok(&mut self.buffer[self.cursor..self.cursor + count])
+    }
+
     /// Passes the bytes at the cursor on, and returns them.
     pub(crate) async fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let bytes = *self.peek().await?;

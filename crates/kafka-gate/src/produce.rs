@@ -1,8 +1,10 @@
 //! Gives the batches of a Produce request the producer ids of the present epoch, while they stream through.
 
+use crate::edits::ProduceEdits;
 use crate::fetch::batches;
 use crate::ids::{ProducerTag, producer_id_in, untag};
 use crate::pipe::{LENGTH_BYTES, Pipe};
+use crate::scope::deny_partition;
 use primacy_core::Epoch;
 use primacy_kafka::MARK_BYTES;
 use std::io;
@@ -24,6 +26,7 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     version: i16,
     epoch: Epoch,
+    edits: &mut ProduceEdits,
 ) -> io::Result<ProduceSummary> {
     let (flexible, mut is_stale) = (version >= 9, false);
     // The key, the version and the correlation id; then the client id.
@@ -38,8 +41,12 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     // The timeout.
     pipe.pass(4).await?;
     for _ in 0..pipe.length(flexible).await? {
+        let is_denied = edits.denies(pipe, flexible).await?;
         pipe.string(flexible).await?;
         for _ in 0..pipe.length(flexible).await? {
+            if is_denied {
+                deny_partition(pipe.peek().await?);
+            }
             // The partition.
             pipe.pass(4).await?;
             let records = pipe.length(flexible).await?;
@@ -106,7 +113,7 @@ mod tests {
             piece in 7..9_000_usize,
         ) {
             let passed = walked(&request(version, acks, crate::ids::tag(epoch, id), bytes), piece, async |pipe| {
-                assert_eq!(pass(pipe, version, epoch).await?, ProduceSummary { is_answered: acks != 0, is_stale: false });
+                assert_eq!(pass(pipe, version, epoch, &mut ProduceEdits::default()).await?, ProduceSummary { is_answered: acks != 0, is_stale: false });
                 Ok(())
             });
             prop_assert!(passed.unwrap() == request(version, acks, producer_id_in(epoch, id), bytes));

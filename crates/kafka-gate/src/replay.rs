@@ -27,6 +27,7 @@ pub async fn replay(requests: &[u8], answers: &[u8]) -> (Vec<u8>, Vec<u8>) {
     };
     let session = Arc::new(Session::new(
         route,
+        Arc::default(),
         Arc::new(options),
         Arc::default(),
         Arc::default(),

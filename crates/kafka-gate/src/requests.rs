@@ -1,14 +1,17 @@
 //! Passes the requests of a client on to its broker.
 
 use crate::connection::Connection;
+use crate::edits::ProduceEdits;
 use crate::pipe::{Pipe, malformed};
 use crate::responses::PendingRequest;
+use crate::scope::{Question, Scope};
 use crate::session::{InFlightGuard, Stage};
 use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
 use primacy_runtime::now;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
@@ -57,6 +60,9 @@ pub(crate) struct Request {
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
     pub(crate) correlation_id: [u8; 4],
+    /// The scope of the gate when the request came.
+    pub(crate) scope: Option<Arc<Scope>>,
+    pub(crate) question: Question,
     /// Whether it asks for the producer of a transactional id.
     pub(crate) is_transactional: bool,
     /// Whether it is the heartbeat of a consumer that has joined its group before.
@@ -105,6 +111,8 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             key,
             version,
             correlation_id,
+            scope: None,
+            question: Question::Other,
             is_transactional: false,
             has_joined: false,
             is_tagged: false,
@@ -134,9 +142,12 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     bare_tokens: &mut u8,
 ) -> io::Result<bool> {
     let (session, key, version) = (connection.session, request.key, request.version);
+    request.scope = session.gate.scope();
     match (key, version) {
         (ApiKey::Produce, _) => {
-            let produced = produce::pass(pipe, version, session.epoch).await?;
+            let mut edits = ProduceEdits::new(request.scope.clone());
+            let produced = produce::pass(pipe, version, session.epoch, &mut edits).await?;
+            request.question = edits.question();
             request.is_stale = produced.is_stale;
             return Ok(produced.is_answered);
         }

@@ -4,6 +4,7 @@ use crate::connection::Connection;
 use crate::message::Message;
 use crate::pipe::malformed;
 use crate::requests::Request;
+use crate::scope::{self, Question};
 use crate::session::Session;
 use crate::{apis, ids, transactions};
 use bytes::Bytes;
@@ -11,9 +12,9 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::produce_response::LeaderIdAndEpoch;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse, DescribeClusterResponse, FindCoordinatorResponse, ListOffsetsRequest,
-    ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetCommitResponse, OffsetFetchRequest,
-    OffsetFetchResponse, ProduceResponse,
+    ConsumerGroupHeartbeatResponse, DescribeClusterResponse, FindCoordinatorResponse, ListGroupsResponse,
+    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse, OffsetCommitResponse,
+    OffsetFetchRequest, OffsetFetchResponse, ProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use primacy_kafka::link::authority;
@@ -30,9 +31,15 @@ pub(crate) async fn request(
 ) -> io::Result<Vec<u8>> {
     let (session, (mut message, client_id)) = (connection.session, Message::request(&frame, request)?);
     let client = (connection.client, client_id.as_deref().unwrap_or_default());
+    if let Some(scope) = request.scope.clone().filter(|_| scope::reads_request(request.key)) {
+        return scope.request(message, request);
+    }
     match request.key {
         ApiKey::Metadata => {
             let mut body: MetadataRequest = message.body()?;
+            if let Some(scope) = request.scope.clone() {
+                scope.ask_metadata(&mut body, request);
+            }
             let topics = body.topics.iter_mut().flatten();
             to_real_ids(topics.map(|topic| &mut topic.topic_id).collect(), session).await;
             message.with(&body)
@@ -75,6 +82,7 @@ pub(crate) fn reads_request(request: &Request, session: &Session) -> bool {
         | (ApiKey::OffsetFetch, 9..)
         | (ApiKey::ConsumerGroupHeartbeat, _) => true,
         (ApiKey::OffsetFetch, 1..) | (ApiKey::OffsetCommit, 2..) => session.commits.is_some(),
+        (key, _) if key == ApiKey::Metadata || scope::reads_request(key) => request.scope.is_some(),
         _ => transactions::names_producer(request),
     }
 }
@@ -90,6 +98,8 @@ pub(crate) fn changes_answer(request: &Request) -> bool {
         | ApiKey::ConsumerGroupDescribe
         | ApiKey::InitProducerId => true,
         ApiKey::EndTxn => request.is_tagged && request.version >= 5,
+        ApiKey::ListGroups => request.scope.is_some(),
+        ApiKey::Produce if request.question == Question::DeniedWrite => true,
         ApiKey::Produce => request.is_stale || request.version >= 10,
         ApiKey::ListOffsets => request.version >= 4,
         ApiKey::OffsetFetch => request.version >= 5,
@@ -108,8 +118,21 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
     let mut message = Message::answer(&frame, &request)?;
     match key {
         ApiKey::ApiVersions => message.change(cap_versions),
-        ApiKey::Metadata => message.change(|body| metadata(body, session)),
-        ApiKey::FindCoordinator => message.change(|body| coordinators(body, session)),
+        ApiKey::Metadata => message.change(|body| {
+            metadata(body, session);
+            if let Some(scope) = &request.scope {
+                scope.answer_metadata(body, &request.question);
+            }
+        }),
+        ApiKey::FindCoordinator => message.change(|body| {
+            coordinators(body, session);
+            if let Some(scope) = &request.scope {
+                scope.answer_coordinators(body, &request.question);
+            }
+        }),
+        ApiKey::ListGroups => message.change(|body: &mut ListGroupsResponse| {
+            body.groups.retain(|group| request.scope.iter().all(|scope| scope.has_group(&group.group_id)));
+        }),
         ApiKey::DescribeCluster => message.change(|body: &mut DescribeClusterResponse| {
             body.cluster_id = text(&session.cluster_id);
             for broker in &mut body.brokers {
@@ -119,6 +142,9 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         ApiKey::InitProducerId | ApiKey::EndTxn => transactions::answer(message, &request, session),
         ApiKey::Produce => message.change(|body: &mut ProduceResponse| {
             body.node_endpoints.clear();
+            if request.question == Question::DeniedWrite {
+                scope::denied_writes(body);
+            }
             for partition in body.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
                 partition.current_leader = LeaderIdAndEpoch::default();
                 if request.is_stale && partition.error_code != 0 {

@@ -2,6 +2,7 @@
 
 use crate::brokers::Brokers;
 use crate::commits::Commits;
+use crate::context::GateContext;
 use crate::fillers::FillerBudget;
 use crate::ids::{self, TopicIds};
 use crate::{GateTls, KafkaGateOptions, Route};
@@ -35,6 +36,7 @@ pub(crate) enum Stage {
 
 pub(crate) struct Session {
     pub(crate) epoch: Epoch,
+    pub(crate) gate: Arc<GateContext>,
     access: Mutex<(Arc<ClusterAccess>, GateTls)>,
     pub(crate) options: Arc<KafkaGateOptions>,
     pub(crate) counters: Arc<Counters>,
@@ -70,12 +72,14 @@ impl Drop for InFlightGuard {
 impl Session {
     pub(crate) fn new(
         route: Route,
+        gate: Arc<GateContext>,
         options: Arc<KafkaGateOptions>,
         counters: Arc<Counters>,
         room: Arc<FillerBudget>,
         commits: Option<Arc<Commits>>,
     ) -> Session {
         Session {
+            gate,
             room,
             commits,
             tags_producers: AtomicBool::new(route.tags_producers),

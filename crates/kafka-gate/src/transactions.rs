@@ -40,6 +40,7 @@ pub(crate) fn names_producer(request: &Request) -> bool {
 
 /// The new frame of a request that names a producer.
 pub(crate) fn request(mut message: Message, request: &mut Request, session: &Session) -> io::Result<Vec<u8>> {
+    let scope = request.scope.clone();
     let mut untag = |id: &mut ProducerId| match ids::untag(session.epoch, id.0) {
         ProducerTag::No => true,
         ProducerTag::Present(real) => {
@@ -72,12 +73,17 @@ pub(crate) fn request(mut message: Message, request: &mut Request, session: &Ses
         }
         _ => {
             let mut body: AddPartitionsToTxnRequest = message.body()?;
+            // The end of the transaction would write a marker to each of these partitions.
+            let is_outside = |name: &str| scope.as_ref().is_some_and(|scope| !scope.has_topic(name));
+            if body.v3_and_below_topics.iter().any(|topic| is_outside(&topic.name)) {
+                return refuse(request, &refused_partitions(&body, crate::scope::denied()));
+            }
             pass_if(
                 untag(&mut body.v3_and_below_producer_id),
                 message,
                 &body,
                 request,
-                &refused_partitions(&body),
+                &refused_partitions(&body, fenced()),
             )
         }
     }
@@ -118,8 +124,8 @@ fn refused_offsets(request: &TxnOffsetCommitRequest) -> TxnOffsetCommitResponse 
     TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-fn refused_partitions(request: &AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
-    let partition = AddPartitionsToTxnPartitionResult::default().with_partition_error_code(fenced());
+fn refused_partitions(request: &AddPartitionsToTxnRequest, code: i16) -> AddPartitionsToTxnResponse {
+    let partition = AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code);
     let topics = request.v3_and_below_topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|index| partition.clone().with_partition_index(*index));
         let result = AddPartitionsToTxnTopicResult::default().with_name(topic.name.clone());

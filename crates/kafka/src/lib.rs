@@ -25,6 +25,6 @@ pub use access::{ClusterAccess, Mechanism, Sasl, Security};
 pub use batch::{MARK_BYTES, hide_fillers, may_have_fillers};
 pub use link::{ActiveCluster, Cluster, Continuity, LinkError};
 pub use mirror::{Authority, Deletions, Exports, Gaps, Mirror, MirrorPlan, MirrorStatus};
-pub use pattern::{PatternError, Patterns};
+pub use pattern::{PatternError, Patterns, common_name, is_internal};
 pub use probe::{ClusterAnswer, ClusterProbe};
 pub use rate::RateLimit;

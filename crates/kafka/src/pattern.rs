@@ -3,6 +3,10 @@
 //! They are anchored regular expressions: `orders` selects that topic alone. They never select Kafka's own
 //! topics, nor what the mirror keeps for itself on a standby.
 
+mod overlap;
+
+pub use overlap::common_name;
+
 use regex::RegexSet;
 
 /// The prefix of all names that the mirror keeps for itself on a standby.
@@ -23,6 +27,8 @@ pub struct Patterns {
     set: RegexSet,
     /// The beginnings with which every name is selected: `clicks-` for the pattern `clicks-.*`.
     beginnings: Vec<String>,
+    /// The patterns of the other groups on the same clusters. No name that they match is selected.
+    foreign: RegexSet,
 }
 
 /// A pattern that cannot be used.
@@ -62,12 +68,32 @@ impl Patterns {
         let refused =
             |e: regex::Error| PatternError { pattern: anchored.join(" "), reason: last_line(&e.to_string()) };
         let set = RegexSet::new(&anchored).map_err(refused)?;
-        Ok(Patterns { set, beginnings })
+        Ok(Patterns { set, beginnings, foreign: RegexSet::empty() })
+    }
+
+    /// Leaves out what the other groups on the same clusters select.
+    pub fn without(self, foreign: Patterns) -> Patterns {
+        Patterns { foreign: foreign.set, ..self }
+    }
+
+    /// Whether another group is on the same clusters.
+    pub(crate) fn is_shared(&self) -> bool {
+        !self.foreign.is_empty()
+    }
+
+    /// Whether the patterns of another group match this name.
+    pub fn is_foreign(&self, name: &str) -> bool {
+        self.is_shared() && !is_internal(name) && self.foreign.is_match(name)
+    }
+
+    /// Whether these patterns and those of another group match this name, so that neither group selects it.
+    pub(crate) fn is_ambiguous(&self, name: &str) -> bool {
+        self.is_foreign(name) && self.set.is_match(name)
     }
 
     /// Whether the patterns select this topic.
     pub fn match_topic(&self, name: &str) -> bool {
-        !is_internal(name) && self.set.is_match(name)
+        !is_internal(name) && self.set.is_match(name) && !self.is_foreign(name)
     }
 
     /// Whether the patterns certainly select every name that begins like this, but for internal ones.
@@ -77,12 +103,12 @@ impl Patterns {
 
     /// Whether the patterns select this consumer group.
     pub fn match_group(&self, name: &str) -> bool {
-        !name.starts_with(OWN_PREFIX) && self.set.is_match(name)
+        !name.starts_with(OWN_PREFIX) && self.set.is_match(name) && !self.is_foreign(name)
     }
 }
 
 /// Whether a topic belongs to Kafka or the mirror.
-pub(crate) fn is_internal(name: &str) -> bool {
+pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name) || name.starts_with(OWN_PREFIX)
 }
 

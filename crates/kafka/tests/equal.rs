@@ -17,6 +17,7 @@ async fn offsets_and_quotas_are_equal_and_an_expired_tail_is_no_exact_zero() {
     let pair = Pair::start().await;
     // Quotas belong to the whole cluster. The mirrors below run in both directions, and would copy this one back.
     a_quota_comes_and_goes(&pair).await;
+    shared_clusters_are_only_compared(&pair).await;
     tokio::join!(
         small_transactions_share_batches(&pair),
         the_lost_tail_has_expired(&pair),
@@ -72,6 +73,33 @@ async fn a_quota_comes_and_goes(pair: &Pair) {
         .unwrap();
         mirror.stop().await;
     }
+}
+
+async fn shared_clusters_are_only_compared(pair: &Pair) {
+    let link = async |cluster: &KafkaCluster| Cluster::new(access(cluster)).unwrap().any().await.unwrap();
+    let entity = EntityData::default().with_entity_type("user".into()).with_entity_name(Some("shop".into()));
+    let change = OpData::default().with_key("producer_byte_rate".into()).with_value(1024.0);
+    let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![change]);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    assert_eq!(link(&pair.a).await.call(&request, DEADLINE).await.unwrap().entries[0].error_code, 0);
+    create_topic(&pair.a, "shared-west", 1, &[]).await;
+    let mut plan = pair.plan("shared-");
+    plan.topics = plan.topics.without(primacy_kafka::Patterns::new([".*-west"]).unwrap());
+    let mirror = Mirror::start(plan);
+    wait_for("the quota and the topic of two groups to be named", DEADLINE, async || {
+        let told = format!("{:?}", mirror.status().differences);
+        anyhow::ensure!(
+            told.contains("producer_byte_rate of user shop") && told.contains("shared-west"),
+            "{told}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert!(mirror.status().topics.is_empty());
+    mirror.stop().await;
+    let quotas = link(&pair.b).await.call(&DescribeClientQuotasRequest::default(), DEADLINE).await.unwrap();
+    assert!(!format!("{quotas:?}").contains("shop"), "{quotas:?}");
 }
 
 fn the_way_back(plan: MirrorPlan, exports: Option<Exports>) -> Mirror {

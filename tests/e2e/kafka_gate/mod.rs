@@ -7,6 +7,7 @@ mod faults;
 mod libraries;
 mod offsets;
 mod security;
+mod shared_clusters;
 mod switchover;
 mod three_clusters;
 

@@ -23,6 +23,24 @@ priority = 50
 "#;
 
 #[test]
+fn groups_share_a_cluster_if_they_select_different_names() {
+    let beside = |lines: &str, bootstrap: &str| {
+        let first = KAFKA.replace("topics", "groups = [\"shop-.*\"]\ntopics");
+        let second = KAFKA.replace("events", "logs").replace("topics = [\"orders\", \"clicks-.*\"]", lines);
+        let both = first + &second.replace("10.0.0.1:9092", bootstrap);
+        GroupsFile::parse(&both).err().map(|problems| problems.to_string()).unwrap_or_default()
+    };
+    let (apart, same) = ("topics = [\"logs-.*\"]\ngroups = [\"search\"]", "10.0.0.1:9092");
+    assert_eq!(beside(apart, same), "");
+    assert_eq!(
+        beside("topics = [\".*-eu\"]", same),
+        "kafka.logs.topics: group events is on the same cluster, and selects \"clicks-eu\" as well; write `topics` in both groups so that no name matches both"
+    );
+    assert!(beside("topics = [\"logs\"]", same).starts_with("kafka.logs.groups: "));
+    assert!(beside(apart, "10.0.0.3:9092").ends_with("with the same address in both groups"));
+}
+
+#[test]
 fn a_kafka_group_is_read_with_its_defaults() {
     let group = GroupsFile::parse(KAFKA).unwrap().remove(0);
     assert_eq!((group.kind.word(), group.failover), ("kafka", FailoverMode::Manual));
@@ -97,7 +115,7 @@ fn every_bad_key_of_a_kafka_group_is_named() {
     );
     assert_eq!(
         replaced("10.0.1.1:9092", "10.0.0.2:9092"),
-        "kafka.events.member.west.bootstrap: 10.0.0.2:9092 is the address of east in group events as well; a cluster belongs to one member of one group"
+        "kafka.events.member.west.bootstrap: 10.0.0.2:9092 is the address of east in group events as well; each member of a group needs a cluster of its own"
     );
     for (address, reason) in [
         ("rediss://10.0.1.1:9092", "rediss://10.0.1.1:9092 is no address of a broker"),
@@ -110,12 +128,7 @@ fn every_bad_key_of_a_kafka_group_is_named() {
     }
     let twice = format!("{KAFKA}{}", KAFKA.replace("\"events\"", "\"other\""));
     let problems = GroupsFile::parse(&twice).unwrap_err().to_string();
-    assert!(
-        problems.starts_with(
-            "kafka.other.member.east.bootstrap: 10.0.0.1:9092 is the address of east in group events"
-        ),
-        "{problems}"
-    );
+    assert!(problems.starts_with("kafka.other.topics: group events is on the same cluster"), "{problems}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod redis;
 mod sentinel_name;
 
 use super::{Rejected, State};
+use crate::shared_clusters::{OWN_CLUSTER, SAME_BOOTSTRAP, is_same_cluster};
 use crate::{
     Address, Block, BlockReason, Event, Group, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec,
     Phase, Revision,
@@ -201,21 +202,30 @@ fn check_change(known: &Group, spec: &GroupSpec) -> Result<(), Rejected> {
 }
 
 fn check_addresses<'a>(specs: impl Iterator<Item = &'a GroupSpec>) -> Result<(), Rejected> {
-    let mut owners: BTreeMap<(String, u16), (&GroupName, &MemberName)> = BTreeMap::new();
+    let mut owners: BTreeMap<(String, u16), (&GroupSpec, &MemberSpec)> = BTreeMap::new();
     for spec in specs {
         for m in &spec.members {
             for address in m.addresses() {
                 let Address { host, port, .. } = address;
-                let owner = owners.insert((host.to_lowercase(), *port), (&spec.name, &m.name));
-                if let Some((group, member)) = owner.filter(|owner| *owner != (&spec.name, &m.name)) {
-                    let (key, what) = match spec.kind {
-                        GroupKind::Redis(_) | GroupKind::Endpoint => (".address", "server"),
-                        GroupKind::Kafka(_) => (".bootstrap", "cluster"),
-                    };
-                    let key = of_member(spec, m, key);
-                    let reason = format!("{address} is the address of {member} in group {group} as well");
-                    return Err(invalid(key, reason, format!("a {what} belongs to one member of one group")));
+                let Some((group, member)) = owners.insert((host.to_lowercase(), *port), (spec, m)) else {
+                    continue;
+                };
+                let may_share = spec.is_kafka() && group.is_kafka() && group.name != spec.name;
+                if (&group.name, &member.name) == (&spec.name, &m.name)
+                    || may_share && is_same_cluster(m, member)
+                {
+                    continue;
                 }
+                let (key, remedy) = match spec.kind {
+                    GroupKind::Redis(_) | GroupKind::Endpoint => {
+                        (".address", "a server belongs to one member of one group")
+                    }
+                    GroupKind::Kafka(_) if may_share => (".bootstrap", SAME_BOOTSTRAP),
+                    GroupKind::Kafka(_) => (".bootstrap", OWN_CLUSTER),
+                };
+                let reason =
+                    format!("{address} is the address of {} in group {} as well", member.name, group.name);
+                return Err(invalid(of_member(spec, m, key), reason, remedy));
             }
         }
     }

@@ -12,6 +12,9 @@ const ONGOING: &str = "Ongoing";
 /// Aborts the ongoing transactions on these topics. Returns the ids of all that have not ended yet. A prepared
 /// transaction is left to its coordinator, because its commit may have been acknowledged.
 ///
+/// On a shared cluster, an ongoing transaction that has only offsets may be of any group, and is left alone. If it is
+/// of this group, it cannot commit behind the closed gates, and it hides no record.
+///
 /// Brokers before 3.0 list no transactions, and each ends at its own timeout.
 ///
 /// # Errors
@@ -41,8 +44,11 @@ async fn of_coordinator(cluster: &Cluster, broker: i32, topics: &Patterns) -> Re
     let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
     let described = connection.call(&request, WITHIN).await?.transaction_states;
     let open = described.into_iter().filter(|transaction| {
+        let names = || transaction.topics.iter().map(|t| t.topic.as_str());
+        let may_be_foreign = topics.is_shared() && &*transaction.transaction_state == ONGOING
+            || names().any(|name| topics.is_foreign(name));
         // A transaction may commit offsets of a group, and write no record.
-        transaction.topics.iter().any(|t| topics.match_topic(&t.topic) || &**t.topic == "__consumer_offsets")
+        names().any(|name| topics.match_topic(name) || name == "__consumer_offsets" && !may_be_foreign)
     });
     let ending = open.map(|transaction| async move {
         let id = transaction.transactional_id.to_string();

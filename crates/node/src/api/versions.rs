@@ -128,16 +128,34 @@ impl Versions {
     ) -> Option<Problem> {
         let is_new = |group: &&GroupSpec| has(group) && !self.is_committed_as(&group.name, has);
         let group = groups.iter().find(is_new)?;
-        let until = now().after(REPORTED_WITHIN);
-        while self.old_node(&WITHOUT_FAILBACK, true).is_some() && now() < until {
-            sleep(REPORTED_WITHIN / 50).await;
-        }
-        let node = self.old_node(&WITHOUT_FAILBACK, true)?;
+        let node = self.node_before_0_4().await?;
         Some(Problem {
             key: format!("{}.{}.{key}", group.kind, group.name),
             reason: format!("n{node} has not reported a version that knows this key"),
             remedy: "start, upgrade or remove that node first".to_owned(),
         })
+    }
+
+    /// Refuses that two groups begin to share a cluster while a node may be older. Such a node would reject the entry
+    /// that the others apply.
+    pub(super) async fn check_shared_cluster(&self, group: &GroupName, other: &GroupName) -> Option<Problem> {
+        let node = self.node_before_0_4().await?;
+        Some(Problem {
+            key: format!("kafka.{group}.member"),
+            reason: format!(
+                "it shares a cluster with {other}, and n{node} has not reported version 0.4.0 or later"
+            ),
+            remedy: "start, upgrade or remove that node first".to_owned(),
+        })
+    }
+
+    /// A node that has not reported version 0.4.0 or later. It waits for the first reports to a new leader.
+    async fn node_before_0_4(&self) -> Option<NodeId> {
+        let until = now().after(REPORTED_WITHIN);
+        while self.old_node(&WITHOUT_FAILBACK, true).is_some() && now() < until {
+            sleep(REPORTED_WITHIN / 50).await;
+        }
+        self.old_node(&WITHOUT_FAILBACK, true)
     }
 
     /// An older node would store the former default in place of a budget in time. So `auto` becomes that default

@@ -19,10 +19,11 @@ use crate::telemetry::Gauges;
 use external::ExternalMonitor;
 use figures::report_of;
 use parking_lot::{Mutex, MutexGuard};
+use primacy_core::shared_clusters::ForeignPatterns;
 use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
     Address, Entrance, Epoch, GapPolicy, Group, GroupName, LagBudget, MemberName, MirrorEngine, MirrorSpec,
-    Moment, Transition,
+    Moment, State, Transition,
 };
 use primacy_kafka::external::ExternalPlan;
 use primacy_kafka::{
@@ -57,6 +58,7 @@ struct Job {
     source: Vec<Address>,
     target: Vec<Address>,
     spec: MirrorSpec,
+    foreign: ForeignPatterns,
     /// The digest of the credentials.
     credentials: u64,
     /// The active member, and its cluster id when it was made active, as far as known.
@@ -149,7 +151,8 @@ impl SiteServices {
         let wanted = self.consensus.read(|state| {
             let of = |group: &Group| {
                 let of_member = |member: MemberName| {
-                    wanted(self, group, &member).map(|wanted| ((group.spec.name.clone(), member), wanted))
+                    wanted(self, state, group, &member)
+                        .map(|wanted| ((group.spec.name.clone(), member), wanted))
                 };
                 mirrored_to(group).into_iter().filter_map(of_member).collect::<Vec<_>>()
             };
@@ -270,8 +273,8 @@ impl SiteServices {
             epoch: job.epoch.0,
             source,
             target: cluster_access(&self.latest().kafka, group, &job.target),
-            topics: patterns(key, &job.spec.topics)?,
-            groups: patterns(key, &job.spec.groups)?,
+            topics: patterns(key, &job.spec.topics)?.without(patterns(key, &job.foreign.topics)?),
+            groups: patterns(key, &job.spec.groups)?.without(patterns(key, &job.foreign.groups)?),
             gaps: match job.spec.gaps {
                 GapPolicy::Translate => Gaps::Translate,
                 GapPolicy::Refuse => Gaps::Refuse,
@@ -348,7 +351,12 @@ pub(super) fn mirrored_to(group: &Group) -> Vec<MemberName> {
     standbys.map(|m| m.name.clone()).collect()
 }
 
-fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option<MirrorTarget> {
+fn wanted(
+    services: &SiteServices,
+    state: &State,
+    group: &Group,
+    member: &MemberName,
+) -> Option<MirrorTarget> {
     let primary = group.primary.as_ref()?;
     let replaced = group.replacement_of(member);
     // An operator names the first cluster when the nodes were founded anew, and any other may have been active before.
@@ -360,6 +368,7 @@ fn wanted(services: &SiteServices, group: &Group, member: &MemberName) -> Option
         // A mirror that starts anew does not know its lag for a moment, and the budget is not its concern.
         spec: MirrorSpec { max_lag: LagBudget::Any, ..group.spec.mirror()?.clone() },
         credentials: *services.latest().kafka_digests.of(&group.spec.name),
+        foreign: ForeignPatterns::of(state, &group.spec),
         from: primary.member.clone(),
         source_id: primary.lineage.run_id.clone(),
         is_after_change: !is_first,

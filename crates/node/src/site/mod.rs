@@ -231,6 +231,7 @@ impl SiteServices {
                 let group = state.groups.get(name)?;
                 has_other_tail |= self.reconcile_witness_session(&mut witness_sessions, name, group, at);
                 has_mirrors |= group.spec.is_kafka();
+                self.gates.set_kafka_scope(state, group);
                 let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
                 Some((copy, (group.epoch_last(), group.revision), self.gates.follow(self, name, group, at)))
             });

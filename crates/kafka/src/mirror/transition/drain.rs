@@ -124,11 +124,14 @@ async fn records_and_offsets(
     awaited: &mut String,
 ) -> Result<(), String> {
     let topics = &context.plan.topics;
-    while let Some(open) =
-        end_transactions(&context.source, source, topics).await.map_err(with_remedy)?.first()
-    {
-        *awaited = format!("transaction {open} has not ended");
+    let mut open = end_transactions(&context.source, source, topics).await.map_err(with_remedy)?;
+    while let Some(first) = open.first() {
+        *awaited = format!("transaction {first} has not ended");
         sleep(LOOK_EVERY).await;
+        let mut latest = end_transactions(&context.source, source, topics).await.map_err(with_remedy)?;
+        // The clients of other groups go on committing offsets, so there may never be a moment without a transaction.
+        latest.retain(|id| !topics.is_shared() || open.contains(id));
+        open = latest;
     }
     let mut known = log_ends(context, source).await?;
     for _ in 0..PASSES_MAX {

@@ -51,6 +51,7 @@ impl Api {
         problems.extend(unfit);
         let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
         problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));
+        problems.extend(self.check_shared_clusters(&groups, prune).await);
         problems.extend(self.unknown_sites(&groups));
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.versions.check_groups(&groups));

@@ -106,7 +106,7 @@ pub(super) async fn inspect_new(
             }
         }
     }
-    kafka::inspect_new(api, groups, known, &mut servers, &mut results).await;
+    kafka::inspect_new(api, groups, known, &mut results).await;
     results
 }
 

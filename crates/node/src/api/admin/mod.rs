@@ -10,6 +10,7 @@ mod members;
 mod nodes;
 mod periods;
 mod settings;
+mod shared_clusters;
 mod status;
 mod transition;
 mod turn;

@@ -37,6 +37,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The subjects in the status.
 const DELETIONS: &str = "deletions";
 const OUTSIDE: &str = "topics outside";
+const AMBIGUOUS: &str = "topics of two groups";
 const STRANGERS: &str = "topics of the standby";
 
 /// The suffixes of the internal topics of Kafka Streams. Their names begin with the application's group.
@@ -223,8 +224,15 @@ fn share(pairings: &mut Pairings, (source, of_source): (&Topology, &mut Pairings
 /// Reports the source's topics that are not mirrored, and so are missing after a switchover. An application
 /// whose group moves must not lose its internal topics.
 fn report_unmirrored_topics(context: &Context, source: &Topology) {
-    let outside =
-        source.topics.keys().filter(|name| !is_internal(name) && !context.plan.topics.match_topic(name));
+    let topics = &context.plan.topics;
+    let ambiguous = list(source.topics.keys().filter(|name| topics.is_ambiguous(name))).map(|names| {
+        format!("these topics match another group too, so they are neither copied nor served; correct `topics`: {names}")
+    });
+    context.report_difference(AMBIGUOUS, ambiguous);
+    let outside = source
+        .topics
+        .keys()
+        .filter(|name| !is_internal(name) && !topics.match_topic(name) && !topics.is_foreign(name));
     let groups: Vec<String> =
         context.status.borrow().groups.keys().map(|group| format!("{group}-")).collect();
     let (of_streams, others): (Vec<&String>, Vec<&String>) = outside.partition(|name| {

@@ -205,11 +205,13 @@ impl Scope<'_> {
                 Resource::Group => plan.groups.match_all_with(acl.pattern.prefix()),
                 Resource::TransactionalId => true,
             };
+        // Transactional ids belong to no group. A mirror in the other direction would copy a deleted ACL back.
+        let is_of_all_groups = acl.resource() == Resource::TransactionalId && plan.topics.is_shared();
         let by_certificate = |security: &Security| {
             let certified = |tls: &Arc<rustls::ClientConfig>| tls.client_auth_cert_resolver.has_certs();
             security.sasl.is_none() && security.tls.as_ref().is_some_and(certified)
         };
-        is_mirrored && !by_certificate(&plan.target.security)
+        is_mirrored && !is_of_all_groups && !by_certificate(&plan.target.security)
     }
 }
 

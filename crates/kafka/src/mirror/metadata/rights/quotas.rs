@@ -3,12 +3,15 @@
 //! A default for all clients would also throttle the mirror, and a quota that only the standby has may be
 //! meant for the standby. So both kinds are made equal only in a switchover. The mirror remembers the quotas
 //! that both clusters had in extra quotas, whose client ids are lists of fingerprints.
+//!
+//! Clusters that several groups share are only compared: either one may have the newer value, and a mirror in the other
+//! direction would copy a removed quota back.
 
 use super::is_own_user;
 use super::memory::lists;
 use crate::calls::{Quota, alter_quotas, quotas};
 use crate::link::LinkError;
-use crate::mirror::context::Context;
+use crate::mirror::context::{Context, list};
 use crate::mirror::metadata::topics::{SOURCE, STANDBY};
 use crate::pattern::OWN_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +27,10 @@ pub(super) async fn follow(context: &Context, is_switching: bool) -> Result<(), 
     let refusal = both.as_ref().err().filter(|e| e.is_refused_right());
     context.report_note(QUOTAS, refusal.map(|e| format!("quotas are not copied: {e}")));
     let (source, target) = both?;
+    if context.plan.topics.is_shared() {
+        context.report_difference(QUOTAS, compare(context, &source, &target));
+        return Ok(());
+    }
     let altered = make_equal(context, &source, &target, is_switching).await;
     let lasting = altered.as_ref().err().filter(|e| !e.is_transient());
     context.report_difference(QUOTAS, lasting.map(|e| format!("quotas differ: {e}; {}", e.remedy())));
@@ -41,12 +48,7 @@ async fn make_equal(
         source.keys().chain(target.keys()).filter_map(|quota| client_id(quota)?.strip_prefix(&prefix));
     let known: BTreeSet<&str> = noted.flat_map(|list| list.split('-')).collect();
     let is_copied = |quota: &&Quota| {
-        let user = quota.entity.get("user").and_then(Option::as_deref);
-        let is_own = user.is_some_and(|user| is_own_user(context, user))
-            || client_id(quota).is_some_and(|id| id.starts_with(OWN_PREFIX));
-        // Brokers see the addresses of gates, which differ by site.
-        let is_of_clients = !quota.entity.contains_key("ip") && !is_own;
-        is_of_clients && (is_switching || quota.entity.values().any(Option::is_some))
+        is_of_clients(context, quota) && (is_switching || quota.entity.values().any(Option::is_some))
     };
     let copied = source.iter().filter(|(quota, _)| is_copied(quota));
     let note = |list| Quota {
@@ -71,6 +73,28 @@ async fn make_equal(
     }
     context.may_write()?;
     alter_quotas(&context.target, &changes).await
+}
+
+/// Names the quotas that are not the same on both clusters.
+fn compare(context: &Context, source: &Quotas, target: &Quotas) -> Option<String> {
+    let all: BTreeSet<&Quota> = source.keys().chain(target.keys()).collect();
+    let differing = all.into_iter().filter(|q| is_of_clients(context, q) && source.get(q) != target.get(q));
+    let named = list(differing.map(|Quota { entity, key }| {
+        let parts =
+            entity.iter().map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
+        format!("{key} of {}", parts.collect::<Vec<_>>().join(" and "))
+    }))?;
+    Some(format!(
+        "these quotas differ, and are not copied between shared clusters; set them on both: {named}"
+    ))
+}
+
+fn is_of_clients(context: &Context, quota: &Quota) -> bool {
+    let user = quota.entity.get("user").and_then(Option::as_deref);
+    let is_own = user.is_some_and(|user| is_own_user(context, user))
+        || client_id(quota).is_some_and(|id| id.starts_with(OWN_PREFIX));
+    // Brokers see the addresses of gates, which differ by site.
+    !quota.entity.contains_key("ip") && !is_own
 }
 
 fn client_id(quota: &Quota) -> Option<&str> {

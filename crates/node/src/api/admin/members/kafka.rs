@@ -1,22 +1,21 @@
 //! Inspects the Kafka clusters that are to become members: each must answer, be new enough, and be no other
-//! member.
+//! member of its group. Other groups must name it by the same address.
 
-use super::{AT_ONCE, CommittedMembers, InspectionResults, WITHIN, is_new, shared_server};
+use super::{AT_ONCE, CommittedMembers, InspectionResults, WITHIN, is_new};
 use crate::api::Api;
 use crate::credentials::cluster_access;
 use futures::{StreamExt, stream};
 use primacy_config::Problem;
-use primacy_core::{GroupSpec, MemberSpec, Probe};
+use primacy_core::shared_clusters::{OWN_CLUSTER, SAME_BOOTSTRAP, is_same_cluster};
+use primacy_core::{GroupName, GroupSpec, MemberSpec, Probe};
 use primacy_kafka::{ClusterAnswer, ClusterProbe, LinkError, Patterns};
 use primacy_runtime::{now, timeout};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) async fn inspect_new(
     api: &Arc<Api>,
     groups: &[GroupSpec],
     known: &CommittedMembers,
-    clusters: &mut BTreeMap<String, String>,
     results: &mut InspectionResults,
 ) {
     let mut looks = Vec::new();
@@ -26,12 +25,18 @@ pub(super) async fn inspect_new(
         }
     }
     let found: Vec<_> = stream::iter(looks).buffered(AT_ONCE).collect().await;
+    let mut clusters = known_clusters(api, groups, known);
     for (group, member, found) in found {
         let key = format!("kafka.{}.member.{}.bootstrap", group.name, member.name);
         match found {
             Ok(answer) => {
-                let id = &answer.cluster_id;
-                results.problems.extend(shared_server(clusters, &group.name, member, id, key.clone()));
+                let new = ClusterMember {
+                    id: answer.cluster_id,
+                    group: group.name.clone(),
+                    member: member.clone(),
+                };
+                results.problems.extend(clusters.iter().find_map(|other| new.conflict_with(other, &key)));
+                clusters.push(new);
                 for problem in answer.status.problems {
                     let (reason, remedy) = problem.split_once("; ").unwrap_or((&problem, "correct it"));
                     let (reason, remedy) = (reason.to_owned(), remedy.to_owned());
@@ -41,6 +46,52 @@ pub(super) async fn inspect_new(
             Err((reason, remedy)) => results.problems.push(Problem { key, reason, remedy }),
         }
     }
+}
+
+/// A member, and the id of its cluster.
+struct ClusterMember {
+    id: String,
+    group: GroupName,
+    member: MemberSpec,
+}
+
+impl ClusterMember {
+    /// Two addresses may lead to one cluster.
+    fn conflict_with(
+        &self,
+        ClusterMember { id, group, member }: &ClusterMember,
+        key: &str,
+    ) -> Option<Problem> {
+        let remedy = if *group == self.group { OWN_CLUSTER } else { SAME_BOOTSTRAP };
+        (*id == self.id && !is_same_cluster(member, &self.member)).then(|| Problem {
+            key: key.to_owned(),
+            reason: format!(
+                "{} leads to the same server as {} in group {group}",
+                self.member.address, member.name
+            ),
+            remedy: remedy.to_owned(),
+        })
+    }
+}
+
+/// The members that keep their addresses, as far as they have answered.
+fn known_clusters(api: &Api, groups: &[GroupSpec], known: &CommittedMembers) -> Vec<ClusterMember> {
+    let specs: Vec<GroupSpec> = api.consensus.read(|state| {
+        let committed = state.groups.values().map(|group| &group.spec).filter(|spec| spec.is_kafka());
+        committed
+            .map(|spec| groups.iter().find(|new| new.name == spec.name).unwrap_or(spec).clone())
+            .collect()
+    });
+    let members = specs.iter().flat_map(|spec| spec.members.iter().map(move |member| (spec, member)));
+    api.with_view(now(), |view| {
+        let seen = members.clone().filter(|(spec, member)| !is_new(known, spec, member)).filter_map(
+            |(spec, member)| {
+                let id = view.freshest(&spec.name, &member.name)?.1.run_id.clone();
+                Some(ClusterMember { id, group: spec.name.clone(), member: member.clone() })
+            },
+        );
+        seen.collect()
+    })
 }
 
 /// The answer of a cluster, or the reason why there is none and its remedy.

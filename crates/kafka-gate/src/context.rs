@@ -1,0 +1,26 @@
+//! What a gate knows beyond one session.
+
+use crate::scope::Scope;
+use parking_lot::Mutex;
+use primacy_core::MirrorSpec;
+use primacy_core::shared_clusters::ForeignPatterns;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(crate) struct GateContext {
+    scope: Mutex<Option<Arc<Scope>>>,
+}
+
+impl GateContext {
+    /// None if the group shares no cluster. Then every topic passes.
+    pub(crate) fn scope(&self) -> Option<Arc<Scope>> {
+        self.scope.lock().clone()
+    }
+
+    pub(crate) fn set_scope(&self, group: &str, own: &MirrorSpec, foreign: ForeignPatterns) {
+        if self.scope().is_none_or(|scope| !scope.is_made_of(own, &foreign)) {
+            *self.scope.lock() =
+                (!foreign.topics.is_empty()).then(|| Arc::new(Scope::new(group, own, foreign)));
+        }
+    }
+}

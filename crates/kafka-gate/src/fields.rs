@@ -1,0 +1,25 @@
+//! Reads the first fields of a frame that streams through.
+
+/// The bytes that are not read yet. Each method returns none at their end.
+pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Fields<'a> {
+    pub(crate) fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.0.split_off(..N)?.try_into().ok()
+    }
+
+    /// A null is empty. `compact`: as flexible versions encode it.
+    pub(crate) fn string(&mut self, compact: bool) -> Option<&'a str> {
+        let length = if compact {
+            self.varint()?.saturating_sub(1)
+        } else {
+            usize::try_from(i16::from_be_bytes(self.take()?)).unwrap_or(0)
+        };
+        std::str::from_utf8(self.0.split_off(..length)?).ok()
+    }
+
+    fn varint(&mut self) -> Option<usize> {
+        let last = self.0.iter().take(5).position(|byte| *byte < 0x80)?;
+        Some(self.0.split_off(..=last)?.iter().rfold(0, |value, byte| value << 7 | usize::from(byte & 0x7f)))
+    }
+}
