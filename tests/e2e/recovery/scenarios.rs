@@ -136,6 +136,21 @@ async fn active_active_gives_each_site_a_group_and_a_server_and_a_gate_for_all()
 }
 
 #[tokio::test]
+async fn active_active_can_give_two_clusters_a_group_each() {
+    let dir = Workdir::create().unwrap();
+    let cli = Cli { binary: BINARY.into(), endpoints: vec!["127.0.0.1:1".into()], login: vec![] };
+    let init = format!("init --scenario active-active --kafka {SITES} --dir {}", dir.path().display());
+    json(&cli, &init).await.unwrap();
+    let groups = GroupsFile::load(&dir.path().join("groups.toml")).unwrap();
+    let homes: Vec<_> =
+        groups[3..].iter().map(|g| (g.name.as_str(), g.home().unwrap().site.as_str())).collect();
+    assert_eq!(homes, [("events-east", "east"), ("events-north", "north")]);
+    assert!(primacy_core::shared_clusters::share(&groups[3], &groups[4]));
+    let node = NodeConfig::load(&dir.path().join("west/node.toml")).unwrap();
+    assert!(node.gates.len() == groups.len() && node.unusable_gates(&groups).is_empty());
+}
+
+#[tokio::test]
 async fn objectives_choose_the_settings_or_are_refused() {
     let (dir, cli) = (
         Workdir::create().unwrap(),

@@ -1,4 +1,5 @@
 mod hosts;
+mod kafka;
 
 use crate::args::duration;
 use crate::exit::Failure;
@@ -27,6 +28,10 @@ pub(crate) struct InitArgs {
     /// A typical use
     #[arg(long, value_name = "NAME", conflicts_with_all = ["rto", "rpo"])]
     scenario: Option<Scenario>,
+
+    /// With --scenario active-active: also a Kafka group for each of the first two sites, on the clusters of both
+    #[arg(long, requires = "scenario")]
+    kafka: bool,
 
     /// Three sites or more, the main one first, each with the host of its node and servers
     #[arg(long, value_name = "SITE=HOST,...", value_delimiter = ',', value_parser = site, required = true)]
@@ -93,6 +98,10 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
         return Err(
             Failure::usage("the directory admin is for the authority").remedy("give that site another name")
         );
+    }
+    if args.kafka && args.scenario != Some(Scenario::ActiveActive) {
+        return Err(Failure::usage("--kafka is for the scenario active-active")
+            .remedy("remove --kafka; the scenario smart-city has one Kafka group"));
     }
     let sites_max = usize::from(GATE_PORT - SERVER_PORT);
     if args.scenario == Some(Scenario::ActiveActive) && names.len() > sites_max {
@@ -188,6 +197,7 @@ impl InitArgs {
             (0..).zip(self.redis_groups()).map(|(n, name)| self.redis_group(n, &name)).collect();
         let redis = redis.join("\n");
         let more = match self.scenario {
+            Some(Scenario::ActiveActive) if self.kafka => kafka::groups(self),
             Some(Scenario::SmartCity) => format!(
                 "\n# Clients bootstrap at the gates, port 9100.\n[[kafka]]\nname     = \"events\"\ntopics   = [\".*\"]\nrto      = \"30s\"\nrpo      = \"5s\"\n\
                  failover = \"automatic\"\n{}",
@@ -284,6 +294,7 @@ impl InitArgs {
             Some(Scenario::SmartCity) => {
                 format!("{}ports  = \"9200-9215\"\nannounce = \"{}\"\n", gate("events", 9100), at.host)
             }
+            Some(Scenario::ActiveActive) if self.kafka => kafka::gates(self, &at.host, gate),
             Some(Scenario::ModelServing) => gate("model", 8400),
             Some(Scenario::Trading | Scenario::Recommendation | Scenario::ActiveActive) | None => {
                 String::new()
