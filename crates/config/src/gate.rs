@@ -26,9 +26,10 @@ const STALE_MAX_LEAST: Duration = Duration::from_millis(100);
 const PORTS_MAX: usize = 1_024;
 
 /// Each key that needs another one.
-const NEEDS: [(&str, &str); 11] = [
+const NEEDS: [(&str, &str); 12] = [
     ("ports", "announce"),
     ("announce", "ports"),
+    ("announce_peers", "ports"),
     ("cert_file", "key_file"),
     ("key_file", "cert_file"),
     ("client_ca_file", "cert_file"),
@@ -86,6 +87,8 @@ pub struct KafkaGateConfig {
     pub ports: RangeInclusive<u16>,
     /// The host that clients are told to connect to.
     pub announce: String,
+    /// Whether this gate and the gates of other nodes announce each other to their clients.
+    pub announce_peers: bool,
 }
 
 impl GateConfig {
@@ -98,7 +101,10 @@ impl GateConfig {
     /// Whether both differ at most in their certificates, which a running gate takes up.
     pub fn is_same_gate(&self, other: &GateConfig) -> bool {
         let of = |gate: &GateConfig| {
-            let kafka = gate.kafka.as_ref().map(|kafka| (kafka.ports.clone(), kafka.announce.clone()));
+            let kafka = gate
+                .kafka
+                .as_ref()
+                .map(|kafka| (kafka.ports.clone(), kafka.announce.clone(), kafka.announce_peers));
             let redis = (gate.relays_bytes, gate.reads, gate.stale_max);
             (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
@@ -168,6 +174,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let reads = section.optional("reads", |v| word(v, &levels)).unwrap_or(Reads::Strong);
     let stale_max = section.optional("stale_max", stale_max).unwrap_or(STALE_MAX);
     let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
+    let announce_peers = section.optional("announce_peers", boolean).unwrap_or(true);
     let (tls, upstream_certificate) = read_tls(&section, base, warned);
     check_keys(&section, relays_bytes);
     section.finish();
@@ -181,7 +188,11 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         stale_max,
         tls,
         upstream_certificate,
-        kafka: ports.zip(announce).map(|(ports, announce)| KafkaGateConfig { ports, announce }),
+        kafka: ports.zip(announce).map(|(ports, announce)| KafkaGateConfig {
+            ports,
+            announce,
+            announce_peers,
+        }),
     })
 }
 

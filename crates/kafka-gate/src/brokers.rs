@@ -46,6 +46,11 @@ impl Brokers {
         Some(port)
     }
 
+    /// The broker that has each port, also while it is away.
+    pub(crate) fn owners(&self) -> &[Option<i32>] {
+        &self.ports
+    }
+
     /// The address of the live broker that has this port.
     pub(crate) fn address_at(&self, port: usize) -> Option<&String> {
         self.addresses.get(self.ports.get(port)?.as_ref()?)

@@ -1,13 +1,14 @@
 //! One connection, from its client to a broker.
 
 use crate::leased::{LeasedStream, Peer};
+use crate::peers::GateAddresses;
 use crate::pipe::Pipe;
 use crate::session::{Session, Stage};
 use crate::{requests, responses};
 use primacy_gate::keep_alive;
 use primacy_kafka::LinkError;
 use primacy_kafka::link::secure;
-use primacy_runtime::{Stream, connect_tcp, sleep, timeout};
+use primacy_runtime::{Stream, connect_tcp, now, sleep, timeout};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -131,6 +132,12 @@ async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Strea
 }
 
 impl Connection<'_> {
+    /// The gate of the client, if that is another one and it lives.
+    pub(crate) fn peer(&self) -> Option<Arc<GateAddresses>> {
+        let port = self.port.filter(|port| self.session.brokers.lock().address_at(*port).is_none())?;
+        self.session.gate.peers.lock().gate_at(port, now())
+    }
+
     /// Returns when a pause has waited too long for this connection.
     async fn delays_a_switch(&self) {
         loop {

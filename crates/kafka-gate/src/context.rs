@@ -1,5 +1,6 @@
 //! What a gate knows beyond one session.
 
+use crate::peers::Peers;
 use crate::scope::Scope;
 use parking_lot::Mutex;
 use primacy_core::MirrorSpec;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 #[derive(Default)]
 pub(crate) struct GateContext {
+    pub(crate) peers: Mutex<Peers>,
     scope: Mutex<Option<Arc<Scope>>>,
 }
 

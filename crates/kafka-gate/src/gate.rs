@@ -4,13 +4,15 @@ use crate::commits::Commits;
 use crate::connection::{self, BrokerConnection};
 use crate::context::GateContext;
 use crate::fillers::FillerBudget;
+use crate::peers::GateAddresses;
 use crate::session::{Session, Stage};
 use parking_lot::Mutex;
 use primacy_core::shared_clusters::ForeignPatterns;
-use primacy_core::{Epoch, MirrorSpec, Moment};
+use primacy_core::{Epoch, MirrorSpec, Moment, NodeId};
 use primacy_gate::{ConnectionSlot, Counters, GateStats, accept, add};
 use primacy_kafka::ClusterAccess;
 use primacy_runtime::{Task, now, spawn, timeout};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -145,6 +147,37 @@ impl KafkaGate {
     /// Keeps clients to the topics of the group from now on, if other groups are on its clusters.
     pub fn set_scope(&self, own: &MirrorSpec, foreign: ForeignPatterns) {
         self.shared.context.set_scope(&self.shared.options.group, own, foreign);
+    }
+
+    /// Tells this gate, which is on the node `me`, which gates of its group another node has now.
+    pub fn note_peers(&self, me: NodeId, node: NodeId, gates: Vec<GateAddresses>) {
+        let KafkaGateOptions { announce, ports, .. } = &*self.shared.options;
+        let session = self.shared.session.borrow().clone().filter(|session| session.is_open());
+        let broker_ports = session.as_ref().map(|session| {
+            session.learn_brokers_early();
+            session
+                .brokers
+                .lock()
+                .owners()
+                .iter()
+                .zip(ports.clone())
+                .filter_map(|(id, port)| Some(((*id)?, port)))
+                .collect()
+        });
+        let own = GateAddresses {
+            node: me,
+            host: announce.clone(),
+            ports: ports.clone(),
+            is_open: session.is_some(),
+            broker_ports: broker_ports.unwrap_or_default(),
+            peer_ports: BTreeMap::new(),
+        };
+        self.shared.context.peers.lock().note(own, node, gates, now());
+    }
+
+    /// What other gates need to announce this one, as of the last [`KafkaGate::note_peers`].
+    pub fn addresses(&self) -> Option<Arc<GateAddresses>> {
+        self.shared.context.peers.lock().own()
     }
 
     /// Begins no further request, and passes on the answers to the others. Connections stay open until the

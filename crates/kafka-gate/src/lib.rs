@@ -23,6 +23,7 @@ mod gate;
 mod ids;
 mod leased;
 mod message;
+mod peers;
 mod pipe;
 mod produce;
 mod replay;
@@ -34,4 +35,5 @@ mod session;
 mod transactions;
 
 pub use gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
+pub use peers::{GateAddresses, PEER_LOST_AFTER};
 pub use replay::replay;

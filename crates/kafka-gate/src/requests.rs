@@ -2,6 +2,7 @@
 
 use crate::connection::Connection;
 use crate::edits::ProduceEdits;
+use crate::peers::{self, GateAddresses};
 use crate::pipe::{Pipe, malformed};
 use crate::responses::PendingRequest;
 use crate::scope::{Question, Scope};
@@ -63,6 +64,10 @@ pub(crate) struct Request {
     /// The scope of the gate when the request came.
     pub(crate) scope: Option<Arc<Scope>>,
     pub(crate) question: Question,
+    /// Set at a peer port: the gate whose addresses the client gets.
+    pub(crate) peer: Option<Arc<GateAddresses>>,
+    /// Whether the client must not learn of other gates.
+    pub(crate) stays: bool,
     /// Whether it asks for the producer of a transactional id.
     pub(crate) is_transactional: bool,
     /// Whether it is the heartbeat of a consumer that has joined its group before.
@@ -112,6 +117,8 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             version,
             correlation_id,
             scope: None,
+            peer: None,
+            stays: false,
             question: Question::Other,
             is_transactional: false,
             has_joined: false,
@@ -143,6 +150,7 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<bool> {
     let (session, key, version) = (connection.session, request.key, request.version);
     request.scope = session.gate.scope();
+    request.peer = connection.peer();
     match (key, version) {
         (ApiKey::Produce, _) => {
             let mut edits = ProduceEdits::new(request.scope.clone());
@@ -152,6 +160,10 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             return Ok(produced.is_answered);
         }
         (ApiKey::Fetch, fetch::EPOCH_VERSION_MIN..) => fetch::pass_request(pipe).await?,
+        _ if request.peer.is_some() && peers::is_listing(key) => {
+            pipe.remove(DECODED_BYTES_MAX).await?;
+            pipe.insert(&mut peers::list_nothing(request)?).await?;
+        }
         _ if rewrite::reads_request(request, session) => {
             let frame = pipe.remove(DECODED_BYTES_MAX).await?;
             pipe.insert(&mut rewrite::request(frame, request, connection).await?).await?;

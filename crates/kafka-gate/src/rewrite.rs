@@ -2,6 +2,7 @@
 
 use crate::connection::Connection;
 use crate::message::Message;
+use crate::peers::{self, GateAddresses};
 use crate::pipe::malformed;
 use crate::requests::Request;
 use crate::scope::{self, Question};
@@ -37,6 +38,7 @@ pub(crate) async fn request(
     match request.key {
         ApiKey::Metadata => {
             let mut body: MetadataRequest = message.body()?;
+            request.stays = peers::stays(client.1);
             if let Some(scope) = request.scope.clone() {
                 scope.ask_metadata(&mut body, request);
             }
@@ -116,16 +118,21 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         request.version = 0;
     }
     let mut message = Message::answer(&frame, &request)?;
+    let peer = request.peer.as_deref();
     match key {
         ApiKey::ApiVersions => message.change(cap_versions),
         ApiKey::Metadata => message.change(|body| {
-            metadata(body, session);
+            metadata(body, session, peer);
+            // Tools ask without topics for the brokers to administer.
+            if !request.stays && !body.topics.is_empty() && !body.brokers.is_empty() {
+                body.brokers.extend(session.gate.peers.lock().brokers_for(peer, primacy_runtime::now()));
+            }
             if let Some(scope) = &request.scope {
                 scope.answer_metadata(body, &request.question);
             }
         }),
         ApiKey::FindCoordinator => message.change(|body| {
-            coordinators(body, session);
+            coordinators(body, session, peer);
             if let Some(scope) = &request.scope {
                 scope.answer_coordinators(body, &request.question);
             }
@@ -136,7 +143,7 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         ApiKey::DescribeCluster => message.change(|body: &mut DescribeClusterResponse| {
             body.cluster_id = text(&session.cluster_id);
             for broker in &mut body.brokers {
-                announce(broker.broker_id, &mut broker.host, &mut broker.port, session);
+                announce(broker.broker_id, &mut broker.host, &mut broker.port, session, peer);
             }
         }),
         ApiKey::InitProducerId | ApiKey::EndTxn => transactions::answer(message, &request, session),
@@ -200,13 +207,13 @@ fn cap_versions(body: &mut ApiVersionsResponse) {
     });
 }
 
-fn metadata(body: &mut MetadataResponse, session: &Session) {
+fn metadata(body: &mut MetadataResponse, session: &Session, peer: Option<&GateAddresses>) {
     if !body.brokers.is_empty() {
         let live = body.brokers.iter().map(|broker| (broker.node_id.0, authority(&broker.host, broker.port)));
         session.brokers.lock().replace(live.collect());
     }
     for broker in &mut body.brokers {
-        announce(broker.node_id, &mut broker.host, &mut broker.port, session);
+        announce(broker.node_id, &mut broker.host, &mut broker.port, session, peer);
     }
     if let Some(id) = &mut body.cluster_id {
         *id = text(&session.cluster_id);
@@ -224,12 +231,12 @@ fn metadata(body: &mut MetadataResponse, session: &Session) {
     }
 }
 
-fn coordinators(body: &mut FindCoordinatorResponse, session: &Session) {
+fn coordinators(body: &mut FindCoordinatorResponse, session: &Session, peer: Option<&GateAddresses>) {
     let batched = body.coordinators.iter_mut().map(|c| (c.node_id, &mut c.host, &mut c.port));
     let all = batched.chain([(body.node_id, &mut body.host, &mut body.port)]);
     for (id, host, port) in all.filter(|(id, host, _)| id.0 >= 0 && !host.is_empty()) {
         session.brokers.lock().add(id.0, authority(host, *port));
-        announce(id, host, port, session);
+        announce(id, host, port, session, peer);
     }
 }
 
@@ -244,9 +251,18 @@ fn committed_offsets(body: &mut OffsetFetchResponse) {
     }
 }
 
-/// Replaces the address of a broker with that of its port at the gate.
-fn announce(id: BrokerId, host: &mut StrBytes, port: &mut i32, session: &Session) {
-    (*host, *port) = (text(&session.options.announce), session.port_of(id.0).into());
+/// Replaces the address of a broker with that of its port at the client's gate.
+fn announce(
+    id: BrokerId,
+    host: &mut StrBytes,
+    port: &mut i32,
+    session: &Session,
+    peer: Option<&GateAddresses>,
+) {
+    (*host, *port) = match peer {
+        Some(peer) => (text(&peer.host), peer.port_of(id.0).into()),
+        None => (text(&session.options.announce), session.port_of(id.0).into()),
+    };
 }
 
 /// An id that the gate does not know stays, and the broker says that there is no such topic.

@@ -11,7 +11,7 @@ use primacy_core::{Epoch, Moment};
 use primacy_gate::Counters;
 use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{Cluster, ClusterAccess};
-use primacy_runtime::{now, sleep_until, timeout};
+use primacy_runtime::{now, sleep_until, spawn, timeout};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -55,6 +55,7 @@ pub(crate) struct Session {
     /// When the gate last asked for all topics.
     looked_up: tokio::sync::Mutex<Option<Moment>>,
     lacks_ports: Once,
+    early_look: Once,
 }
 
 /// Counts a request as in flight until this guard is dropped.
@@ -96,6 +97,7 @@ impl Session {
             first_look: OnceCell::new(),
             looked_up: tokio::sync::Mutex::default(),
             lacks_ports: Once::new(),
+            early_look: Once::new(),
         }
     }
 
@@ -183,6 +185,20 @@ impl Session {
     /// come to the ports of brokers at once.
     pub(crate) async fn learn_brokers(&self) {
         self.first_look.get_or_init(|| self.look_up(TopicSelection::None)).await;
+    }
+
+    /// Learns the brokers in the background. A gate without clients must know which of its ports are spare.
+    pub(crate) fn learn_brokers_early(self: &Arc<Self>) {
+        self.early_look.call_once(|| {
+            let session = self.clone();
+            let looking = async move {
+                tokio::select! {
+                    () = session.is_over() => {}
+                    () = session.look_up(TopicSelection::None) => {}
+                }
+            };
+            spawn(looking).detach();
+        });
     }
 
     /// Learns the ids of all topics, because a client may have learnt an id from another gate or cluster.

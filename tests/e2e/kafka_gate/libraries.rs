@@ -117,6 +117,30 @@ async fn every_library_reads_a_transactional_and_compacted_topic_through_a_switc
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn every_library_leaves_a_gate_that_is_lost() {
+    let d = deployment(|_| {}).await;
+    let (gate, mut applications) = (d.gates(&[2]).unwrap(), Vec::new());
+    peers::announced_by(&gate).await;
+    for library in installed() {
+        create(&gate, library).await;
+        let application = Application::start(library, d.dir.path(), (&gate, library), 5).unwrap();
+        application.goes_on(PATIENCE).await.unwrap();
+        applications.push(application);
+    }
+    d.nodes.node(2).unwrap().kill().unwrap();
+    let killed_at = Instant::now();
+    let moving = applications.iter().map(async |application| {
+        application.goes_on(2 * PATIENCE).await.unwrap();
+        let (library, given_up) = (application.library, application.given_up().unwrap());
+        eprintln!(
+            "{library} writes and reads after {:.1?}, and gave up {given_up} records",
+            killed_at.elapsed()
+        );
+    });
+    futures::future::join_all(moving).await;
+}
+
 /// Some libraries need a newer Go than Debian has, or another Kafka.
 fn installed() -> impl Iterator<Item = &'static str> {
     LIBRARIES.into_iter().filter(|library| {

@@ -6,6 +6,7 @@ mod failover;
 mod faults;
 mod libraries;
 mod offsets;
+mod peers;
 mod security;
 mod shared_clusters;
 mod switchover;
@@ -176,12 +177,9 @@ struct Writers(Writer, Vec<Application>);
 
 impl Writers {
     fn start(d: &KafkaDeployment, gates: &str) -> Writers {
-        // By default a Java consumer may wait five minutes for a gate that is gone.
-        const MOVES_SOON: &str = "metadata.recovery.rebootstrap.trigger.ms=5000";
         let named = std::env::var("PRIMACY_TEST_LIBRARIES").unwrap_or_default();
         let wanted = LIBRARIES.into_iter().filter(|library| named.split(',').any(|name| name == *library));
-        let start =
-            |library| Application::start_with(library, d.dir.path(), (gates, TOPIC), 20, MOVES_SOON).unwrap();
+        let start = |library| Application::start(library, d.dir.path(), (gates, TOPIC), 20).unwrap();
         Writers(Writer::start(gates), wanted.map(start).collect())
     }
 

@@ -348,6 +348,10 @@ impl Site for SiteService {
         Ok(Response::new(v1::NodeFacts { gates, ..self.0.neighbours.own_facts() }))
     }
 
+    async fn list_kafka_gates(&self, _: Request<v1::Nothing>) -> Result<Response<v1::KafkaGates>, Status> {
+        Ok(Response::new(self.0.services.kafka_gates()))
+    }
+
     async fn record_refusal(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {
         let via = Caller::of(request.metadata()).identity.map(|node| node.to_string());
         let act = Act::try_from(request.into_inner())?;

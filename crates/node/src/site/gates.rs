@@ -13,6 +13,7 @@
 mod copy;
 mod entrance;
 mod kafka;
+mod kafka_peers;
 mod kafka_scope;
 mod redis;
 mod replies;

@@ -13,7 +13,7 @@ use crate::{Distance, ports};
 
 const PASSWORD_FILE: &str = "redis.password";
 /// The ports of a Kafka gate for brokers.
-const KAFKA_PORTS: u16 = 4;
+const KAFKA_PORTS: u16 = 6;
 
 /// A founding node, as each node's configuration lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -37,32 +37,23 @@ impl Application {
             .map_or_else(|| programs::is_installed(&format!("kafka-{library}")), KafkaVersion::is_installed)
     }
 
-    /// Starts writing and reading a topic that exists.
-    pub fn start(library: &'static str, dir: &Path, at: (&str, &str), per_second: u32) -> Result<Self> {
-        Self::start_with(library, dir, at, per_second, "")
-    }
-
     /// Starts reading a topic that may be compacted. A library that cannot do without writes one record a second.
     pub fn start_reading(library: &'static str, dir: &Path, at: (&str, &str)) -> Result<Self> {
         Self::start(library, dir, at, u32::from(java(library).is_none()))
     }
 
-    /// As [`Application::start`], with these properties for a Java consumer.
-    pub fn start_with(
+    /// Starts writing and reading a topic that exists.
+    pub fn start(
         library: &'static str,
         dir: &Path,
         (bootstrap, topic): (&str, &str),
         per_second: u32,
-        properties: &str,
     ) -> Result<Self> {
         let dir = dir.join(library);
         std::fs::create_dir_all(&dir)?;
         let specs = if let Some(version) = java(library) {
             let protocol = if library.ends_with("848") { "consumer" } else { "classic" };
-            std::fs::write(dir.join("consumer.properties"), properties)?;
-            let more = format!(
-                "--group-protocol {protocol} --enable-autocommit --consumer.config consumer.properties"
-            );
+            let more = format!("--group-protocol {protocol} --enable-autocommit");
             let producer =
                 (per_second > 0).then(|| Client::producer(version, &dir, (bootstrap, topic), 1, per_second));
             let consumer = Client::consumer(version, &dir, (bootstrap, topic), library, &more);

@@ -1,0 +1,55 @@
+//! Gates announce each other.
+
+use super::*;
+
+/// The addresses of the brokers that a client of `bootstrap` learns, by id: the real one first.
+fn brokers(bootstrap: &str, client_id: &str) -> anyhow::Result<Vec<String>> {
+    let asking: BaseConsumer = client(bootstrap).set("client.id", client_id).create()?;
+    let metadata = asking.fetch_metadata(Some(TOPIC), PATIENCE)?;
+    let by_id = metadata.brokers().iter().map(|b| (b.id(), format!("{}:{}", b.host(), b.port())));
+    Ok(by_id.collect::<BTreeMap<_, _>>().into_values().collect())
+}
+
+/// Waits until a gate announces both others, and these send its clients back to it.
+pub(super) async fn announced_by(gate: &str) {
+    wait_for("the gates to announce each other", PATIENCE, async || {
+        let (all, own) = (brokers(gate, "shop")?, brokers(gate, "primacy-canary")?);
+        ensure!(all.len() == 3 && own == all[..1], "{all:?}, and for the canary {own:?}");
+        for peer in &all[1..] {
+            ensure!(brokers(peer, "shop")? == all, "{peer} keeps the clients");
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
+    let d = deployment(|_| {}).await;
+    let gate = d.gates(&[2]).unwrap();
+    announced_by(&gate).await;
+    let member: BaseConsumer = client(&gate).set("group.id", "billing").create().unwrap();
+    member.subscribe(&[TOPIC]).unwrap();
+    wait_for("all brokers together to list the group once", PATIENCE, async || {
+        member.poll(Duration::from_millis(100));
+        ensure!(member.fetch_metadata(Some(TOPIC), PATIENCE)?.brokers().len() == 3, "a gate is missing");
+        let count = member.fetch_group_list(Some("billing"), PATIENCE)?.groups().len();
+        ensure!(count == 1, "{count} times");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    drop(member);
+
+    let producer: FutureProducer = client(&gate).create().unwrap();
+    send_all(&producer, TOPIC, "before", 9).await;
+    wait_for("the producer to know the other gates", PATIENCE, async || {
+        ensure!(producer.client().fetch_metadata(Some(TOPIC), PATIENCE)?.brokers().len() == 3, "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    d.nodes.node(2).unwrap().kill().unwrap();
+    send_all(&producer, TOPIC, "after", 9).await;
+}
