@@ -142,10 +142,12 @@ impl Connection<'_> {
     async fn delays_a_switch(&self) {
         loop {
             self.session.reaches(|stage| stage == Stage::Paused).await;
+            // Together with the wait for transactions, this must stay below the leader's limit.
+            let within = DRAIN_WITHIN.saturating_sub(self.session.gate.producers.waited() / 2);
             tokio::select! {
                 biased;
                 () = self.session.reaches(|stage| stage == Stage::Serving) => {}
-                () = sleep(DRAIN_WITHIN) => if Arc::strong_count(&self.awaited) > 1 {
+                () = sleep(within) => if Arc::strong_count(&self.awaited) > 1 {
                     return;
                 },
             }

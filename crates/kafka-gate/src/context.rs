@@ -2,6 +2,7 @@
 
 use crate::peers::Peers;
 use crate::scope::Scope;
+use crate::switchover::Producers;
 use parking_lot::Mutex;
 use primacy_core::MirrorSpec;
 use primacy_core::shared_clusters::ForeignPatterns;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(crate) struct GateContext {
     pub(crate) peers: Mutex<Peers>,
+    pub(crate) producers: Producers,
     scope: Mutex<Option<Arc<Scope>>>,
 }
 

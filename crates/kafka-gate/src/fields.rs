@@ -18,6 +18,20 @@ impl<'a> Fields<'a> {
         std::str::from_utf8(self.0.split_off(..length)?).ok()
     }
 
+    /// Skips the length of an array or of records.
+    pub(crate) fn skip_length(&mut self, compact: bool) -> Option<()> {
+        if compact { self.varint().map(drop) } else { self.take::<4>().map(drop) }
+    }
+
+    /// Skips tagged fields, which only flexible versions have.
+    pub(crate) fn skip_tags(&mut self, flexible: bool) -> Option<()> {
+        for _ in 0..if flexible { self.varint()? } else { 0 } {
+            let (_tag, length) = (self.varint()?, self.varint()?);
+            self.0.split_off(..length)?;
+        }
+        Some(())
+    }
+
     fn varint(&mut self) -> Option<usize> {
         let last = self.0.iter().take(5).position(|byte| *byte < 0x80)?;
         Some(self.0.split_off(..=last)?.iter().rfold(0, |value, byte| value << 7 | usize::from(byte & 0x7f)))

@@ -6,6 +6,7 @@ use crate::context::GateContext;
 use crate::fillers::FillerBudget;
 use crate::peers::GateAddresses;
 use crate::session::{Session, Stage};
+use crate::switchover::Switchover;
 use parking_lot::Mutex;
 use primacy_core::shared_clusters::ForeignPatterns;
 use primacy_core::{Epoch, MirrorSpec, Moment, NodeId};
@@ -115,6 +116,9 @@ impl KafkaGate {
         let mut ended = ended.lock();
         ended.retain(|session| session.strong_count() > 0);
         let route = route.filter(|route| now() < route.until);
+        if let Some(route) = &route {
+            self.shared.context.producers.follow(route);
+        }
         session.send_if_modified(|session| {
             if let Some((session, route)) = session.as_ref().zip(route.as_ref())
                 && session.is_open()
@@ -178,6 +182,15 @@ impl KafkaGate {
     /// What other gates need to announce this one, as of the last [`KafkaGate::note_peers`].
     pub fn addresses(&self) -> Option<Arc<GateAddresses>> {
         self.shared.context.peers.lock().own()
+    }
+
+    /// Lets open transactions end, and then pauses. Call it again until the gate is closed.
+    pub fn pause_for(&self, switchover: Switchover) {
+        if let Some(session) = &*self.shared.session.borrow()
+            && self.shared.context.producers.prepare(switchover, session, now())
+        {
+            session.pause();
+        }
     }
 
     /// Begins no further request, and passes on the answers to the others. Connections stay open until the
@@ -249,7 +262,7 @@ impl GateState {
     /// Connects to a broker of the active cluster, also if that changes meanwhile. None if the gate stays closed.
     async fn connect(&self, port: Option<usize>) -> Option<(Arc<Session>, BrokerConnection)> {
         let mut sessions = self.session.subscribe();
-        let serves = |session: &Arc<Session>| session.is_open() && session.stage() == Stage::Serving;
+        let serves = |session: &Arc<Session>| session.serves();
         loop {
             let opened = async { sessions.wait_for(|s| s.as_ref().is_some_and(serves)).await.ok()?.clone() };
             let session = timeout(WAITS_MAX, opened).await.ok()??;

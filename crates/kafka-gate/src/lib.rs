@@ -32,8 +32,10 @@ mod responses;
 mod rewrite;
 mod scope;
 mod session;
+mod switchover;
 mod transactions;
 
 pub use gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
 pub use peers::{GateAddresses, PEER_LOST_AFTER};
 pub use replay::replay;
+pub use switchover::Switchover;

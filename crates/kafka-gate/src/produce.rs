@@ -4,7 +4,6 @@ use crate::edits::ProduceEdits;
 use crate::fetch::batches;
 use crate::ids::{ProducerTag, producer_id_in, untag};
 use crate::pipe::{LENGTH_BYTES, Pipe};
-use crate::scope::deny_partition;
 use primacy_core::Epoch;
 use primacy_kafka::MARK_BYTES;
 use std::io;
@@ -41,15 +40,14 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     // The timeout.
     pipe.pass(4).await?;
     for _ in 0..pipe.length(flexible).await? {
-        let is_denied = edits.denies(pipe, flexible).await?;
+        edits.topic(pipe, flexible).await?;
         pipe.string(flexible).await?;
         for _ in 0..pipe.length(flexible).await? {
-            if is_denied {
-                deny_partition(pipe.peek().await?);
-            }
+            edits.partition(pipe.peek().await?);
             // The partition.
             pipe.pass(4).await?;
             let records = pipe.length(flexible).await?;
+            edits.records(pipe, records).await?;
             let renamed = |header: &mut _| {
                 is_stale |= !rename(header, epoch);
                 Ok(())

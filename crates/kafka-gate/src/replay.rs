@@ -12,27 +12,7 @@ use tokio::sync::mpsc;
 /// What a broker and its client get from a gate when the client sends `requests`, and the broker `answers`. Each
 /// direction ends at its first error.
 pub async fn replay(requests: &[u8], answers: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let options = KafkaGateOptions {
-        group: "events".to_owned(),
-        announce: "gate".to_owned(),
-        ports: 1..=2,
-        connections_max: 1,
-    };
-    let route = Route {
-        tls: crate::GateTls::default(),
-        epoch: Epoch(7),
-        cluster: ClusterAccess::default(),
-        until: Moment(u64::MAX),
-        tags_producers: true,
-    };
-    let session = Arc::new(Session::new(
-        route,
-        Arc::default(),
-        Arc::new(options),
-        Arc::default(),
-        Arc::default(),
-        Some(Arc::default()),
-    ));
+    let session = session();
     let connection = Connection {
         session: &session,
         client: None,
@@ -46,4 +26,31 @@ pub async fn replay(requests: &[u8], answers: &[u8]) -> (Vec<u8>, Vec<u8>) {
         responses::run(Pipe::new(answers, &mut to_client), expected, &session),
     );
     (to_broker, to_client)
+}
+
+pub(crate) fn session() -> Arc<Session> {
+    let options = KafkaGateOptions {
+        group: "events".to_owned(),
+        announce: "gate".to_owned(),
+        ports: 1..=2,
+        connections_max: 1,
+    };
+    Arc::new(Session::new(
+        route(),
+        Arc::default(),
+        Arc::new(options),
+        Arc::default(),
+        Arc::default(),
+        Some(Arc::default()),
+    ))
+}
+
+pub(crate) fn route() -> Route {
+    Route {
+        tls: crate::GateTls::default(),
+        epoch: Epoch(7),
+        cluster: ClusterAccess::default(),
+        until: Moment(u64::MAX),
+        tags_producers: true,
+    }
 }

@@ -7,6 +7,7 @@ use crate::pipe::{Pipe, malformed};
 use crate::responses::PendingRequest;
 use crate::scope::{Question, Scope};
 use crate::session::{InFlightGuard, Stage};
+use crate::switchover::{Admission, Alias};
 use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
 use primacy_core::Moment;
@@ -32,7 +33,14 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let connected_at = now();
     let mut bare_tokens = 0;
     while pipe.begin().await? {
+        let producers = &connection.session.gate.producers;
+        let admission = if bare_tokens > 0 {
+            Admission::default()
+        } else {
+            producers.admit(&mut pipe, connection.session).await?
+        };
         let awaited = begin(&mut pipe, connection).await?;
+        producers.note_begun(&admission);
         check_broker(connection, connected_at)?;
         let (request, is_answered) = if bare_tokens > 0 {
             bare_tokens -= 1;
@@ -40,14 +48,15 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             (None, true)
         } else {
             let mut request = header(pipe.peek().await?)?;
-            let is_answered = pass(&mut pipe, &mut request, connection, &mut bare_tokens).await?;
+            let is_answered =
+                pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
             (Some(request), is_answered)
         };
         if !is_answered || sent.capacity() == 0 {
             pipe.flush().await?;
         }
         if is_answered {
-            let awaited = Some(awaited).filter(|_| request.as_ref().is_none_or(|r| apis::is_awaited(r.key)));
+            let awaited = awaited.filter(|_| request.as_ref().is_none_or(|r| apis::is_awaited(r.key)));
             sent.send(PendingRequest { request, awaited }).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
     }
@@ -80,14 +89,20 @@ pub(crate) struct Request {
     pub(crate) refusal: Option<Vec<u8>>,
 }
 
-/// Waits while the session is paused.
+/// Waits while the session is paused. None for a request that passes all the same, because it writes nothing.
 async fn begin<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     connection: &Connection<'_>,
-) -> io::Result<InFlightGuard> {
+) -> io::Result<Option<InFlightGuard>> {
     loop {
         if let Some(awaited) = connection.session.begin(&connection.awaited) {
-            return Ok(awaited);
+            return Ok(Some(awaited));
+        }
+        // The client's own gate may still wait for its transaction. KafkaJS asks any broker before it ends one.
+        if connection.peer().is_some()
+            && pipe.peek::<6>().await?[4..] == (ApiKey::FindCoordinator as i16).to_be_bytes()
+        {
+            return Ok(None);
         }
         pipe.flush().await?;
         connection.session.reaches(|stage| stage == Stage::Serving).await;
@@ -146,6 +161,7 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe: &mut Pipe<R, W>,
     request: &mut Request,
     connection: &Connection<'_>,
+    alias: Option<Arc<Alias>>,
     bare_tokens: &mut u8,
 ) -> io::Result<bool> {
     let (session, key, version) = (connection.session, request.key, request.version);
@@ -153,7 +169,7 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     request.peer = connection.peer();
     match (key, version) {
         (ApiKey::Produce, _) => {
-            let mut edits = ProduceEdits::new(request.scope.clone());
+            let mut edits = ProduceEdits::new(request.scope.clone(), alias);
             let produced = produce::pass(pipe, version, session.epoch, &mut edits).await?;
             request.question = edits.question();
             request.is_stale = produced.is_stale;

@@ -106,6 +106,11 @@ impl Session {
         now() < self.until()
     }
 
+    /// Whether requests may pass now.
+    pub(crate) fn serves(&self) -> bool {
+        self.is_open() && self.stage() == Stage::Serving
+    }
+
     /// Whether no request can change the cluster any more, until the session is renewed.
     pub(crate) fn is_drained(&self) -> bool {
         self.stage() != Stage::Serving && self.awaited.load(Ordering::SeqCst) == 0

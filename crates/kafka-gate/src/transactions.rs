@@ -1,4 +1,4 @@
-//! Fences every transactional producer that began before the present epoch.
+//! Fences every transactional producer that began before the present epoch, unless `switchover` has given it an alias.
 //!
 //! The problem: only the cluster that a producer began on knows whether a successor has fenced it. A broker that does
 //! not verify transactions even takes the records of a producer that no coordinator knows, and the transaction hangs.

@@ -14,6 +14,7 @@ mod batch;
 mod calls;
 pub mod export;
 pub mod external;
+pub mod handover;
 pub mod link;
 pub mod mirror;
 mod pattern;

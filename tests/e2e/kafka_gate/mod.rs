@@ -11,6 +11,7 @@ mod security;
 mod shared_clusters;
 mod switchover;
 mod three_clusters;
+mod transactions;
 
 use crate::harness::{BINARY, PATIENCE};
 use anyhow::ensure;

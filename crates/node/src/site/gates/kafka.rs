@@ -8,7 +8,7 @@ use crate::credentials::cluster_access;
 use crate::site::{Intent, SiteServices, intent};
 use primacy_config::{GateConfig, NodeConfig};
 use primacy_core::{Group, Moment};
-use primacy_kafka_gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
+use primacy_kafka_gate::{GateTls, KafkaGate, KafkaGateOptions, Route, Switchover};
 
 /// The options of a gate, if it is one for Kafka.
 pub(super) fn options(config: &GateConfig) -> Option<KafkaGateOptions> {
@@ -42,7 +42,10 @@ pub(super) fn follow(
         Intent::None => route(config, services, group, at),
         Intent::Unplanned => None,
         Intent::Planned => {
-            gate.pause();
+            match switchover(services, group) {
+                Some(switchover) => gate.pause_for(switchover),
+                None => gate.pause(),
+            }
             return false;
         }
     };
@@ -50,6 +53,12 @@ pub(super) fn follow(
     // The group still has its gates, so that a failover can start.
     gate.lead(route.filter(|_| group.reset_since().is_none()));
     leads
+}
+
+fn switchover(services: &SiteServices, group: &Group) -> Option<Switchover> {
+    let t = group.transition.as_ref()?;
+    let to = cluster_access(&services.latest().kafka, &t.group, group.spec.member(&t.to)?.addresses());
+    Some(Switchover { from: group.primary.as_ref()?.epoch, epoch: t.epoch, to })
 }
 
 fn route(config: &GateConfig, services: &SiteServices, group: &Group, at: Moment) -> Option<Route> {

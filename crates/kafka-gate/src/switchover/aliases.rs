@@ -1,0 +1,117 @@
+//! The producers of the previous epoch that go on in this one.
+//!
+//! Most clients cannot be given another producer id. So the gate asks the present cluster for one in their place, and
+//! remembers it. Another gate finds the transactional id in use, and fences the producer.
+
+use super::request::TransactionalRequest;
+use super::{Alias, IDS_MAX, PendingSwitchover};
+use crate::ids::{self, ProducerTag};
+use crate::session::Session;
+use kafka_protocol::messages::ApiKey;
+use parking_lot::Mutex;
+use primacy_core::Epoch;
+use primacy_kafka::handover::{Handover, ProducerEpoch};
+use primacy_kafka::mirror::translated_topics;
+use primacy_kafka::{Cluster, ClusterAccess, LinkError};
+use primacy_runtime::{sleep, timeout};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OnceCell;
+
+/// How long the first request of a producer waits for both clusters. Then the producer is fenced.
+const WITHIN: Duration = Duration::from_secs(10);
+const AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// By transactional id and the producer that the client names. None if it is fenced.
+type AliasTable = HashMap<(String, ProducerEpoch), Arc<OnceCell<Option<Arc<Alias>>>>>;
+
+pub(super) struct Aliases {
+    /// The epoch that the switchover began.
+    pub(super) epoch: Epoch,
+    former_epoch: Epoch,
+    former: Cluster,
+    present: Cluster,
+    owners_on_standby: BTreeMap<String, ProducerEpoch>,
+    /// A client keeps its first producer through any number of switchovers.
+    former_table: AliasTable,
+    table: Mutex<AliasTable>,
+}
+
+impl Aliases {
+    pub(super) fn after(
+        switch: PendingSwitchover,
+        present: &ClusterAccess,
+        before: Option<&Aliases>,
+    ) -> Option<Aliases> {
+        let before = before.filter(|before| before.epoch == switch.plan.from);
+        Some(Aliases {
+            epoch: switch.plan.epoch,
+            former_epoch: switch.plan.from,
+            former: Cluster::new(ClusterAccess { continuity: None, ..switch.former }).ok()?,
+            present: Cluster::new(present.clone()).ok()?,
+            owners_on_standby: switch.owners.get().cloned().unwrap_or_default(),
+            former_table: before.map(|before| before.table.lock().clone()).unwrap_or_default(),
+            table: Mutex::default(),
+        })
+    }
+
+    /// The alias for a request from an earlier epoch. None if it is fenced.
+    pub(super) async fn of(&self, request: &TransactionalRequest, session: &Session) -> Option<Arc<Alias>> {
+        let key = (request.id.clone(), request.producer);
+        // A producer whose first request ends a transaction has begun that on the former cluster.
+        if request.key == ApiKey::EndTxn {
+            return self.table.lock().get(&key)?.get()?.clone();
+        }
+        let former = self.former_table.get(&key).and_then(|alias| alias.get()?.as_ref());
+        let (id, epoch) = former.map_or(request.producer, |alias| alias.to);
+        let ProducerTag::Present(id) = ids::untag(self.former_epoch, id) else { return None };
+        let alias = {
+            let mut table = self.table.lock();
+            (table.len() < IDS_MAX || table.contains_key(&key))
+                .then(|| table.entry(key).or_default().clone())?
+        };
+        let create = || async {
+            let (id, epoch) = Box::pin(self.hand_over(&request.id, (id, epoch), session)).await?;
+            Some(Arc::new(Alias::new(request.producer, (ids::tag(self.epoch, id), epoch))))
+        };
+        alias.get_or_init(create).await.clone()
+    }
+
+    async fn hand_over(&self, id: &str, producer: ProducerEpoch, session: &Session) -> Option<ProducerEpoch> {
+        let (group, owner_on_standby) = (&session.options.group, self.owners_on_standby.get(id).copied());
+        let handover =
+            Handover { id, former: &self.former, producer, present: &self.present, owner_on_standby };
+        let attempts = async {
+            loop {
+                match attempt(&handover, session).await {
+                    Err(error) if error.is_transient() => sleep(AGAIN_AFTER).await,
+                    outcome => return outcome,
+                }
+            }
+        };
+        let why = match timeout(WITHIN, attempts).await {
+            Ok(Ok(Some(alias))) => return Some(alias),
+            Ok(Ok(None)) => {
+                "its transaction was aborted, its id is in use, or a topic is translated".to_owned()
+            }
+            Ok(Err(error)) => format!("{error}; {}", error.remedy()),
+            Err(_) => "one of the two clusters does not answer".to_owned(),
+        };
+        tracing::info!(
+            group,
+            id,
+            why,
+            "a transactional producer is fenced after the switchover, and must be created anew"
+        );
+        None
+    }
+}
+
+async fn attempt(handover: &Handover<'_>, session: &Session) -> Result<Option<ProducerEpoch>, LinkError> {
+    // The producer might commit offsets that mean other records here.
+    if !translated_topics(&session.options.group, handover.present).await?.is_empty() {
+        return Ok(None);
+    }
+    handover.run(|| session.serves()).await
+}

@@ -1,0 +1,120 @@
+//! Lets a transactional producer go on at the cluster that a switchover has made active.
+//!
+//! The problem: the next cluster does not know the producer, nor whether a successor has fenced it. The idea: after a
+//! switchover both clusters answer. The producer may go on if the former one still has it as the owner of its
+//! transactional id, with no transaction open, and the id is unused on the present one since that was a standby. An
+//! abort by the mirror or by a timeout raises the epoch, so no producer goes on in the middle of a transaction.
+
+use crate::calls::{WITHIN, text};
+use crate::link::{Cluster, Connection, CoordinatorKind, LinkError, TopicSelection};
+use futures::future::try_join_all;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::describe_transactions_response::TransactionState;
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, InitProducerIdRequest, ProducerId, TransactionalId,
+};
+use std::collections::BTreeMap;
+
+/// The id of a producer, and its epoch.
+pub type ProducerEpoch = (i64, i16);
+
+/// A coordinator accepts this as the last producer only for a transactional id that it does not know.
+const NO_PRODUCER: ProducerEpoch = (i64::MAX, 0);
+
+/// With this as the last producer, a coordinator always raises the epoch.
+const ANY_PRODUCER: ProducerEpoch = (-1, -1);
+
+/// The producers that own these transactional ids on a cluster. Ids that it does not know are left out.
+///
+/// # Errors
+/// A failed connection or request; brokers before 3.0.
+pub async fn owners(cluster: &Cluster, ids: &[String]) -> Result<BTreeMap<String, ProducerEpoch>, LinkError> {
+    let brokers = cluster.topology(TopicSelection::None).await?.brokers.into_keys();
+    let asked = brokers.map(|broker| async move { describe(&*cluster.broker(broker).await?, ids).await });
+    let known = try_join_all(asked).await?.into_iter().flatten().filter(|state| state.error_code == 0);
+    Ok(known.map(|state| (state.transactional_id.to_string(), owner(&state))).collect())
+}
+
+/// One producer on its way to the present cluster.
+pub struct Handover<'a> {
+    /// Its transactional id.
+    pub id: &'a str,
+    /// The cluster that was active.
+    pub former: &'a Cluster,
+    /// As which producer that cluster knows it.
+    pub producer: ProducerEpoch,
+    /// The cluster that is active.
+    pub present: &'a Cluster,
+    /// The owner of the id on that cluster while it was a standby.
+    pub owner_on_standby: Option<ProducerEpoch>,
+}
+
+impl Handover<'_> {
+    /// Returns as which producer it goes on. None if it must stay fenced, or `may_write` says no.
+    ///
+    /// # Errors
+    /// A failed connection or request; a missing right; a successor that came at the same moment.
+    pub async fn run(&self, may_write: impl Fn() -> bool) -> Result<Option<ProducerEpoch>, LinkError> {
+        let (former, present) = tokio::try_join!(state(self.former, self.id), state(self.present, self.id))?;
+        let Some(former) = former.filter(|state| is_idle(state) && owner(state) == self.producer) else {
+            return Ok(None);
+        };
+        let is_unused = present
+            .as_ref()
+            .is_none_or(|state| is_idle(state) && Some(owner(state)) == self.owner_on_standby);
+        let coordinator = self.present.coordinator(CoordinatorKind::Transaction, self.id).await?;
+        if !is_unused || !may_write() {
+            return Ok(None);
+        }
+        // The coordinator refuses if the id has got another owner meanwhile (KIP-360).
+        let timeout_ms = former.transaction_timeout_ms;
+        let first = self.init(&coordinator, present.as_ref().map_or(NO_PRODUCER, owner), timeout_ms).await?;
+        if !may_write() {
+            return Ok(None);
+        }
+        // It would take the same request of another gate for a repeated one. Only one gate gets the very next epoch.
+        let next = self.init(&coordinator, ANY_PRODUCER, timeout_ms).await?;
+        Ok((next == (first.0, first.1.wrapping_add(1))).then_some(next))
+    }
+
+    async fn init(
+        &self,
+        coordinator: &Connection,
+        (last_id, last_epoch): ProducerEpoch,
+        timeout_ms: i32,
+    ) -> Result<ProducerEpoch, LinkError> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(TransactionalId(text(self.id))))
+            .with_transaction_timeout_ms(timeout_ms)
+            .with_producer_id(ProducerId(last_id))
+            .with_producer_epoch(last_epoch);
+        let answer = coordinator.call(&request, WITHIN).await?;
+        let right = format!("Write on transactional id {}", self.id);
+        LinkError::check_right(answer.error_code, "asking for a producer id", &right)?;
+        Ok((answer.producer_id.0, answer.producer_epoch))
+    }
+}
+
+/// None if the cluster does not know the id.
+async fn state(cluster: &Cluster, id: &str) -> Result<Option<TransactionState>, LinkError> {
+    cluster.forget_coordinator(CoordinatorKind::Transaction, id);
+    let coordinator = cluster.coordinator(CoordinatorKind::Transaction, id).await?;
+    let state = describe(&coordinator, &[id.to_owned()]).await?.pop();
+    let state = state.filter(|state| state.error_code != ResponseError::TransactionalIdNotFound.code());
+    LinkError::check(state.as_ref().map_or(0, |state| state.error_code), "describing a transaction")?;
+    Ok(state)
+}
+
+async fn describe(broker: &Connection, ids: &[String]) -> Result<Vec<TransactionState>, LinkError> {
+    let ids = ids.iter().map(|id| TransactionalId(text(id))).collect();
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
+    Ok(broker.call(&request, WITHIN).await?.transaction_states)
+}
+
+fn owner(state: &TransactionState) -> ProducerEpoch {
+    (state.producer_id.0, state.producer_epoch)
+}
+
+fn is_idle(state: &TransactionState) -> bool {
+    matches!(&*state.transaction_state, "Empty" | "CompleteCommit" | "CompleteAbort")
+}
