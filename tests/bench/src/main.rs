@@ -112,6 +112,8 @@ enum Subject {
     Kafka,
     /// The Kafka mirror between distant sites.
     KafkaFar,
+    /// Two Kafka groups in opposite directions, compared with each alone.
+    KafkaOpposite,
     /// Records that consumer groups read twice after a failover, compared with MirrorMaker 2.
     KafkaReaders,
     /// Switchovers and failovers of a Kafka group, as each client library sees them.
@@ -197,6 +199,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Site => site::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),
+        Subject::KafkaOpposite => kafka::opposite_figures(binary, plan),
         Subject::KafkaReaders => kafka::readers_figures(plan).await,
         Subject::KafkaSilence => kafka::silence_figures(binary).await,
         Subject::KafkaRedirect => kafka::redirect_figures(binary, plan).await,

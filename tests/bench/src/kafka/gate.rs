@@ -107,7 +107,7 @@ async fn with_fillers(d: &KafkaDeployment, plan: &Plan) -> Result<Figure> {
 }
 
 /// The records a second that are written with `acks=all`. Further options may follow the size.
-async fn write_rate(
+pub(super) async fn write_rate(
     dir: &Path,
     bootstrap: &str,
     topic: &str,
