@@ -6,11 +6,13 @@
 use std::fmt;
 use std::fs::File;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::MetadataExt;
 use std::process::{Child, Command};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, setns, unshare};
+use parking_lot::Mutex;
 
 use crate::process::{Spawner, start_ours};
 
@@ -25,6 +27,10 @@ struct Inner {
     spawner: Spawner,
 }
 
+const OWN_NETWORK: &str = "/proc/thread-self/ns/net";
+
+static HOSTS: Mutex<Vec<Weak<Inner>>> = Mutex::new(Vec::new());
+
 impl Host {
     /// Creates the network, without a device: the caller adds the one that has `address`.
     pub fn create(name: &str, address: Ipv4Addr) -> Result<Self> {
@@ -32,7 +38,16 @@ impl Host {
         start_ours()?;
         let (spawner, namespace) = Spawner::start(&format!("host {name}"), become_network)
             .with_context(|| format!("cannot create the network of {name}"))?;
-        Ok(Self(Arc::new(Inner { name: name.to_owned(), address, namespace, spawner })))
+        let inner = Arc::new(Inner { name: name.to_owned(), address, namespace, spawner });
+        HOSTS.lock().push(Arc::downgrade(&inner));
+        Ok(Self(inner))
+    }
+
+    /// The host whose network the calling thread is in.
+    pub(crate) fn current() -> Option<Host> {
+        let own = std::fs::metadata(OWN_NETWORK).ok()?.ino();
+        let is_own = |host: &Arc<Inner>| host.namespace.metadata().is_ok_and(|found| found.ino() == own);
+        HOSTS.lock().iter().filter_map(Weak::upgrade).find(is_own).map(Host)
     }
 
     /// The host of that name. `None` when there are no hosts, so that everything runs on 127.0.0.1.
@@ -82,5 +97,5 @@ impl fmt::Debug for Host {
 /// Moves the calling thread into a new network.
 fn become_network() -> Result<File> {
     unshare(CloneFlags::CLONE_NEWNET).context("no new network namespace")?;
-    File::open("/proc/thread-self/ns/net").context("no handle to the network namespace")
+    File::open(OWN_NETWORK).context("no handle to the network namespace")
 }

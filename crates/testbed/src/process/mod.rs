@@ -62,7 +62,7 @@ impl Process {
         Self::start_at(None, spec)
     }
 
-    /// Starts the program in the network of a host of a WAN, or in this process's own network when that is
+    /// Starts the program in the network of a host of a WAN, or in that of the calling thread when that is
     /// `None`.
     pub fn start_at(host: Option<&Host>, spec: &ProcessSpec) -> Result<Self> {
         let started = || format!("cannot start {} ({})", spec.name, spec.program.display());
@@ -82,7 +82,7 @@ impl Process {
             .stdout(log.try_clone().with_context(started)?)
             .stderr(log)
             .process_group(0);
-        let child = match host {
+        let child = match host.cloned().or_else(Host::current) {
             Some(host) => host.spawn(command),
             None => spawner::spawn(command),
         };
