@@ -216,6 +216,14 @@ groups:
           summary: "Group {{ $labels.group }} would not fail over by itself if the host of its primary died now."
           runbook_url: deploy/manual/alerts.md#primacyfailoverwouldblock
 
+      - alert: PrimacyKafkaDegraded
+        expr: max by (job, group) (primacy_kafka_degraded) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gates of group {{ $labels.group }} acknowledge records that only one site has."
+          runbook_url: deploy/manual/alerts.md#primacykafkadegraded
+
       - alert: PrimacyObjectiveAtRisk
         expr: max by (job, group) (primacy_objective_at_risk) == 1
         for: 5m

@@ -400,6 +400,20 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyFailoverWouldBlock", alertstate="firing", severity="warning", job="primacy-a", group="features"}'
             value: 1
 
+  - name: Kafka gates go on without a standby
+    interval: 1m
+    input_series:
+      - series: 'primacy_kafka_degraded{job="primacy-a", instance="n1", group="events"}'
+        values: 1x10
+      - series: 'primacy_kafka_degraded{job="primacy-b", instance="n1", group="events"}'
+        values: 0x9 1
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyKafkaDegraded", alertstate="firing", severity="warning", job="primacy-a", group="events"}'
+            value: 1
+
   - name: the leader reports an objective at risk
     interval: 1m
     input_series:

@@ -166,7 +166,6 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     let fence = section.optional("fence", |v| word(v, &fences)).unwrap_or(default.fence);
     let durabilities =
         [("async", Durability::Async), ("local", Durability::Local), ("site", Durability::Site)];
-    let answers = [("refuse", OnNoSite::Refuse), ("degrade", OnNoSite::Degrade)];
     let mut redis = RedisSpec {
         max_loss: max_loss.unwrap_or(default.max_loss),
         fence,
@@ -180,7 +179,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
             // There is no witness that replies could wait for.
             FencePolicy::None => Durability::Async,
         }),
-        on_no_site: section.optional("on_no_site", |v| word(v, &answers)).unwrap_or(default.on_no_site),
+        on_no_site: on_no_site(&section),
         sentinel_name: section
             .optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned)),
         announced: default.announced,
@@ -337,4 +336,9 @@ pub fn problem_of(rejected: Rejected) -> Problem {
             remedy: format!("see the rule {}", other.code()),
         },
     }
+}
+
+fn on_no_site(section: &Section<'_>) -> OnNoSite {
+    let answers = [("refuse", OnNoSite::Refuse), ("degrade", OnNoSite::Degrade)];
+    section.optional("on_no_site", |v| word(v, &answers)).unwrap_or(OnNoSite::Refuse)
 }

@@ -6,7 +6,9 @@
 //! of each grant, and waits until the lease has expired before it promotes another member.
 
 use crate::view::{View, WitnessGrant, WitnessReport, of_group};
-use crate::{Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, State, Transition};
+use crate::{
+    Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, Revision, State, Transition, sync_standby,
+};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -47,6 +49,11 @@ pub fn may_grant(group: &Group, epoch: Epoch) -> Result<(), NoLease> {
         Some(t) if t.epoch != epoch => Err(NoLease::Intent),
         Some(_) | None => Ok(()),
     }
+}
+
+/// Whether a node knows the synchronous standby, as it must for a lease. `since` is the appointment that it knows.
+pub fn knows_sync_standby(group: &Group, since: Revision) -> bool {
+    group.sync_standby().is_none_or(|standby| standby.since == since)
 }
 
 /// Whether a transition is running that makes the primary of `epoch`, unless it is rolled back. Then a lease
@@ -94,7 +101,8 @@ pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Res
 
 /// Whether `node` may also run the mirror into `member` now, or watch it if another program runs it. One node
 /// at a time may, whatever the epoch of the previous mirror. It is a node at the member's site while one
-/// reports there that reaches both clusters.
+/// reports there that reaches both clusters. Where gates wait for a standby, it is a node at the active cluster's
+/// site: requests to write can overlap on their way, and requests to read cannot.
 ///
 /// # Errors
 /// [`NoLease`] says why not.
@@ -109,13 +117,15 @@ pub fn may_mirror(
         return Err(NoLease::NotMirror);
     };
     let over = |at: Moment| now >= view.times.lease_over(at);
-    let beside = |id: NodeId| view.nodes.get(&id) == Some(&spec.site);
+    let is_awaited = group.spec.has_sync_standby();
+    let site = &group.primary_member().filter(|_| is_awaited).unwrap_or(spec).site;
+    let beside = |id: NodeId| view.nodes.get(&id) == Some(site);
     let patience = view.times.lease_ttl + view.times.lease_margin;
     let cut_off = |id: NodeId| {
         let clusters = [member, &primary.member];
         clusters.iter().any(|m| view.is_cut_off(id, (&group.spec.name, *m), patience, now))
     };
-    // Prefer a node that reaches both clusters, then a node at the member's site.
+    // Prefer a node that reaches both clusters, then a node at that site.
     let rank = |id: NodeId| (cut_off(id), !beside(id));
     let key = (group.spec.name.clone(), member.clone());
     // A node whose lease was valid after this leader began holds the only lease.
@@ -136,6 +146,10 @@ pub fn may_mirror(
     match view.mirror_granted.get(&key) {
         Some((last, at)) if *last != node && !over(*at) => Err(NoLease::NotMirror),
         Some((last, _)) if *last == node => Ok(()),
+        // A new mirror could copy nothing, and the failover would have to wait for its lease.
+        Some(_) | None if is_awaited && !holds && !sync_standby::active_serves(group, view, now) => {
+            Err(NoLease::NotMirror)
+        }
         Some(_) | None if over(view.leading_since) || holds => Ok(()),
         Some(_) | None => Err(NoLease::NotMirror),
     }
@@ -193,8 +207,8 @@ mod tests {
     use super::*;
     use crate::view::{ClusterStatus, MemberStatus, MirrorMode, MirrorReport, Observation, Reach};
     use crate::{
-        Durability, FailoverMode, FenceQuorum, GapPolicy, GroupKind, GroupSpec, LagBudget, Lineage,
-        MemberSpec, MirrorEngine, MirrorSpec, Position, Primary, Probe, Revision, SiteName, WallTime,
+        FailoverMode, FenceQuorum, GapPolicy, GroupKind, GroupSpec, LagBudget, Lineage, MemberSpec,
+        MirrorEngine, MirrorSpec, Position, Primary, Probe, Revision, SiteName, WallTime,
     };
     use std::collections::VecDeque;
     use std::sync::Arc;
@@ -225,7 +239,7 @@ mod tests {
         Group {
             spec: GroupSpec {
                 name: crate::GroupName::new("events").unwrap(),
-                kind: GroupKind::Kafka(crate::KafkaSpec { durability: Durability::Local, mirror }),
+                kind: GroupKind::Kafka(crate::KafkaSpec::local(mirror)),
                 failover: FailoverMode::Manual,
                 down_after_ms: 1_000,
                 members: vec![member("east", 1), member("west", 2)],
@@ -239,6 +253,7 @@ mod tests {
                 fence: FenceQuorum::default(),
                 witness: None,
                 copy_node: None,
+                sync_standby: None,
                 degraded: false,
                 new_members: std::collections::BTreeMap::new(),
             }),

@@ -25,6 +25,7 @@ pub mod series;
 pub mod shared_clusters;
 pub mod stale_replicas;
 pub mod stray_writers;
+pub mod sync_standby;
 pub mod tuning;
 pub mod types;
 pub mod view;

@@ -25,7 +25,7 @@ pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use growth::Growth;
 pub use home::HealthyHome;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
-pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, OrphanExport};
+pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, OrphanExport, SyncReport};
 pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use rate::StreamRate;
@@ -261,7 +261,7 @@ pub struct View {
     pub mirrors: BTreeMap<(GroupName, MemberName), BTreeMap<NodeId, MirrorReport>>,
     /// The node to which this leader last granted the lease for the mirror into a member, and when.
     pub mirror_granted: BTreeMap<(GroupName, MemberName), (NodeId, Moment)>,
-    /// Since when this leader knows the present `copy_node` and `degraded` of a group.
+    /// Since when this leader knows the present `copy_node`, `sync_standby` and `degraded` of a group.
     pub copy_node_since: BTreeMap<GroupName, Moment>,
     /// What nodes report of their gates, present or not.
     pub gates: BTreeMap<(GroupName, NodeId), GateReport>,

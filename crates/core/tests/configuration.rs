@@ -155,11 +155,11 @@ fn kafka_groups_need_brokers_and_topics() {
         |g| {
             g.kind = GroupKind::Kafka(primacy_core::KafkaSpec {
                 durability: Durability::Site,
-                mirror: g.mirror().unwrap().clone(),
+                ..g.kafka().unwrap().clone()
             });
         },
-        "kafka.events.durability",
-        "does not hold the answers",
+        "kafka.events.entrance",
+        "only gates can wait",
     );
     let mirror = |change: fn(&mut MirrorSpec)| move |g: &mut GroupSpec| change(g.mirror_mut().unwrap());
     refused(kafka(), mirror(|m| m.topics.clear()), "kafka.events.topics", "no topic");

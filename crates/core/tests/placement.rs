@@ -52,6 +52,7 @@ fn add(
         fence: FenceQuorum::default(),
         witness: None,
         copy_node: None,
+        sync_standby: None,
         degraded: false,
         new_members: std::collections::BTreeMap::new(),
     };

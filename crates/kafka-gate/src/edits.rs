@@ -1,15 +1,11 @@
 //! What changes in one Produce request besides the producer ids of the epoch.
 
-use crate::fields::Fields;
 use crate::pipe::Pipe;
 use crate::scope::{Question, Scope, deny_partition};
 use crate::switchover::Alias;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
-
-/// The name of a topic has at most 249 bytes, and its length comes first.
-const NAME_BYTES_MAX: usize = 256;
 
 /// Its methods are called with the cursor before the part that they are named after. The cursor stays.
 #[derive(Default)]
@@ -27,19 +23,13 @@ impl ProduceEdits {
         ProduceEdits { scope, alias, ..ProduceEdits::default() }
     }
 
-    pub(crate) async fn topic<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
-        &mut self,
-        pipe: &mut Pipe<R, W>,
-        flexible: bool,
-    ) -> io::Result<()> {
-        if self.scope.is_some() || self.alias.is_some() {
-            let name = Fields(pipe.peek_some(NAME_BYTES_MAX).await?).string(flexible);
-            self.is_denied =
-                self.scope.as_ref().is_some_and(|scope| name.is_none_or(|name| !scope.has_topic(name)));
-            self.has_denied |= self.is_denied;
+    pub(crate) fn topic(&mut self, name: Option<&str>) {
+        self.is_denied =
+            self.scope.as_ref().is_some_and(|scope| name.is_none_or(|name| !scope.has_topic(name)));
+        self.has_denied |= self.is_denied;
+        if self.alias.is_some() {
             name.unwrap_or_default().clone_into(&mut self.topic);
         }
-        Ok(())
     }
 
     pub(crate) fn partition(&mut self, number: &mut [u8; 4]) {

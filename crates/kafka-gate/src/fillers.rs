@@ -1,16 +1,20 @@
-//! Removes the mirror's fillers from the answers to Fetch.
+//! Removes the mirror's fillers from the answers to Fetch, and the records that the synchronous standby lacks.
 //!
 //! The problem: the length of an answer precedes it, and changes without the fillers. So the gate must hold the whole
 //! answer before it knows whether there are any. The idea: small answers are always held. A large one streams through
 //! once the first answers of its connection had no fillers. If it has some after all, the gate ends the connection
 //! before them, and the client asks again.
 
+use crate::GateHold;
 use crate::fetch::{self, LEADER_EPOCH, batch_bytes};
+use crate::fields::Fields;
 use crate::pipe::{LENGTH_BYTES, Pipe, malformed};
+use primacy_kafka::hold::Hold;
 use primacy_kafka::{hide_fillers, may_have_fillers};
 use primacy_runtime::timeout;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
@@ -51,6 +55,8 @@ impl Default for FillerBudget {
 pub(crate) struct Fetches {
     answers: u8,
     has_fillers: bool,
+    /// Set if consumers wait for a standby. Then every answer is held.
+    pub(crate) hold: Option<Arc<GateHold>>,
 }
 
 impl Fetches {
@@ -67,7 +73,7 @@ impl Fetches {
             return self.hold(pipe, version, room).await;
         }
         let wanted = u32::try_from(2 * bytes + growth_max(bytes)).unwrap_or(u32::MAX).min(HELD_BYTES_MAX);
-        let memory = if self.has_fillers {
+        let memory = if self.has_fillers || self.hold.is_some() {
             pipe.flush().await?;
             room.bytes.acquire_many(wanted).await.ok()
         } else {
@@ -87,8 +93,11 @@ impl Fetches {
     ) -> io::Result<()> {
         let mut frame = Vec::with_capacity(pipe.left().min(HELD_BYTES_MAX as usize));
         pipe.move_into(&mut frame).await?;
-        let partitions =
-            partitions(&frame, version).ok_or_else(|| malformed("the answer to Fetch is cut short"))?;
+        if let Some(gate) = &self.hold {
+            frame = confirmed(frame, version, &gate.hold).await?;
+        }
+        let partitions = partitions(&frame, version).ok_or_else(cut_short)?;
+        let partitions: Vec<_> = partitions.into_iter().map(|(.., records)| records).collect();
         let mut has_fillers = false;
         for records in &partitions {
             let records = &mut frame[records.clone()];
@@ -110,8 +119,30 @@ fn growth_max(bytes: usize) -> usize {
     (GROWTH_TIMES * bytes).min(GROWTH_BYTES_MAX)
 }
 
-/// Where the records of each partition are in a frame. Their length precedes them.
-fn partitions(frame: &[u8], version: i16) -> Option<Vec<Range<usize>>> {
+fn cut_short() -> io::Error {
+    malformed("the answer to Fetch is cut short")
+}
+
+/// The frame without the batches that the standby does not get in time. The client asks for them again.
+async fn confirmed(frame: Vec<u8>, version: i16, hold: &Hold) -> io::Result<Vec<u8>> {
+    let partitions = partitions(&frame, version).ok_or_else(cut_short)?;
+    let fetched: Vec<_> =
+        partitions.iter().map(|(topic, index, at)| (*topic, *index, &frame[at.clone()])).collect();
+    let readable = hold.readable(&fetched).await;
+    let (mut new, mut copied) = (Vec::new(), 0);
+    for ((.., records), bytes) in
+        partitions.into_iter().zip(readable).filter(|((.., at), bytes)| at.len() > *bytes)
+    {
+        new.extend_from_slice(&frame[copied..records.start - 4]);
+        new.extend_from_slice(&(bytes as u32).to_be_bytes());
+        new.extend_from_slice(&frame[records.start..][..bytes]);
+        copied = records.end;
+    }
+    Ok(if copied == 0 { frame } else { [&new, &frame[copied..]].concat() })
+}
+
+/// Each topic and partition with records, and where these are in a frame. Their length precedes them.
+fn partitions(frame: &[u8], version: i16) -> Option<Vec<(&str, i32, Range<usize>)>> {
     let (layout, mut found) = (fetch::Layout::of(version), Vec::new());
     let mut at = LENGTH_BYTES + layout.head;
     let length = |at: &mut usize, then_skip: usize| {
@@ -120,14 +151,16 @@ fn partitions(frame: &[u8], version: i16) -> Option<Vec<Range<usize>>> {
         Some(usize::try_from(length).unwrap_or(0))
     };
     for _ in 0..length(&mut at, 0)? {
-        at += 2 + usize::try_from(i16::from_be_bytes(*frame.get(at..)?.first_chunk()?)).unwrap_or(0);
+        let topic = Fields(frame.get(at..)?).string(false)?;
+        at += 2 + topic.len();
         for _ in 0..length(&mut at, 0)? {
+            let partition = i32::from_be_bytes(*frame.get(at..)?.first_chunk()?);
             at += layout.partition;
             let aborted = length(&mut at, layout.replica)?;
             at += fetch::ABORTED_BYTES * aborted;
             let bytes = length(&mut at, 0)?;
             if !frame.get(at..at + bytes)?.is_empty() {
-                found.push(at..at + bytes);
+                found.push((topic, partition, at..at + bytes));
             }
             at += bytes;
         }
@@ -213,7 +246,7 @@ mod tests {
     #[test]
     fn a_connection_that_streams_ends_before_a_filler() {
         let (large, room) = (with_a_filler(SMALL_BYTES_MAX), FillerBudget::default());
-        let mut streaming = Fetches { answers: FIRST_ANSWERS, has_fillers: false };
+        let mut streaming = Fetches { answers: FIRST_ANSWERS, ..Fetches::default() };
         assert_eq!(
             passed(&mut streaming, &large, &room).unwrap_err().kind(),
             io::ErrorKind::ConnectionAborted

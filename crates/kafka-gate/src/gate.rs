@@ -63,6 +63,8 @@ pub struct Route {
     pub until: Moment,
     /// Whether new transactional producers get an id with the epoch. Every gate of the group must know such ids.
     pub tags_producers: bool,
+    /// Set if answers wait for a standby.
+    pub hold: Option<Arc<crate::GateHold>>,
 }
 
 /// A gate for Kafka, closed until it gets a route. Dropping it closes its ports and every connection.
@@ -182,6 +184,16 @@ impl KafkaGate {
     /// What other gates need to announce this one, as of the last [`KafkaGate::note_peers`].
     pub fn addresses(&self) -> Option<Arc<GateAddresses>> {
         self.shared.context.peers.lock().own()
+    }
+
+    /// The transactional producers that other gates are to learn of now.
+    pub fn producer_news(&self) -> Vec<crate::KnownProducer> {
+        self.shared.context.producers.news()
+    }
+
+    /// Notes one that another gate has told of.
+    pub fn learn_producer(&self, producer: crate::KnownProducer) {
+        self.shared.context.producers.learn(producer);
     }
 
     /// Lets open transactions end, and then pauses. Call it again until the gate is closed.

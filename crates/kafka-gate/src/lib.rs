@@ -20,6 +20,7 @@ mod fetch;
 mod fields;
 mod fillers;
 mod gate;
+mod held;
 mod ids;
 mod leased;
 mod message;
@@ -36,6 +37,7 @@ mod switchover;
 mod transactions;
 
 pub use gate::{GateTls, KafkaGate, KafkaGateOptions, Route};
+pub use held::GateHold;
 pub use peers::{GateAddresses, PEER_LOST_AFTER};
 pub use replay::replay;
-pub use switchover::Switchover;
+pub use switchover::{KnownProducer, Switchover};

@@ -20,21 +20,21 @@ impl Message {
     /// A request, and its client id.
     pub(crate) fn request(frame: &Bytes, request: &Request) -> io::Result<(Message, Option<StrBytes>)> {
         let header_version = request.key.request_header_version(request.version);
-        let (message, header) = Message::new::<RequestHeader>(frame, request, header_version)?;
+        let (message, header) =
+            Message::new::<RequestHeader>(frame, (request.key, request.version), header_version)?;
         Ok((message, header.client_id))
     }
 
-    pub(crate) fn answer(frame: &Bytes, request: &Request) -> io::Result<Message> {
-        let header_version = request.key.response_header_version(request.version);
-        Ok(Message::new::<ResponseHeader>(frame, request, header_version)?.0)
+    pub(crate) fn answer(frame: &Bytes, key: ApiKey, version: i16) -> io::Result<Message> {
+        Ok(Message::new::<ResponseHeader>(frame, (key, version), key.response_header_version(version))?.0)
     }
 
     fn new<Header: Decodable>(
         frame: &Bytes,
-        request: &Request,
+        (key, version): (ApiKey, i16),
         header_version: i16,
     ) -> io::Result<(Message, Header)> {
-        let (mut body, key, version) = (frame.clone(), request.key, request.version);
+        let mut body = frame.clone();
         let header =
             Header::decode(&mut body, header_version).map_err(|error| broken(key, version, &error))?;
         let new = [&[0; LENGTH_BYTES], &frame[..frame.len() - body.len()]].concat();

@@ -9,6 +9,7 @@
 //! No guarantee depends on this module: each gate passes requests only under its own lease.
 
 use crate::message::refuse;
+use crate::pipe::Pipe;
 use crate::requests::Request;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
@@ -20,6 +21,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A gate counts as lost when its node has not answered for so long, or when it has been closed for so long while
 /// this one was open.
@@ -27,6 +29,9 @@ pub const PEER_LOST_AFTER: Duration = Duration::from_secs(3);
 
 /// The broker ids of peer ports begin here. The Java client takes those from 2^30 on for its coordinators.
 const BROKER_ID_MIN: i32 = 900_000_000;
+
+/// No metadata lists a broker with this id.
+pub(crate) const UNLISTED_BROKER: BrokerId = BrokerId(BROKER_ID_MIN);
 
 /// How clients reach a gate.
 #[derive(Clone, Debug)]
@@ -51,6 +56,17 @@ impl GateAddresses {
         self.broker_ports.get(&broker).copied().or_else(usual).unwrap_or(*self.ports.start())
     }
 
+    /// A client keeps its connection to an id, so each peer port has an id of its own.
+    fn as_broker(&self, port: u16) -> MetadataResponseBroker {
+        let id = BROKER_ID_MIN
+            + i32::try_from(self.node.original().0 % 1_000).unwrap_or(0) * 100_000
+            + i32::from(port);
+        MetadataResponseBroker::default()
+            .with_node_id(BrokerId(id))
+            .with_port(port.into())
+            .with_host(self.host.clone().into())
+    }
+
     /// Gates behind one DNS name have the same name, and do not announce each other.
     fn name(&self) -> String {
         format!("{}:{}", self.host, self.ports.start())
@@ -65,6 +81,8 @@ pub(crate) struct Peers {
     others: Vec<(Arc<GateAddresses>, Moment)>,
     /// The ports that brokers of any cluster have had. Clients may still know them as such.
     of_brokers: BTreeSet<u16>,
+    /// The ports that other gates have had.
+    of_gates: BTreeSet<u16>,
 }
 
 impl Peers {
@@ -102,7 +120,15 @@ impl Peers {
                 own.peer_ports.entry(gate.name()).or_insert(port);
             }
         }
+        self.of_gates.extend(own.peer_ports.values());
         self.own = Some(Arc::new(own));
+    }
+
+    /// A port as a broker, if only the clients of other gates were told of it. Ports count from zero.
+    pub(crate) fn peer_port(&self, port: usize) -> Option<MetadataResponseBroker> {
+        let own = self.own.as_ref()?;
+        let port = own.ports.clone().nth(port)?;
+        (self.of_gates.contains(&port) && !self.of_brokers.contains(&port)).then(|| own.as_broker(port))
     }
 
     /// The living gate whose clients come to a port of this one. Ports count from zero.
@@ -120,17 +146,42 @@ impl Peers {
     ) -> Vec<MetadataResponseBroker> {
         let Some(name) = gate.or(self.own.as_deref()).map(GateAddresses::name) else { return Vec::new() };
         let brokers = self.living(now).chain(&self.own).filter_map(|peer| {
-            let port = i32::from(*peer.peer_ports.get(&name)?);
-            // A client keeps its connection to an id, so each port has an id of its own.
-            let id = BROKER_ID_MIN + i32::try_from(peer.node.original().0 % 1_000).ok()? * 100_000 + port;
-            let broker = MetadataResponseBroker::default().with_node_id(BrokerId(id)).with_port(port);
-            Some((id, broker.with_host(peer.host.clone().into())))
+            let broker = peer.as_broker(*peer.peer_ports.get(&name)?);
+            Some((broker.node_id, broker))
         });
         brokers.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
     fn living(&self, now: Moment) -> impl Iterator<Item = &Arc<GateAddresses>> {
         self.others.iter().filter(move |(_, at)| now.since(*at) < PEER_LOST_AFTER).map(|(gate, _)| gate)
+    }
+}
+
+/// What a client at a peer port has learned since its own gate was lost.
+///
+/// librdkafka takes only the id of a transaction coordinator, and keeps the address at the lost gate. It asks for the
+/// brokers again when it does not know the id.
+#[derive(Default)]
+pub(crate) struct MovingClient {
+    has_metadata: bool,
+    got_unlisted: bool,
+}
+
+impl MovingClient {
+    /// Whether the answer must name [`UNLISTED_BROKER`]. Every other one does, because the client may get its metadata on
+    /// another connection. The cursor is before the frame, and stays there.
+    pub(crate) async fn needs_unlisted<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+        &mut self,
+        request: &Request,
+        pipe: &mut Pipe<R, W>,
+    ) -> io::Result<bool> {
+        self.has_metadata |= request.key == ApiKey::Metadata;
+        // These versions end with the kind of the coordinator.
+        let asks = !self.has_metadata
+            && matches!((request.key, request.version), (ApiKey::FindCoordinator, 1..=2))
+            && pipe.peek_some(usize::MAX).await?.last() == Some(&1);
+        self.got_unlisted ^= asks;
+        Ok(asks && self.got_unlisted)
     }
 }
 

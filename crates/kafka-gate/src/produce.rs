@@ -2,12 +2,17 @@
 
 use crate::edits::ProduceEdits;
 use crate::fetch::batches;
+use crate::fields::Fields;
+use crate::held::HeldWrite;
 use crate::ids::{ProducerTag, producer_id_in, untag};
 use crate::pipe::{LENGTH_BYTES, Pipe};
 use primacy_core::Epoch;
 use primacy_kafka::MARK_BYTES;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The name of a topic has at most 249 bytes, and its length comes first.
+const NAME_BYTES_MAX: usize = 256;
 
 /// Where the producer id begins in a batch.
 const PRODUCER_ID: usize = 43;
@@ -26,6 +31,7 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     version: i16,
     epoch: Epoch,
     edits: &mut ProduceEdits,
+    held: &mut HeldWrite,
 ) -> io::Result<ProduceSummary> {
     let (flexible, mut is_stale) = (version >= 9, false);
     // The key, the version and the correlation id; then the client id.
@@ -33,22 +39,29 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     pipe.string(false).await?;
     pipe.tags(flexible).await?;
     if version >= 3 {
-        // The transactional id.
+        // The transactional id, which may be a null.
+        let [length] = *pipe.peek().await?;
+        held.is_transactional = length != if flexible { 0 } else { 0xff };
         pipe.string(flexible).await?;
     }
+    held.note_acks(pipe.peek().await?);
     let acks = i16::from_be_bytes(pipe.take().await?);
     // The timeout.
     pipe.pass(4).await?;
     for _ in 0..pipe.length(flexible).await? {
-        edits.topic(pipe, flexible).await?;
+        let name = Fields(pipe.peek_some(NAME_BYTES_MAX).await?).string(flexible);
+        held.note_topic(name);
+        edits.topic(name);
         pipe.string(flexible).await?;
         for _ in 0..pipe.length(flexible).await? {
-            edits.partition(pipe.peek().await?);
-            // The partition.
+            let number = pipe.peek().await?;
+            edits.partition(number);
+            held.note_partition(number);
             pipe.pass(4).await?;
             let records = pipe.length(flexible).await?;
             edits.records(pipe, records).await?;
-            let renamed = |header: &mut _| {
+            let renamed = |header: &mut [u8; MARK_BYTES]| {
+                held.note_batch(header);
                 is_stale |= !rename(header, epoch);
                 Ok(())
             };
@@ -111,7 +124,7 @@ mod tests {
             piece in 7..9_000_usize,
         ) {
             let passed = walked(&request(version, acks, crate::ids::tag(epoch, id), bytes), piece, async |pipe| {
-                assert_eq!(pass(pipe, version, epoch, &mut ProduceEdits::default()).await?, ProduceSummary { is_answered: acks != 0, is_stale: false });
+                assert_eq!(pass(pipe, version, epoch, &mut ProduceEdits::default(), &mut HeldWrite::default()).await?, ProduceSummary { is_answered: acks != 0, is_stale: false });
                 Ok(())
             });
             prop_assert!(passed.unwrap() == request(version, acks, producer_id_in(epoch, id), bytes));

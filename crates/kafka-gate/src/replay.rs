@@ -52,5 +52,6 @@ pub(crate) fn route() -> Route {
         cluster: ClusterAccess::default(),
         until: Moment(u64::MAX),
         tags_producers: true,
+        hold: None,
     }
 }

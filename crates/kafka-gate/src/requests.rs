@@ -2,7 +2,8 @@
 
 use crate::connection::Connection;
 use crate::edits::ProduceEdits;
-use crate::peers::{self, GateAddresses};
+use crate::held::{self, HeldWrite};
+use crate::peers::{self, GateAddresses, MovingClient};
 use crate::pipe::{Pipe, malformed};
 use crate::responses::PendingRequest;
 use crate::scope::{Question, Scope};
@@ -10,7 +11,9 @@ use crate::session::{InFlightGuard, Stage};
 use crate::switchover::{Admission, Alias};
 use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use primacy_core::Moment;
+use primacy_kafka::hold::CopyQuestion;
 use primacy_runtime::now;
 use std::io;
 use std::sync::Arc;
@@ -32,6 +35,9 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     let connected_at = now();
     let mut bare_tokens = 0;
+    let peer_port =
+        connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
+    let mut moving = MovingClient::default();
     while pipe.begin().await? {
         let producers = &connection.session.gate.producers;
         let admission = if bare_tokens > 0 {
@@ -48,6 +54,11 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             (None, true)
         } else {
             let mut request = header(pipe.peek().await?)?;
+            request.peer = connection.peer();
+            request.peer_port.clone_from(&peer_port);
+            if peer_port.is_some() && request.peer.is_none() {
+                request.needs_unlisted = moving.needs_unlisted(&request, &mut pipe).await?;
+            }
             let is_answered =
                 pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
             (Some(request), is_answered)
@@ -77,6 +88,10 @@ pub(crate) struct Request {
     pub(crate) peer: Option<Arc<GateAddresses>>,
     /// Whether the client must not learn of other gates.
     pub(crate) stays: bool,
+    /// The peer port that it came to.
+    pub(crate) peer_port: Option<Arc<MetadataResponseBroker>>,
+    /// See [`MovingClient`].
+    pub(crate) needs_unlisted: bool,
     /// Whether it asks for the producer of a transactional id.
     pub(crate) is_transactional: bool,
     /// Whether it is the heartbeat of a consumer that has joined its group before.
@@ -85,6 +100,9 @@ pub(crate) struct Request {
     pub(crate) is_tagged: bool,
     /// Whether it has batches with the tag of another epoch.
     pub(crate) is_stale: bool,
+    pub(crate) write: HeldWrite,
+    /// What the answer waits for, if the request commits a transaction.
+    pub(crate) commit: Option<CopyQuestion>,
     /// The frame that the client gets instead of the broker's answer.
     pub(crate) refusal: Option<Vec<u8>>,
 }
@@ -134,11 +152,15 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             scope: None,
             peer: None,
             stays: false,
+            peer_port: None,
+            needs_unlisted: false,
             question: Question::Other,
             is_transactional: false,
             has_joined: false,
             is_tagged: false,
             is_stale: false,
+            write: HeldWrite::default(),
+            commit: None,
             refusal: None,
         })
     };
@@ -166,11 +188,16 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<bool> {
     let (session, key, version) = (connection.session, request.key, request.version);
     request.scope = session.gate.scope();
-    request.peer = connection.peer();
+
     match (key, version) {
+        (ApiKey::Produce, ..3) | (ApiKey::Fetch, ..fetch::VERSION_MIN) if session.hold().is_some() => {
+            return Err(malformed("a gate that waits for a standby needs clients of Kafka 0.11 or later"));
+        }
         (ApiKey::Produce, _) => {
             let mut edits = ProduceEdits::new(request.scope.clone(), alias);
-            let produced = produce::pass(pipe, version, session.epoch, &mut edits).await?;
+            request.write = HeldWrite::new(session.hold());
+            let produced =
+                produce::pass(pipe, version, session.epoch, &mut edits, &mut request.write).await?;
             request.question = edits.question();
             request.is_stale = produced.is_stale;
             return Ok(produced.is_answered);
@@ -182,7 +209,9 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         }
         _ if rewrite::reads_request(request, session) => {
             let frame = pipe.remove(DECODED_BYTES_MAX).await?;
-            pipe.insert(&mut rewrite::request(frame, request, connection).await?).await?;
+            let mut frame = rewrite::request(frame, request, connection).await?;
+            held::before_commit(request, session.hold()).await;
+            pipe.insert(&mut frame).await?;
         }
         (ApiKey::SaslHandshake, 0) => *bare_tokens = old_handshake(pipe).await?,
         _ => pipe.pass_rest().await?,

@@ -117,7 +117,7 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
     if key == ApiKey::ApiVersions && frame.get(4..6) == Some(&unsupported) {
         request.version = 0;
     }
-    let mut message = Message::answer(&frame, &request)?;
+    let mut message = Message::answer(&frame, key, request.version)?;
     let peer = request.peer.as_deref();
     match key {
         ApiKey::ApiVersions => message.change(cap_versions),
@@ -127,12 +127,23 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
             if !request.stays && !body.topics.is_empty() && !body.brokers.is_empty() {
                 body.brokers.extend(session.gate.peers.lock().brokers_for(peer, primacy_runtime::now()));
             }
+            // Without its only connection, librdkafka forgets all brokers and returns to the lost gate.
+            if let Some(own) = request
+                .peer_port
+                .as_deref()
+                .filter(|own| !body.brokers.is_empty() && !body.brokers.contains(own))
+            {
+                body.brokers.push(own.clone());
+            }
             if let Some(scope) = &request.scope {
                 scope.answer_metadata(body, &request.question);
             }
         }),
         ApiKey::FindCoordinator => message.change(|body| {
             coordinators(body, session, peer);
+            if request.needs_unlisted && body.error_code == 0 {
+                body.node_id = peers::UNLISTED_BROKER;
+            }
             if let Some(scope) = &request.scope {
                 scope.answer_coordinators(body, &request.question);
             }
@@ -165,7 +176,12 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
                 partition.leader_epoch = NO_EPOCH;
             }
         }),
-        ApiKey::OffsetFetch => message.change(committed_offsets),
+        ApiKey::OffsetFetch => message.change(|body| {
+            committed_offsets(body);
+            if let Some(scope) = &request.scope {
+                scope.answer_offsets(body);
+            }
+        }),
         ApiKey::OffsetCommit => message.change(|body: &mut OffsetCommitResponse| {
             for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
                 let_join_again(&mut partition.error_code);

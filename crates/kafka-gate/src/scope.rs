@@ -130,6 +130,14 @@ impl Scope {
         }
     }
 
+    /// Tools ask for the end of each topic in which a consumer group has offsets, and fail if one is denied.
+    pub(crate) fn answer_offsets(&self, body: &mut m::OffsetFetchResponse) {
+        body.topics.retain(|topic| !self.excludes(Some(&topic.name)));
+        for group in &mut body.groups {
+            group.topics.retain(|topic| !self.excludes(Some(&topic.name)));
+        }
+    }
+
     /// The new frame of a request. One that would change a topic outside the scope is refused whole.
     pub(crate) fn request(&self, message: Message, request: &mut Request) -> io::Result<Vec<u8>> {
         match request.key {

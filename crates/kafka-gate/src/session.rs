@@ -5,7 +5,7 @@ use crate::commits::Commits;
 use crate::context::GateContext;
 use crate::fillers::FillerBudget;
 use crate::ids::{self, TopicIds};
-use crate::{GateTls, KafkaGateOptions, Route};
+use crate::{GateHold, GateTls, KafkaGateOptions, Route};
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_gate::Counters;
@@ -47,6 +47,7 @@ pub(crate) struct Session {
     /// Set if the gate has led to another cluster before.
     pub(crate) commits: Option<Arc<Commits>>,
     tags_producers: AtomicBool,
+    hold: Mutex<Option<Arc<GateHold>>>,
     until_us: AtomicU64,
     stage: watch::Sender<Stage>,
     /// The requests that a switchover waits for.
@@ -84,6 +85,7 @@ impl Session {
             room,
             commits,
             tags_producers: AtomicBool::new(route.tags_producers),
+            hold: Mutex::new(route.hold),
             epoch: route.epoch,
             access: Mutex::new((Arc::new(route.cluster), route.tls)),
             cluster_id: ids::cluster_id(&options.group),
@@ -124,6 +126,10 @@ impl Session {
         self.access.lock().0.clone()
     }
 
+    pub(crate) fn hold(&self) -> Option<Arc<GateHold>> {
+        self.hold.lock().clone()
+    }
+
     pub(crate) fn tls(&self) -> GateTls {
         self.access.lock().1.clone()
     }
@@ -135,6 +141,7 @@ impl Session {
     /// Lets requests pass until the end of a new lease.
     pub(crate) fn renew(&self, route: &Route) {
         *self.access.lock() = (Arc::new(route.cluster.clone()), route.tls.clone());
+        self.hold.lock().clone_from(&route.hold);
         self.tags_producers.store(route.tags_producers, Ordering::Relaxed);
         self.until_us.store(route.until.0, Ordering::SeqCst);
         self.turn_to(Stage::Serving);

@@ -22,6 +22,7 @@ use kafka_protocol::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::Encodable;
+use primacy_kafka::hold::{CopyQuestion, Ends, Waiter};
 use std::io;
 
 /// The error of a fenced producer that clients of every version know.
@@ -65,7 +66,11 @@ pub(crate) fn request(mut message: Message, request: &mut Request, session: &Ses
         ApiKey::EndTxn => {
             let mut body: EndTxnRequest = message.body()?;
             let refusal = EndTxnResponse::default().with_error_code(fenced());
-            pass_if(untag(&mut body.producer_id), message, &body, request, &refusal)
+            let passes = untag(&mut body.producer_id);
+            let waiter =
+                Waiter::Commit { id: body.transactional_id.to_string(), producer_id: body.producer_id.0 };
+            request.commit = (passes && body.committed).then(|| CopyQuestion { waiter, ends: Ends::new() });
+            pass_if(passes, message, &body, request, &refusal)
         }
         ApiKey::TxnOffsetCommit => {
             let mut body: TxnOffsetCommitRequest = message.body()?;

@@ -5,14 +5,12 @@
 //! transactional id, with no transaction open, and the id is unused on the present one since that was a standby. An
 //! abort by the mirror or by a timeout raises the epoch, so no producer goes on in the middle of a transaction.
 
-use crate::calls::{WITHIN, text};
+use crate::calls::{WITHIN, text, transaction_states};
 use crate::link::{Cluster, Connection, CoordinatorKind, LinkError, TopicSelection};
 use futures::future::try_join_all;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ProducerId, TransactionalId,
-};
+use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalId};
 use std::collections::BTreeMap;
 
 /// The id of a producer, and its epoch.
@@ -30,7 +28,10 @@ const ANY_PRODUCER: ProducerEpoch = (-1, -1);
 /// A failed connection or request; brokers before 3.0.
 pub async fn owners(cluster: &Cluster, ids: &[String]) -> Result<BTreeMap<String, ProducerEpoch>, LinkError> {
     let brokers = cluster.topology(TopicSelection::None).await?.brokers.into_keys();
-    let asked = brokers.map(|broker| async move { describe(&*cluster.broker(broker).await?, ids).await });
+    let asked = brokers.map(|broker| async move {
+        transaction_states(&*cluster.broker(broker).await?, ids.iter().map(|id| text(id).into()).collect())
+            .await
+    });
     let known = try_join_all(asked).await?.into_iter().flatten().filter(|state| state.error_code == 0);
     Ok(known.map(|state| (state.transactional_id.to_string(), owner(&state))).collect())
 }
@@ -99,16 +100,10 @@ impl Handover<'_> {
 async fn state(cluster: &Cluster, id: &str) -> Result<Option<TransactionState>, LinkError> {
     cluster.forget_coordinator(CoordinatorKind::Transaction, id);
     let coordinator = cluster.coordinator(CoordinatorKind::Transaction, id).await?;
-    let state = describe(&coordinator, &[id.to_owned()]).await?.pop();
+    let state = transaction_states(&coordinator, vec![text(id).into()]).await?.pop();
     let state = state.filter(|state| state.error_code != ResponseError::TransactionalIdNotFound.code());
     LinkError::check(state.as_ref().map_or(0, |state| state.error_code), "describing a transaction")?;
     Ok(state)
-}
-
-async fn describe(broker: &Connection, ids: &[String]) -> Result<Vec<TransactionState>, LinkError> {
-    let ids = ids.iter().map(|id| TransactionalId(text(id))).collect();
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
-    Ok(broker.call(&request, WITHIN).await?.transaction_states)
 }
 
 fn owner(state: &TransactionState) -> ProducerEpoch {

@@ -15,6 +15,7 @@ mod calls;
 pub mod export;
 pub mod external;
 pub mod handover;
+pub mod hold;
 pub mod link;
 pub mod mirror;
 mod pattern;

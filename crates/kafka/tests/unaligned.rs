@@ -52,7 +52,7 @@ async fn transactions(pair: &Pair, topic: &str, count: usize) {
 async fn a_topic_that_cannot_be_copied_exactly_is_reported_with_the_reason() {
     let pair = Pair::start().await;
     for topic in ["u-stranger", "u-again", "u-foreign", "u-retention", "u-fine"] {
-        create_topic(&pair.a, topic, 1, &[]).await;
+        create_topic(&pair.a, topic, if topic == "u-again" { 2 } else { 1 }, &[]).await;
         write(&pair.a, topic, 0, 50, 10, &[]).await;
     }
     create_topic(&pair.a, "u-transactions", 1, &[]).await;
@@ -111,7 +111,7 @@ async fn a_topic_that_cannot_be_copied_exactly_is_reported_with_the_reason() {
         "{why}"
     );
 
-    // The topic is deleted and created again at the source.
+    // The topic is deleted and created again at the source, with fewer partitions.
     delete_topic(&pair.a, "u-again").await;
     until(&mirror, "the topic is gone", |s| !s.topics.contains_key("u-again")).await;
     create_topic(&pair.a, "u-again", 1, &[("retention.ms", "3600000")]).await;

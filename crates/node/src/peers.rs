@@ -29,10 +29,17 @@ pub type Channel = BoxCloneService<http::Request<Body>, http::Response<Body>, St
 
 type Open = dyn Fn(&str) -> Option<Channel> + Send + Sync;
 
+/// A connection carries a limited number of requests at once. Those for leases must not wait behind those of producers.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Traffic {
+    Coordination,
+    Confirmations,
+}
+
 /// The channels of this node.
 pub struct Peers {
     open: Box<Open>,
-    channels: Mutex<BTreeMap<String, Channel>>,
+    channels: Mutex<BTreeMap<(String, Traffic), Channel>>,
 }
 
 impl Peers {
@@ -49,15 +56,20 @@ impl Peers {
 
     /// The channel to `address` (`HOST:PORT`); `None` if the address is invalid.
     pub(crate) fn channel(&self, address: &str) -> Option<Channel> {
+        self.channel_for(address, Traffic::Coordination)
+    }
+
+    pub(crate) fn channel_for(&self, address: &str, traffic: Traffic) -> Option<Channel> {
+        let key = (address.to_owned(), traffic);
         let mut channels = self.channels.lock();
-        if let Some(channel) = channels.get(address) {
+        if let Some(channel) = channels.get(&key) {
             return Some(channel.clone());
         }
         if channels.len() >= CHANNELS_MAX {
             channels.clear();
         }
         let channel = (self.open)(address)?;
-        channels.insert(address.to_owned(), channel.clone());
+        channels.insert(key, channel.clone());
         Some(channel)
     }
 }

@@ -138,7 +138,7 @@ impl EventKind {
                 None => (group, "no node is the witness".to_owned()),
             },
             EventKind::HolderAppointed { group, node, degraded, .. } => match (node, degraded) {
-                (Some(node), _) => (group, format!("n{node} holds the stream for gates")),
+                (Some(node), _) => (group, format!("n{node} tells gates what another site holds")),
                 (None, true) => (group, "no other site holds the stream, gates go on without".to_owned()),
                 (None, false) => (group, "no other site holds the stream, gates wait".to_owned()),
             },
@@ -325,7 +325,7 @@ mod tests {
                 "fence changed: min-replicas-to-write 1, admitted north-a, west-a",
                 "fence changed: min-replicas-to-write 1, admitted none",
                 "n1 is the witness",
-                "n3 holds the stream for gates",
+                "n3 tells gates what another site holds",
                 "no other site holds the stream, gates go on without",
             ]
         );

@@ -5,7 +5,7 @@ use primacy_wire::v1;
 use serde::Serialize;
 
 /// The fence quorum, which keeps the primary open.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct FenceReport {
     /// The primary accepts writes only while this many of `replicas` and the witness are attached.
     pub min_replicas: u64,
@@ -29,6 +29,10 @@ pub struct FenceReport {
     pub holder_node: Option<u64>,
     /// Whether gates stay open without a remote copy.
     pub degraded: bool,
+    /// The Kafka cluster that gates wait for.
+    pub sync_standby: Option<String>,
+    /// Whether it is proven to have the records from before too.
+    pub sync_complete: bool,
 }
 
 /// What a witness reports about its connection.
@@ -117,6 +121,11 @@ impl From<v1::FenceStatus> for FenceReport {
             copy_node: fence.holder_node,
             holder_node: fence.holder_node,
             degraded: fence.degraded,
+            sync_complete: fence
+                .sync_standby
+                .as_ref()
+                .is_some_and(|standby| standby.stage() == v1::SyncStage::Complete),
+            sync_standby: fence.sync_standby.map(|standby| standby.member),
         }
     }
 }

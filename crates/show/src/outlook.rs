@@ -28,6 +28,8 @@ pub struct OutlookReport {
     pub drill_overdue: bool,
     /// Why the loss of the primary's host would leave the group waiting for an operator now, with the remedy.
     pub would_block: Option<String>,
+    /// Why the gates of a Kafka group go on without a synchronous standby, with the remedy.
+    pub degraded: Option<String>,
     /// For how much longer an automatic failover would pause, because the last ones followed each other closely.
     pub failover_pause_ms: Option<u64>,
     /// `null` while clients can write.
@@ -136,8 +138,13 @@ impl OutlookReport {
         let pause = self.failover_pause_ms.map(|ms| {
             format!("after repeated failovers, the next automatic one pauses for up to {}", millis(ms as f64))
         });
-        let problems =
-            self.would_block.iter().chain(&self.problems).chain(&self.canary_failure).chain(&pause);
+        let problems = self
+            .degraded
+            .iter()
+            .chain(&self.would_block)
+            .chain(&self.problems)
+            .chain(&self.canary_failure)
+            .chain(&pause);
         let waits =
             self.drill_waits_because.iter().map(|why| wrapped(&format!("the drill waits: {why}"), 60));
         problems.map(|problem| wrapped(problem, 60)).chain(drill).chain(waits).collect()
@@ -167,6 +174,7 @@ impl OutlookReport {
         *self = OutlookReport {
             problems,
             would_block,
+            degraded: self.degraded.take(),
             canary_failure: self.canary_failure.take(),
             drill_overdue: self.drill_overdue,
             outage: self.outage.take().map(|outage| PresentOutageReport { for_ms: 0, ..outage }),
@@ -202,6 +210,7 @@ impl From<v1::Outlook> for OutlookReport {
             drill_planned_at: outlook.drill_planned_us.map(Stamp),
             drill_overdue: outlook.drill_overdue,
             would_block: outlook.would_block,
+            degraded: outlook.degraded,
             failover_pause_ms: outlook.failover_pause_ms,
             outage: outlook.outage.map(|outage| PresentOutageReport {
                 since: Stamp(outage.since_us),

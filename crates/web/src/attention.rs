@@ -52,6 +52,7 @@ pub(crate) fn of_group(
         outlook
             .would_block
             .iter()
+            .chain(&outlook.degraded)
             .chain(&outlook.problems)
             .chain(&outlook.canary_failure)
             .chain(&outlook.drill_waits_because)

@@ -6,9 +6,9 @@ use crate::v1::server_status::{self, Cluster, Partitions};
 use crate::{WireError, v1};
 use primacy_core::view::{
     ClusterStatus, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork,
-    OrphanExport, PartitionList, Reset,
+    OrphanExport, PartitionList, Reset, SyncReport,
 };
-use primacy_core::{Epoch, GroupName, MemberName, Moment};
+use primacy_core::{Epoch, GroupName, MemberName, Moment, Revision};
 use std::time::Duration;
 
 mirror!(MirrorMode { Connecting, Full, Incremental, Live });
@@ -182,6 +182,12 @@ pub fn to_wire(
         missing_rights: report.missing_rights.clone(),
         differences: report.differences.clone(),
         notes: report.notes.clone(),
+        sync: report.sync.as_ref().map(|sync| v1::SyncReport {
+            current_age_us: sync.current_at.map(age_us),
+            complete_for_revision: sync.complete_for.map(|since| since.0),
+            has_lost: sync.has_lost,
+            obstacle: sync.obstacle.clone(),
+        }),
         ending: report.ending.clone().map(|e| v1::MirrorEnding { epoch: e.epoch.0, failure: e.failure }),
         exported: report.exported.as_ref().map(Into::into),
         left_out_records: report.left_out_records,
@@ -224,6 +230,12 @@ pub fn from_wire(
         missing_rights: report.missing_rights,
         differences: report.differences,
         notes: report.notes,
+        sync: report.sync.map(|sync| SyncReport {
+            current_at: sync.current_age_us.map(at),
+            complete_for: sync.complete_for_revision.map(Revision),
+            has_lost: sync.has_lost,
+            obstacle: sync.obstacle,
+        }),
         ending: report.ending.map(|e| MirrorEnding { epoch: Epoch(e.epoch), failure: e.failure }),
         exported: report.exported.map(Into::into),
         left_out_records: report.left_out_records,
@@ -274,6 +286,11 @@ mod tests {
             lag_since_sample_ms: 8,
             backlog_ms: 11,
             missing_rights: Some("Write on topic orders".into()),
+            sync: Some(SyncReport {
+                complete_for: Some(Revision(7)),
+                has_lost: true,
+                ..SyncReport::default()
+            }),
             ending: Some(MirrorEnding { epoch: Epoch(9), failure: Some("why".into()) }),
             exported: Some(OrphanExport {
                 records: 4,

@@ -112,6 +112,10 @@ enum Subject {
     Kafka,
     /// The Kafka mirror between distant sites.
     KafkaFar,
+    /// Producers that wait for another site, compared with those that do not.
+    KafkaSite,
+    /// Losses of a whole site with `durability = "site"`, compared with MirrorMaker 2.
+    KafkaSiteLoss,
     /// Two Kafka groups in opposite directions, compared with each alone.
     KafkaOpposite,
     /// Records that consumer groups read twice after a failover, compared with MirrorMaker 2.
@@ -199,6 +203,8 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Site => site::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),
+        Subject::KafkaSite => kafka::site::figures(binary, plan),
+        Subject::KafkaSiteLoss => kafka::site_loss::figures(binary, plan),
         Subject::KafkaOpposite => kafka::opposite_figures(binary, plan),
         Subject::KafkaReaders => kafka::readers_figures(plan).await,
         Subject::KafkaSilence => kafka::silence_figures(binary).await,

@@ -40,6 +40,8 @@ pub(crate) struct KafkaPlan {
     pub(crate) records: u64,
     /// The duration of the lag measurement.
     pub(crate) lag_seconds: u64,
+    /// How often the site of the active cluster is lost.
+    pub(crate) site_losses: usize,
 }
 
 /// The requests of `redis-benchmark` in each round, for each side.
@@ -92,7 +94,7 @@ impl Plan {
                 settle: Duration::from_secs(20),
             },
             benchmark: BenchmarkPlan { rounds: 4, pipelined: 400_000, single: 20_000, far: 40 },
-            kafka: KafkaPlan { rounds: 3, records: 1_000_000, lag_seconds: 8 },
+            kafka: KafkaPlan { rounds: 3, records: 1_000_000, lag_seconds: 8, site_losses: 20 },
         }
     }
 
@@ -121,7 +123,7 @@ impl Plan {
                 settle: Duration::from_secs(2),
             },
             benchmark: BenchmarkPlan { rounds: 1, pipelined: 100_000, single: 5_000, far: 20 },
-            kafka: KafkaPlan { rounds: 1, records: 200_000, lag_seconds: 3 },
+            kafka: KafkaPlan { rounds: 1, records: 200_000, lag_seconds: 3, site_losses: 2 },
         }
     }
 }

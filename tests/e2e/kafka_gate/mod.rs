@@ -9,6 +9,7 @@ mod offsets;
 mod peers;
 mod security;
 mod shared_clusters;
+mod site;
 mod switchover;
 mod three_clusters;
 mod transactions;

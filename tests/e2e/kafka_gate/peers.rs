@@ -43,13 +43,18 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
     drop(member);
 
     let producer: FutureProducer = client(&gate).create().unwrap();
+    let billing = transactional(&client(&gate), "billing");
     send_all(&producer, TOPIC, "before", 9).await;
-    wait_for("the producer to know the other gates", PATIENCE, async || {
-        ensure!(producer.client().fetch_metadata(Some(TOPIC), PATIENCE)?.brokers().len() == 3, "not yet");
+    transaction(&billing, TOPIC, "first", 9, true).await;
+    wait_for("the producers to know the other gates", PATIENCE, async || {
+        for producer in [&producer, &billing] {
+            ensure!(producer.client().fetch_metadata(Some(TOPIC), PATIENCE)?.brokers().len() == 3, "not yet");
+        }
         Ok(())
     })
     .await
     .unwrap();
     d.nodes.node(2).unwrap().kill().unwrap();
     send_all(&producer, TOPIC, "after", 9).await;
+    transaction(&billing, TOPIC, "second", 9, true).await;
 }

@@ -67,3 +67,34 @@ async fn clients_follow_through_three_clusters_and_both_standbys_get_every_recor
     d.east.restart().await.unwrap();
     all_have(&d, &acknowledged).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_loss_of_a_site_gates_wait_for_the_third_cluster_without_a_new_copy() {
+    let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
+    options.group.push_str("\ndurability = \"site\"");
+    let north = options.start_north().await.unwrap();
+    let mut d = KafkaDeployment::start(options).await.unwrap();
+    let gates = d.gates(&[2, 3]).unwrap();
+    create(&gates, TOPIC).await;
+    let writer = Writer::start(&gates);
+    writer.goes_on().await;
+    tokio::try_join!(d.wait_checks("west"), d.wait_checks("north")).unwrap();
+    let [_, standby] = d.wait_sync_standby().await.unwrap();
+    let third = if standby == "west" { &north } else { &d.west };
+    let copy = topic_id(third, TOPIC);
+
+    let direct: FutureProducer = client(&d.east.bootstrap().join(",")).create().unwrap();
+    d.nodes.node(1).unwrap().kill().unwrap();
+    send_all(&direct, TOPIC, "uncopied", 3).await;
+    d.east.kill().unwrap();
+    d.wait_active(&standby).await.unwrap();
+    writer.goes_on().await;
+    assert_eq!(missing(&writer.stop().await, &records(third, TOPIC).await), Vec::<&Seen>::new());
+    assert_eq!(topic_id(third, TOPIC), copy);
+
+    // The lost cluster misses a further change, and becomes a standby all the same.
+    d.nodes.node_mut(1).unwrap().respawn().unwrap();
+    d.switch_to(third.name()).await.unwrap();
+    d.east.restart().await.unwrap();
+    d.wait_checks("east").await.unwrap();
+}

@@ -67,6 +67,7 @@ marks! {
     MirrorNotDrained => "drain given up",
     ClusterSwitched => "active cluster changed without loss",
     ClusterReplaced => "active cluster replaced with a loss",
+    ClusterProven => "active cluster replaced by its synchronous standby",
     MirrorOwnerRefused => "older owner of a mirror refused",
     MirrorAnew => "standby cluster copied anew",
     NoMajority => "a gate served on the only node that runs",

@@ -123,6 +123,10 @@ defects! {
     DrainSkipped,
     /// A mirror drains the active cluster before the gates are closed.
     DrainBeforeFence,
+    /// A Kafka gate does not wait for the synchronous standby.
+    StandbyNotAwaited,
+    /// A Kafka gate takes the word of the mirror into any standby.
+    AnyStandbyConfirms,
     /// A primary keeps the connections of silent replicas.
     SilentKept,
     /// A step of a run starts its transition before it is committed as begun.

@@ -312,22 +312,25 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
 fn as_kafka(spec: GroupSpec, dice: &mut Dice) -> GroupSpec {
     let bootstrapped =
         |m: MemberSpec| MemberSpec { probe: Probe::Cluster { bootstrap: vec![m.address.clone()] }, ..m };
+    let failover = dice.pick(&[FailoverMode::Manual, FailoverMode::Automatic]);
+    let mut kafka = KafkaSpec::local(MirrorSpec {
+        engine: MirrorEngine::Builtin,
+        topics: vec![".*".to_owned()],
+        groups: vec![".*".to_owned()],
+        rate_max_bytes: None,
+        gaps: GapPolicy::Fill,
+        delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
+        max_lag: LagBudget::Any,
+        entrance: if dice.chance(75) { Entrance::Gate } else { Entrance::Direct },
+        rejoin: primacy_core::Rejoin::Whole,
+    });
+    if (failover, kafka.mirror.entrance) == (FailoverMode::Automatic, Entrance::Gate) && dice.chance(60) {
+        (kafka.durability, kafka.mirror.max_lag) = (Durability::Site, LagBudget::Auto);
+        kafka.on_no_site = dice.pick(&[OnNoSite::Refuse, OnNoSite::Degrade]);
+    }
     GroupSpec {
-        failover: dice.pick(&[FailoverMode::Manual, FailoverMode::Automatic]),
-        kind: GroupKind::Kafka(KafkaSpec {
-            durability: Durability::Local,
-            mirror: MirrorSpec {
-                engine: MirrorEngine::Builtin,
-                topics: vec![".*".to_owned()],
-                groups: vec![".*".to_owned()],
-                rate_max_bytes: None,
-                gaps: GapPolicy::Translate,
-                delete_after_ms: MirrorSpec::DELETE_AFTER_MS,
-                max_lag: LagBudget::Any,
-                entrance: if dice.chance(75) { Entrance::Gate } else { Entrance::Direct },
-                rejoin: primacy_core::Rejoin::Whole,
-            },
-        }),
+        failover,
+        kind: GroupKind::Kafka(kafka),
         members: spec.members.into_iter().map(bootstrapped).collect(),
         ..spec
     }

@@ -99,6 +99,7 @@ fn new_key(group: &GroupSpec) -> Option<&'static str> {
     let keys = [
         ("failback", group.policy.failback_ms.is_some()),
         ("canary", group.policy.canary != CanaryMode::Off),
+        ("a standby that Kafka gates wait for", group.has_sync_standby()),
         (
             "a duration in max_loss",
             group.redis().is_some_and(|redis| matches!(redis.max_loss, MaxLoss::Ms(_))),

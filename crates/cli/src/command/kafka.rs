@@ -5,7 +5,7 @@ use crate::screen::Screen;
 use crate::show::export::{ExportedFileReport, exports_text};
 use clap::{Args, Subcommand};
 use primacy_config::NodeConfig;
-use primacy_core::{GapPolicy, GroupName, GroupSpec};
+use primacy_core::{GapPolicy, GroupName, GroupSpec, MirrorSpec};
 use primacy_node::exports::{self, ExportFile};
 use primacy_wire::{WireError, v1};
 use serde_json::json;
@@ -16,9 +16,28 @@ use std::path::{Path, PathBuf};
 /// Commands for Kafka groups
 #[derive(Debug, Subcommand)]
 pub(crate) enum KafkaCommand {
+    Duplicates(DuplicatesArgs),
     Export(ExportArgs),
     Recopy(RecopyArgs),
     Restore(RestoreArgs),
+}
+
+/// Counts the records that producers wrote twice across the last failover
+///
+/// A producer repeats a record that has no acknowledgement, although the new active cluster may have it. Run this
+/// command once the producers write again, and before the active cluster changes again.
+#[derive(Debug, Args)]
+#[command(after_long_help = "Examples:
+  primacy kafka duplicates events -c node.toml           their number in each partition
+  primacy kafka duplicates events -c node.toml -o json   with the offset of each repetition")]
+pub(crate) struct DuplicatesArgs {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    group: GroupName,
+
+    /// The configuration of a node, for the login to the brokers
+    #[arg(short, long, value_name = "FILE")]
+    config: PathBuf,
 }
 
 /// Lists the records that only a replaced Kafka cluster had, or writes them to the active one
@@ -92,27 +111,57 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) async fn run(command: KafkaCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
     match command {
+        KafkaCommand::Duplicates(args) => duplicates(args, &Ask::new(global, screen)?).await,
         KafkaCommand::Export(args) => export(args, screen).await,
         KafkaCommand::Recopy(args) => recopy(args, &Ask::new(global, screen)?).await,
         KafkaCommand::Restore(args) => restore(args, screen).await,
     }
 }
 
-async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> Result<(), Failure> {
+async fn duplicates(DuplicatesArgs { group, config }: DuplicatesArgs, ask: &Ask) -> Result<(), Failure> {
     let node = load(&config)?;
+    let (spec, _, members) = kafka_group(&group, ask).await?;
+    let active = members.iter().find(|member| member.role() == v1::Role::Primary);
+    let active = active.and_then(|member| spec.member(&member.name.parse().ok()?));
+    let active = active.ok_or_else(|| Failure::failed(format!("{group} has no active cluster yet")))?;
+    let found = exports::duplicates(&node, &group, active).await.map_err(Failure::failed)?;
+    let records: usize = found.iter().map(|found| found.offsets.len()).sum();
+    if ask.screen.json() {
+        let each = found
+            .iter()
+            .map(|of| json!({"topic": of.topic, "partition": of.partition, "offsets": of.offsets}));
+        return Ok(ask
+            .screen
+            .object(&json!({"records": records, "partitions": each.collect::<Vec<_>>()}))?);
+    }
+    for exports::Duplicates { topic, partition, offsets } in &found {
+        ask.screen.line(&format!("{topic}-{partition}: {}", offsets.len()))?;
+    }
+    Ok(ask.screen.line(&format!("records written twice when {} became active: {records}", active.name))?)
+}
+
+async fn kafka_group(
+    group: &GroupName,
+    ask: &Ask,
+) -> Result<(GroupSpec, MirrorSpec, Vec<v1::MemberStatus>), Failure> {
     let request = v1::StatusRequest { group: Some(group.to_string()) };
     let answer = ask.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
     let status = answer.groups.into_iter().next().unwrap_or_default();
     let spec = status.spec.ok_or_else(|| WireError::missing("groups.spec"));
     let spec = understood(spec.and_then(GroupSpec::try_from))?;
-    let Some(mirror) = spec.mirror() else {
-        return Err(Failure::usage(format!("{group} is no Kafka group")));
-    };
+    let mirror =
+        spec.mirror().cloned().ok_or_else(|| Failure::usage(format!("{group} is no Kafka group")))?;
+    Ok((spec, mirror, status.members))
+}
+
+async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> Result<(), Failure> {
+    let node = load(&config)?;
+    let (spec, mirror, members) = kafka_group(&group, ask).await?;
     if topics.is_empty() && mirror.gaps != GapPolicy::Fill {
         let message = format!("gaps of {group} is {}, so a new copy would not be filled", mirror.gaps.word());
         return Err(Failure::failed(message).remedy("apply the group with gaps = \"fill\" first"));
     }
-    let standbys = status.members.iter().filter(|member| member.mirror.is_some());
+    let standbys = members.iter().filter(|member| member.mirror.is_some());
     let standbys: Vec<_> = standbys.filter_map(|member| spec.member(&member.name.parse().ok()?)).collect();
     if standbys.is_empty() {
         return Err(Failure::failed(format!("no mirror of {group} runs; `primacy status {group}` says why")));

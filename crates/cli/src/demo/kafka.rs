@@ -23,8 +23,7 @@ use std::time::{Duration, Instant};
 const TOPIC: &str = "orders";
 const LIBRARIES: [&str; 2] = ["java-4.1", "librdkafka"];
 const RECORDS_PER_SECOND: u32 = 500;
-const SETTINGS: &str =
-    "topics = [\"orders\", \"primacy-canary-events\"]\nfailover = \"automatic\"\ncanary = \"drills\"";
+const SETTINGS: &str = "topics = [\"orders\", \"primacy-canary-events\"]\ndurability = \"site\"\non_no_site = \"degrade\"\ncanary = \"drills\"";
 /// The topics of [`SETTINGS`], as one pattern.
 const MIRRORED: &str = "orders|primacy-canary-events";
 const CALM: Duration = Duration::from_secs(4);
@@ -47,7 +46,7 @@ pub(super) async fn run(timeline: &Timeline) -> Result<(KafkaDemoReport, Remains
     demo.switch("switchover to west", "west").await?;
     demo.switch("failback", "east").await?;
     demo.drill().await?;
-    demo.kill_active().await?;
+    demo.lose_site().await?;
     demo.switch("failback", "east").await?;
     demo.finish(page).await
 }
@@ -66,9 +65,9 @@ impl Demo {
         let applications = LIBRARIES.into_iter().map(start).collect::<Result<_>>()?;
         let demo = Demo { timeline: timeline.clone(), applications, deployment, acts: Vec::new() };
         demo.clients_go_on().await?;
-        demo.live("west", |_| true).await?;
+        demo.deployment.wait_sync_standby().await?;
         demo.timeline.say(&format!(
-            "east is active and mirrored to west; through the gates a Java and a Python application write {} \
+            "east is active, and acknowledgements wait for west; through the gates a Java and a Python application write {} \
              records a second, and each reads them all",
             count(RECORDS_PER_SECOND.into())
         ));
@@ -111,12 +110,15 @@ impl Demo {
         self.end(act, "west", |_| true).await.map(drop)
     }
 
-    async fn kill_active(&mut self) -> Result<()> {
-        let mut act = self.begin("kill -9 of the active cluster, and its return").await;
+    async fn lose_site(&mut self) -> Result<()> {
+        self.deployment.wait_sync_standby().await?;
+        let mut act = self.begin("kill -9 of the whole site east, and its return").await;
+        self.deployment.nodes.node(1)?.kill()?;
         self.deployment.east.kill()?;
         self.deployment.wait_active("west").await?;
         self.clients_go_on().await?;
         self.timeline.effect("the leader has made west active, and the clients are there");
+        self.deployment.nodes.node_mut(1)?.restart(PATIENCE).await?;
         self.deployment.east.restart().await?;
         self.deployment.wait_checks("east").await?;
         let failover = self.deployment.history().await?.pop().unwrap_or_default();
@@ -124,7 +126,7 @@ impl Demo {
         let opened = humantime::parse_rfc3339(failover["opened_at"].as_str().unwrap_or_default())?;
         act.0.opened_ms = Some(opened.duration_since(std::time::UNIX_EPOCH)?.as_millis() as u64);
         self.end(act, "east", |_| true).await?;
-        self.timeline.effect("east is back as the standby; what only it had is counted and exported");
+        self.timeline.effect("east is back as the standby; what only it had, no gate had acknowledged");
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
 
-use super::{MemberKeys, read_common, read_members, texts};
-use crate::section::{Section, ValueError, duration_up_to, parsed, string, word};
+use super::{MemberKeys, on_no_site, read_common, read_members, texts};
+use crate::section::{Section, ValueError, boolean, duration_up_to, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, GapPolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget,
     LossBudget, MirrorEngine, MirrorSpec, Probe, Rejoin,
@@ -19,19 +19,31 @@ const ALL: &str = ".*";
 
 pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
     let mut common = read_common(&mut section, KEY, FailoverMode::Manual);
-    if common.failover == FailoverMode::Automatic && !section.names().any(|key| key == "down_after") {
-        common.down_after_ms = AUTOMATIC_DOWN_AFTER_MS;
-    }
     let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
+    if durability == Durability::Site && !section.names().any(|key| key == "failover") {
+        common.failover = FailoverMode::Automatic;
+    }
+    let enforce_lag = section.optional("enforce_lag", boolean).unwrap_or(false);
+    let acts_by_itself =
+        common.failover == FailoverMode::Automatic || durability == Durability::Site || enforce_lag;
+    if acts_by_itself && !section.names().any(|key| key == "down_after") {
+        common.down_after_ms = AUTOMATIC_DOWN_AFTER_MS;
+    }
+    let site_topics = section.optional("site_topics", patterns).unwrap_or_default();
+    let on_no_site = on_no_site(&section);
     let mirror = read_mirror(&section, common.failover);
     if let Some((name, mirror)) = common.name.as_ref().zip(mirror.as_ref()) {
         crate::canary::check_topic(&section, name, common.policy.canary, mirror);
     }
+    if let Some(mirror) = &mirror {
+        check_site_topics(&section, &site_topics, mirror);
+    }
     let probe = |_: &Section<'_>, bootstrap: &[Address]| Probe::Cluster { bootstrap: bootstrap.to_vec() };
     let members = read_members(&section, &MemberKeys { example: "east", addresses: bootstrap, probe }, None);
     section.finish();
-    common.into_spec(GroupKind::Kafka(KafkaSpec { durability, mirror: mirror? }), members?)
+    let kafka = KafkaSpec { durability, mirror: mirror?, site_topics, on_no_site, enforce_lag };
+    common.into_spec(GroupKind::Kafka(kafka), members?)
 }
 
 fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSpec> {
@@ -76,6 +88,16 @@ fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSp
         rejoin,
         delete_after_ms,
     })
+}
+
+/// A mistyped name would leave its topic without the promise.
+fn check_site_topics(section: &Section<'_>, site_topics: &[String], mirror: &MirrorSpec) {
+    let Ok(mirrored) = Patterns::new(&mirror.topics) else { return };
+    let is_name = |text: &&String| text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    if let Some(name) = site_topics.iter().filter(is_name).find(|name| !mirrored.match_topic(name)) {
+        let remedy = format!("correct the name, or add {name:?} to topics");
+        section.wrong("site_topics", ValueError::new(format!("the topic {name} is not mirrored"), remedy));
+    }
 }
 
 /// The addresses of some brokers of the cluster.

@@ -69,8 +69,16 @@ fn every_bad_key_of_a_kafka_group_is_named() {
             "kafka.events.failover: it is automatic, and nothing could lead direct clients to another cluster; write failover = \"manual\", or connect the clients to gates and write entrance = \"gate\"",
         ),
         (
-            named("durability = \"site\""),
-            "kafka.events.durability: a Kafka gate does not hold the answers to producers; write durability = \"local\", or remove the key",
+            named("durability = \"site\"\nrejoin = \"recent\""),
+            "kafka.events.rejoin: a standby that gates wait for needs every record; remove the key",
+        ),
+        (
+            named("durability = \"site\"\nsite_topics = [\"ordres\"]"),
+            "kafka.events.site_topics: the topic ordres is not mirrored; correct the name, or add \"ordres\" to topics",
+        ),
+        (
+            named("on_no_site = \"degrade\""),
+            "kafka.events.on_no_site: gates wait for no other site; write durability = \"site\", or remove the key",
         ),
         (
             named("mirror = \"magic\""),

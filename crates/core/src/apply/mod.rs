@@ -11,6 +11,7 @@ mod fence;
 mod invariants;
 mod refound;
 mod rejected;
+mod sync_standby;
 mod transition;
 
 pub use admin::AdminState;
@@ -137,6 +138,9 @@ impl State {
             }
             Command::AppointCopyNode { group, epoch, node, degraded, at } => {
                 (fence::appoint_copy_node(self, revision, group, *epoch, *node, *degraded)?, *at)
+            }
+            Command::SetSyncStandby { group, revision: planned_at, standby, node, at } => {
+                (sync_standby::set(self, revision, (group, *planned_at), standby.clone(), *node)?, *at)
             }
             Command::ConfirmOpen { group, epoch, at } => {
                 (transition::confirm_open(self, revision, group, *epoch, *at)?, *at)

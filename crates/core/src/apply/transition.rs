@@ -282,8 +282,10 @@ pub(super) fn confirm_promotion(
         witness: promotion.witness,
         copy_node: None,
         degraded: false,
+        sync_standby: None,
         new_members: std::collections::BTreeMap::new(),
     });
+    super::sync_standby::after_promotion(group, &transition);
     group.transition = Some(transition);
     events.extend(goes_on(group));
     Ok(events)
@@ -411,7 +413,7 @@ pub(super) fn record_orphaned(
     }
     // The count replaces an estimate. After a complete drain, no gate has acknowledged these records.
     if let Some(records) = records.filter(|_| !t.lost.exact()) {
-        t.lost = Loss::Records(records);
+        t.lost = crate::sync_standby::counted_loss(&group.spec, t, records);
     }
     group.revision = revision;
     let found = Event::OrphanedFound { group: name.clone(), epoch, member: member.clone(), bytes };

@@ -1,7 +1,7 @@
 //! Which changes of a group's keys protect its data less.
 
 use crate::{
-    Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupSpec, LagBudget, MemberSpec,
+    Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget, MemberSpec,
     MirrorEngine, MirrorSpec, OnNoSite, RedisSpec, Rejoin,
 };
 
@@ -27,6 +27,7 @@ impl GroupSpec {
             GroupKind::Endpoint => keys.push(members),
             GroupKind::Kafka(kafka) => {
                 keys.extend([("durability", reach(next.durability()) < reach(kafka.durability)), members]);
+                keys.extend(next.kafka().into_iter().flat_map(|next| kafka.weakened_by(next)));
                 keys.extend(next.mirror().into_iter().flat_map(|next| kafka.mirror.weakened_by(next)));
             }
         }
@@ -53,6 +54,22 @@ impl RedisSpec {
             ("durability", reach(next.durability) < reach(self.durability)),
             ("on_no_site", (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade)),
             ("announce", self.announced != next.announced),
+        ]
+    }
+}
+
+impl KafkaSpec {
+    fn weakened_by(&self, next: &KafkaSpec) -> [(&'static str, bool); 3] {
+        let has_fewer =
+            self.holds_every_record() || !self.site_topics.iter().all(|p| next.site_topics.contains(p));
+        let waits = self.durability == Durability::Site || self.enforce_lag;
+        [
+            ("site_topics", has_fewer && !next.site_topics.is_empty()),
+            (
+                "on_no_site",
+                waits && (self.on_no_site, next.on_no_site) == (OnNoSite::Refuse, OnNoSite::Degrade),
+            ),
+            ("enforce_lag", self.enforce_lag && !next.enforce_lag && !next.holds_every_record()),
         ]
     }
 }

@@ -55,15 +55,20 @@ pub(super) fn failover(
     let chosen = failover_to(&mut list, c, Some(primary), request);
     let estimate = chosen.map(|to| kafka::estimate(c.group, &to.name, c.view, c.now));
     if let Some((estimate, mirror)) = estimate.zip(c.group.spec.mirror()) {
-        let within = mirror.max_lag.allows(estimate);
+        let within = chosen.is_some_and(|to| kafka::is_within_budget(c.group, &to.name, c.view, estimate));
+        let unproven = chosen.and_then(|to| kafka::why_unproven(c.group, &to.name, c.view));
+        let unproven = unproven.map(|why| format!("{why}; ")).unwrap_or_default();
         let verdict = match (within, request.allow_data_loss) {
             (true, _) => String::new(),
             (false, true) => ", accepted".to_owned(),
             (false, false) => format!("; accept that with: primacy failover {name} --allow-data-loss"),
         };
         let left_out = chosen.map(|to| kafka::left_out(c.group, &to.name, c.view)).unwrap_or_default();
-        let detail =
-            format!("it would lose {} (max_lag {}){left_out}{verdict}", amount(estimate), mirror.max_lag);
+        let detail = format!(
+            "{unproven}it would lose {} (max_lag {}){left_out}{verdict}",
+            amount(estimate),
+            mirror.max_lag
+        );
         list.check("loss_over_budget", within || request.allow_data_loss, detail);
         let report = chosen.and_then(|to| kafka::mirror(c.group, &to.name, c.view));
         let changes = report.map(|(_, report)| [differences(c, report), report.notes.clone()].concat());

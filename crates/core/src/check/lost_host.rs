@@ -40,6 +40,9 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     if let Some(remedy) = detect::kafka::why_no_gates(group, view, now).filter(|_| spec.is_kafka()) {
         return Some(WouldBlock { why: "no gate serves its clients".to_owned(), remedy });
     }
+    if let Some(why) = detect::kafka::why_unproven(group, to, view) {
+        return Some(WouldBlock { why, remedy: "bring the standbys back, and let them catch up".to_owned() });
+    }
     let is_fenced = spec.has_fence_quorum();
     if is_fenced && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
@@ -47,7 +50,11 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
         return Some(WouldBlock { why, remedy });
     }
     let (key, budget, is_allowed) = match spec.mirror() {
-        Some(mirror) => ("max_lag", mirror.max_lag.to_string(), mirror.max_lag.allows(estimate)),
+        Some(mirror) => (
+            "max_lag",
+            mirror.max_lag.to_string(),
+            detect::kafka::is_within_budget(group, to, view, estimate),
+        ),
         None => ("max_loss", spec.max_loss().to_string(), spec.max_loss().allows(estimate)),
     };
     (!is_allowed).then(|| WouldBlock {
@@ -84,6 +91,7 @@ pub fn blocks_under_load(spec: &GroupSpec, times: &SafetyTimes) -> Option<String
     };
     let (key, when) = match (spec.mirror().map(|mirror| mirror.max_lag), spec.max_loss()) {
         _ if spec.failover == FailoverMode::Manual => None,
+        _ if spec.kafka().is_some_and(|kafka| kafka.enforce_lag || kafka.holds_every_record()) => None,
         (Some(LagBudget::Auto | LagBudget::Any), _) | (None, MaxLoss::Auto | MaxLoss::Any) => None,
         (Some(LagBudget::Ms(ms)), _) => too_short("max_lag", ms),
         (None, MaxLoss::Ms(ms)) => too_short("max_loss", ms),

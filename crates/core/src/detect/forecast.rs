@@ -32,9 +32,10 @@ pub fn if_host_is_lost<'a>(
             Some((name, loss::estimate(group, view, reach_bytes.max(copied_bytes), heard_at.after(window))))
         }
         GroupKind::Kafka(_) => {
-            let estimate = |to| (to, kafka::estimate_until(group, to, view, now, Some(now.after(window))));
+            let sampled = |to| kafka::estimate_until(group, to, view, now, Some(now.after(window)));
+            let estimate = |to| (to, crate::sync_standby::bounded(group, to, view, sampled(to)));
             let all = candidates.iter().map(|candidate| estimate(&candidate.member.name));
-            all.min_by_key(|(_, estimate)| estimate.lost.records().unwrap_or(u64::MAX))
+            all.min_by_key(|(to, estimate)| kafka::rank(group, to, view, *estimate))
         }
         GroupKind::Endpoint => Some((name, Estimate::NOTHING)),
     }

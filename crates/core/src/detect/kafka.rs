@@ -4,8 +4,8 @@
 use super::{Health, Verdict, candidates, current, of_primary, verdict};
 use crate::view::{ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Reach, View, of_group};
 use crate::{
-    Entrance, Epoch, Estimate, Finding, Group, Loss, LossTime, MemberName, MemberSpec, MirrorEngine, Moment,
-    NodeId, Primary, Transition,
+    Entrance, Epoch, Estimate, Finding, Group, LagBudget, Loss, LossTime, MemberName, MemberSpec,
+    MirrorEngine, Moment, NodeId, Primary, Transition, sync_standby,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,7 +48,8 @@ pub fn why_no_gates(group: &Group, view: &View, now: Moment) -> Option<String> {
     (!has_gate).then(|| {
         format!(
             "no node has an open gate to {name}, and nothing could lead its clients to another cluster; add a \
-             [[gate]] with ports and announce to node.toml, restart that node, and connect the clients to it"
+             [[gate]] with ports and announce to node.toml, restart that node, and connect the clients to it; or start a \
+             node that has one"
         )
     })
 }
@@ -97,7 +98,32 @@ pub fn refusal<'a>(group: &Group, member: &MemberName, view: &'a View, now: Mome
 pub fn best_standby<'a>(group: &'a Group, view: &View, now: Moment) -> Option<(&'a MemberSpec, Estimate)> {
     let all = candidates(group, view, now).into_iter();
     let all = all.map(|candidate| (candidate.member, estimate(group, &candidate.member.name, view, now)));
-    all.min_by_key(|(_, estimate)| estimate.lost.records().unwrap_or(u64::MAX))
+    all.min_by_key(|(member, estimate)| rank(group, &member.name, view, *estimate))
+}
+
+/// The lower, the better the candidate. A proof is better than any estimate.
+pub(super) fn rank(group: &Group, to: &MemberName, view: &View, estimate: Estimate) -> (bool, u64) {
+    (sync_standby::proof(group, to, view).is_none(), estimate.lost.records().unwrap_or(u64::MAX))
+}
+
+/// Whether a failover needs no consent to its loss. Where gates have waited for a standby, it needs the proof.
+pub(crate) fn is_within_budget(group: &Group, to: &MemberName, view: &View, estimate: Estimate) -> bool {
+    let Some(budget) = group.spec.mirror().map(|mirror| mirror.max_lag) else { return false };
+    if sync_standby::proof(group, to, view).is_some() {
+        return budget == LagBudget::Auto || budget.allows(estimate);
+    }
+    why_unproven(group, to, view).is_none() && budget.allows(estimate)
+}
+
+/// Why a member may lack records for which gates have promised that no failover loses them.
+pub(crate) fn why_unproven(group: &Group, to: &MemberName, view: &View) -> Option<String> {
+    let other = group.sync_standby().filter(|standby| standby.member != *to);
+    let is_promised = other.is_some() || (group.spec.has_sync_standby() && !group.spec.may_degrade());
+    let is_waived = group.spec.mirror().is_some_and(|mirror| mirror.max_lag == LagBudget::Any);
+    (is_promised && !is_waived && sync_standby::proof(group, to, view).is_none()).then(|| match other {
+        Some(standby) => format!("gates have waited for {}, not for {to}", standby.member),
+        None => format!("it is not proven that {to} has every acknowledged record"),
+    })
 }
 
 /// The lag of the last sample, and what clients may have written since at the rate of that time.
@@ -105,7 +131,7 @@ pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Est
     let Some(primary) = &group.primary else { return Estimate::UNKNOWN };
     if is_unavailable(group, &primary.member, view, now) {
         // A partition without a leader has no end.
-        return Estimate::UNKNOWN;
+        return sync_standby::bounded(group, to, view, Estimate::UNKNOWN);
     }
     let seen = verdict(group, &primary.member, view, now);
     let silent_since = seen.since.filter(|_| seen.health != Health::Up);
@@ -114,10 +140,11 @@ pub fn estimate(group: &Group, to: &MemberName, view: &View, now: Moment) -> Est
     let unheard = view.nodes.keys().chain(view.learners.keys()).filter(|node| !view.is_heard(**node, now));
     let granted = |node: &NodeId| view.granted.get(&(group.spec.name.clone(), *node)).copied();
     let leased_until = unheard.map(|node| view.times.lease_over(granted(node).unwrap_or(view.leading_since)));
-    estimate_until(group, to, view, served_until, leased_until.max().filter(|until| *until > served_until))
+    let leased_until = leased_until.max().filter(|until| *until > served_until);
+    sync_standby::bounded(group, to, view, estimate_until(group, to, view, served_until, leased_until))
 }
 
-/// The same if the nodes saw the cluster serve until `served_until`, and a gate stays open until `leased_until`.
+/// The same by the samples alone, if the nodes saw the cluster serve until `served_until`, and a gate stays open until `leased_until`.
 pub(super) fn estimate_until(
     group: &Group,
     to: &MemberName,
@@ -171,7 +198,7 @@ pub fn mirror_over_at(group: &Group, member: &MemberName, view: &View) -> Moment
 }
 
 /// The reports about the mirror from the present active cluster into a member.
-fn reports<'a>(
+pub(crate) fn reports<'a>(
     group: &Group,
     member: &MemberName,
     view: &'a View,

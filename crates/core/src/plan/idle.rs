@@ -17,6 +17,7 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
         && group.blocked.is_none()
         && view.leaving.is_empty()
         && group.spec.durability() != Durability::Site
+        && !group.spec.has_sync_standby()
         && c.waits.borrow().is_none()
         && view.is_idle(group, c.now)
         && of_group(&view.unattached, name).next().is_none()

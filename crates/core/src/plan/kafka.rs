@@ -10,7 +10,7 @@ use super::{Context, Step, repeated};
 use crate::detect::{self, Health, kafka};
 use crate::{
     BlockReason, Cause, Command, FailoverMode, Loss, MemberName, Phase, Primary, StandbyLag, StartTransition,
-    Transition,
+    Transition, sync_standby,
 };
 use std::time::Duration;
 
@@ -26,10 +26,21 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         Some(t) if t.phase == Phase::Rescue => drain(c, t).map(|command| ("drain", command)),
         Some(_) | None => match record_export(c) {
             Some(command) => Some(("record_export", command)),
-            None => return endpoint::steps_of(c, watch),
+            None => return watch_clusters(c),
         },
     };
     endpoint::one(step)
+}
+
+/// A paused group still gets its synchronous standby, because producers depend on that.
+fn watch_clusters(c: &Context<'_>) -> Vec<Step> {
+    let steps = endpoint::steps_of(c, watch);
+    if !steps.is_empty() || c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()) {
+        return steps;
+    }
+    endpoint::one(
+        sync_standby::change(c.group, c.view, c.now, c.wall).map(|command| ("sync_standby", command)),
+    )
 }
 
 fn fence(c: &Context<'_>, t: &Transition) -> Option<Command> {
@@ -60,6 +71,14 @@ fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
             at: c.wall,
         })
     };
+    let undrained = |why: &str| match sync_standby::proof(c.group, &t.to, c.view) {
+        Some(proof) => passed(t.lost, format!("{proof}, {}", t.lost)),
+        // The standby was given up between the plan and the start of this transition.
+        None if t.lost.exact() && c.group.spec.has_sync_standby() => {
+            Some(give_up(c, t, format!("{} is no longer proven to have every record", t.to)))
+        }
+        None => passed(t.lost, format!("{why}, {}", t.lost)),
+    };
     let Some(ending) = kafka::ending(c.group, t, c.view) else {
         let over_at = kafka::mirror_over_at(c.group, &t.to, c.view);
         let until = if t.planned { phase_since(c).after(DRAINED_WITHIN) } else { over_at };
@@ -70,12 +89,12 @@ fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
         if t.planned {
             return Some(give_up(c, t, format!("no node has drained the mirror to {}", t.to)));
         }
-        return passed(t.lost, format!("the lease of the mirror is over, {}", t.lost));
+        return undrained("the lease of the mirror is over");
     };
     match &ending.failure {
         None => passed(Loss::Records(0), format!("{} has every record, and the offsets of the groups", t.to)),
         Some(why) if t.planned => Some(give_up(c, t, why.clone())),
-        Some(why) => passed(t.lost, format!("{why}, {}", t.lost)),
+        Some(why) => undrained(why),
     }
 }
 
@@ -129,7 +148,10 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Result<StartTransition, Stri
     let mirror = mirror.ok_or("an operator must decide, because the group says failover = \"manual\"")?;
     let best = kafka::best_standby(group, view, now);
     let (to, estimate) = best.ok_or_else(|| format!("no standby answers: {}", why_no_candidate(c)))?;
-    if !mirror.max_lag.allows(estimate) {
+    if let Some(why) = kafka::why_unproven(group, &to.name, view) {
+        return Err(format!("an operator must accept a failover: {why}"));
+    }
+    if !kafka::is_within_budget(group, &to.name, view, estimate) {
         let (lost, max_lag) = (estimate.lost, mirror.max_lag);
         return Err(format!("an operator must accept a failover to {}: {lost} (max_lag {max_lag})", to.name));
     }

@@ -66,6 +66,9 @@ pub(super) fn follow_nodes(group: &Group, view: &View, progress: &mut Progress) 
 fn why_replies_wait(group: &Group, view: &View, now: Moment) -> Option<(String, &'static str)> {
     const NO_SITE: &str = "bring back a standby at another site than the primary's and a node beside it, or set \
                            on_no_site = \"degrade\"";
+    if group.producer_answers() == crate::ProducerAnswers::Refuse {
+        return crate::sync_standby::why_none(group, view);
+    }
     let (lack, remedy) = match group.replies_on() {
         _ if !group.spec.holds_replies() => return None,
         RepliesOn::Witness if view.is_witness_attached(group, now) => return None,

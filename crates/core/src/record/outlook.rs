@@ -7,7 +7,7 @@ use crate::run::schedule::AnnouncedDrill;
 use crate::view::{Facts, MemberRole, View};
 use crate::{
     Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName,
-    Timings, WallTime, canary, detect, plan, run,
+    Timings, WallTime, canary, detect, plan, run, sync_standby,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +38,8 @@ pub struct Outlook {
     pub drill_planned_at: Option<WallTime>,
     /// Whether that drill has missed its window.
     pub drill_overdue: bool,
+    /// Why the gates of a Kafka group go on without a synchronous standby, with the remedy.
+    pub degraded: Option<String>,
     /// Why the loss of the primary's host would block the group.
     pub would_block: Option<WouldBlock>,
     /// For how much longer an automatic failover would pause.
@@ -125,7 +127,7 @@ impl Outlook {
         let links: Vec<_> =
             standbys.map(|standby| link(facts, group, (primary, standby), times, trends)).collect();
         let remote = links.iter().filter(|link| link.site != primary.site).filter_map(|link| link.at_risk);
-        let is_held = spec.durability() == Durability::Site && !group.primary.as_ref()?.degraded;
+        let is_held = spec.holds_every_write() && !group.primary.as_ref()?.degraded;
         let at_risk = remote
             .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
             .map(|risk| if is_held { AtRisk::default() } else { risk });
@@ -133,9 +135,12 @@ impl Outlook {
         let mut forecasts = forecast::faults(spec, &times.timings, times.rtt(), loses_leader);
         let would_block =
             check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
-        if let Some((lost_site, would_block)) = forecasts.last_mut().zip(would_block.as_ref()) {
-            lost_site.ms = None;
-            lost_site.remedy.clone_from(&would_block.remedy);
+        let stops = would_block
+            .as_ref()
+            .map(|block| block.remedy.clone())
+            .or_else(|| sync_standby::stops_after_failover(spec));
+        if let Some((lost_site, remedy)) = forecasts.last_mut().zip(stops) {
+            (lost_site.ms, lost_site.remedy) = (None, remedy);
         }
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
@@ -156,6 +161,9 @@ impl Outlook {
                 .then(|| run::why_drill_waits(facts, &spec.name, times.rtt()))
                 .flatten(),
             problems: late.chain(lossy).collect(),
+            degraded: sync_standby::why_none(group, view)
+                .filter(|_| spec.may_degrade())
+                .map(|(why, remedy)| format!("{why}; {remedy}")),
             forecasts,
             would_block,
             failover_pause: pause.map(|pause| pause.until.since(now)),
@@ -281,9 +289,9 @@ const BY_GATES: &str = "set durability = \"site\", and write through gates";
 fn never_lossless(group: &Group) -> Option<String> {
     let rpo = group.spec.policy.rpo.filter(|rpo| rpo.is_zero())?;
     let remedy = match group.spec.kind {
-        GroupKind::Redis(_) if group.spec.durability() != Durability::Site => BY_GATES,
-        GroupKind::Kafka(_) => "no setting makes a mirror wait, so choose an rpo such as \"5s\"",
-        GroupKind::Redis(_) | GroupKind::Endpoint => return None,
+        GroupKind::Redis(_) | GroupKind::Kafka(_) if group.spec.durability() != Durability::Site => BY_GATES,
+        GroupKind::Kafka(_) if !group.spec.holds_every_write() => "remove site_topics",
+        GroupKind::Redis(_) | GroupKind::Endpoint | GroupKind::Kafka(_) => return None,
     };
     Some(format!("rpo {rpo} would be missed: a write is acknowledged before another site has it; {remedy}"))
 }

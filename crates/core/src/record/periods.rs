@@ -67,6 +67,7 @@ pub(super) fn open_and_close(
                 PeriodKind::AboveRpo => Some(draft.at.before(super::recorder::LASTS)),
                 PeriodKind::Managed
                 | PeriodKind::DrillOverdue
+                | PeriodKind::Degraded
                 | PeriodKind::Canary
                 | PeriodKind::Unwatched => None,
             };
@@ -114,7 +115,9 @@ fn close(period: Period, to: WallTime, draft: &mut Draft) {
 fn alert(period: &Period, status: &str, summary: String, draft: &mut Draft) {
     let severity = match period.kind {
         PeriodKind::Outage => "critical",
-        PeriodKind::AboveRpo | PeriodKind::DrillOverdue | PeriodKind::Canary => "warning",
+        PeriodKind::AboveRpo | PeriodKind::DrillOverdue | PeriodKind::Degraded | PeriodKind::Canary => {
+            "warning"
+        }
         PeriodKind::Managed | PeriodKind::Unwatched => return,
     };
     draft.alert(period.kind.word(), period.group.as_ref(), (severity, status), summary);

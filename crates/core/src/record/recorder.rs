@@ -212,6 +212,7 @@ impl GroupMemory {
     ) -> Vec<(PeriodKind, (WallTime, String))> {
         let periods = [
             (PeriodKind::AboveRpo, self.risk(facts, group, outlook, is_above_rpo)),
+            (PeriodKind::Degraded, outlook.degraded.clone().map(|why| (facts.wall, why))),
             (
                 PeriodKind::DrillOverdue,
                 outlook.drill_overdue.then(|| {

@@ -1,6 +1,6 @@
 //! What a group is technically capable of. The standards also ask for people and premises, which no program sees.
 
-use crate::{Durability, FailoverMode, GroupSpec};
+use crate::{FailoverMode, GroupSpec};
 
 const HALF_AN_HOUR_MS: u64 = 30 * 60_000;
 
@@ -17,7 +17,7 @@ pub struct Tier {
 
 /// `behind_ms` is how far the best standby at another site is behind; none if none follows.
 pub fn tiers(spec: &GroupSpec, behind_ms: Option<u64>) -> [Tier; 2] {
-    let is_lossless = !spec.has_data() || (spec.durability() == Durability::Site && !spec.may_degrade());
+    let is_lossless = !spec.has_data() || (spec.holds_every_write() && !spec.may_degrade());
     let manual = (spec.failover == FailoverMode::Manual).then_some("a failover waits for an operator");
     let (share, national) = match behind_ms {
         None => [(0, Some("no standby at another site follows; backups are not seen")); 2].into(),

@@ -219,6 +219,19 @@ pub enum Command {
         /// When it was proposed.
         at: WallTime,
     },
+    /// Appoints the synchronous standby of a Kafka group, raises its stage, or gives it up.
+    SetSyncStandby {
+        /// The group.
+        group: GroupName,
+        /// The revision of the group when this was planned. The command has no effect at a later one.
+        revision: super::Revision,
+        /// The standby, if there is one.
+        standby: Option<super::SyncStandby>,
+        /// The node of its mirror.
+        node: Option<NodeId>,
+        /// When it was proposed.
+        at: WallTime,
+    },
     /// The new primary accepts writes, read back.
     ConfirmOpen {
         /// The group.

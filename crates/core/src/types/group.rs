@@ -109,6 +109,8 @@ pub struct Primary {
     pub copy_node: Option<NodeId>,
     /// Whether gates go on without a remote copy: `on_no_site = "degrade"`.
     pub degraded: bool,
+    /// The Kafka cluster that gates wait for.
+    pub sync_standby: Option<super::SyncStandby>,
     /// The members that were added under this epoch and that a gate may not know of, each with the revision that
     /// added it. They are not promoted: see [`crate::confirmation`].
     pub new_members: BTreeMap<MemberName, Revision>,

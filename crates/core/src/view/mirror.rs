@@ -2,7 +2,7 @@
 
 use super::MirrorPeriod;
 use super::period::follow;
-use crate::{Epoch, GapPolicy, GroupName, Moment, OrphanedPartition};
+use crate::{Epoch, GapPolicy, GroupName, Moment, OrphanedPartition, Revision};
 
 /// The kind of synchronisation that a mirror does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +92,19 @@ pub struct OrphanExport {
     pub is_incomplete: bool,
 }
 
+/// Whether gates can wait for the standby of a mirror.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SyncReport {
+    /// When the standby last kept up in every topic that gates hold. Records behind an open transaction do not count.
+    pub current_at: Option<Moment>,
+    /// The appointment for which the mirror has copied everything, after the standby was awaited.
+    pub complete_for: Option<Revision>,
+    /// Whether the standby lacks records that it had.
+    pub has_lost: bool,
+    /// What keeps producers waiting.
+    pub obstacle: Option<String>,
+}
+
 /// A mirror into one member at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorReport {
@@ -129,6 +142,8 @@ pub struct MirrorReport {
     pub differences: Vec<String>,
     /// What does not move with the clients, or is not compared.
     pub notes: Vec<String>,
+    /// Set in a group whose gates wait for a standby.
+    pub sync: Option<SyncReport>,
     /// Set once it has stopped for a transition.
     pub ending: Option<MirrorEnding>,
     /// Set once every partition of the standby is compared with the active cluster, after a change of that.
@@ -176,6 +191,7 @@ impl MirrorReport {
             missing_rights: None,
             differences: Vec::new(),
             notes: Vec::new(),
+            sync: None,
             ending: None,
             exported: None,
             left_out_records: 0,
@@ -216,7 +232,9 @@ impl MirrorReport {
 
     /// Whether the leader may have waited for the difference.
     pub fn is_awaited_after(&self, before: &MirrorReport) -> bool {
-        (&self.ending, &self.exported) != (&before.ending, &before.exported)
+        let sync =
+            |r: &MirrorReport| r.sync.as_ref().map(|s| (s.current_at.is_some(), s.complete_for, s.has_lost));
+        (&self.ending, &self.exported, sync(self)) != (&before.ending, &before.exported, sync(before))
     }
 
     /// The topics whose records have other offsets on the standby, with the remedy. None without any.

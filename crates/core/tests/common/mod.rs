@@ -1,8 +1,8 @@
 //! Helpers that several tests share.
 
 use primacy_core::{
-    Durability, Entrance, FailoverMode, GapPolicy, GroupKind, GroupName, GroupSpec, KafkaSpec, LagBudget,
-    MaxLoss, MemberSpec, MirrorEngine, MirrorSpec, Policy, RedisSpec, Rejoin,
+    Entrance, FailoverMode, GapPolicy, GroupKind, GroupName, GroupSpec, KafkaSpec, LagBudget, MaxLoss,
+    MemberSpec, MirrorEngine, MirrorSpec, Policy, RedisSpec, Rejoin,
 };
 
 /// A group with the defaults of a configuration.
@@ -35,7 +35,7 @@ pub(crate) fn kafka() -> GroupKind {
         entrance: Entrance::Gate,
         rejoin: Rejoin::Whole,
     };
-    GroupKind::Kafka(KafkaSpec { durability: Durability::Local, mirror })
+    GroupKind::Kafka(KafkaSpec::local(mirror))
 }
 
 /// The keys of a Redis group.

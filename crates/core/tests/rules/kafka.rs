@@ -13,7 +13,7 @@ use primacy_core::{
 };
 
 /// `east` is active. n2 mirrors 1,000 records a second to `north`, which lacks 7. Each node has an open gate.
-fn kafka(max_lag: LagBudget) -> Scene {
+pub(super) fn kafka(max_lag: LagBudget) -> Scene {
     let mut scene = of(common::kafka());
     scene.group.spec.mirror_mut().unwrap().max_lag = max_lag;
     let mut report = MirrorReport::nothing(NOW, EPOCH);
@@ -37,7 +37,7 @@ fn lost(max_lag: LagBudget) -> Scene {
 }
 
 impl Scene {
-    fn report(&mut self) -> &mut MirrorReport {
+    pub(super) fn report(&mut self) -> &mut MirrorReport {
         let key = (self.name(), member("north"));
         self.view.mirrors.get_mut(&key).unwrap().get_mut(&NodeId(2)).unwrap()
     }
@@ -58,7 +58,7 @@ impl Scene {
         self.steps()
     }
 
-    fn why(&self) -> String {
+    pub(super) fn why(&self) -> String {
         self.plan().wait.unwrap().reason
     }
 

@@ -22,6 +22,7 @@ mod refound;
 mod repeated;
 mod restart;
 mod scene;
+mod sync_standby;
 mod tail;
 mod transitions;
 mod views;

@@ -89,6 +89,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         fence: FenceQuorum { min_replicas: 2, replicas: [member("north"), member("west")].into() },
         witness: matches!(kind, GroupKind::Redis(_)).then_some(NodeId(1)),
         copy_node: None,
+        sync_standby: None,
         degraded: false,
         new_members: std::collections::BTreeMap::new(),
     };

@@ -65,6 +65,9 @@ pub(crate) fn propose(command: &Command) -> String {
                 node.map_or("no copy node".to_owned(), |node| format!("n{node} is the copy node"));
             if *degraded { format!("{tail_node}, and gates go on without one") } else { tail_node }
         }
+        Command::SetSyncStandby { standby, .. } => standby
+            .as_ref()
+            .map_or("no synchronous standby".to_owned(), |s| format!("{} is {:?}", s.member, s.stage)),
         Command::RecordOrphaned { member, bytes, .. } => format!("{member} has {bytes} bytes of its own"),
         other => format!("{other:?}"),
     }

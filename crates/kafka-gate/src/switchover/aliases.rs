@@ -3,6 +3,7 @@
 //! Most clients cannot be given another producer id. So the gate asks the present cluster for one in their place, and
 //! remembers it. Another gate finds the transactional id in use, and fences the producer.
 
+use super::known::FormerAliases;
 use super::request::TransactionalRequest;
 use super::{Alias, IDS_MAX, PendingSwitchover};
 use crate::ids::{self, ProducerTag};
@@ -34,7 +35,7 @@ pub(super) struct Aliases {
     present: Cluster,
     owners_on_standby: BTreeMap<String, ProducerEpoch>,
     /// A client keeps its first producer through any number of switchovers.
-    former_table: AliasTable,
+    former_table: FormerAliases,
     table: Mutex<AliasTable>,
 }
 
@@ -42,16 +43,15 @@ impl Aliases {
     pub(super) fn after(
         switch: PendingSwitchover,
         present: &ClusterAccess,
-        before: Option<&Aliases>,
+        former_table: FormerAliases,
     ) -> Option<Aliases> {
-        let before = before.filter(|before| before.epoch == switch.plan.from);
         Some(Aliases {
             epoch: switch.plan.epoch,
             former_epoch: switch.plan.from,
             former: Cluster::new(ClusterAccess { continuity: None, ..switch.former }).ok()?,
             present: Cluster::new(present.clone()).ok()?,
             owners_on_standby: switch.owners.get().cloned().unwrap_or_default(),
-            former_table: before.map(|before| before.table.lock().clone()).unwrap_or_default(),
+            former_table,
             table: Mutex::default(),
         })
     }
@@ -63,8 +63,7 @@ impl Aliases {
         if request.key == ApiKey::EndTxn {
             return self.table.lock().get(&key)?.get()?.clone();
         }
-        let former = self.former_table.get(&key).and_then(|alias| alias.get()?.as_ref());
-        let (id, epoch) = former.map_or(request.producer, |alias| alias.to);
+        let (id, epoch) = self.former_table.get(&key).copied().unwrap_or(request.producer);
         let ProducerTag::Present(id) = ids::untag(self.former_epoch, id) else { return None };
         let alias = {
             let mut table = self.table.lock();

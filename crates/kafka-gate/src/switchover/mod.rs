@@ -8,9 +8,11 @@
 
 mod alias;
 mod aliases;
+mod known;
 mod request;
 
 pub(crate) use alias::Alias;
+pub use known::KnownProducer;
 
 use crate::Route;
 use crate::ids::{self, ProducerTag};
@@ -18,6 +20,7 @@ use crate::pipe::Pipe;
 use crate::session::Session;
 use aliases::Aliases;
 use kafka_protocol::messages::ApiKey;
+use known::KnownProducers;
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_kafka::handover::{ProducerEpoch, owners};
@@ -37,7 +40,7 @@ const END_WITHIN: Duration = Duration::from_millis(400);
 /// No switchover waits for a transaction without a request for so long. It is the default timeout of most clients.
 const ABANDONED_AFTER: Duration = Duration::from_mins(1);
 
-/// A switchover forgets the transactional ids without a request for so long.
+/// A gate forgets the transactional ids without a request for so long.
 const FORGOTTEN_AFTER: Duration = Duration::from_hours(24);
 
 /// The most transactional ids that a gate remembers.
@@ -61,6 +64,7 @@ pub struct Switchover {
 #[derive(Default)]
 pub(crate) struct Producers {
     state: Mutex<ProducersState>,
+    known: Mutex<KnownProducers>,
     switchover_ended: Notify,
 }
 
@@ -104,7 +108,7 @@ impl Producers {
         switchover.take_if(|pending| pending.plan.epoch != plan.epoch);
         let pending = switchover.get_or_insert_with(|| {
             by_id.retain(|_, last| at.since(last.at) < FORGOTTEN_AFTER);
-            PendingSwitchover::begin(plan, by_id.keys().cloned().collect(), session, at)
+            PendingSwitchover::begin(plan, self.known.lock().ids().into_iter().collect(), session, at)
         });
         let waits = pending.asking.as_ref().is_some_and(|asking| !asking.is_finished())
             || by_id.values().any(|last| last.is_in_transaction && at.since(last.at) < ABANDONED_AFTER);
@@ -125,7 +129,8 @@ impl Producers {
         let mut state = self.state.lock();
         let Some(pending) = state.switchover.take() else { return };
         if (pending.plan.epoch, &pending.plan.to.bootstrap) == (route.epoch, &route.cluster.bootstrap) {
-            state.aliases = Aliases::after(pending, &route.cluster, state.aliases.as_deref()).map(Arc::new);
+            let former = self.known.lock().take_aliases(pending.plan.from);
+            state.aliases = Aliases::after(pending, &route.cluster, former).map(Arc::new);
             state.by_id.values_mut().for_each(|last| last.is_in_transaction = false);
         }
         self.switchover_ended.notify_waiters();
@@ -145,15 +150,17 @@ impl Producers {
             return Ok(Admission::default());
         };
         pipe.flush().await?;
-        let mut alias = None;
+        let (mut alias, mut renamed) = (None, None);
         if ids::untag(session.epoch, request.producer.0) == ProducerTag::Stale {
             let Some(found) = self.alias(&request, session).await else { return Ok(Admission::default()) };
+            renamed = Some((request.producer, found.to));
             if request.key == ApiKey::Produce {
                 alias = Some(found);
             } else {
                 request.rename(pipe.peek_some(START_BYTES).await?, found.to);
             }
         }
+        self.known.lock().note(KnownProducer { id: request.id.clone(), alias: renamed }, true, now());
         if request.ends_transaction() {
             return Ok(Admission { alias, ends: Some(request.id) });
         }
@@ -164,6 +171,14 @@ impl Producers {
             }
             ended.await;
         }
+    }
+
+    pub(crate) fn news(&self) -> Vec<KnownProducer> {
+        self.known.lock().news(now())
+    }
+
+    pub(crate) fn learn(&self, producer: KnownProducer) {
+        self.known.lock().note(producer, false, now());
     }
 
     /// Call it once the request counts as in flight, so that the gate does not pause before it.

@@ -14,6 +14,7 @@ mod quorum;
 mod quotas;
 mod reader;
 mod shares;
+mod transaction_state;
 mod transactions;
 mod trim;
 mod users;
@@ -34,6 +35,9 @@ pub(crate) use quorum::metadata_end;
 pub(crate) use quotas::{Quota, alter_quotas, quotas};
 pub(crate) use reader::{ReadError, Reader};
 pub(crate) use shares::{set_start_offsets, start_offsets};
+pub(crate) use transaction_state::{
+    OFFSETS_TOPIC, describe_transaction, oldest_transaction, transaction_states,
+};
 pub(crate) use transactions::end_transactions;
 pub(crate) use trim::{delete_records, delete_topics};
 pub(crate) use users::scram_users;

@@ -39,6 +39,8 @@ pub enum TrafficClass {
     Offsets,
     /// Requests that a broker passes on to the controller. They hang while there is no controller.
     Controller,
+    /// Metadata requests that the answers to producers wait for.
+    Confirm,
 }
 
 /// What a coordinator coordinates.
@@ -98,6 +100,12 @@ impl Cluster {
         };
         self.learn(&topology);
         Ok(topology)
+    }
+
+    /// What one broker knows of these topics.
+    pub(crate) async fn topics_at(&self, broker: i32, topics: &[&str]) -> Result<Topology, LinkError> {
+        ask(&*self.connection_for(broker, TrafficClass::Confirm).await?, TopicSelection::Named(topics), ASK)
+            .await
     }
 
     /// Learns the addresses of brokers from a topology that another user's client has read.

@@ -38,7 +38,8 @@ async fn open_stream(
     security: &Security,
     within: Duration,
 ) -> Result<Box<dyn Stream>, LinkError> {
-    let plain = primacy_runtime::connect(address, within, Unsent::Delivered)
+    // The records of a mirror that was cut off must not arrive when the cut heals.
+    let plain = primacy_runtime::connect(address, within, Unsent::Forgotten)
         .await
         .map_err(|e| LinkError::of_connect(address, &e))?;
     secure(plain, address, security.tls.as_ref()).await

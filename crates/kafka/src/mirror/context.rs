@@ -41,6 +41,7 @@ pub(super) struct Context {
     pub(super) compare_settings: AtomicBool,
     renewal_intervals: OnceCell<RenewalIntervals>,
     pub(super) deletions: DeletionState,
+    pub(super) confirming: super::confirm::ConfirmState,
     /// Locked while rights are copied.
     pub(super) copying_rights: tokio::sync::Mutex<()>,
     /// The topics of which the target refused records by a limit, and when it last did.
@@ -85,6 +86,7 @@ impl Context {
             compare_settings: AtomicBool::new(false),
             renewal_intervals: OnceCell::new(),
             deletions: DeletionState::default(),
+            confirming: super::confirm::ConfirmState::default(),
             copying_rights: tokio::sync::Mutex::default(),
             refused_by_limit: Mutex::default(),
         }))

@@ -14,6 +14,7 @@
 //! | `engine` | copies records |
 //! | `progress` | says how far a partition is copied, and how its offsets correspond |
 //! | `metadata` | copies topics, offsets of groups, ACLs, quotas and deletions |
+//! | `confirm` | tells gates what the target has |
 //! | `fencing` | keeps earlier owners from writing |
 //! | `transition` | does the mirror's part when another cluster becomes active |
 //! | `status` | says what the mirror does, and what an operator can do |
@@ -21,8 +22,10 @@
 //! An *owner* is one run of a mirror on one node. The *source* is the active cluster, and the *target* is the
 //! standby. A *gap* is a range of offsets without a record that consumers see.
 
+mod confirm;
 mod context;
 mod decisions;
+mod duplicates;
 mod engine;
 mod fencing;
 mod metadata;
@@ -34,6 +37,8 @@ mod status;
 mod survey;
 mod transition;
 
+pub use confirm::{Confirmer, StandbyHealth};
+pub use duplicates::{Duplicates, duplicates};
 pub use engine::COPYING;
 pub use metadata::deletions::recopy;
 pub use metadata::rights::CLIENT_RIGHTS;
@@ -63,7 +68,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub struct Mirror {
     status: watch::Receiver<MirrorStatus>,
     stop: watch::Sender<bool>,
-    ask: mpsc::Sender<offsets::CopyReply>,
+    ask: mpsc::Sender<offsets::CopyRequest>,
     /// None if the plan is unusable.
     context: Option<Arc<Context>>,
     _task: Option<Task<()>>,
@@ -74,7 +79,7 @@ impl Mirror {
     pub fn start(plan: MirrorPlan) -> Mirror {
         let (status, told) = watch::channel(MirrorStatus::new(&plan.group, plan.epoch));
         let (stop, stopped) = watch::channel(false);
-        let (ask, asked) = mpsc::channel(4);
+        let (ask, asked) = mpsc::channel(offsets::REQUESTS_MAX);
         let context = Context::new(plan, status.clone()).inspect_err(|e| {
             tracing::error!("the mirror cannot be started: {e}");
             status.send_modify(|status| status.stopped = Some(with_remedy(e.clone())));
@@ -87,6 +92,11 @@ impl Mirror {
     /// The current status.
     pub fn status(&self) -> MirrorStatus {
         self.status.borrow().clone()
+    }
+
+    /// What answers the questions of gates. None if they do not wait for a standby.
+    pub fn confirmer(&self) -> Option<Confirmer> {
+        Confirmer::new(self.context.clone()?, self.ask.clone())
     }
 
     /// Whether it has ended for good because a newer owner has started. A node that still owns the mirror
@@ -109,7 +119,7 @@ impl Mirror {
     pub async fn copy_offsets(&self) -> Result<(), LinkError> {
         let (answer, answered) = oneshot::channel();
         let ended = || LinkError::Configuration("the mirror has ended".into());
-        self.ask.send(answer).await.map_err(|_| ended())?;
+        self.ask.send(offsets::CopyRequest::Switch(answer)).await.map_err(|_| ended())?;
         answered.await.map_err(|_| ended())?
     }
 
@@ -143,7 +153,11 @@ impl Mirror {
     }
 }
 
-async fn run(context: Arc<Context>, stop: watch::Receiver<bool>, asked: mpsc::Receiver<offsets::CopyReply>) {
+async fn run(
+    context: Arc<Context>,
+    stop: watch::Receiver<bool>,
+    asked: mpsc::Receiver<offsets::CopyRequest>,
+) {
     let (found, survey) = watch::channel(None);
     let _offsets = primacy_runtime::spawn(offsets::run(context.clone(), asked));
     let _rights = primacy_runtime::spawn(rights::run(context.clone()));

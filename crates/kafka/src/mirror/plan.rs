@@ -35,6 +35,8 @@ pub struct MirrorPlan {
     pub exports: Option<Exports>,
     /// What to do with topics that are deleted at the source. Without it, the target keeps them.
     pub deletions: Option<Deletions>,
+    /// Set if gates wait for a standby of the group. This mirror never gets ahead of that standby.
+    pub hold: Option<Arc<crate::hold::Hold>>,
 }
 
 /// How the deletion of a topic reaches the target.

@@ -20,6 +20,11 @@ impl Record {
         self.positioned.offset
     }
 
+    /// The timestamp that its producer gave it, and its key, value and headers.
+    pub(super) fn content(&self) -> (i64, &Bytes) {
+        (self.positioned.timestamp, &self.positioned.body)
+    }
+
     /// Whether one may be the copy of the other, at any offset.
     pub(super) fn is_like(&self, other: &Record) -> bool {
         let has_own_time = self.is_stamped_by_broker || other.is_stamped_by_broker;

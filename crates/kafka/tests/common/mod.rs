@@ -79,6 +79,7 @@ impl Pair {
             gaps: Gaps::default(),
             rate: None,
             authority: Authority::always(),
+            hold: None,
             exports: None,
             deletions: None,
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,

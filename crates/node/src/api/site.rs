@@ -198,7 +198,8 @@ impl Site for SiteService {
             let mirrors = mirrors.collect::<Result<_, _>>()?;
             let (epoch, closed_before) = (Epoch(ask.epoch), Moment(ask.closed_before_us));
             let (witness, on_witness) = (ask.witness, ask.on_witness);
-            asks.push(LeaseAsk { group, epoch, witness, on_witness, closed_before, mirrors });
+            let sync_since = primacy_core::Revision(ask.sync_since_revision);
+            asks.push(LeaseAsk { group, epoch, witness, on_witness, sync_since, closed_before, mirrors });
         }
         let wait = Duration::from_micros(request.wait_us).min(RENEW_WAIT_MAX);
         if asks.iter().map(|ask| &ask.group).collect::<BTreeSet<_>>().len() < asks.len() {
@@ -341,6 +342,19 @@ impl Site for SiteService {
         // Ends with its receiver, the remote copy or this node.
         spawn(sending).detach();
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
+    }
+
+    async fn confirm_copy(
+        &self,
+        request: Request<v1::ConfirmCopyRequest>,
+    ) -> Result<Response<v1::ConfirmCopyResponse>, Status> {
+        let mut stopping = self.0.stopping.clone();
+        let answer = tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stop| *stop) => None,
+            answer = self.0.services.confirm_copy(request.into_inner()) => answer,
+        };
+        answer.map(Response::new).ok_or_else(|| Status::not_found("this node does not run that mirror"))
     }
 
     async fn ping(&self, _: Request<v1::Nothing>) -> Result<Response<v1::NodeFacts>, Status> {

@@ -119,6 +119,17 @@ impl Versions {
         self.check_new_key(groups, "canary", has_canary).await
     }
 
+    /// The same for the keys by which Kafka gates wait for a standby. The gate of an older node would not wait.
+    pub(super) async fn check_sync_standby(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        let is_site = |group: &GroupSpec| {
+            group.has_sync_standby() && group.durability() == primacy_core::Durability::Site
+        };
+        match self.check_new_key(groups, "durability", is_site).await {
+            Some(problem) => Some(problem),
+            None => self.check_new_key(groups, "enforce_lag", GroupSpec::has_sync_standby).await,
+        }
+    }
+
     /// Refuses a key of version 0.4.0 that a group gets, until every node has reported that version.
     async fn check_new_key(
         &self,

@@ -35,6 +35,8 @@ pub(crate) struct LeaseAsk {
     pub(crate) witness: bool,
     /// Whether the node's gates rely on the witness alone, by the state that the node knows.
     pub(crate) on_witness: bool,
+    /// The appointment of the synchronous standby that the node knows.
+    pub(crate) sync_since: primacy_core::Revision,
     /// When the node last closed its witness, by its own clock.
     pub(crate) closed_before: Moment,
     /// Includes the right to run the mirror into these members.
@@ -214,7 +216,8 @@ impl ClusterView {
                 let Some(group) = state.groups.get(&ask.group) else { continue };
                 // A node that asks through another one may not know yet that replies must wait for another
                 // site.
-                let promises_less = ask.on_witness && group.replies_on() != RepliesOn::Witness;
+                let promises_less = (ask.on_witness && group.replies_on() != RepliesOn::Witness)
+                    || !lease::knows_sync_standby(group, ask.sync_since);
                 if promises_less || lease::may_grant(group, ask.epoch).is_err() {
                     continue;
                 }

@@ -144,7 +144,7 @@ impl SiteServices {
         self.peers.channel(&self.address_of(node)?)
     }
 
-    fn address_of(&self, node: NodeId) -> Option<String> {
+    pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
         self.consensus.membership().nodes.get(&node).map(|m| m.address.clone())
     }
 }

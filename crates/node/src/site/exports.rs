@@ -6,6 +6,7 @@ use primacy_config::NodeConfig;
 use primacy_core::{Epoch, GroupName, MemberName, MemberSpec};
 pub use primacy_kafka::export::{ExportFile, ReplayError};
 use primacy_kafka::link::authority;
+pub use primacy_kafka::mirror::Duplicates;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError, Security, export};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -93,6 +94,19 @@ pub async fn recopy(
 ) -> Result<Vec<String>, String> {
     let standby = cluster_access(&node.kafka, group, standby.addresses());
     primacy_kafka::mirror::recopy(standby, group.as_str(), topics).await
+}
+
+/// The records that producers wrote again after the active cluster last changed.
+///
+/// # Errors
+/// Why a partition cannot be read.
+pub async fn duplicates(
+    node: &NodeConfig,
+    group: &GroupName,
+    active: &MemberSpec,
+) -> Result<Vec<Duplicates>, String> {
+    primacy_kafka::mirror::duplicates(cluster_access(&node.kafka, group, active.addresses()), group.as_str())
+        .await
 }
 
 /// The directory with the records of a group's deleted topics.

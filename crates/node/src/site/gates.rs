@@ -44,6 +44,7 @@ use tracker::Trackers;
 pub(crate) struct Gates {
     entrances: Mutex<BTreeMap<GroupName, Vec<Arc<Entrance>>>>,
     trackers: Trackers,
+    kafka_holds: kafka::Holds,
 }
 
 /// Where the gates of a group lead.
@@ -149,6 +150,7 @@ impl Gates {
         for entrance in self.of(group) {
             entrance.close();
         }
+        self.kafka_holds.lock().remove(group);
         self.forget_tracker(group);
     }
 

@@ -14,7 +14,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use primacy_core::{Epoch, GroupName, MemberName, Moment, NodeId, WallTime};
+use primacy_core::{Epoch, GroupName, MemberName, Moment, NodeId, Revision, WallTime};
 use primacy_runtime::{now, sleep, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -56,6 +56,8 @@ pub(super) struct LeaseNeed {
     pub(super) witness: bool,
     /// Whether the node's gates release replies once the witness at the primary's site has their writes.
     pub(super) on_witness: bool,
+    /// The appointment of the synchronous standby that this node knows.
+    pub(super) sync_since: Revision,
     /// The members into which this node could run the mirror.
     pub(super) mirrors: Vec<MemberName>,
 }
@@ -67,6 +69,7 @@ impl LeaseNeed {
             epoch: self.epoch,
             witness: self.witness,
             on_witness: self.on_witness,
+            sync_since: self.sync_since,
             closed_before: leases.stamp(leases.closed_before(group)),
             mirrors: self.mirrors.clone(),
         }
@@ -278,6 +281,7 @@ pub(super) fn request(me: NodeId, asks: &[LeaseAsk], wait: Duration) -> v1::Rene
         epoch: ask.epoch.0,
         witness: ask.witness,
         on_witness: ask.on_witness,
+        sync_since_revision: ask.sync_since.0,
         closed_before_us: ask.closed_before.0,
         mirrors: ask.mirrors.iter().map(ToString::to_string).collect(),
     });
@@ -362,7 +366,15 @@ pub(super) fn read(response: v1::RenewResponse) -> LeaseGrants {
         let mirrors = grant.mirrors.into_iter().map(MemberName::new).collect::<Result<_, _>>().ok()?;
         let (epoch, closed_before) = (Epoch(grant.epoch), Moment::default());
         let (witness, on_witness) = (grant.witness, false);
-        Some(LeaseAsk { group, epoch, witness, on_witness, closed_before, mirrors })
+        Some(LeaseAsk {
+            group,
+            epoch,
+            witness,
+            on_witness,
+            sync_since: Revision::default(),
+            closed_before,
+            mirrors,
+        })
     });
     LeaseGrants { leases: leases.collect(), ttl: Duration::from_micros(ttl_us) }
 }

@@ -1,4 +1,4 @@
-//! The mirrors into the Kafka clusters at this node's site, each under a lease.
+//! The mirrors into Kafka clusters that this node runs, each under a lease.
 //!
 //! The problem: two mirrors into one cluster would both write, and a mirror that copies from a cluster that
 //! is no longer active would write wrong records. The idea: the leader leases each mirror to one node at a
@@ -11,6 +11,8 @@ mod deleted;
 mod ending;
 mod external;
 mod figures;
+mod link;
+mod proof;
 
 use super::{Intent, SiteServices, intent};
 use crate::credentials::cluster_access;
@@ -22,8 +24,8 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_core::shared_clusters::ForeignPatterns;
 use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
-    Address, Entrance, Epoch, GapPolicy, Group, GroupName, LagBudget, MemberName, MirrorEngine, MirrorSpec,
-    Moment, State, Transition,
+    Address, Entrance, Epoch, GapPolicy, Group, GroupName, KafkaSpec, LagBudget, MemberName, MirrorEngine,
+    MirrorSpec, Moment, OnNoSite, Revision, State, SyncStage, Transition,
 };
 use primacy_kafka::external::ExternalPlan;
 use primacy_kafka::{
@@ -58,6 +60,8 @@ struct Job {
     source: Vec<Address>,
     target: Vec<Address>,
     spec: MirrorSpec,
+    /// The keys of a group whose gates wait for a standby.
+    held: Option<KafkaSpec>,
     foreign: ForeignPatterns,
     /// The digest of the credentials.
     credentials: u64,
@@ -95,6 +99,8 @@ struct RunningMirror {
     is_counted: Arc<AtomicBool>,
     /// Stops the mirror for the transition of this epoch.
     ending: Option<(Epoch, Task<()>)>,
+    /// Proves that the target is complete for this appointment.
+    proving: Option<(Revision, Task<()>)>,
     /// Reports the mirror's state to the leader.
     _teller: Task<()>,
 }
@@ -106,6 +112,7 @@ struct Handle {
     until: Until,
     work: Work,
     ended: Arc<OnceLock<MirrorEnding>>,
+    complete_for: Arc<Mutex<Option<Revision>>>,
 }
 
 /// What the committed state asks of the mirror into one member.
@@ -114,6 +121,8 @@ struct MirrorTarget {
     /// The transition away from the source. No mirror starts during it.
     transition: Option<Transition>,
     is_counted: bool,
+    /// The appointment for which the target is to be proven complete.
+    awaited: Option<Revision>,
     /// What this node knows of the state of the source.
     continuity: Continuity,
 }
@@ -141,7 +150,7 @@ impl Handle {
             Work::Ours(mirror) => report_of(&mirror.status(), epoch, leased, at),
             Work::Others(watched) => watched.report(epoch, leased, at),
         };
-        MirrorReport { ending: self.ended.get().cloned(), ..report }
+        MirrorReport { ending: self.ended.get().cloned(), sync: self.sync_report(at), ..report }
     }
 }
 
@@ -176,10 +185,11 @@ impl SiteServices {
             goes_on
         });
         self.cluster_view.keep_mirrors(|group, member| wanted.contains_key(&(group.clone(), member.clone())));
-        for (key, MirrorTarget { job, transition, is_counted, continuity }) in wanted {
+        for (key, MirrorTarget { job, transition, is_counted, awaited, continuity }) in wanted {
             let Some(until) = self.leases.mirror(&key.0, &key.1, job.epoch, at) else { continue };
             if let Some(mirror) = running.get_mut(&key) {
                 mirror.is_counted.store(is_counted, Ordering::Release);
+                mirror.prove(awaited);
                 if mirror.ending.is_none() {
                     mirror.handle.until.set(until);
                     let t = transition.filter(|t| t.to == key.1);
@@ -195,7 +205,8 @@ impl SiteServices {
                 self.report_mirror(&key, MirrorReport { trouble: Some(trouble), ..idle });
                 continue;
             }
-            if let Some(mirror) = self.start_mirror(&key, job, until, is_counted, continuity) {
+            if let Some(mut mirror) = self.start_mirror(&key, job, until, is_counted, continuity) {
+                mirror.prove(awaited);
                 running.insert(key, mirror);
             }
         }
@@ -253,13 +264,14 @@ impl SiteServices {
                 target_name: member.to_string(),
             })),
         };
-        let handle = Handle { epoch: job.epoch, until, work, ended: Arc::default() };
+        let handle =
+            Handle { epoch: job.epoch, until, work, ended: Arc::default(), complete_for: Arc::default() };
         let teller = spawn(forward_reports(Arc::downgrade(self), key.clone(), handle.clone()));
-        Some(RunningMirror { job, handle, is_counted, ending: None, _teller: teller })
+        Some(RunningMirror { job, handle, is_counted, ending: None, proving: None, _teller: teller })
     }
 
     fn start_ours(
-        &self,
+        self: &Arc<Self>,
         key: &Key,
         job: &Job,
         source: ClusterAccess,
@@ -284,6 +296,11 @@ impl SiteServices {
             rate: job.spec.rate_max_bytes.map(|rate| self.mirrors.limit(group, rate)),
             authority: Authority::new(move || holds.holds(now())),
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,
+            hold: job
+                .held
+                .as_ref()
+                .and_then(|kafka| self.hold((group, job.epoch), kafka, Some(member.clone())))
+                .map(Arc::new),
             deletions: Some(Deletions {
                 dir: exports::deleted_dir(&self.config.node.data_dir, group),
                 after: Duration::from_millis(job.spec.delete_after_ms),
@@ -361,12 +378,18 @@ fn wanted(
     let replaced = group.replacement_of(member);
     // An operator names the first cluster when the nodes were founded anew, and any other may have been active before.
     let is_first = group.promotion().is_some_and(|t| t.from.is_none() && t.requested_by.is_none());
+    let held = group.spec.kafka().filter(|_| group.spec.has_sync_standby());
+    let awaited = group
+        .sync_standby()
+        .filter(|standby| standby.member == *member && standby.stage == SyncStage::Awaited);
+    let awaited = awaited.map(|standby| standby.since);
     let job = Job {
         epoch: primary.epoch,
         source: group.spec.member(&primary.member)?.addresses().to_vec(),
         target: group.spec.member(member)?.addresses().to_vec(),
         // A mirror that starts anew does not know its lag for a moment, and the budget is not its concern.
         spec: MirrorSpec { max_lag: LagBudget::Any, ..group.spec.mirror()?.clone() },
+        held: held.map(|kafka| KafkaSpec { on_no_site: OnNoSite::Refuse, ..kafka.clone() }),
         credentials: *services.latest().kafka_digests.of(&group.spec.name),
         foreign: ForeignPatterns::of(state, &group.spec),
         from: primary.member.clone(),
@@ -377,7 +400,7 @@ fn wanted(
     let transition = group.transition.clone().filter(|_| intent(group) != Intent::None);
     let is_counted = replaced.is_none_or(|t| t.orphaned_bytes.is_some());
     let continuity = services.cluster_view.kafka.follow(group, &primary.member);
-    Some(MirrorTarget { job, transition, is_counted, continuity })
+    Some(MirrorTarget { job, transition, is_counted, awaited, continuity })
 }
 
 fn patterns((group, member): &Key, texts: &[String]) -> Option<Patterns> {

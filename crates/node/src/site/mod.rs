@@ -194,6 +194,7 @@ impl SiteServices {
         let mirrors = mirrors::mirrored_to(group);
         (witness || !mirrors.is_empty() || has_gate).then_some(LeaseNeed {
             epoch: primary.epoch,
+            sync_since: group.sync_since(),
             witness,
             on_witness,
             mirrors,
@@ -208,6 +209,7 @@ impl SiteServices {
         let on_witness = has_gate && group.spec.durability() != Durability::Site;
         (witness || has_gate).then_some(LeaseNeed {
             epoch: t.epoch,
+            sync_since: Revision(t.epoch.0),
             witness,
             on_witness,
             mirrors: Vec::new(),

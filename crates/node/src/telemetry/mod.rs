@@ -159,6 +159,7 @@ fn describe_recovery() {
     describe_gauge!("primacy_failover_would_block", "1 while a lost host would block a group.");
     describe_gauge!("primacy_objective_at_risk", "1 while a group would miss an objective.");
     describe_gauge!("primacy_outage_above_rto", "1 while an outage has lasted longer than rto.");
+    describe_gauge!("primacy_kafka_degraded", "1 while Kafka gates go on without a synchronous standby.");
     describe_gauge!("primacy_drill_overdue", "1 while a drill of a group is overdue.");
     describe_gauge!("primacy_site_delay_seconds", Unit::Seconds, "The round trip to the node of a site.");
     describe_gauge!("primacy_link_delay_seconds", Unit::Seconds, "The delay from the primary to a standby.");

@@ -279,7 +279,13 @@ fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
     );
     row.cells.extend([AtRiskReport::words(outlook.at_risk).into(), forecast, next]);
     row.noting(
-        outlook.would_block.iter().chain(&outlook.problems).chain(&outlook.drill_waits_because).cloned(),
+        outlook
+            .degraded
+            .iter()
+            .chain(&outlook.would_block)
+            .chain(&outlook.problems)
+            .chain(&outlook.drill_waits_because)
+            .cloned(),
     )
 }
 

@@ -1,13 +1,14 @@
 //! Two Kafka clusters, `east` and `west`, and three nodes with a gate each.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use serde_json::Value;
 
-use super::{KafkaCluster, KafkaOptions};
-use crate::{Cluster, ClusterOptions, Workdir, wait_for};
+use super::{Client, KafkaCluster, KafkaOptions, KafkaVersion, Seen};
+use crate::{Cluster, ClusterOptions, Host, Workdir, wait_for};
 
 /// The name of the group.
 pub const GROUP: &str = "events";
@@ -43,6 +44,33 @@ impl KafkaDeploymentOptions {
         nodes.kafka_gates.push((GROUP.to_owned(), String::new()));
         Ok(Self { nodes, east, west, group: "topics = [\".*\"]".to_owned(), dir })
     }
+
+    /// Puts the nodes and the clusters on the hosts of east, north and west. The brokers leave their socket buffers to
+    /// the kernel, as the manual says for distant sites.
+    pub fn place_at(&mut self, hosts: &[Host]) {
+        self.nodes.hosts = hosts.to_vec();
+        for (cluster, host) in [(&mut self.east, &hosts[0]), (&mut self.west, &hosts[2])] {
+            cluster.hosts = vec![host.clone()];
+            cluster.config.extend(["send", "receive"].map(|way| format!("socket.{way}.buffer.bytes=-1")));
+        }
+    }
+
+    /// Starts a third cluster with the settings of west and a lower priority, and adds it to the lines of the group.
+    pub async fn start_north(&mut self) -> Result<KafkaCluster> {
+        let mut options = KafkaOptions::new("north", self.dir.path().join("north"));
+        (options.config, options.hosts) =
+            (self.west.config.clone(), Vec::from_iter(self.nodes.hosts.get(1).cloned()));
+        let north = KafkaCluster::start(options).await?;
+        self.group = format!("{}\n{}", self.group, member_lines(&north, 50));
+        Ok(north)
+    }
+}
+
+fn member_lines(cluster: &KafkaCluster, priority: u32) -> String {
+    let (name, bootstrap) = (cluster.name(), cluster.bootstrap());
+    format!(
+        "[[kafka.member]]\nname = {name:?}\nsite = {name:?}\nbootstrap = {bootstrap:?}\npriority = {priority}\n"
+    )
 }
 
 /// A running deployment. Dropping it stops everything.
@@ -71,13 +99,7 @@ impl KafkaDeployment {
 
     /// Applies the group with these lines.
     pub async fn apply(&self, lines: &str) -> Result<()> {
-        let member = |cluster: &KafkaCluster, priority: u32| {
-            let (name, bootstrap) = (cluster.name(), cluster.bootstrap());
-            format!(
-                "[[kafka.member]]\nname = {name:?}\nsite = {name:?}\nbootstrap = {bootstrap:?}\npriority = {priority}\n"
-            )
-        };
-        let (east, west) = (member(&self.east, 200), member(&self.west, 100));
+        let (east, west) = (member_lines(&self.east, 200), member_lines(&self.west, 100));
         let file = self.nodes.dir().join("groups.toml");
         std::fs::write(&file, format!("[[kafka]]\nname = {GROUP:?}\n{lines}\n{east}{west}"))?;
         // The leader refuses some settings until every node has reported its version.
@@ -116,6 +138,45 @@ impl KafkaDeployment {
             Ok(())
         })
         .await
+    }
+
+    /// Waits until a failover is proven to lose nothing. Returns the active cluster and the synchronous standby.
+    pub async fn wait_sync_standby(&self) -> Result<[String; 2]> {
+        let is_complete = |group: &Value| {
+            ensure!(group["state"] == "serving" && group["fence"]["sync_complete"] == true, "not yet");
+            Ok(())
+        };
+        let group = self.wait_status("a complete synchronous standby", is_complete).await?;
+        let name = |name: &Value| name.as_str().unwrap_or_default().to_owned();
+        Ok([name(&group["primary"]["member"]), name(&group["fence"]["sync_standby"])])
+    }
+
+    /// Those of these records that a new consumer of the gates does not get at their offsets. Each of their partitions
+    /// must have a record at their last offset, or behind it.
+    pub async fn missing(&self, topic: &str, mut records: Vec<Seen>) -> Result<Vec<Seen>> {
+        let (gates, group) = (self.gates(&[2])?, format!("judge-{topic}-{}", crate::programs::now_ms()));
+        let reader = Client::start(&Client::consumer(
+            KafkaVersion::V4_1,
+            self.dir.path(),
+            (&gates, topic),
+            &group,
+            "",
+        )?)?;
+        let what = format!("{topic} to be read");
+        let found = wait_for(&what, PATIENCE, async || {
+            let found: BTreeMap<_, _> =
+                reader.seen()?.into_iter().map(|r| ((r.partition, r.offset), r.value)).collect();
+            let is_unread =
+                |r: &&Seen| found.range((r.partition, r.offset)..(r.partition + 1, 0)).next().is_none();
+            records
+                .iter()
+                .find(is_unread)
+                .map_or(Ok(()), |record| Err(anyhow!("it ends before {record:?}")))?;
+            Ok(found)
+        });
+        let found = found.await?;
+        records.retain(|record| found.get(&(record.partition, record.offset)) != Some(&record.value));
+        Ok(records)
     }
 
     /// Waits until a switchover to that cluster would start.

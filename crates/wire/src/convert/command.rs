@@ -189,6 +189,15 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
+        Command::SetSyncStandby { group, revision, standby, node, at } => {
+            Kind::SetSyncStandby(command::SetSyncStandby {
+                group: group.as_str().to_owned(),
+                revision: revision.0,
+                standby: standby.as_ref().map(Into::into),
+                node_id: node.map(|n| n.0),
+                at_us: at.0,
+            })
+        }
         Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, at } => {
             Kind::RecordOrphaned(command::RecordOrphaned {
                 group: group.as_str().to_owned(),
@@ -266,6 +275,7 @@ fn name_of(kind: &Kind) -> &'static str {
         Kind::ChangeFence(_) => "change_fence",
         Kind::AppointWitness(_) => "appoint_witness",
         Kind::AppointHolder(_) => "appoint_holder",
+        Kind::SetSyncStandby(_) => "set_sync_standby",
         Kind::RecordOrphaned(_) => "record_orphaned",
         Kind::ConfirmOpen(_) => "confirm_open",
         Kind::Settle(_) => "settle",
@@ -341,6 +351,13 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             epoch: Epoch(c.epoch),
             node: c.node_id.map(NodeId),
             degraded: c.degraded,
+            at: WallTime(c.at_us),
+        },
+        Kind::SetSyncStandby(c) => Command::SetSyncStandby {
+            group: parsed(&c.group, "group")?,
+            revision: primacy_core::Revision(c.revision),
+            standby: optional(c.standby, "standby")?,
+            node: c.node_id.map(NodeId),
             at: WallTime(c.at_us),
         },
         Kind::RecordOrphaned(c) => Command::RecordOrphaned {

@@ -1,11 +1,11 @@
 //! Converts the state of a group: its primary, and the reason why it is blocked.
 
 use super::hindrance;
-use super::{each, mirror, optional, parsed, required};
+use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
     Block, BlockReason, Epoch, FenceQuorum, Group, GroupState, MemberName, NodeId, Pause, Primary, Revision,
-    StandbyLag, WallTime,
+    StandbyLag, SyncStage, SyncStandby, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +52,31 @@ pub(super) fn new_members_of_wire(
     members.iter().enumerate().map(one).collect()
 }
 
+mirror!(SyncStage { Appointed, Awaited, Complete });
+
+impl From<&SyncStandby> for v1::SyncStandby {
+    fn from(standby: &SyncStandby) -> Self {
+        Self {
+            member: standby.member.to_string(),
+            since_revision: standby.since.0,
+            stage: v1::SyncStage::from(standby.stage).into(),
+            cluster_id: standby.cluster_id.clone(),
+        }
+    }
+}
+
+impl TryFrom<v1::SyncStandby> for SyncStandby {
+    type Error = WireError;
+    fn try_from(standby: v1::SyncStandby) -> Result<Self, WireError> {
+        Ok(Self {
+            member: parsed(&standby.member, "member")?,
+            since: Revision(standby.since_revision),
+            stage: chosen::<v1::SyncStage, _>(standby.stage, "stage")?,
+            cluster_id: standby.cluster_id,
+        })
+    }
+}
+
 impl From<&Primary> for v1::PrimaryRecord {
     fn from(primary: &Primary) -> Self {
         Self {
@@ -63,6 +88,7 @@ impl From<&Primary> for v1::PrimaryRecord {
             witness: primary.witness.map(|n| n.0),
             holder: primary.copy_node.map(|n| n.0),
             degraded: primary.degraded,
+            sync_standby: primary.sync_standby.as_ref().map(Into::into),
             new_members: new_members_to_wire(&primary.new_members),
         }
     }
@@ -81,6 +107,7 @@ impl TryFrom<v1::PrimaryRecord> for Primary {
             witness: primary.witness.map(NodeId),
             copy_node: primary.holder.map(NodeId),
             degraded: primary.degraded,
+            sync_standby: optional(primary.sync_standby, "sync_standby")?,
             new_members: new_members_of_wire(&primary.new_members, "new_members")?,
         })
     }

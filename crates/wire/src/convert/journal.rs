@@ -10,7 +10,7 @@ use prost::Message;
 use std::fmt::Display;
 use std::str::FromStr;
 
-mirror!(PeriodKind { Managed, Outage, AboveRpo, DrillOverdue, Canary, Unwatched });
+mirror!(PeriodKind { Managed, Outage, AboveRpo, DrillOverdue, Degraded, Canary, Unwatched });
 mirror!(RunKind { Drill, Evacuation, Return });
 
 /// Encodes a record of the journal.

@@ -27,6 +27,7 @@ impl From<Outlook> for v1::Outlook {
             canary_failure: outlook.canary_failure,
             drill_planned_us: outlook.drill_planned_at.map(|at| at.0),
             drill_overdue: outlook.drill_overdue,
+            degraded: outlook.degraded,
             would_block: outlook.would_block.map(|would_block| would_block.to_string()),
             failover_pause_ms: outlook.failover_pause.map(|pause| pause.as_millis() as u64),
             outage: outlook.outage.map(|outage| v1::PresentOutage {

@@ -83,10 +83,10 @@ impl From<&GroupSpec> for v1::GroupSpec {
             busy_max_ms: Some(redis.map_or(BUSY_MAX_MS, |redis| redis.busy_max_ms)),
             durability: Some(v1::Durability::from(spec.durability()).into()),
             on_no_site: Some(
-                v1::OnNoSite::from(redis.map_or(OnNoSite::Refuse, |redis| redis.on_no_site)).into(),
+                if spec.may_degrade() { v1::OnNoSite::Degrade } else { v1::OnNoSite::Refuse }.into(),
             ),
             members: spec.members.iter().map(Into::into).collect(),
-            mirror: spec.mirror().map(Into::into),
+            mirror: spec.kafka().map(Into::into),
             policy: Some(policy).filter(|policy| *policy != v1::Policy::default()),
         }
     }
@@ -105,6 +105,13 @@ impl TryFrom<v1::GroupSpec> for GroupSpec {
             v1::GroupKind::Endpoint => GroupKind::Endpoint,
             v1::GroupKind::Kafka => GroupKind::Kafka(KafkaSpec {
                 durability: durability(&spec)?.unwrap_or(Durability::Local),
+                on_no_site: on_no_site(&spec)?,
+                site_topics: spec
+                    .mirror
+                    .as_ref()
+                    .map(|mirror| mirror.site_topics.clone())
+                    .unwrap_or_default(),
+                enforce_lag: spec.mirror.as_ref().is_some_and(|mirror| mirror.enforce_lag),
                 mirror: required(spec.mirror, "mirror")?,
             }),
         };
@@ -121,7 +128,6 @@ impl TryFrom<v1::GroupSpec> for GroupSpec {
 
 fn redis(spec: &v1::GroupSpec) -> Result<RedisSpec, WireError> {
     let fence = chosen::<v1::FencePolicy, _>(spec.fence, "fence")?;
-    let on_no_site = spec.on_no_site.map(|o| chosen::<v1::OnNoSite, _>(o, "on_no_site"));
     let announced = spec.policy.iter().flat_map(|policy| &policy.announced);
     let announced = announced
         .map(|one| Ok((parsed(&one.member, "policy.member")?, parsed(&one.address, "policy.address")?)));
@@ -139,10 +145,14 @@ fn redis(spec: &v1::GroupSpec) -> Result<RedisSpec, WireError> {
             FencePolicy::Witness => Durability::Local,
             FencePolicy::None => Durability::Async,
         }),
-        on_no_site: on_no_site.transpose()?.unwrap_or(OnNoSite::Refuse),
+        on_no_site: on_no_site(spec)?,
         announced: announced.collect::<Result<_, WireError>>()?,
         sentinel_name: spec.policy.as_ref().and_then(|policy| policy.sentinel_name.clone()),
     })
+}
+
+fn on_no_site(spec: &v1::GroupSpec) -> Result<OnNoSite, WireError> {
+    spec.on_no_site.map_or(Ok(OnNoSite::Refuse), |answer| chosen::<v1::OnNoSite, _>(answer, "on_no_site"))
 }
 
 fn durability(spec: &v1::GroupSpec) -> Result<Option<Durability>, WireError> {
@@ -241,9 +251,11 @@ impl TryFrom<v1::MemberSpec> for MemberSpec {
     }
 }
 
-impl From<&MirrorSpec> for v1::MirrorSpec {
-    fn from(mirror: &MirrorSpec) -> Self {
+impl From<&KafkaSpec> for v1::MirrorSpec {
+    fn from(KafkaSpec { mirror, site_topics, enforce_lag, .. }: &KafkaSpec) -> Self {
         Self {
+            site_topics: site_topics.clone(),
+            enforce_lag: *enforce_lag,
             engine: v1::MirrorEngine::from(mirror.engine).into(),
             topics: mirror.topics.clone(),
             groups: mirror.groups.clone(),

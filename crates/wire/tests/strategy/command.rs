@@ -86,6 +86,17 @@ fn safety_command() -> impl Strategy<Value = Command> {
                 }
             }
         ),
+        (group_name(), any::<u64>(), super::sync_standby(), node(), wall()).prop_map(
+            |(group, revision, standby, node, at)| {
+                Command::SetSyncStandby {
+                    group,
+                    revision: primacy_core::Revision(revision),
+                    standby,
+                    node,
+                    at,
+                }
+            }
+        ),
         (group_name(), epoch(), node(), any::<bool>(), wall()).prop_map(
             |(group, epoch, node, degraded, at)| Command::AppointCopyNode {
                 group,

@@ -275,7 +275,13 @@ prop_compose! {
         GroupSpec {
             name,
             kind: match (mirror, endpoint) {
-                (Some(mirror), _) => GroupKind::Kafka(primacy_core::KafkaSpec { durability, mirror }),
+                (Some(mirror), _) => GroupKind::Kafka(primacy_core::KafkaSpec {
+                    durability,
+                    on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
+                    site_topics: mirror.groups.clone(),
+                    enforce_lag: may_kill,
+                    mirror,
+                }),
                 (None, true) => GroupKind::Endpoint,
                 (None, false) => GroupKind::Redis(primacy_core::RedisSpec {
                     max_loss,
@@ -301,10 +307,30 @@ fn new_members() -> impl Strategy<Value = std::collections::BTreeMap<MemberName,
     proptest::collection::btree_map(member_name(), any::<u64>().prop_map(Revision), 0..3)
 }
 
+fn sync_standby() -> impl Strategy<Value = Option<primacy_core::SyncStandby>> {
+    use primacy_core::{SyncStage, SyncStandby};
+    let stage = prop_oneof![Just(SyncStage::Appointed), Just(SyncStage::Awaited), Just(SyncStage::Complete)];
+    let parts = (member_name(), any::<u64>().prop_map(Revision), stage, "[a-z]{0,4}");
+    proptest::option::of(parts.prop_map(|(member, since, stage, cluster_id)| SyncStandby {
+        member,
+        since,
+        stage,
+        cluster_id,
+    }))
+}
+
 fn primary() -> impl Strategy<Value = Primary> {
-    let nodes = (node(), node(), any::<bool>(), new_members());
+    let nodes = (node(), node(), any::<bool>(), new_members(), sync_standby());
     (member_name(), epoch(), lineage(), wall(), fence_quorum(), nodes).prop_map(
-        |(member, epoch, lineage, since, fence, (witness, copy_node, degraded, new_members))| Primary {
+        |(
+            member,
+            epoch,
+            lineage,
+            since,
+            fence,
+            (witness, copy_node, degraded, new_members, sync_standby),
+        )| Primary {
+            sync_standby,
             member,
             epoch,
             lineage,

@@ -20,6 +20,7 @@ pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {
         gaps: Gaps::default(),
         rate: None,
         authority: Authority::always(),
+        hold: None,
         exports: None,
         deletions: None,
         buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,

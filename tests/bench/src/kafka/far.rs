@@ -18,7 +18,7 @@ use crate::plan::Plan;
 use crate::progress;
 
 /// The rate of the link in bytes a second. Two JVMs and a router can do more than that on two cores.
-const LINE: u64 = 25 << 20;
+pub(super) const LINE: u64 = 25 << 20;
 /// The router's queue has the bytes of one round trip.
 const QUEUE: u64 = LINE / 20;
 const RECORD: usize = 1024;
@@ -26,10 +26,15 @@ const PARTITIONS: i32 = 6;
 
 /// Measures throughput and lag.
 pub(crate) fn figures(plan: &Plan) -> Result<Vec<Figure>> {
-    let mut options = WanOptions::with_rtt(RTT);
-    options.link = WanLink { rate_bytes: Some(LINE), queue_bytes: QUEUE, ..WanLink::with_rtt(RTT) };
+    let mut options = distant_sites();
     options.hosts = vec!["west/kafka".to_owned()];
     tokio::task::block_in_place(|| Wan::run(&options, async |wan| measure(plan, &wan).await))?
+}
+
+pub(super) fn distant_sites() -> WanOptions {
+    let mut options = WanOptions::with_rtt(RTT);
+    options.link = WanLink { rate_bytes: Some(LINE), queue_bytes: QUEUE, ..WanLink::with_rtt(RTT) };
+    options
 }
 
 async fn measure(plan: &Plan, wan: &Wan) -> Result<Vec<Figure>> {

@@ -106,7 +106,8 @@ async fn with_fillers(d: &KafkaDeployment, plan: &Plan) -> Result<Figure> {
         .beside(DIRECT, direct))
 }
 
-/// The records a second that are written with `acks=all`. Further options may follow the size.
+/// The records a second that are written with `acks=all`. Further options may follow the size, and further
+/// properties the bootstrap address.
 pub(super) async fn write_rate(
     dir: &Path,
     bootstrap: &str,
@@ -168,7 +169,7 @@ async fn latencies_ms(sides: &[String; 2]) -> Result<[Vec<f64>; 2]> {
     }))
 }
 
-fn one_record() -> Result<ProduceRequest> {
+pub(super) fn one_record() -> Result<ProduceRequest> {
     let record = Record {
         transactional: false,
         control: false,

@@ -3,7 +3,8 @@
 use anyhow::{Context, Result};
 use primacy_testbed::kafka::{Jvm, java};
 use primacy_testbed::process::ProcessSpec;
-use primacy_testbed::{KafkaVersion, Process};
+use primacy_testbed::{Host, KafkaCluster, KafkaVersion, Process};
+use std::path::Path;
 
 use super::Clusters;
 
@@ -56,7 +57,20 @@ pub(crate) struct MirrorMaker {
 impl MirrorMaker {
     /// Every start uses a different alias, so that MirrorMaker 2 copies from the beginning.
     pub(crate) fn start(clusters: &Clusters, topic: &str, round: usize) -> Result<MirrorMaker> {
-        let dir = clusters.dir.path();
+        MirrorMaker::between(
+            [&clusters.a, &clusters.b],
+            (clusters.mirrors_at.as_ref(), clusters.dir.path()),
+            topic,
+            round,
+        )
+    }
+
+    pub(crate) fn between(
+        [a, b]: [&KafkaCluster; 2],
+        (host, dir): (Option<&Host>, &Path),
+        topic: &str,
+        round: usize,
+    ) -> Result<MirrorMaker> {
         let alias = format!("m{round}-{topic}");
         let properties = format!(
             "clusters = {alias}, b\n\
@@ -84,15 +98,15 @@ impl MirrorMaker {
              {alias}.consumer.max.partition.fetch.bytes = 4194304\n\
              b.producer.batch.size = 262144\n\
              b.producer.linger.ms = 5\n",
-            clusters.a.bootstrap().join(","),
-            clusters.b.bootstrap().join(","),
+            a.bootstrap().join(","),
+            b.bootstrap().join(","),
         );
         let file = dir.join(format!("{alias}.properties"));
         std::fs::write(&file, properties).with_context(|| format!("cannot write {}", file.display()))?;
         let log = dir.join(format!("{alias}.log"));
         let class = "org.apache.kafka.connect.mirror.MirrorMaker";
         let spec = java(KafkaVersion::V4_1, &Jvm::fast(1024), class, vec![file.into()], dir, &log)?;
-        let process = Process::start_at(clusters.mirrors_at.as_ref(), &spec)?;
+        let process = Process::start_at(host, &spec)?;
         Ok(MirrorMaker { process, topic: format!("{alias}.{topic}") })
     }
 }

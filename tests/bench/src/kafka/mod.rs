@@ -13,6 +13,8 @@ mod opposite;
 mod readers;
 mod redirect;
 mod silence;
+pub(crate) mod site;
+pub(crate) mod site_loss;
 
 pub(crate) use child::run as run_child;
 pub(crate) use far::figures as far_figures;

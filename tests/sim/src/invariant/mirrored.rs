@@ -1,12 +1,13 @@
 //! `one_mirror` and `mirror_in_order`: at most one node may write into a standby cluster, and the records
 //! there are a prefix of the active cluster's records. `drained`: a change of the active cluster that reports no loss keeps
-//! every acknowledged record at its offset.
+//! every acknowledged record at its offset. `site_loss_survives`: the same for a failover to the synchronous standby, and for
+//! every automatic one of a group that refuses producers without it.
 
 use crate::coverage::Mark;
 use crate::setup::{group, member, member_number};
 use crate::world::World;
 use primacy_core::view::MirrorReport;
-use primacy_core::{Loss, Transition};
+use primacy_core::{GroupSpec, Loss, Transition};
 use std::time::Duration;
 
 /// The lag that a standby may have when there were no faults for a long time.
@@ -47,7 +48,7 @@ pub(crate) fn unaligned(world: &mut World, m: usize) {
 }
 
 /// Another cluster has become the active one.
-pub(crate) fn promoted(world: &mut World, t: &Transition) {
+pub(crate) fn promoted(world: &mut World, spec: &GroupSpec, t: &Transition) {
     let Some(from) = t.from.as_ref().map(member_number) else { return };
     let (old, new) = (&world.clusters[from].records, &world.clusters[member_number(&t.to)].records);
     let is_acknowledged = |id: u32| world.truth.writes[id as usize].acked_at.is_some();
@@ -58,9 +59,14 @@ pub(crate) fn promoted(world: &mut World, t: &Transition) {
     world.truth.produced = vec![world.now; new.len()];
     world.truth.consumed.clear();
     world.mark(if lost.is_some() { Mark::ClusterReplaced } else { Mark::ClusterSwitched });
-    if let Some(offset) = lost.filter(|_| t.planned || t.lost == Loss::Records(0)) {
+    let is_promised =
+        spec.has_sync_standby() && !t.planned && (t.lost.exact() || !(spec.may_degrade() || t.loss_accepted));
+    if is_promised {
+        world.mark(Mark::ClusterProven);
+    }
+    if let Some(offset) = lost.filter(|_| is_promised || t.planned || t.lost == Loss::Records(0)) {
         world.violate(
-            "drained",
+            if is_promised { "site_loss_survives" } else { "drained" },
             format!("{} lacks the acknowledged record at offset {offset} of m{from}", t.to),
         );
     }
@@ -95,6 +101,10 @@ pub(crate) fn unsettled(world: &World) -> Option<String> {
     // outlast the lease on a mirror.
     if now < view.times.lease_over(view.leading_since).after(TOLD_WITHIN * 3) {
         return None;
+    }
+    let group_now = world.nodes[leader].group()?;
+    if group_now.spec.has_sync_standby() && group_now.sync_standby().is_none() {
+        return Some("gates have no synchronous standby".to_owned());
     }
     let fresh = |report: &MirrorReport| report.running && now.since(report.at) <= TOLD_WITHIN;
     (0..world.servers.len()).filter(|m| *m != source).find_map(|m| {

@@ -1,6 +1,7 @@
 //! A gate. It is open only while the group serves clients, and only under a lease if the group needs one. It
 //! holds replies until another node has the stream that covers them. The standbys may stand in for both.
 
+mod kafka;
 mod standbys;
 
 use super::witness::{Intent, intent};
@@ -59,6 +60,8 @@ pub(crate) struct Gate {
     /// The offset that all standbys have confirmed, and the last barrier before the questions.
     confirmed: u64,
     confirmed_barrier: u32,
+    /// The answers to producers that wait for the synchronous standby, each with the offset of its record.
+    unconfirmed: Vec<(usize, Held)>,
 }
 
 impl Gate {
@@ -188,6 +191,7 @@ impl World {
         let all: Vec<(ConnId, ConnId)> = gate.up.iter().map(|(c, (u, ..))| (*c, *u)).collect();
         gate.up.clear();
         gate.present.clear();
+        gate.unconfirmed.clear();
         gate.asked = None;
         gate.answered.clear();
         gate.round = None;
@@ -279,6 +283,9 @@ impl World {
             self.drop_client(n, reply.0);
             return;
         };
+        if self.nodes[n].group().is_some_and(|group| group.spec.has_sync_standby()) {
+            return self.hold_for_standby(n, upstream.m, reply);
+        }
         if !upstream.held {
             self.release(n, vec![reply], Promise::Nothing);
             return;
@@ -441,6 +448,7 @@ impl World {
     }
 
     pub(crate) fn gate_tick(&mut self, n: usize) {
+        self.release_confirmed(n);
         let at = self.clock(n);
         let due = self.nodes[n].gate.as_ref().is_some_and(|gate| at >= gate.follow_at);
         let who = if due { self.relied_on(n).filter(|who| *who != n) } else { None };

@@ -34,7 +34,7 @@ struct GroupMarks {
     revision: Revision,
     primary: Option<Epoch>,
     phase: Option<(Epoch, Phase)>,
-    held: Option<(Epoch, Option<NodeId>, bool)>,
+    held: Option<(Epoch, Option<NodeId>, bool, Revision)>,
     fresh: bool,
 }
 
@@ -184,7 +184,7 @@ impl LeaderState {
             self.known.phase = phase;
             self.view.phase_since.insert(name.clone(), at);
         }
-        let held = group.primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded));
+        let held = group.primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded, group.sync_since()));
         if self.known.held != held {
             self.known.held = held;
             self.view.copy_node_since.insert(name, at);

@@ -85,9 +85,10 @@ impl World {
         leases.last_at = Some(at);
         let Some(leader) = self.nodes[n].raft.leader else { return };
         let id = self.fresh_ask();
+        let sync_since = self.nodes[n].group().map(primacy_core::Group::sync_since).unwrap_or_default();
         let leases = &mut self.nodes[n].leases;
         leases.under_way = Some((id, at));
-        let ask = LeaseAsk { epoch, witness, mirrors, closed_before: leases.let_go };
+        let ask = LeaseAsk { epoch, witness, mirrors, sync_since, closed_before: leases.let_go };
         self.send_to_node(n, leader, Message::Renew { id, asks: vec![ask] });
     }
 
@@ -117,7 +118,7 @@ impl World {
         for ask in asks {
             let may = lease::may_grant(group, ask.epoch);
             let after_intent = late && may == Err(lease::NoLease::Intent);
-            if may.is_err() && !after_intent {
+            if (may.is_err() && !after_intent) || !lease::knows_sync_standby(group, ask.sync_since) {
                 self.coverage.mark(Mark::LeaseRefused);
                 continue;
             }

@@ -10,8 +10,8 @@ use crate::defect::Defect;
 use crate::message::{Answer, Control};
 use crate::setup::{group, member, member_number, node_id};
 use crate::world::World;
-use primacy_core::view::{MirrorEnding, MirrorMode, MirrorReport};
-use primacy_core::{Epoch, Moment, Phase, Transition};
+use primacy_core::view::{MirrorEnding, MirrorMode, MirrorReport, SyncReport};
+use primacy_core::{Epoch, Moment, Phase, Revision, SyncStage, Transition};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -56,6 +56,9 @@ pub(crate) struct Mirror {
     /// The transition for which it drains, and since when.
     drain: Option<(Epoch, Moment)>,
     ending: Option<MirrorEnding>,
+    sync: SyncReport,
+    /// The appointment under which every gate waited for the target when the last fetch was sent.
+    awaited: Option<Revision>,
 }
 
 impl Mirror {
@@ -73,6 +76,21 @@ impl Mirror {
             sampled_at: None,
             drain: None,
             ending: None,
+            sync: SyncReport::default(),
+            awaited: None,
+        }
+    }
+
+    /// How many records of the active cluster of that epoch the target is known to have.
+    pub(crate) fn copied_in(&self, epoch: Epoch) -> Option<usize> {
+        let is_compared = matches!(self.stage, Stage::Fetching(None) | Stage::Appending(..));
+        (self.epoch == epoch && is_compared).then_some(self.end)
+    }
+
+    /// Call it when the target has acknowledged what the last fetch has brought.
+    fn note_copied(&mut self, at: Moment) {
+        if self.end >= self.source_end {
+            (self.sync.current_at, self.sync.complete_for) = (Some(at), self.awaited);
         }
     }
 
@@ -87,6 +105,7 @@ impl Mirror {
             report.mode = MirrorMode::Live;
         }
         report.lag.records = self.source_end.saturating_sub(self.end) as u64;
+        report.sync = Some(SyncReport { has_lost: self.stage == Stage::Unaligned, ..self.sync.clone() });
         report.sampled_at = self.sampled_at;
         report
     }
@@ -194,6 +213,9 @@ impl World {
     }
 
     fn drive_mirror(&mut self, n: usize, source: usize, m: usize, at: Moment) {
+        let standby = self.nodes[n].group().and_then(|group| group.sync_standby());
+        let awaited =
+            standby.filter(|s| s.stage == SyncStage::Awaited && s.member == member(m)).map(|s| s.since);
         let reports = &self.nodes[n].mirrors.reports;
         let told = reports.get(&m).is_some_and(|report| report.running && at < report.at.after(REPORT_EVERY));
         let mirror = self.nodes[n].mirrors.running.get_mut(&m);
@@ -204,6 +226,9 @@ impl World {
         let due = mirror.asked.is_none() && at >= mirror.next_at;
         if due && matches!(mirror.stage, Stage::Appending(..) | Stage::Unaligned) {
             mirror.again(at);
+        }
+        if due {
+            mirror.awaited = awaited;
         }
         let (report, stage, from) = (mirror.report(at), mirror.stage, mirror.end);
         if !told {
@@ -248,6 +273,7 @@ impl World {
             (Stage::Fetching(_), Answer::Records { records, end, committed, .. }) => {
                 (mirror.source_end, mirror.sampled_at) = (*end, Some(at));
                 mirror.stage = Stage::Fetching(None);
+                mirror.note_copied(at);
                 if !records.is_empty() || *committed != mirror.committed {
                     self.copy_on(n, m, records.clone(), *committed);
                 } else if is_last {
@@ -256,6 +282,7 @@ impl World {
             }
             (Stage::Appending(end, committed), Answer::Appended { end: now }) if end == *now => {
                 (mirror.end, mirror.committed) = (end, committed);
+                mirror.note_copied(at);
                 (mirror.stage, mirror.next_at) = (Stage::Fetching(None), at);
                 self.mark(Mark::MirrorCopied);
             }

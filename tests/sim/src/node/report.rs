@@ -68,7 +68,10 @@ impl World {
             report.applied.iter_mut().for_each(|applied| applied.since = ours(applied.since));
             self.take_in_gates(n, from, report);
         }
-        let mirrors = batch.mirrors.into_iter().map(|(m, report)| {
+        let mirrors = batch.mirrors.into_iter().map(|(m, mut report)| {
+            if let Some(sync) = &mut report.sync {
+                sync.current_at = sync.current_at.map(ours);
+            }
             let (at, sampled_at) = (ours(report.at), report.sampled_at.map(ours));
             (m, MirrorReport { at, sampled_at, ..report })
         });

@@ -250,7 +250,7 @@ impl World {
             self.violate(invariant, text);
         }
         if let Some(t) = by.filter(|_| self.is_kafka()) {
-            invariant::mirrored::promoted(self, t);
+            invariant::mirrored::promoted(self, &group.spec, t);
         }
         self.truth.primaries.insert(epoch, m);
         if self.servers[m].promoted < epoch {

@@ -2,9 +2,13 @@
 
 use super::{invalid, of, of_member};
 use crate::apply::Rejected;
-use crate::{CanaryMode, Durability, Entrance, FailoverMode, GroupSpec, KafkaSpec, MirrorEngine, Probe};
+use crate::{
+    CanaryMode, Durability, Entrance, FailoverMode, GapPolicy, GroupSpec, KafkaSpec, LagBudget, MirrorEngine,
+    Probe, Rejoin,
+};
 
-pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSpec) -> Result<(), Rejected> {
+pub(super) fn check(spec: &GroupSpec, kafka: &KafkaSpec) -> Result<(), Rejected> {
+    let mirror = &kafka.mirror;
     for m in &spec.members {
         let entered =
             matches!(&m.probe, Probe::Cluster { bootstrap } if bootstrap.first() == Some(&m.address));
@@ -18,14 +22,7 @@ pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSp
             return Err(invalid(of_member(spec, m, ".bootstrap"), reason, remedy));
         }
     }
-    if *durability == Durability::Site {
-        let reason = "a Kafka gate does not hold the answers to producers";
-        return Err(invalid(
-            of(spec, ".durability"),
-            reason,
-            "write durability = \"local\", or remove the key",
-        ));
-    }
+    check_sync_standby(spec, kafka)?;
     if spec.failover == FailoverMode::Automatic && mirror.entrance == Entrance::Direct {
         let reason = "it is automatic, and nothing could lead direct clients to another cluster";
         let remedy =
@@ -51,4 +48,65 @@ pub(super) fn check(spec: &GroupSpec, KafkaSpec { durability, mirror }: &KafkaSp
         return Err(invalid(of(spec, ".mirror_rate"), "nothing would ever be copied", remedy));
     }
     Ok(())
+}
+
+fn check_sync_standby(spec: &GroupSpec, kafka: &KafkaSpec) -> Result<(), Rejected> {
+    const NEEDS_SITE: &str = "write durability = \"site\", or remove the key";
+    const REMOVE: &str = "remove the key";
+    let (mirror, is_site, waits) =
+        (&kafka.mirror, kafka.durability == Durability::Site, spec.has_sync_standby());
+    let sites = || spec.members.iter().filter(|m| m.priority > 0).map(|m| &m.site);
+    let rules = [
+        (
+            !is_site && !kafka.site_topics.is_empty(),
+            ".site_topics",
+            "gates wait for no other site",
+            NEEDS_SITE,
+        ),
+        (!waits && spec.may_degrade(), ".on_no_site", "gates wait for no other site", NEEDS_SITE),
+        (
+            is_site && kafka.enforce_lag,
+            ".enforce_lag",
+            "it is for groups without durability = \"site\"",
+            REMOVE,
+        ),
+        (
+            kafka.enforced_lag() == Some(LagBudget::Any),
+            ".max_lag",
+            "enforce_lag has no limit to enforce",
+            "write a limit such as \"2s\" or \"1000 records\"",
+        ),
+        (
+            waits && mirror.entrance == Entrance::Direct,
+            ".entrance",
+            "only gates can wait for a standby",
+            REMOVE,
+        ),
+        (
+            waits && mirror.engine == MirrorEngine::External,
+            ".mirror",
+            "only the built-in mirror tells gates what the standby has",
+            REMOVE,
+        ),
+        (
+            waits && mirror.gaps != GapPolicy::Fill,
+            ".gaps",
+            "a standby that gates wait for needs equal offsets",
+            REMOVE,
+        ),
+        (
+            waits && mirror.rejoin == Rejoin::Recent,
+            ".rejoin",
+            "a standby that gates wait for needs every record",
+            REMOVE,
+        ),
+        (
+            waits && sites().min() == sites().max(),
+            ".member",
+            "no cluster at another site can become active, so gates have none to wait for",
+            "add a member at another site, with a priority above 0",
+        ),
+    ];
+    let broken = rules.into_iter().find(|(is_broken, ..)| *is_broken);
+    broken.map_or(Ok(()), |(_, key, reason, remedy)| Err(invalid(of(spec, key), reason, remedy)))
 }

@@ -32,6 +32,8 @@ pub enum PeriodKind {
     AboveRpo,
     /// A drill was overdue.
     DrillOverdue,
+    /// The gates of a Kafka group went on without a synchronous standby.
+    Degraded,
     /// The canary could not write or read back, or has lost writes.
     Canary,
     /// No leader is known to have watched.
@@ -46,6 +48,7 @@ impl PeriodKind {
             PeriodKind::Outage => "outage",
             PeriodKind::AboveRpo => "above_rpo",
             PeriodKind::DrillOverdue => "drill_overdue",
+            PeriodKind::Degraded => "degraded",
             PeriodKind::Canary => "canary",
             PeriodKind::Unwatched => "unwatched",
         }

@@ -1,6 +1,6 @@
 //! The keys of a Kafka group: how its standby clusters are kept in step with the active one.
 
-use crate::{Durability, Estimate, MaxLoss};
+use crate::{Durability, Estimate, MaxLoss, OnNoSite};
 use std::fmt;
 use std::str::FromStr;
 
@@ -11,6 +11,30 @@ pub struct KafkaSpec {
     pub durability: Durability,
     /// What is copied between the clusters.
     pub mirror: MirrorSpec,
+    /// Patterns of the topics for which `durability = "site"` holds; empty for all.
+    pub site_topics: Vec<String>,
+    /// What gates do while they have no standby to wait for.
+    pub on_no_site: OnNoSite,
+    /// Whether gates slow producers down, so that the lag stays within `max_lag`.
+    pub enforce_lag: bool,
+}
+
+impl KafkaSpec {
+    /// A group whose gates wait for no standby.
+    pub fn local(mirror: MirrorSpec) -> KafkaSpec {
+        let (durability, on_no_site) = (Durability::Local, OnNoSite::Refuse);
+        KafkaSpec { durability, mirror, site_topics: Vec::new(), on_no_site, enforce_lag: false }
+    }
+
+    /// Whether gates acknowledge no record of any topic before another site has it.
+    pub fn holds_every_record(&self) -> bool {
+        self.durability == Durability::Site && self.site_topics.is_empty()
+    }
+
+    /// By how much the standby may be behind what gates acknowledge, if gates enforce that.
+    pub fn enforced_lag(&self) -> Option<LagBudget> {
+        self.enforce_lag.then_some(self.mirror.max_lag)
+    }
 }
 
 /// Which program copies records from the active cluster to the others.
@@ -124,6 +148,15 @@ pub enum LagBudget {
 }
 
 impl LagBudget {
+    /// Its limit in time, if it has one.
+    pub fn time(self) -> Option<std::time::Duration> {
+        match self {
+            LagBudget::Auto => Some(crate::LossTime::LAG_MAX),
+            LagBudget::Ms(ms) => Some(std::time::Duration::from_millis(ms)),
+            LagBudget::Records(_) | LagBudget::Any => None,
+        }
+    }
+
     /// Whether the estimate is within the budget. An unknown loss is within `Any` only.
     pub fn allows(self, estimate: Estimate) -> bool {
         match self {

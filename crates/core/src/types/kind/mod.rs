@@ -66,12 +66,27 @@ impl GroupSpec {
         self.redis().is_some()
     }
 
-    /// The mirror of a Kafka group.
-    pub fn mirror(&self) -> Option<&MirrorSpec> {
+    /// The keys of a Kafka group.
+    pub fn kafka(&self) -> Option<&KafkaSpec> {
         match &self.kind {
-            GroupKind::Kafka(kafka) => Some(&kafka.mirror),
+            GroupKind::Kafka(kafka) => Some(kafka),
             GroupKind::Redis(_) | GroupKind::Endpoint => None,
         }
+    }
+
+    /// Whether it is a Kafka group whose gates wait for a standby.
+    pub fn has_sync_standby(&self) -> bool {
+        self.kafka().is_some_and(|kafka| kafka.durability == Durability::Site || kafka.enforce_lag)
+    }
+
+    /// Whether gates are to acknowledge no write before another site has it.
+    pub fn holds_every_write(&self) -> bool {
+        self.kafka().map_or(self.durability() == Durability::Site, KafkaSpec::holds_every_record)
+    }
+
+    /// The mirror of a Kafka group.
+    pub fn mirror(&self) -> Option<&MirrorSpec> {
+        self.kafka().map(|kafka| &kafka.mirror)
     }
 
     /// The same, to change it.
@@ -140,7 +155,11 @@ impl GroupSpec {
 
     /// Whether gates go on while no other site can keep the stream.
     pub fn may_degrade(&self) -> bool {
-        self.redis().is_some_and(|redis| redis.on_no_site == OnNoSite::Degrade)
+        match &self.kind {
+            GroupKind::Redis(redis) => redis.on_no_site == OnNoSite::Degrade,
+            GroupKind::Endpoint => false,
+            GroupKind::Kafka(kafka) => kafka.on_no_site == OnNoSite::Degrade,
+        }
     }
 
     /// Whether a node may kill a primary on its own host that does not answer.

@@ -16,9 +16,10 @@ use std::time::Instant;
 const PUSH_BYTES: usize = 2 << 20;
 
 impl Engine {
-    pub(super) fn push(&mut self, now: Instant) {
+    /// Returns when a request is due that has to wait for its turn.
+    pub(super) fn push(&mut self, now: Instant) -> Option<Instant> {
         if self.parts.is_empty() {
-            return;
+            return None;
         }
         let mut ready: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         let count = self.parts.len();
@@ -31,19 +32,26 @@ impl Engine {
             }
         }
         if ready.is_empty() || !self.may_write() {
-            return;
+            return None;
         }
+        let mut turns = Vec::new();
         for (broker, parts) in ready {
             let (context, results) = (&self.context, &self.results.0);
             let push = self
                 .pushes
                 .entry(broker)
                 .or_insert_with(|| ProduceQueue::start(broker, context.writer(), results.clone()));
-            while push.in_flight < IN_FLIGHT_MAX {
+            while push.in_flight() < IN_FLIGHT_MAX {
+                if let Some(turn) = push.next_turn().filter(|turn| *turn > now && context.plan.hold.is_some())
+                {
+                    turns.push(turn);
+                    break;
+                }
                 let Some(job) = gather(&mut self.parts, &parts, now) else { break };
-                push.send(job);
+                push.send(job, now);
             }
         }
+        turns.into_iter().min()
     }
 
     /// Checks whether the mirror may write, and reports in the status if it may not.
@@ -61,7 +69,7 @@ impl Engine {
     pub(super) fn on_pushed(&mut self, pushed: ProduceResult) -> Option<ExitReason> {
         let ProduceResult { broker, batches, answer } = pushed;
         if let Some(push) = self.pushes.get_mut(&broker) {
-            push.in_flight = push.in_flight.saturating_sub(1);
+            push.answered(answer.is_ok());
         }
         for sent in &batches {
             self.parts[sent.part].answered();
@@ -72,6 +80,9 @@ impl Engine {
             Err(e) => {
                 tracing::debug!(broker, "producing: {e}");
                 for sent in batches {
+                    if self.parts[sent.part].may_be_forgotten() {
+                        self.parts[sent.part].restart(now + RETRY_PAUSE);
+                    }
                     self.again(sent, now);
                 }
                 self.context.look.notify_one();

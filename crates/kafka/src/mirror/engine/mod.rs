@@ -8,6 +8,7 @@
 
 mod deliver;
 mod fetched;
+mod held;
 mod log_starts;
 mod partition;
 mod periodic;
@@ -115,6 +116,7 @@ impl Engine {
         producer: Producer,
         periodic: PeriodicTasks,
     ) -> Engine {
+        context.confirming.forget_partitions();
         let budget = Arc::new(Semaphore::new(context.plan.buffer_bytes_max.max(FETCH_BYTES_MIN) >> 10));
         Engine {
             context,
@@ -148,7 +150,8 @@ impl Engine {
         let context = self.context.clone();
         loop {
             let now = Instant::now();
-            self.push(now);
+            self.publish_copies();
+            let push_at = self.push(now);
             self.pull(now);
             tokio::select! {
                 biased;
@@ -162,6 +165,7 @@ impl Engine {
                 Some(prepared) = self.prepared.1.recv() => self.on_prepared(prepared),
                 Some(task_result) = self.tasks.next(), if !self.tasks.is_empty() => self.on_task_result(task_result),
                 Ok(()) = self.survey.changed() => self.on_survey(),
+                () = tokio::time::sleep_until(push_at.unwrap_or(now).into()), if push_at.is_some() => {}
                 _ = tick.tick() => self.on_tick(),
                 () = context.publish.notified() => report::publish(self, Instant::now()),
             }
@@ -389,8 +393,7 @@ impl Engine {
             self.served = key;
             let committed = plan.gaps != Gaps::Refuse;
             let pulling = pull.request(key, &self.parts, &parts, committed, bytes, share);
-            let (source, rate) = (self.context.source.clone(), plan.rate.clone());
-            self.pulled.push(pull::pull(source, rate, pulling).boxed());
+            self.pulled.push(pull::pull(self.context.clone(), pulling).boxed());
         }
     }
 
@@ -446,6 +449,7 @@ impl Engine {
         self.prepare(now);
         self.tasks.extend(self.periodic.tick(&self.context, &self.parts, self.latest.as_ref()));
         self.follow_log_starts(now);
+        self.publish_health(now);
         report::publish(self, now);
     }
 

@@ -3,11 +3,13 @@
 
 use super::partition::PartitionState;
 use crate::calls::TopicPartition;
-use crate::link::{Cluster, LinkError, TrafficClass};
-use crate::rate::RateLimit;
+use crate::hold::Hold;
+use crate::link::{LinkError, TrafficClass};
+use crate::mirror::context::Context;
 use crate::wire::fetch::{self, Position, Request, Response};
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -128,9 +130,10 @@ impl FetchSession {
 }
 
 /// Sends a request and waits for its response.
-pub(super) async fn pull(source: Cluster, rate: Option<RateLimit>, pulling: PendingFetch) -> FetchResult {
+pub(super) async fn pull(context: Arc<Context>, pulling: PendingFetch) -> FetchResult {
+    let (source, rate) = (&context.source, &context.plan.rate);
     let PendingFetch { key, body, asked, share } = pulling;
-    if let Some(rate) = &rate {
+    if let Some(rate) = rate {
         rate.admit().await;
     }
     let mut bytes = 0;
@@ -143,9 +146,23 @@ pub(super) async fn pull(source: Cluster, rate: Option<RateLimit>, pulling: Pend
             reason: "a malformed answer to Fetch".into(),
         })
     };
-    let answer = answer.await;
-    if let Some(rate) = &rate {
+    let mut answer = answer.await;
+    if let (Some(hold), Ok(response)) = (&context.plan.hold, &mut answer) {
+        stay_behind(hold, response).await;
+    }
+    if let Some(rate) = rate {
         rate.charge(bytes as u64);
     }
     FetchResult { key, asked, share, answer }
+}
+
+/// Drops the records that the synchronous standby lacks. A target that had more than the next active cluster would
+/// need a new copy of their topics.
+async fn stay_behind(hold: &Hold, response: &mut Response) {
+    let fetched: Vec<_> =
+        response.partitions.iter().map(|p| (p.topic.as_str(), p.partition, &*p.records)).collect();
+    let readable = hold.readable(&fetched).await;
+    for (partition, bytes) in response.partitions.iter_mut().zip(readable) {
+        partition.records.truncate(bytes);
+    }
 }

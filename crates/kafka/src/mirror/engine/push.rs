@@ -1,5 +1,6 @@
 //! Produces records. Each target broker has one connection, on which requests keep their order.
 
+use super::partition::SENT_MAX;
 use crate::link::{Cluster, LinkError, TrafficClass};
 use crate::wire::produce::{self, ProducePartitionResponse};
 use bytes::Bytes;
@@ -7,7 +8,8 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use kafka_protocol::messages::ApiKey;
 use primacy_runtime::Task;
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// How long the target may take until all in-sync replicas have a batch.
@@ -43,7 +45,10 @@ pub(super) struct ProduceResult {
 /// The requests to one target broker.
 pub(super) struct ProduceQueue {
     jobs: mpsc::UnboundedSender<ProduceJob>,
-    pub(super) in_flight: usize,
+    /// When the requests in flight were sent.
+    sent_at: VecDeque<Instant>,
+    /// The shortest time that an answer has taken.
+    round_trip: Option<Duration>,
     _task: Task<()>,
 }
 
@@ -55,11 +60,25 @@ impl ProduceQueue {
     ) -> ProduceQueue {
         let (jobs, queue) = mpsc::unbounded_channel();
         let task = primacy_runtime::spawn(serve(broker, target, queue, results));
-        ProduceQueue { jobs, in_flight: 0, _task: task }
+        ProduceQueue { jobs, sent_at: VecDeque::new(), round_trip: None, _task: task }
     }
 
-    pub(super) fn send(&mut self, job: ProduceJob) {
-        self.in_flight += 1;
+    pub(super) fn in_flight(&self) -> usize {
+        self.sent_at.len()
+    }
+
+    /// Spreads the requests of a partition over the round trip. After a burst, the next record would wait for all of it.
+    pub(super) fn next_turn(&self) -> Option<Instant> {
+        Some(*self.sent_at.back()? + self.round_trip? / SENT_MAX as u32)
+    }
+
+    pub(super) fn answered(&mut self, by_broker: bool) {
+        let took = self.sent_at.pop_front().filter(|_| by_broker).map(|at| at.elapsed());
+        self.round_trip = self.round_trip.into_iter().chain(took).min();
+    }
+
+    pub(super) fn send(&mut self, job: ProduceJob, now: Instant) {
+        self.sent_at.push_back(now);
         // The task ends only with the mirror.
         let _ = self.jobs.send(job);
     }

@@ -40,7 +40,7 @@ impl Engine {
                 part.is_missing = target.is_none_or(|target| !target.partitions.contains_key(partition));
                 part.source_leader = survey.source.leader(&name, *partition);
                 part.note_leader_epoch(source.partitions.get(partition).map(|p| p.leader_epoch), now);
-                part.target_leader = survey.target.leader(&name, *partition);
+                part.note_target_leader(survey.target.leader(&name, *partition));
             }
         }
         // A topic that is gone on either cluster is no longer copied. The target keeps its records meanwhile.
@@ -66,6 +66,7 @@ impl Engine {
         if let Some(before) = self.latest.replace(survey.clone()) {
             self.reconsider(&before, &survey, now);
         }
+        self.publish_partitions();
         self.prepare(now);
     }
 
@@ -89,6 +90,8 @@ impl Engine {
                 part.restart(now);
                 if is_new {
                     part.source_is_new();
+                    // The new topic may have fewer partitions. The survey brings back those that it has.
+                    (part.is_missing, part.source_leader) = (true, None);
                 }
                 if is_emptied {
                     part.saved = None;
@@ -119,6 +122,7 @@ impl Engine {
         new.saved = self.periodic.saved(&place);
         // An owner of version 0.3.0 tells such fillers from records by their batches.
         new.joins = self.context.plan.gaps != Gaps::Fill;
+        new.is_far = self.context.plan.hold.is_some();
         new.fillers = self.context.plan.gaps.fillers().unwrap_or(new.fillers);
         self.parts.push(new);
         if let Some(topic) = self.topics.get_mut(name) {

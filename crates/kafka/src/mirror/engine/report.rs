@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// A mirror is live while its lag is shorter than this.
-const LIVE_SECONDS: f64 = 2.0;
+pub(super) const LIVE_SECONDS: f64 = 2.0;
 
 /// The weight of the latest measurement in the average.
 const WEIGHT: f64 = 0.2;
@@ -60,7 +60,7 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
         bytes: sum.bytes + p.lag.bytes,
         seconds: sum.seconds.max(p.lag.seconds),
     });
-    let copyable = parts.iter().filter(|part| part.open_from.is_none_or(|open| part.reached < open));
+    let copyable = parts.iter().filter(|part| !part.is_blocked());
     let backlog_seconds = copyable.map(|part| part.lag(0.0, now).seconds).fold(0.0, f64::max);
     let progress = progress(parts, meter);
     let left_out =

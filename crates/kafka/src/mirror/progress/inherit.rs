@@ -59,6 +59,20 @@ pub(in crate::mirror) fn inherit(
     })
 }
 
+/// For a target that has missed several changes of the active cluster, so that [`inherit`] finds nothing. If both topics
+/// belong to the group, they are compared from their start.
+pub(in crate::mirror) fn from_the_start(
+    (source_id, target_id): (Uuid, Uuid),
+    at_source: Option<&SavedProgress>,
+    own: Option<&SavedProgress>,
+    was_active: bool,
+) -> Option<InheritedProgress> {
+    at_source.filter(|saved| saved.target_id == source_id)?;
+    let own = own.filter(|saved| saved.target_id == target_id);
+    let start = SavedProgress { source_id, target_id, offset: 0, moved: None, first: 0 };
+    own.map_or(was_active, |own| own.source_id != source_id).then_some(InheritedProgress::Equal(start))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::translation::Translation;

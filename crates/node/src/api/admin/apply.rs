@@ -48,6 +48,12 @@ impl Api {
         problems.extend(self.versions.check_sentinel_name(&groups).await);
         problems.extend(self.versions.check_failback(&groups).await);
         problems.extend(self.versions.check_canary(&groups).await);
+        problems.extend(self.versions.check_sync_standby(&groups).await);
+        problems.extend(
+            groups
+                .iter()
+                .filter_map(|spec| budgets::check_standby(&self.consensus, &self.cluster_view, spec)),
+        );
         problems.extend(unfit);
         let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
         problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));

@@ -1,11 +1,11 @@
 //! What `apply` says about loss budgets.
 
 use crate::observe::ClusterView;
-use primacy_config::NodeConfig;
+use primacy_config::{NodeConfig, Problem};
 use primacy_consensus::Consensus;
 use primacy_core::check::{self, forecast};
 use primacy_core::view::SafetyTimes;
-use primacy_core::{Group, GroupName, GroupSpec};
+use primacy_core::{Group, GroupName, GroupSpec, sync_standby};
 use primacy_runtime::now;
 
 /// For each group whose budget can block the failover of a lost host: that it would now, or from which load.
@@ -28,5 +28,26 @@ pub(super) fn notes(
         let note = now_blocks(spec).map_or(under_load, |would_block| would_block.to_string());
         Some((spec.name.clone(), format!("note: {note}")))
     };
-    groups.iter().filter_map(note).collect()
+    let stops = |spec: &GroupSpec| {
+        Some((spec.name.clone(), format!("note: {}", sync_standby::stops_after_failover(spec)?)))
+    };
+    groups.iter().filter_map(note).chain(groups.iter().filter_map(stops)).collect()
+}
+
+/// Refuses to make gates wait for a standby while none answers.
+pub(super) fn check_standby(
+    consensus: &Consensus,
+    cluster_view: &ClusterView,
+    spec: &GroupSpec,
+) -> Option<Problem> {
+    let known =
+        consensus.read(|state| state.groups.get(&spec.name).filter(|_| spec.has_sync_standby()).cloned())?;
+    cluster_view.read(|view| sync_standby::would_stop_producers(&known, spec, view, now()))?.then(|| {
+        Problem {
+            key: format!("{}.{}", spec.kind, spec.name),
+            reason: "no standby at another site answers, so the gates would refuse producers at once"
+                .to_owned(),
+            remedy: "bring a standby back first, or set on_no_site = \"degrade\"".to_owned(),
+        }
+    })
 }

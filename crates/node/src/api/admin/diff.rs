@@ -97,7 +97,16 @@ fn settings(spec: &GroupSpec) -> Vec<(&'static str, String)> {
             ),
         ],
         GroupKind::Endpoint => vec![approvals],
-        GroupKind::Kafka(_) => vec![durability, approvals],
+        GroupKind::Kafka(kafka) => vec![
+            durability,
+            (
+                "site_topics",
+                if kafka.site_topics.is_empty() { "all".to_owned() } else { kafka.site_topics.join(" ") },
+            ),
+            ("on_no_site", answer(kafka.on_no_site).to_owned()),
+            ("enforce_lag", kafka.enforce_lag.to_string()),
+            approvals,
+        ],
     };
     [vec![("failover", mode(spec.failover).to_owned()), ("down_after", time(spec.down_after_ms))], of_kind]
         .concat()

@@ -20,7 +20,7 @@ pub(super) struct LeaderState {
 pub(super) struct GroupMarks {
     primary: Option<Epoch>,
     phase: Option<(Epoch, Phase)>,
-    pub(super) held: Option<(Epoch, Option<NodeId>, bool)>,
+    pub(super) held: Option<(Epoch, Option<NodeId>, bool, primacy_core::Revision)>,
 }
 
 impl LeaderState {

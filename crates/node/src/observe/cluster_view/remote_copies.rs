@@ -89,7 +89,7 @@ impl LeaderState {
     /// Notes since when this node knows the current `copy_node`.
     pub(super) fn follow_copy_node(&mut self, group: &Group, now: Moment) {
         let name = &group.spec.name;
-        let held = group.primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded));
+        let held = group.primary.as_ref().map(|p| (p.epoch, p.copy_node, p.degraded, group.sync_since()));
         let known = self.known.entry(name.clone()).or_default();
         if known.held != held {
             known.held = held;

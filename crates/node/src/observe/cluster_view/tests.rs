@@ -225,14 +225,22 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         fence: FenceQuorum::default(),
         witness: Some(NodeId(2)),
         copy_node: None,
+        sync_standby: None,
         degraded: false,
         new_members: std::collections::BTreeMap::new(),
     });
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     let granted = |state: &State, on_witness| {
         let (closed_before, mirrors) = (Moment(0), vec![]);
-        let ask =
-            LeaseAsk { group: group(), epoch: Epoch(7), witness: false, on_witness, closed_before, mirrors };
+        let ask = LeaseAsk {
+            group: group(),
+            epoch: Epoch(7),
+            witness: false,
+            on_witness,
+            sync_since: primacy_core::Revision(0),
+            closed_before,
+            mirrors,
+        };
         cluster_view.grant(NodeId(2), &[ask], Moment(2), state).unwrap().leases.len()
     };
     assert_eq!((granted(&state, true), granted(&state, false)), (1, 1));

@@ -6,9 +6,19 @@
 use super::tls::for_clients;
 use crate::credentials::cluster_access;
 use crate::site::{Intent, SiteServices, intent};
+use parking_lot::Mutex;
 use primacy_config::{GateConfig, NodeConfig};
-use primacy_core::{Group, Moment};
-use primacy_kafka_gate::{GateTls, KafkaGate, KafkaGateOptions, Route, Switchover};
+use primacy_core::{Epoch, Group, GroupName, GroupSpec, Moment};
+use primacy_kafka::{Cluster, ClusterAccess};
+use primacy_kafka_gate::{GateHold, GateTls, KafkaGate, KafkaGateOptions, Route, Switchover};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What the gates of each group wait for. It has connections, and outlasts the renewals of a lease.
+pub(super) type Holds = Mutex<BTreeMap<GroupName, (HoldKey, Arc<GateHold>)>>;
+
+/// The epoch, the keys of the group, and the digest of the credentials.
+type HoldKey = (Epoch, GroupSpec, u64);
 
 /// The options of a gate, if it is one for Kafka.
 pub(super) fn options(config: &GateConfig) -> Option<KafkaGateOptions> {
@@ -34,7 +44,7 @@ fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
 pub(super) fn follow(
     gate: &KafkaGate,
     config: &GateConfig,
-    services: &SiteServices,
+    services: &Arc<SiteServices>,
     group: &Group,
     at: Moment,
 ) -> bool {
@@ -61,18 +71,34 @@ fn switchover(services: &SiteServices, group: &Group) -> Option<Switchover> {
     Some(Switchover { from: group.primary.as_ref()?.epoch, epoch: t.epoch, to })
 }
 
-fn route(config: &GateConfig, services: &SiteServices, group: &Group, at: Moment) -> Option<Route> {
+fn route(config: &GateConfig, services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Route> {
     let (name, primary) = (&group.spec.name, group.primary.as_ref()?);
     let until = services.leases.until(name, primary.epoch, at)?;
     let node = services.latest();
     let mut cluster = cluster_access(&node.kafka, name, group.spec.member(&primary.member)?.addresses());
     let shared = &services.cluster_view.kafka;
     cluster.continuity = Some(shared.follow(group, &primary.member));
+    let hold = if group.spec.has_sync_standby() { Some(hold(services, group, &cluster)?) } else { None };
     Some(Route {
+        hold,
         epoch: primary.epoch,
         cluster,
         tls: tls(&node, config),
         until,
         tags_producers: shared.tags_producers(),
     })
+}
+
+fn hold(services: &Arc<SiteServices>, group: &Group, active: &ClusterAccess) -> Option<Arc<GateHold>> {
+    let (name, epoch) = (&group.spec.name, group.primary.as_ref()?.epoch);
+    let key = (epoch, group.spec.clone(), *services.latest().kafka_digests.of(name));
+    let mut holds = services.gates.kafka_holds.lock();
+    if holds.get(name).is_none_or(|(known, _)| *known != key) {
+        let hold = services.hold((name, epoch), group.spec.kafka()?, None)?;
+        holds.insert(
+            name.clone(),
+            (key, Arc::new(GateHold { hold, active: Cluster::new(active.clone()).ok()? })),
+        );
+    }
+    holds.get(name).map(|(_, hold)| hold.clone())
 }

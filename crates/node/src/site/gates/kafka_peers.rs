@@ -3,9 +3,10 @@
 use super::entrance::Relay;
 use crate::site::SiteServices;
 use primacy_core::NodeId;
-use primacy_kafka_gate::{GateAddresses, KafkaGate, PEER_LOST_AFTER};
+use primacy_kafka_gate::{GateAddresses, KafkaGate, KnownProducer, PEER_LOST_AFTER};
 use primacy_runtime::{Task, interval, spawn, timeout};
 use primacy_wire::v1;
+use primacy_wire::v1::kafka_producer::Identity;
 use primacy_wire::v1::site_client::SiteClient;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ impl SiteServices {
     pub(crate) fn kafka_gates(&self) -> v1::KafkaGates {
         let mut gates = Vec::new();
         self.for_each_announced(|gate, group, tls| {
-            gates.extend(gate.addresses().map(|own| to_wire(&own, group, tls)));
+            gates.extend(gate.addresses().map(|own| to_wire(&own, gate.producer_news(), group, tls)));
         });
         v1::KafkaGates { gates }
     }
@@ -49,6 +50,9 @@ impl SiteServices {
         self.for_each_announced(|gate, group, tls| {
             // A client speaks TLS to all its brokers, or to none.
             let alike = told.iter().filter(|other| other.group == group && other.tls == tls);
+            for producer in alike.clone().flat_map(|other| &other.producers) {
+                gate.learn_producer(producer_from_wire(producer));
+            }
             gate.note_peers(self.me, node, alike.filter_map(|other| from_wire(other, node)).collect());
         });
     }
@@ -69,8 +73,14 @@ impl SiteServices {
     }
 }
 
-fn to_wire(gate: &GateAddresses, group: &str, tls: bool) -> v1::KafkaGate {
+fn to_wire(gate: &GateAddresses, producers: Vec<KnownProducer>, group: &str, tls: bool) -> v1::KafkaGate {
+    let identity = |(id, epoch): (i64, i16)| Identity { id, epoch: epoch.into() };
+    let producer = |KnownProducer { id, alias }: KnownProducer| {
+        let (named, alias) = alias.map(|(named, alias)| (identity(named), identity(alias))).unzip();
+        v1::KafkaProducer { id, named, alias }
+    };
     v1::KafkaGate {
+        producers: producers.into_iter().map(producer).collect(),
         group: group.to_owned(),
         host: gate.host.clone(),
         first_port: (*gate.ports.start()).into(),
@@ -92,4 +102,9 @@ fn from_wire(gate: &v1::KafkaGate, node: NodeId) -> Option<GateAddresses> {
         broker_ports: gate.broker_ports.iter().filter_map(|(id, at)| Some((*id, port(at)?))).collect(),
         peer_ports: gate.peer_ports.iter().filter_map(|(name, at)| Some((name.clone(), port(at)?))).collect(),
     })
+}
+
+fn producer_from_wire(producer: &v1::KafkaProducer) -> KnownProducer {
+    let identity = |told: Option<Identity>| Some((told?.id, i16::try_from(told?.epoch).ok()?));
+    KnownProducer { id: producer.id.clone(), alias: identity(producer.named).zip(identity(producer.alias)) }
 }

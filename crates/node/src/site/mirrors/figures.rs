@@ -42,6 +42,7 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         missing_rights: status.problems.get(CLIENT_RIGHTS).cloned(),
         differences: status.differences.values().cloned().collect(),
         notes: status.notes.values().cloned().collect(),
+        sync: None,
         ending: None,
         exported: status.exported.clone(),
         left_out_records: status.left_out_records,

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// The most batches of one partition in flight. Brokers remember this many batches of a producer, and
 /// recognise a repeated batch only among them.
-const SENT_MAX: usize = 5;
+pub(super) const SENT_MAX: usize = 5;
 
 /// When more bytes than this wait for the target, the mirror fetches no more of the partition.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
@@ -78,6 +78,8 @@ pub(super) struct PartitionState {
     pub(super) is_missing: bool,
     /// Whether small batches are joined.
     pub(super) joins: bool,
+    /// Whether the target may be a round trip between sites away. Then requests cost more than decompression.
+    pub(super) is_far: bool,
     /// What fills its gaps, if they are filled.
     pub(super) fillers: FillerKind,
     /// Whether copying stopped at offsets that the source's log cleaner has emptied. They may have held a
@@ -117,8 +119,8 @@ pub(super) struct PartitionState {
     /// How many batches at the head of the queue are sent, and how many of these have no answer yet.
     sent: usize,
     outstanding: usize,
-    /// Whether the target has accepted a batch since copying started. A broker that does not know the
-    /// producer accepts any batch as its first, so until then only one batch is in flight.
+    /// Whether the target has accepted a batch since the start, the last failure and the last change of its leader. A
+    /// broker that does not know the producer accepts any batch as its first, so until then only one batch is in flight.
     known: bool,
     /// When the last batch was sent.
     sent_at: Instant,
@@ -146,6 +148,7 @@ impl PartitionState {
             translation: None,
             is_missing: false,
             joins: true,
+            is_far: false,
             fillers: FillerKind::Visible,
             has_met_cleaned: false,
             cleaned_is_safe_until: None,
@@ -214,6 +217,11 @@ impl PartitionState {
         }
     }
 
+    pub(super) fn note_target_leader(&mut self, leader: Option<i32>) {
+        self.known &= self.target_leader == leader;
+        self.target_leader = leader;
+    }
+
     /// The progress to save now.
     pub(super) fn current_progress(&self) -> Option<SavedProgress> {
         let moved = self.translation.as_ref().and_then(|translation| {
@@ -272,6 +280,11 @@ impl PartitionState {
 
     pub(super) fn is_running(&self) -> bool {
         self.phase == Phase::Running
+    }
+
+    /// Whether an open transaction keeps the next record from being copied.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.open_from.is_some_and(|open| self.reached >= open)
     }
 
     /// The position to fetch from.
@@ -385,6 +398,7 @@ impl PartitionState {
     /// A sent batch was refused, or its outcome is unknown.
     pub(super) fn again(&mut self, until: Instant) {
         self.outstanding = self.outstanding.saturating_sub(1);
+        self.known = false;
         self.failed = Some(self.failed.map_or(until, |at| at.max(until)));
     }
 
@@ -447,7 +461,7 @@ impl PartitionState {
     }
 
     /// The source offset before which the target lacks nothing that the source still has.
-    fn copied(&self) -> i64 {
+    pub(super) fn copied(&self) -> i64 {
         self.reached.max(self.source_start)
     }
 

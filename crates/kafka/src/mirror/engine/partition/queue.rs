@@ -88,6 +88,13 @@ impl PartitionState {
         }
     }
 
+    /// Whether the target might append a repeated batch twice. A broker that restarts forgets a producer whose last batch
+    /// has no timestamp, and hidden fillers have none.
+    pub(in crate::mirror::engine) fn may_be_forgotten(&self) -> bool {
+        self.fillers == FillerKind::Hidden
+            && self.queue.iter().any(|queued| queued.was_sent && queued.has_only_fillers)
+    }
+
     /// Whether a batch waits, and may be in flight beside those that are.
     pub(super) fn may_send_next(&self) -> bool {
         // A broker accepts the first batch of an epoch even if it has refused the batch before.
@@ -125,7 +132,7 @@ impl PartitionState {
         let may_join = self.joins && self.translation.is_none() && waiting.len() > 1;
         let Some(first) = self.queue.get(self.sent).filter(|_| may_join) else { return 0 };
         // A marker follows each small transaction, so there even compressed batches must share requests.
-        let is_cheap = |queued: &QueuedBatch| queued.is_plain || queued.producer.is_marked();
+        let is_cheap = |queued: &QueuedBatch| self.is_far || queued.is_plain || queued.producer.is_marked();
         let candidates =
             waiting.take_while(|next| !next.was_sent && next.producer == first.producer && is_cheap(next));
         let fitting = candidates.scan(JOINED_BYTES_MAX, |left, next| {

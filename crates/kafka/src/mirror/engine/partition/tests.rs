@@ -117,8 +117,9 @@ fn small_waiting_batches_are_joined_and_stay_joined() {
     assert_eq!(sent(&mut part, now), [100, 20_115]);
     part.again(now);
     part.again(now);
-    assert_eq!(sent(&mut part, now), [100, 20_115]);
+    assert_eq!(sent(&mut part, now), [100]);
     part.taken(100);
+    assert_eq!(sent(&mut part, now), [20_115]);
     assert_eq!((part.acked, part.reached), (20_115, 20_115));
     part.taken(20_115);
     assert_eq!((part.acked, part.next, part.is_idle()), (40_116, 40_116, true));
@@ -166,8 +167,14 @@ fn after_a_failure_all_batches_are_sent_again_once_all_are_answered() {
     assert!(!part.can_send(now));
     part.again(now);
     assert!(part.can_send(now));
-    assert_eq!((part.acked, sent(&mut part, now)), (0, vec![0, 1, 2]));
-    for base in 0..3 {
+    assert_eq!(
+        (part.acked, sent(&mut part, now)),
+        (0, vec![0]),
+        "the broker may have forgotten the producer"
+    );
+    part.taken(0);
+    assert_eq!(sent(&mut part, now), [1, 2]);
+    for base in 1..3 {
         part.taken(base);
     }
     assert!(part.is_idle());

@@ -34,14 +34,27 @@ const RENEWING: &str = "renewing the offsets of groups";
 /// How many groups to read or write at once.
 const AT_ONCE: usize = 16;
 
-/// Answers a caller that waits until all offsets are copied.
-pub(in crate::mirror) type CopyReply = oneshot::Sender<Result<(), LinkError>>;
+/// How many requests may wait. One round answers all of them.
+pub(in crate::mirror) const REQUESTS_MAX: usize = 1_024;
+
+/// A caller that waits until the offsets are copied.
+pub(in crate::mirror) enum CopyRequest {
+    /// A change of the active cluster needs all groups, and reads them back.
+    Switch(oneshot::Sender<Result<(), LinkError>>),
+    /// The commit of a transaction needs only its own groups.
+    Commit(oneshot::Sender<Result<UncopiedGroups, LinkError>>),
+}
+
+/// The groups that lack an offset on the target after a round, and why.
+pub(in crate::mirror) type UncopiedGroups = BTreeMap<String, String>;
 
 /// The offsets that are known to be on the target, so that only changes are written.
 #[derive(Default)]
 struct CopiedOffsets {
     /// Whether the groups could be listed last time. Later failures are reported for each group.
     listed: bool,
+    /// None if the last round did not come to its end.
+    uncopied: Option<UncopiedGroups>,
     offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
     made: BTreeSet<String>,
     /// When the offsets of a group were first written, or last renewed. Those of share groups do not expire.
@@ -107,27 +120,29 @@ impl GroupOffset {
 }
 
 /// Copies until it is dropped.
-pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<CopyReply>) {
+pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<CopyRequest>) {
     let mut copied = CopiedOffsets::default();
     loop {
-        let ask = tokio::select! {
-            biased;
-            ask = asked.recv() => match ask {
-                Some(ask) => Some(ask),
-                None => return,
-            },
-            () = tokio::time::sleep(EVERY) => None,
-        };
-        let outcome = copy(&context, &mut copied, ask.is_some()).await;
+        let mut requests = Vec::new();
+        if tokio::time::timeout(EVERY, asked.recv_many(&mut requests, REQUESTS_MAX)).await == Ok(0) {
+            return;
+        }
+        let is_switch = requests.iter().any(|request| matches!(request, CopyRequest::Switch(_)));
+        let outcome = copy(&context, &mut copied, is_switch).await;
         if let Err(e) = &outcome {
             tracing::debug!(group = context.plan.group, "copying group offsets: {e}");
         }
         if context.plan.authority.holds() {
             context.report_error(LISTING, outcome.as_ref().err().filter(|_| !copied.listed));
         }
-        if let Some(ask) = ask {
-            // The caller may have stopped waiting.
-            let _ = ask.send(outcome);
+        let uncopied =
+            copied.uncopied.take().map_or_else(|| outcome.clone().map(|()| UncopiedGroups::new()), Ok);
+        // The callers may have stopped waiting.
+        for request in requests {
+            match request {
+                CopyRequest::Switch(answer) => drop(answer.send(outcome.clone())),
+                CopyRequest::Commit(answer) => drop(answer.send(uncopied.clone())),
+            }
         }
         renew(&context, &mut copied).await;
     }
@@ -195,6 +210,8 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
     });
     let mut reading = std::pin::pin!(reading.buffer_unordered(AT_ONCE));
     let (mut wanted, mut readers) = (Vec::new(), Readers::default());
+    let (is_held, mut lacking) =
+        (|topic: &str| plan.hold.as_ref().is_some_and(|hold| hold.has_topic(topic)), UncopiedGroups::new());
     while let Some((name, kind, offsets)) = reading.next().await {
         match offsets {
             Ok((offsets, at_target)) => {
@@ -203,11 +220,14 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
                 }
                 copied.keep(&name, &offsets);
                 readers.add(&name, offsets.keys());
-                let translate = |place: &TopicPartition, offset| {
-                    let translation = context.translation(place)?;
-                    Some(translation.lock().floor(offset))
-                };
-                let (clamped, status) = clamp(offsets, &context.status.borrow(), translate);
+                let held: Vec<_> = offsets.keys().filter(|(topic, _)| is_held(topic)).cloned().collect();
+                let (clamped, status) = clamp(offsets, &context.status.borrow(), |place, offset| {
+                    on_target(context, place, offset)
+                });
+                let skipped = held.into_iter().find(|place| !clamped.contains_key(place));
+                lacking.extend(
+                    skipped.map(|(topic, _)| (name.clone(), format!("topic {topic} is not copied yet"))),
+                );
                 statuses.insert(name.clone(), status);
                 wanted.push((name, kind, clamped));
             }
@@ -221,13 +241,26 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
     if reads_back && failure.is_none() {
         copied.read_back = Some(Instant::now());
     }
+    // The offsets of a transaction must not overtake its records, or a failover would skip their input.
+    context.confirming.fetched_are_copied().await?;
     let failed = write_due(context, copied, wanted, &mut statuses).await;
+    lacking
+        .extend(statuses.iter().filter_map(|(name, status)| Some((name.clone(), status.problem.clone()?))));
+    copied.uncopied = Some(lacking);
     context.status.send_if_modified(|status| {
         let changed = status.groups != statuses;
         status.groups = statuses;
         changed
     });
     failed.or(failure).map_or(Ok(()), Err)
+}
+
+/// An offset on the target, where more is known of it than the status says.
+fn on_target(context: &Context, place: &TopicPartition, offset: i64) -> Option<i64> {
+    match context.translation(place) {
+        Some(translation) => Some(translation.lock().floor(offset)),
+        None => Some(context.confirming.copies.borrow().get(place)?.copied?.min(offset)),
+    }
 }
 
 /// The offsets of a group that its target should have.

@@ -33,7 +33,7 @@ impl GroupView<'_> {
         let Some(mirror) = spec.mirror() else {
             return Vec::new();
         };
-        let mut notes = Vec::new();
+        let mut notes = primacy_core::sync_standby::notes(self.group, self.view);
         let mut ids: BTreeMap<&str, &MemberName> = BTreeMap::new();
         for m in &spec.members {
             let Some(status) = self.last_answer(m) else { continue };
@@ -86,8 +86,11 @@ impl GroupView<'_> {
                 notes.push(format!("mirror to {}: {what} {}: {problem}", m.name, item.name));
             }
             if let Some(exported) = report.exported.as_ref().filter(|exported| exported.records > 0) {
+                let is_lossless =
+                    self.group.replacement_of(&m.name).is_some_and(|t| t.lost == Loss::Records(0));
+                let unacknowledged = if is_lossless { ", and that no gate has acknowledged" } else { "" };
                 notes.push(format!(
-                    "{} had {} records that the active cluster lacks; on the host of n{node} run: primacy kafka \
+                    "{} had {} records that the active cluster lacks{unacknowledged}; on the host of n{node} run: primacy kafka \
                      export {} -c node.toml",
                     m.name, exported.records, self.group.spec.name
                 ));

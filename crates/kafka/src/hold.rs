@@ -1,0 +1,147 @@
+//! What a gate asks about the synchronous standby, and what the mirror into that standby answers.
+
+use crate::calls::{OFFSETS_TOPIC, describe_transaction};
+use crate::{Cluster, Patterns, batch};
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For each topic and partition, the offset after the last record that matters.
+pub type Ends = BTreeMap<(Arc<str>, i32), i64>;
+
+/// Stands for the end that the log has when the mirror is asked.
+pub const PRESENT_END: i64 = -1;
+
+/// Records that the standby must have before a client hears of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyQuestion {
+    /// What waits.
+    pub waiter: Waiter,
+    /// The records. For a commit: the partitions of its transaction, or none if they are unknown.
+    pub ends: Ends,
+}
+
+/// What waits for the standby.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Waiter {
+    /// The answer to a producer.
+    Write,
+    /// The answer to a consumer. It can do with a part of the records.
+    Read,
+    /// The answer to the commit of a transaction.
+    Commit {
+        /// The transactional id.
+        id: String,
+        /// The id under which the brokers know its producer.
+        producer_id: i64,
+    },
+}
+
+impl Waiter {
+    /// How long it waits at most. Producers outlast the change of a mirror's node, and stay below the 30 s after which
+    /// clients give a request up.
+    pub fn patience(&self) -> Duration {
+        match self {
+            Waiter::Write | Waiter::Commit { .. } => Duration::from_secs(15),
+            Waiter::Read => Duration::from_secs(1),
+        }
+    }
+}
+
+/// What the standby has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyAnswer {
+    /// Why not everything is confirmed. None if it is.
+    pub obstacle: Option<String>,
+    /// With an obstacle: the partitions of a write that are confirmed, or how far those of a read are.
+    pub ends: Ends,
+}
+
+impl CopyAnswer {
+    /// Confirms nothing.
+    pub fn nothing(obstacle: impl Into<String>) -> CopyAnswer {
+        CopyAnswer { obstacle: Some(obstacle.into()), ends: Ends::new() }
+    }
+
+    /// The offset before which a partition is confirmed. None if nothing of it is.
+    pub fn end_of(&self, place: &(Arc<str>, i32)) -> Option<i64> {
+        if self.obstacle.is_none() { Some(i64::MAX) } else { self.ends.get(place).copied() }
+    }
+}
+
+/// The way to the mirror into the synchronous standby, whichever standby and node that is at the moment.
+pub trait StandbyLink: Debug + Send + Sync {
+    /// Whether producers are refused, because there is no standby to wait for.
+    fn refuses(&self) -> bool;
+
+    /// Answers when everything is confirmed or needs no confirmation, or soon after the patience of the waiter.
+    fn confirm(&self, question: CopyQuestion) -> BoxFuture<'_, CopyAnswer>;
+}
+
+/// Which records wait for the synchronous standby.
+#[derive(Debug)]
+pub struct Hold {
+    /// A topic is held if each of these selects it.
+    pub topics: Vec<Patterns>,
+    /// By how much the standby may be behind. With such a budget, consumers do not wait.
+    pub lag: Option<primacy_core::LagBudget>,
+    /// Whom to ask.
+    pub standby: Box<dyn StandbyLink>,
+}
+
+impl Hold {
+    /// Whether records of this topic wait.
+    pub fn has_topic(&self, name: &str) -> bool {
+        self.topics.iter().all(|patterns| patterns.match_topic(name))
+    }
+
+    /// The question for a commit that is about to be sent. None if its transaction writes only to other topics.
+    pub async fn before_commit(&self, cluster: &Cluster, id: &str, producer_id: i64) -> Option<CopyQuestion> {
+        // The coordinator forgets the partitions during the commit. So a repeated one waits for all of them.
+        let described =
+            primacy_runtime::timeout(Waiter::Read.patience(), describe_transaction(cluster, id)).await;
+        let ongoing = described.ok().and_then(Result::ok).filter(|transaction| transaction.is_ongoing);
+        let places = ongoing.map(|transaction| transaction.places).unwrap_or_default();
+        let mut written = places.iter().filter(|(topic, _)| &**topic != OFFSETS_TOPIC).peekable();
+        let is_held = written.peek().is_none() || written.any(|(topic, _)| self.has_topic(topic));
+        let ends = places.into_iter().map(|place| (place, PRESENT_END)).collect();
+        is_held.then(|| CopyQuestion { waiter: Waiter::Commit { id: id.to_owned(), producer_id }, ends })
+    }
+
+    /// How many bytes of the fetched records of each partition a reader may get.
+    pub async fn readable(&self, fetched: &[(&str, i32, &[u8])]) -> Vec<usize> {
+        let end = |(topic, partition, records): &(&str, i32, &[u8])| {
+            let end = batches(records).last().filter(|_| self.has_topic(topic))?.end();
+            Some(((Arc::from(*topic), *partition), end))
+        };
+        let wanted: Vec<_> = fetched.iter().map(end).collect();
+        let ends: Ends = wanted.iter().flatten().cloned().collect();
+        let answer = if ends.is_empty() {
+            CopyAnswer::default()
+        } else {
+            self.standby.confirm(CopyQuestion { waiter: Waiter::Read, ends }).await
+        };
+        let bytes = fetched.iter().zip(wanted).map(|((.., records), wanted)| match wanted {
+            Some((place, end)) if answer.end_of(&place) < Some(end) => {
+                let confirmed = answer.end_of(&place);
+                batches(records)
+                    .take_while(|batch| Some(batch.end()) <= confirmed)
+                    .map(|batch| batch.size)
+                    .sum()
+            }
+            Some(_) | None => records.len(),
+        });
+        bytes.collect()
+    }
+}
+
+/// The headers of the whole batches.
+fn batches(mut records: &[u8]) -> impl Iterator<Item = batch::Header> {
+    std::iter::from_fn(move || {
+        let header = batch::first(records).ok()??;
+        records = &records[header.size..];
+        Some(header)
+    })
+}
