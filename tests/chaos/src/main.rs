@@ -21,6 +21,7 @@ mod clients;
 mod disk;
 mod fault;
 mod history;
+mod kafka;
 mod nemesis;
 mod operator;
 mod record;
@@ -57,6 +58,9 @@ struct Args {
     /// The program under test. The `primacy` beside this program when not given.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
+    /// Breaks a Kafka group with three clusters and `durability = "site"` instead of a Redis group.
+    #[arg(long, conflicts_with = "dry_run")]
+    kafka: bool,
     /// Only prints the faults of the first rounds.
     #[arg(long)]
     dry_run: bool,
@@ -88,6 +92,9 @@ fn run(args: &Args) -> Result<bool> {
     let report = report.canonicalize()?;
     let began = Instant::now();
     let until = began + Duration::from_mins(args.minutes);
+    if args.kafka {
+        return kafka::run(ActOptions { binary: &binary, seed, number: 0, until, report: &report });
+    }
     let mut acts: Vec<Act> = Vec::new();
     while acts.iter().all(|act| act.violations.is_empty()) && Instant::now() < until {
         let act_until = until.min(Instant::now() + ACT_MAX);

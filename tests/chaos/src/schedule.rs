@@ -38,7 +38,7 @@ pub(crate) struct Setting {
     pub(crate) durability: &'static str,
 }
 
-fn generator(seed: u64, act: u64, round: u64) -> SmallRng {
+pub(crate) fn generator(seed: u64, act: u64, round: u64) -> SmallRng {
     let mixed = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ act.rotate_left(20) ^ round.rotate_left(40);
     SmallRng::seed_from_u64(mixed)
 }
