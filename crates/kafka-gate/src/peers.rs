@@ -11,9 +11,11 @@
 use crate::message::refuse;
 use crate::pipe::Pipe;
 use crate::requests::Request;
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    ApiKey, BrokerId, DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
+    ApiKey, BrokerId, DescribeLogDirsResponse, FindCoordinatorResponse, ListGroupsResponse,
+    ListTransactionsResponse,
 };
 use primacy_core::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,9 +31,6 @@ pub const PEER_LOST_AFTER: Duration = Duration::from_secs(3);
 
 /// The broker ids of peer ports begin here. The Java client takes those from 2^30 on for its coordinators.
 const BROKER_ID_MIN: i32 = 900_000_000;
-
-/// No metadata lists a broker with this id.
-pub(crate) const UNLISTED_BROKER: BrokerId = BrokerId(BROKER_ID_MIN);
 
 /// How clients reach a gate.
 #[derive(Clone, Debug)]
@@ -157,31 +156,58 @@ impl Peers {
     }
 }
 
-/// What a client at a peer port has learned since its own gate was lost.
-///
-/// librdkafka takes only the id of a transaction coordinator, and keeps the address at the lost gate. It asks for the
-/// brokers again when it does not know the id.
-#[derive(Default)]
-pub(crate) struct MovingClient {
-    has_metadata: bool,
-    got_unlisted: bool,
+/// How an answer makes librdkafka forget the address of its transaction coordinator. It keeps that address at a lost
+/// gate for as long as the id of the coordinator stays the same.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CoordinatorReset {
+    /// An id that no metadata lists. The client also asks for the brokers again.
+    Unlisted,
+    /// The error that every client repeats its question after.
+    Unavailable,
 }
 
-impl MovingClient {
-    /// Whether the answer must name [`UNLISTED_BROKER`]. Every other one does, because the client may get its metadata on
-    /// another connection. The cursor is before the frame, and stays there.
-    pub(crate) async fn needs_unlisted<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+impl CoordinatorReset {
+    pub(crate) fn apply(self, body: &mut FindCoordinatorResponse) {
+        (body.node_id, body.error_code) = match self {
+            Self::Unlisted => (BrokerId(BROKER_ID_MIN), 0),
+            Self::Unavailable => (BrokerId(-1), ResponseError::CoordinatorNotAvailable.code()),
+        };
+    }
+}
+
+/// What the client of one connection has asked so far.
+#[derive(Default)]
+pub(crate) struct CoordinatorQuestions {
+    /// False for `KafkaJS`, which asks before each step of a transaction.
+    keeps_coordinator: bool,
+    has_metadata: bool,
+    is_odd: bool,
+}
+
+impl CoordinatorQuestions {
+    /// Every other answer is a reset: from the first one on if the client's gate is lost, else from the second. The cursor
+    /// is before the frame, and stays there.
+    pub(crate) async fn reset<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         &mut self,
         request: &Request,
         pipe: &mut Pipe<R, W>,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Option<CoordinatorReset>> {
+        self.keeps_coordinator |= matches!((request.key, request.version), (ApiKey::ApiVersions, 3..));
+        if !self.keeps_coordinator || request.peer.is_some() {
+            return Ok(None);
+        }
         self.has_metadata |= request.key == ApiKey::Metadata;
         // These versions end with the kind of the coordinator.
-        let asks = !self.has_metadata
-            && matches!((request.key, request.version), (ApiKey::FindCoordinator, 1..=2))
+        let asks = matches!((request.key, request.version), (ApiKey::FindCoordinator, 1..=2))
             && pipe.peek_some(usize::MAX).await?.last() == Some(&1);
-        self.got_unlisted ^= asks;
-        Ok(asks && self.got_unlisted)
+        self.is_odd ^= asks;
+        let is_lost = request.peer_port.is_some();
+        let reset = if is_lost && !self.has_metadata {
+            CoordinatorReset::Unlisted
+        } else {
+            CoordinatorReset::Unavailable
+        };
+        Ok((asks && self.is_odd == is_lost).then_some(reset))
     }
 }
 

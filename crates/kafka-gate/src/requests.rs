@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use crate::edits::ProduceEdits;
 use crate::held::{self, HeldWrite};
-use crate::peers::{self, GateAddresses, MovingClient};
+use crate::peers::{self, CoordinatorQuestions, CoordinatorReset, GateAddresses};
 use crate::pipe::{Pipe, malformed};
 use crate::responses::PendingRequest;
 use crate::scope::{Question, Scope};
@@ -37,7 +37,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let mut bare_tokens = 0;
     let peer_port =
         connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
-    let mut moving = MovingClient::default();
+    let mut questions = CoordinatorQuestions::default();
     while pipe.begin().await? {
         let producers = &connection.session.gate.producers;
         let admission = if bare_tokens > 0 {
@@ -56,9 +56,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             let mut request = header(pipe.peek().await?)?;
             request.peer = connection.peer();
             request.peer_port.clone_from(&peer_port);
-            if peer_port.is_some() && request.peer.is_none() {
-                request.needs_unlisted = moving.needs_unlisted(&request, &mut pipe).await?;
-            }
+            request.reset = questions.reset(&request, &mut pipe).await?;
             let is_answered =
                 pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
             (Some(request), is_answered)
@@ -90,8 +88,7 @@ pub(crate) struct Request {
     pub(crate) stays: bool,
     /// The peer port that it came to.
     pub(crate) peer_port: Option<Arc<MetadataResponseBroker>>,
-    /// See [`MovingClient`].
-    pub(crate) needs_unlisted: bool,
+    pub(crate) reset: Option<CoordinatorReset>,
     /// Whether it asks for the producer of a transactional id.
     pub(crate) is_transactional: bool,
     /// Whether it is the heartbeat of a consumer that has joined its group before.
@@ -153,7 +150,7 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             peer: None,
             stays: false,
             peer_port: None,
-            needs_unlisted: false,
+            reset: None,
             question: Question::Other,
             is_transactional: false,
             has_joined: false,

@@ -141,8 +141,8 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         }),
         ApiKey::FindCoordinator => message.change(|body| {
             coordinators(body, session, peer);
-            if request.needs_unlisted && body.error_code == 0 {
-                body.node_id = peers::UNLISTED_BROKER;
+            if let Some(reset) = request.reset.filter(|_| body.error_code == 0) {
+                reset.apply(body);
             }
             if let Some(scope) = &request.scope {
                 scope.answer_coordinators(body, &request.question);
