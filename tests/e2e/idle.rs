@@ -16,7 +16,7 @@ async fn calls(d: &Deployment, member: &str, command: &str) -> anyhow::Result<u6
 }
 
 /// How often a member executes a command in a second.
-async fn rate(d: &Deployment, member: &str, command: &str) -> anyhow::Result<f64> {
+pub(crate) async fn rate(d: &Deployment, member: &str, command: &str) -> anyhow::Result<f64> {
     let (before, began) = (calls(d, member, command).await?, Instant::now());
     tokio::time::sleep(Duration::from_secs(2)).await;
     Ok((calls(d, member, command).await? - before) as f64 / began.elapsed().as_secs_f64())

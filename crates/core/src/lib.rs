@@ -29,6 +29,7 @@ pub mod sync_standby;
 pub mod tuning;
 pub mod types;
 pub mod view;
+pub mod vouch;
 
 pub use apply::{Rejected, State};
 pub use types::*;

@@ -125,8 +125,11 @@ impl Engine {
             let _entered = probes.map(Handle::enter);
             spawn(observer.run())
         };
+        let vouches =
+            cluster_view.vouches.clone().run(consensus.clone(), me, config.node.site.clone(), peers.clone());
         let mut tasks = Tasks(vec![
             ("observer", observer),
+            ("vouches", spawn(vouches)),
             ("report", spawn(report_to_leader(consensus.clone(), me, cluster_view.clone(), news, peers))),
             ("guard", spawn(services.clone().run())),
         ]);
@@ -154,6 +157,11 @@ impl Engine {
     /// The gRPC services of this node.
     pub fn routes(&self) -> Routes {
         api::routes(&self.api)
+    }
+
+    /// For how many members this node relies on the node at their site.
+    pub fn members_vouched(&self) -> usize {
+        self.services.cluster_view.vouches.members()
     }
 
     /// The server from which candidates read tails.

@@ -18,6 +18,7 @@ pub mod refusal;
 pub mod remote_copy;
 pub mod rescue;
 pub mod sighting;
+pub mod vouch;
 pub mod witness;
 
 pub use convert::{

@@ -34,7 +34,7 @@ const WANTED: &str = "acknowledged added batches_lost blackout emptied empty end
 
 /// What must occur in hundreds of runs of whole nodes.
 const WANTED_OF_WHOLE_NODES: &str = "blackout failed_over flap freeze helped isolate kill losses one_way pair \
-    power_loss rescued server_freeze server_kill server_power_loss site_loss slow slow_disk snapshot suspend \
+    power_loss relied_on_vouches rescued server_freeze server_kill server_power_loss site_loss slow slow_disk snapshot suspend \
     switched_over switchover transferred writes_acknowledged written written_after_thaw";
 
 impl Simulator for ClusterSimulator {

@@ -50,7 +50,7 @@ pub(crate) struct Setup {
     pub(crate) clients: u64,
     /// The longest pause of a client in milliseconds.
     pub(crate) pause_max_ms: u64,
-    /// For how long neither a fault nor a write happens at first, in microseconds. The group becomes idle meanwhile.
+    /// For how long no fault happens at first, in microseconds. A group without writes becomes idle meanwhile.
     pub(crate) idle_us: u64,
     /// When the faults end, in microseconds.
     pub(crate) calm_us: u64,

@@ -16,6 +16,7 @@ mod frozen;
 mod killed;
 mod returning;
 mod versions;
+mod vouches;
 
 use crate::harness::{self, BINARY, GROUP, PATIENCE, transitions};
 use anyhow::{anyhow, bail, ensure};

@@ -6,6 +6,7 @@
 
 use super::{MemberStatus, Observation, View};
 use crate::detect::CURRENT_WITHIN;
+use crate::vouch::PATH_EVERY;
 use crate::{Group, GroupName, MemberName, Moment, NodeId, SiteName};
 use std::time::Duration;
 
@@ -62,6 +63,6 @@ impl View {
 
     fn counts(&self, node: NodeId, at: Moment, pause: Duration, now: Moment) -> bool {
         let age = now.since(at);
-        age <= CURRENT_WITHIN || (age <= CURRENT_WITHIN + pause.min(IDLE_EVERY) && self.is_heard(node, now))
+        age <= CURRENT_WITHIN || (age <= CURRENT_WITHIN + pause.min(PATH_EVERY) && self.is_heard(node, now))
     }
 }

@@ -26,6 +26,7 @@ mod sync_standby;
 mod tail;
 mod transitions;
 mod views;
+mod vouches;
 mod waiting_out;
 mod waits;
 mod wake;

@@ -17,7 +17,7 @@ use primacy_redis::Tail;
 use primacy_runtime::{now, spawn, timeout};
 use primacy_wire::v1::seal_tail_response::Part;
 use primacy_wire::v1::site_server::Site;
-use primacy_wire::{Refusal, WireError, gate, mirror, remote_copy, rescue, sighting, v1, witness};
+use primacy_wire::{Refusal, WireError, gate, mirror, remote_copy, rescue, sighting, v1, vouch, witness};
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,12 +29,16 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Leader times that wait to be sent to a reporting node.
 const TIMES_MAX: usize = 2;
+/// A node that vouches gets this node's time once in so many batches.
+const VOUCH_BATCHES_PER_TIME: u64 = 10;
 /// Chunks of a tail that wait to be sent.
 const CHUNKS_MAX: usize = 8;
 /// The longest deadline of a rescue.
 const RESCUE_WITHIN_MAX: Duration = Duration::from_secs(10);
 /// How long the leader keeps an early request for leases at most.
 const RENEW_WAIT_MAX: Duration = Duration::from_secs(1);
+
+type TimeStream = Pin<Box<dyn Stream<Item = Result<v1::LeaderTime, Status>> + Send>>;
 
 /// The service.
 pub(crate) struct SiteService(pub(crate) Arc<Api>);
@@ -91,12 +95,62 @@ impl SiteService {
         }
     }
 
+    /// Takes in batches until one is refused. Answers with this node's time, at once and after so many batches.
+    fn receive<B: Send + 'static>(
+        &self,
+        mut batches: Streaming<B>,
+        batches_per_time: u64,
+        take_in: impl Fn(&SiteService, B) -> Result<(), Status> + Send + 'static,
+    ) -> Response<TimeStream> {
+        let (times, outgoing) = mpsc::channel(TIMES_MAX);
+        let (mut stopping, service) = (self.0.stopping.clone(), SiteService(Arc::clone(&self.0)));
+        let receiving = async move {
+            for count in 0_u64.. {
+                if count.is_multiple_of(batches_per_time) {
+                    // A node that does not lead refuses the next batch. Its term must only differ from 0.
+                    let term = service.0.cluster_view.read(|view| view.term.0).unwrap_or(u64::MAX);
+                    // Fails if enough times wait to be sent already.
+                    let _ = times.try_send(Ok(v1::LeaderTime { at_us: now().0, term, knows_vouches: true }));
+                }
+                let next = tokio::select! {
+                    biased;
+                    _ = stopping.wait_for(|stop| *stop) => return,
+                    () = times.closed() => return,
+                    batch = batches.message() => batch,
+                };
+                let taken = match next {
+                    Ok(Some(batch)) => take_in(&service, batch),
+                    Ok(None) | Err(_) => return,
+                };
+                if let Err(status) = taken {
+                    let _ = times.send(Err(status)).await;
+                    return;
+                }
+            }
+        };
+        // Ends with its sender, with a refusal or with this node.
+        spawn(receiving).detach();
+        Response::new(Box::pin(ReceiverStream::new(outgoing)))
+    }
+
     fn member_of_cluster(&self, node: u64) -> Result<NodeId, Status> {
         let from = NodeId(node);
         if self.0.consensus.membership().nodes.contains_key(&from) {
             return Ok(from);
         }
         Err(WireError::new("node_id", format!("node {from} is not in this cluster")).into())
+    }
+
+    fn take_in_vouches(&self, batch: v1::VouchBatch) -> Result<(), Status> {
+        let sent = Moment(batch.sent_us).min(now());
+        let vouches =
+            batch.vouches.into_iter().map(|one| vouch::from_wire(one, sent)).collect::<Result<_, _>>()?;
+        let from = self.0.consensus.membership().nodes.remove(&NodeId(batch.node_id));
+        // The leader ignores the observations of a learner.
+        if let Some(from) = from.filter(|from| from.voter && from.site != self.0.config.node.site) {
+            self.0.cluster_view.vouches.receive(from.site, vouches);
+        }
+        Ok(())
     }
 
     fn take_in(&self, batch: v1::SightingBatch, received: Moment) -> Result<(), Status> {
@@ -137,43 +191,28 @@ impl SiteService {
 
 #[tonic::async_trait]
 impl Site for SiteService {
-    type ReportStream = Pin<Box<dyn Stream<Item = Result<v1::LeaderTime, Status>> + Send>>;
+    type ReportStream = TimeStream;
 
     async fn report(
         &self,
         request: Request<Streaming<v1::SightingBatch>>,
     ) -> Result<Response<Self::ReportStream>, Status> {
         let proven = request.extensions().get().copied();
-        let mut batches = request.into_inner();
-        let (times, outgoing) = mpsc::channel(TIMES_MAX);
-        let (mut stopping, service) = (self.0.stopping.clone(), SiteService(Arc::clone(&self.0)));
-        let receiving = async move {
-            loop {
-                // A node that does not lead refuses the next batch. Its term must only differ from 0.
-                let term = service.0.cluster_view.read(|view| view.term.0).unwrap_or(u64::MAX);
-                // Fails if enough times wait to be sent already.
-                let _ = times.try_send(Ok(v1::LeaderTime { at_us: now().0, term }));
-                let next = tokio::select! {
-                    biased;
-                    _ = stopping.wait_for(|stop| *stop) => return,
-                    () = times.closed() => return,
-                    batch = batches.message() => batch,
-                };
-                let taken = match next {
-                    Ok(Some(batch)) => {
-                        ProvenNode::check(proven, batch.node_id).and_then(|()| service.take_in(batch, now()))
-                    }
-                    Ok(None) | Err(_) => return,
-                };
-                if let Err(status) = taken {
-                    let _ = times.send(Err(status)).await;
-                    return;
-                }
-            }
-        };
-        // Ends with its sender, with this node's leadership or with this node.
-        spawn(receiving).detach();
-        Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
+        Ok(self.receive(request.into_inner(), 1, move |service, batch| {
+            ProvenNode::check(proven, batch.node_id).and_then(|()| service.take_in(batch, now()))
+        }))
+    }
+
+    type VouchStream = TimeStream;
+
+    async fn vouch(
+        &self,
+        request: Request<Streaming<v1::VouchBatch>>,
+    ) -> Result<Response<TimeStream>, Status> {
+        let proven = request.extensions().get().copied();
+        Ok(self.receive(request.into_inner(), VOUCH_BATCHES_PER_TIME, move |service, batch| {
+            ProvenNode::check(proven, batch.node_id).and_then(|()| service.take_in_vouches(batch))
+        }))
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewResponse>, Status> {

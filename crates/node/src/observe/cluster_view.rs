@@ -8,6 +8,7 @@
 //! This module must not plan and reads no clock: every moment is an argument.
 
 use crate::observe::active_clusters::ActiveClusters;
+use crate::observe::vouches::Vouches;
 use leader_state::LeaderState;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::Consensus;
@@ -75,6 +76,7 @@ pub(crate) struct ClusterView {
     may_pause: AtomicBool,
     is_leaving: AtomicBool,
     pub(crate) kafka: ActiveClusters,
+    pub(crate) vouches: Arc<Vouches>,
 }
 
 #[derive(Default)]
@@ -108,6 +110,7 @@ impl ClusterView {
             may_pause: AtomicBool::new(true),
             is_leaving: AtomicBool::new(false),
             kafka: ActiveClusters::default(),
+            vouches: Arc::new(Vouches::new()),
         }
     }
 
@@ -187,7 +190,7 @@ impl ClusterView {
         self.lock().witnesses.take(everything, each)
     }
 
-    /// The last answer of a member to this node itself.
+    /// The last answer of a member to this node, or to a node on whose vouches it relies.
     pub(crate) fn own_answer(
         &self,
         group: &GroupName,
@@ -272,6 +275,11 @@ impl ClusterView {
         news
     }
 
+    /// Takes in an answer that another node has vouched for. The leader has it from that node.
+    pub(super) fn note_vouched(&self, group: &GroupName, member: &MemberName, seen: &Observation) {
+        self.lock().own.update(&(group.clone(), member.clone()), seen.clone());
+    }
+
     /// Forgets members that this node no longer observes.
     pub(crate) fn keep_own(&self, watched: impl Fn(&GroupName, &MemberName) -> bool) {
         let mut view_state = self.lock();
@@ -329,6 +337,7 @@ impl ClusterView {
         leader_state.take_in_view_state(self.me, committed, &view_state);
         view_state.leader_state = Some(leader_state);
         self.set_may_pause(true);
+        self.vouches.set_leader_knows_them(true);
         self.wake.notify_one();
     }
 

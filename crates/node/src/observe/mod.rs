@@ -5,7 +5,7 @@
 //! with the committed configuration. Observations go into the [`ClusterView`]. That is the leader's view if
 //! this node leads; otherwise they are streamed to the leader. When a connection ends, the whole group is
 //! probed at once, so that the standbys' view is known within a round trip and not only at the next probe.
-//! The members of an idle Redis group are probed less often.
+//! The members of an idle Redis group are probed less often, and so are those for which the node at their site vouches.
 //!
 //! This module must not judge: the leader decides what an observation means.
 
@@ -21,6 +21,7 @@ pub(crate) mod probe_threads;
 mod recheck;
 mod report;
 mod stale_replicas;
+mod vouches;
 mod watched_group;
 
 pub(crate) use report::run as report_to_leader;
@@ -33,7 +34,7 @@ pub(crate) use neighbours::{Neighbours, NodeHosts};
 use parking_lot::Mutex;
 use primacy_consensus::Consensus;
 use primacy_core::view::{LinkEnd, Reach};
-use primacy_core::{Group, GroupName, Moment, SiteName};
+use primacy_core::{Group, GroupName, Moment, SiteName, vouch};
 use primacy_redis::{Links, Sighting};
 use primacy_runtime::{now, sleep, sleep_until};
 use recheck::Rechecks;
@@ -41,6 +42,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
+use vouches::NamedVouch;
 use watched_group::WatchedGroup;
 
 /// Sightings that wait to be taken in. Without room, a prober replaces its own sighting.
@@ -49,6 +51,11 @@ const SIGHTINGS_MAX: usize = 1_024;
 const BATCH_MAX: usize = 64;
 /// How often the pace of the groups that are not idle is set again.
 const PACE_EVERY: Duration = Duration::from_millis(500);
+/// The shortest time between two passes over the vouches of all groups.
+const VOUCHES_APART_MIN: Duration = Duration::from_millis(20);
+/// A node vouches only while it has heard the leader within this time. Otherwise the leader may lack its reports, and
+/// a gate without a lease needs the probes of its own node.
+const LEADER_HEARD_WITHIN: Duration = Duration::from_secs(1);
 
 /// Watches the members of all groups.
 pub(crate) struct Observer {
@@ -107,6 +114,8 @@ struct Groups {
     may_pause: bool,
     changes: Changes,
     rechecks: Rechecks,
+    /// When vouches are sent and checked next.
+    vouches_at: Moment,
 }
 
 impl Groups {
@@ -138,10 +147,14 @@ impl Observer {
         let mut reloads = self.config.clone();
         let mut groups = Groups { may_pause: self.cluster_view.may_pause(), ..Groups::default() };
         let mut pace_due = sleep(PACE_EVERY);
+        let mut vouches_due = (groups.vouches_at, sleep_until(groups.vouches_at));
         let mut batch = Vec::with_capacity(BATCH_MAX);
         self.follow_configuration(&mut groups, &sink);
         loop {
             let recheck_at = groups.rechecks.next_at();
+            if vouches_due.0 != groups.vouches_at {
+                vouches_due = (groups.vouches_at, sleep_until(groups.vouches_at));
+            }
             tokio::select! {
                 // First what slows the probers down: a node that is short of CPU always has sightings.
                 biased;
@@ -149,6 +162,12 @@ impl Observer {
                     groups.set_paces(self.cluster_view.may_pause(), now());
                     pace_due = sleep(PACE_EVERY);
                 }
+                received = self.cluster_view.vouches.received() => {
+                    for (from, vouches) in &received {
+                        self.rely(from, vouches, &mut groups);
+                    }
+                }
+                () = &mut vouches_due.1 => self.send_and_check_vouches(&mut groups),
                 _ = sightings.recv_many(&mut batch, BATCH_MAX) => {
                     for sighting in batch.drain(..) {
                         self.take_in(sighting, &mut groups);
@@ -212,6 +231,34 @@ impl Observer {
         });
     }
 
+    fn rely(&self, from: &SiteName, vouches: &[NamedVouch], groups: &mut Groups) {
+        let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
+        for vouch in vouches {
+            let watched = groups.all.get_mut(&vouch.0);
+            if watched.is_some_and(|watched| watched.rely(&self.cluster_view, (from, vouch), active, at)) {
+                groups.note_event(&vouch.0, at);
+            }
+        }
+    }
+
+    fn send_and_check_vouches(&self, groups: &mut Groups) {
+        let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
+        let may_vouch = !self.cluster_view.is_leaving()
+            && self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN);
+        let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, at.after(vouch::SEND_EVERY));
+        for (name, watched) in &mut groups.all {
+            if may_vouch {
+                watched.vouch(name, &self.site, at, &mut vouches);
+            }
+            for late_at in watched.check_vouches(active, at) {
+                (members, next_at) = (members + 1, next_at.min(late_at));
+            }
+        }
+        self.cluster_view.vouches.send(vouches);
+        self.cluster_view.vouches.set_members(members);
+        groups.vouches_at = next_at.max(now().after(VOUCHES_APART_MIN));
+    }
+
     fn take_in(&self, sighting: Sighting, groups: &mut Groups) {
         let (group, member) = (sighting.group.clone(), sighting.member.clone());
         // The member may have been removed meanwhile.
@@ -229,6 +276,11 @@ impl Observer {
         let is_event =
             watched.pace.is_primary(&member) && watched.take_in_primary(self, &group, &observation);
         if is_news || is_event {
+            if observation.status().is_some() && watched.pace.is_calm(now()) {
+                // The other sites may rely on this node. The estimate of a loss needs the first write at once.
+                groups.vouches_at = groups.vouches_at.min(now().after(VOUCHES_APART_MIN));
+                self.news.notify();
+            }
             groups.note_event(&group, now());
         }
     }

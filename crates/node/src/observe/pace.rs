@@ -66,7 +66,17 @@ impl Pace {
     }
 
     pub(super) fn is_idle(&self, at: Moment) -> bool {
-        !self.is_changing && !self.writes.go_on(at) && at.since(self.event_at) >= IDLE_AFTER
+        self.is_calm(at) && !self.writes.go_on(at)
+    }
+
+    /// Whether nothing but writes has happened for some time.
+    pub(super) fn is_calm(&self, at: Moment) -> bool {
+        !self.is_changing && at.since(self.event_at) >= IDLE_AFTER
+    }
+
+    /// The interval of a member in an idle group.
+    pub(super) fn every_max(&self, member: &MemberName) -> Duration {
+        if self.is_primary(member) { PROBE_EVERY + self.primary_pause_max() } else { IDLE_EVERY }
     }
 
     /// The longest pause between two probes of the primary.
@@ -81,8 +91,7 @@ impl Pace {
             true if self.is_refused => IDLE_EVERY,
             // The estimate of a loss rests on these probes, and so does the passive bound.
             true if self.writes.go_on(at) || self.has_overdue_replica => PROBE_EVERY,
-            true => PROBE_EVERY + self.primary_pause_max(),
-            false => IDLE_EVERY,
+            true | false => self.every_max(member),
         };
         let shared = PROBE_EVERY * u32::try_from(active.div_ceil(FULL_PACE_GROUPS)).unwrap_or(u32::MAX);
         let every = if self.is_idle(at) { slowest } else { slowest.min(shared) };

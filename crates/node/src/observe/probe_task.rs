@@ -1,4 +1,4 @@
-//! Api by the probers that ask one question at a time: how they wait for an answer, and how they report.
+//! Shared by the probers that ask one question at a time: how they wait for an answer, and how they report.
 
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus, Reach};
 use primacy_core::{GroupName, MemberName, Moment};
@@ -47,11 +47,13 @@ pub(super) struct Teller {
     last_up: Option<(Moment, Arc<MemberStatus>)>,
     /// `Some` while the member is down.
     down_since: Option<Moment>,
+    /// How much later than at the full pace the next question follows.
+    pub(super) pause: Duration,
 }
 
 impl Teller {
     pub(super) fn new((group, member): (GroupName, MemberName), sink: mpsc::Sender<Sighting>) -> Teller {
-        Teller { group, member, sink, last_up: None, down_since: None }
+        Teller { group, member, sink, last_up: None, down_since: None, pause: Duration::ZERO }
     }
 
     /// Whether the receiver of the reports is gone.
@@ -107,7 +109,7 @@ impl Teller {
             reach,
             last_up,
             rate_peak_bytes: None,
-            pause: Duration::ZERO,
+            pause: self.pause,
         });
     }
 }

@@ -92,7 +92,7 @@ impl Reporter<'_> {
                 Err(status) => return refused(address, &status),
             },
         };
-        let mut known: Option<LeaderTime> = None;
+        let mut known: Option<ReceiverTime> = None;
         // The term in which the leader keeps reports, and the one in which it has received all.
         let (mut term, mut has_all) = (0, None);
         let mut ticks = interval(BATCH_EVERY);
@@ -102,9 +102,10 @@ impl Reporter<'_> {
                 ended = self.leads_no_more(address, leadership) => return ended,
                 time = times.message() => match time {
                     Ok(Some(time)) => {
-                        known = Some(known.map_or(LeaderTime::new(time), |before| before.or(time)));
+                        known = Some(known.map_or(ReceiverTime::new(time), |before| before.or(time)));
                         term = time.term;
                         self.cluster_view.set_may_pause(term > 0);
+                        self.cluster_view.vouches.set_leader_knows_them(time.knows_vouches);
                         if has_all == Some(term) {
                             continue;
                         }
@@ -139,7 +140,7 @@ impl Reporter<'_> {
     }
 
     /// The reports that no batch has carried yet, or all of them.
-    fn batch(&self, time: LeaderTime, everything: bool) -> v1::SightingBatch {
+    fn batch(&self, time: ReceiverTime, everything: bool) -> v1::SightingBatch {
         let at = now();
         let sightings = self
             .cluster_view
@@ -167,21 +168,26 @@ impl Reporter<'_> {
     }
 }
 
-/// A time by the leader's clock, and when it arrived.
+/// A time by the clock of the node that receives a stream, and when it arrived.
 #[derive(Clone, Copy)]
-struct LeaderTime {
+pub(super) struct ReceiverTime {
     theirs: Moment,
     ours: Moment,
 }
 
-impl LeaderTime {
-    fn new(time: v1::LeaderTime) -> LeaderTime {
-        LeaderTime { theirs: Moment(time.at_us), ours: now() }
+impl ReceiverTime {
+    pub(super) fn new(time: v1::LeaderTime) -> ReceiverTime {
+        ReceiverTime { theirs: Moment(time.at_us), ours: now() }
+    }
+
+    /// What the receiver's clock shows at least when this node's shows `at`.
+    pub(super) fn at_least(self, at: Moment) -> Moment {
+        self.theirs.after(at.since(self.ours))
     }
 
     /// Keeps the time that was transmitted faster, unless it is old.
-    fn or(self, time: v1::LeaderTime) -> LeaderTime {
-        let newer = LeaderTime::new(time);
+    pub(super) fn or(self, time: v1::LeaderTime) -> ReceiverTime {
+        let newer = ReceiverTime::new(time);
         let between = newer.ours.since(self.ours);
         let quicker = newer.theirs.since(self.theirs) >= between;
         if quicker || between > LEADER_TIME_KEPT { newer } else { self }

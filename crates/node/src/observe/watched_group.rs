@@ -1,12 +1,15 @@
 //! The probers of one group.
 
+mod vouching;
+
 use super::pace::Pace;
 use super::probe_task::ProbeTask;
 use super::stale_replicas::Replicas;
 use super::{Observer, endpoint, kafka};
 use crate::credentials::cluster_access;
 use primacy_core::view::{ConnectFailure, Growth, Observation, PROBE_EVERY, Reach, TURN_COVERED};
-use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe};
+use primacy_core::vouch::{self, MemberWatch};
+use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe, SiteName};
 use primacy_redis::{Prober, ProberHandle, Sighting};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +22,8 @@ pub(super) struct WatchedGroup {
     replicas: Option<Replicas>,
     /// The digest of the credentials with which the probers of Kafka clusters log in.
     credentials: u64,
+    /// The pause of a prober while this node relies on vouches; none if the group has no vouches.
+    vouched_pause: Option<Duration>,
 }
 
 struct Member {
@@ -26,13 +31,15 @@ struct Member {
     probe: Probe,
     prober: Watcher,
     growth: Growth,
+    site: SiteName,
+    watch: MemberWatch,
 }
 
 /// The prober of a member.
 enum Watcher {
     Redis(ProberHandle),
     Kafka(ProbeTask, kafka::Topics),
-    Other(ProbeTask),
+    Endpoint(endpoint::EndpointProber),
 }
 
 impl WatchedGroup {
@@ -60,13 +67,17 @@ impl WatchedGroup {
                 probe: spec.probe.clone(),
                 prober: start(observer, group, spec, &topics, sink.clone()),
                 growth: Growth::default(),
+                site: spec.site.clone(),
+                watch: MemberWatch::default(),
             });
+            member.site.clone_from(&spec.site);
             if let Watcher::Kafka(_, told) = &member.prober {
                 observer.cluster_view.kafka.follow(group, &spec.name);
                 told.send_if_modified(|known| std::mem::replace(known, topics.clone()) != topics);
             }
         }
         self.pace.follow(group, at);
+        self.vouched_pause = vouch::pause(group);
         self.replicas = Replicas::of(group, &observer.site, self.replicas.take());
         ended
     }
@@ -78,15 +89,27 @@ impl WatchedGroup {
 
     /// Sets the pauses while so many groups are not idle; `None`: no pauses.
     pub(super) fn set_pace(&self, active: Option<usize>, at: Moment) {
-        let may_skip = self.replicas.as_ref().is_none_or(|replicas| !replicas.has_detached);
+        let vouched_pause = self.relying_pause(at);
         for (name, member) in &self.members {
-            if let Watcher::Redis(prober) = &member.prober {
-                prober.set_pause(
-                    active.map_or(Duration::ZERO, |active| self.pace.pause(name, active, at)),
-                    may_skip,
-                );
+            let vouched_pause = member.watch.relies_until().and(vouched_pause);
+            match &member.prober {
+                Watcher::Redis(prober) => {
+                    let pause = active
+                        .map(|active| vouched_pause.unwrap_or_else(|| self.pace.pause(name, active, at)));
+                    prober.set_pause(
+                        pause.unwrap_or_default(),
+                        vouched_pause.is_none() && !self.has_detached(),
+                    );
+                }
+                Watcher::Endpoint(prober) => prober.set_pause(vouched_pause.unwrap_or_default()),
+                Watcher::Kafka(..) => {}
             }
         }
+    }
+
+    /// Whether a primary at this site lacks a member. The passive bound then needs each of this node's own answers.
+    fn has_detached(&self) -> bool {
+        self.replicas.as_ref().is_some_and(|replicas| replicas.has_detached)
     }
 
     /// Probes these members now instead of at the next interval.
@@ -94,7 +117,8 @@ impl WatchedGroup {
         for (_, member) in self.members.iter().filter(|(name, _)| is_meant(name)) {
             match &member.prober {
                 Watcher::Redis(prober) => prober.probe_now(),
-                Watcher::Kafka(prober, _) | Watcher::Other(prober) => prober.probe_now(),
+                Watcher::Kafka(prober, _) => prober.probe_now(),
+                Watcher::Endpoint(prober) => prober.probe_now(),
             }
         }
     }
@@ -120,7 +144,9 @@ impl WatchedGroup {
             }
         }
         let Sighting { at, reach, last_up, rate_peak_bytes, pause, .. } = sighting;
-        Some((&member.address, Observation { at, reach, last_up, rate_peak_bytes, pause, offsets }))
+        let mut seen = Observation { at, reach, last_up, rate_peak_bytes, pause, offsets };
+        member.watch.complete(&mut seen);
+        Some((&member.address, seen))
     }
 
     /// Takes in an observation of the primary. Returns whether the group needs the full pace because of it.
@@ -157,7 +183,7 @@ fn start(
             Watcher::Redis(Prober::spawn(&observer.links, group, name, &spec.address, PROBE_EVERY, sink))
         }
         Probe::Tcp | Probe::Http { .. } => {
-            Watcher::Other(endpoint::watch((group, name), spec.address.clone(), spec.probe.clone(), sink))
+            Watcher::Endpoint(endpoint::watch((group, name), spec.address.clone(), spec.probe.clone(), sink))
         }
         Probe::Cluster { bootstrap } => {
             let mut access = cluster_access(&observer.config.borrow().kafka, &group, bootstrap);

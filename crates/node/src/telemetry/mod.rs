@@ -161,6 +161,10 @@ fn describe_recovery() {
     describe_gauge!("primacy_outage_above_rto", "1 while an outage has lasted longer than rto.");
     describe_gauge!("primacy_kafka_degraded", "1 while Kafka gates go on without a synchronous standby.");
     describe_gauge!("primacy_drill_overdue", "1 while a drill of a group is overdue.");
+    describe_gauge!(
+        "primacy_members_vouched",
+        "Members for which this node relies on the node at their site."
+    );
     describe_gauge!("primacy_site_delay_seconds", Unit::Seconds, "The round trip to the node of a site.");
     describe_gauge!("primacy_link_delay_seconds", Unit::Seconds, "The delay from the primary to a standby.");
     describe_gauge!("primacy_link_at_risk_bytes", Unit::Bytes, "What a standby lacks.");

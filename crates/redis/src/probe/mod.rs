@@ -91,13 +91,24 @@ impl ProberHandle {
         self.busy_check.look(sighting);
     }
 
+    /// When a probe has last confirmed the answer in the sighting of `at`; none if there is a later answer.
+    pub fn confirmed(&self, at: Moment) -> Option<Moment> {
+        let (status_at, confirmed_at) = *self.orders.confirmed.lock();
+        (status_at == at).then_some(confirmed_at)
+    }
+
+    /// Whether clients have just begun to wait, and no sighting may show yet whether writes do.
+    pub fn is_unsure(&self, at: Moment) -> bool {
+        at.0 < self.orders.unsure_until_us.load(Ordering::Relaxed)
+    }
+
     /// Asks the member now instead of at the next interval.
     pub fn probe_now(&self) {
         self.orders.ask_now.notify_one();
     }
 
     /// Makes the interval longer by `pause`. If that is shorter than the last pause, the member is asked now.
-    /// A probe counts as silence no earlier than the next one is due.
+    /// A probe counts as silence no earlier than the next one is due, or after a second.
     /// With a pause and `may_skip`, a primary that stands still is asked for its status once a second. The probes
     /// in between only ask for its role, and give no sighting.
     pub fn set_pause(&self, pause: Duration, may_skip: bool) {
@@ -109,12 +120,15 @@ impl ProberHandle {
     }
 }
 
-/// What the owner of a prober tells it.
+/// What a prober and its owner share.
 #[derive(Debug, Default)]
 struct Orders {
     ask_now: Notify,
     pause_us: AtomicU64,
     may_skip: AtomicBool,
+    unsure_until_us: AtomicU64,
+    /// The time of the last status, and of the last probe that has confirmed it.
+    confirmed: parking_lot::Mutex<(Moment, Moment)>,
 }
 
 impl Orders {

@@ -21,6 +21,10 @@ const DIAL_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct PauseCheck(Option<(Task<()>, Arc<AtomicBool>)>);
 
 impl PauseCheck {
+    pub(super) fn tries_writes(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Completes the status of a server on which so many clients are `blocked`.
     pub(super) fn complete(&mut self, link: &Arc<Link>, blocked: u64, status: &mut MemberStatus) {
         if blocked == 0 || !status.accepts_writes() {

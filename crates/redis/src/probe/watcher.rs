@@ -1,5 +1,7 @@
 //! The event loop of a prober: one closed set of events, one state.
 
+mod quiet;
+
 use super::ask::{self, FullProbeValues, Scope, Unusable};
 use super::exit::{self, Claim};
 use super::paused::PauseCheck;
@@ -12,12 +14,13 @@ use crate::link::{Answer, DialError, Quiet, Session};
 use crate::pace::{Standstill, next_tick};
 use futures::FutureExt;
 use futures::future::OptionFuture;
-use primacy_core::view::{ConnectFailure, IDLE_EVERY, LinkEnd, MemberStatus, Reach};
+use primacy_core::view::{Condition, ConnectFailure, IDLE_EVERY, LinkEnd, MemberStatus, Reach};
 use primacy_core::{AccessFailure, GroupName, MemberName, Moment};
 use primacy_runtime::{Sleep, now, sleep_until};
 use redis::Value;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -25,13 +28,11 @@ use tokio::sync::mpsc;
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
 const SILENCE_MIN: Duration = Duration::from_millis(300);
 const FULL_EVERY: Duration = Duration::from_secs(1);
-/// The same while the prober pauses between its probes.
+/// The same while the prober pauses between its probes for up to a second.
 const FULL_IDLE_EVERY: Duration = Duration::from_secs(5);
 /// How long after a refused question for the mark it is asked again. Each refusal adds an entry to the
 /// server's `ACL LOG`.
 const MARK_AGAIN: Duration = Duration::from_mins(10);
-/// The shortest time between two quiet connections.
-const QUIET_AGAIN: Duration = Duration::from_secs(1);
 
 enum Event {
     Rare(Rare),
@@ -162,7 +163,7 @@ impl Watcher {
     }
 
     pub(super) async fn run(mut self) {
-        self.pause = self.orders.pause();
+        self.pause = self.ordered_pause();
         if !self.pause.is_zero() {
             // The probers of many groups begin together. They connect one slot after the other.
             let dial_at = next_tick(&self.group, now(), self.every + self.pause);
@@ -238,7 +239,13 @@ impl Watcher {
 
     /// How long a question may stay unanswered before it counts as silence.
     fn silence(&self) -> Duration {
-        (self.every * 3).max(self.every + self.pause).max(SILENCE_MIN)
+        (self.every * 3).max(IDLE_EVERY.min(self.every + self.pause)).max(SILENCE_MIN)
+    }
+
+    /// The pause that the owner has set, unless the server would close a connection as idle in that time.
+    fn ordered_pause(&self) -> Duration {
+        let every_max = self.idle_timeout.map_or(Duration::MAX, |timeout| IDLE_EVERY.max(timeout / 4));
+        self.orders.pause().min(every_max.saturating_sub(self.every))
     }
 
     fn on_woken(&mut self) {
@@ -251,7 +258,7 @@ impl Watcher {
             self.dial();
         }
         if at >= self.tick_at {
-            self.pause = self.orders.pause();
+            self.pause = self.ordered_pause();
             self.tick_at = next_tick(&self.group, at, self.every + self.pause);
             let stands_still = self.still.is_some_and(|(_, until)| at < until) && self.skips();
             let scope = self.scope(at);
@@ -294,38 +301,6 @@ impl Watcher {
         self.report(at);
         self.dial_soon(at);
         self.dial();
-    }
-
-    fn on_quiet_ended(&mut self, end: LinkEnd) {
-        let at = now();
-        (self.quiet_ended_at, self.still) = (Some(at), None);
-        let waiting = matches!(self.down.ended, Some(LinkEnd::Reset | LinkEnd::Unanswered));
-        if !self.up && waiting && self.judged(end) == LinkEnd::Eof {
-            // The member may have served others until now, behind a firewall that refuses this node. So only
-            // a new refusal proves the death.
-            self.down.ended = Some(LinkEnd::Eof);
-            (self.down.connect, self.down.access) = (None, None);
-            (self.refused, self.down_since) = (false, at);
-            self.report(at);
-            self.dial_soon(at);
-            self.dial();
-        }
-    }
-
-    /// How the process ended. It died if the quiet connection ended with an EOF. An EOF of the session alone
-    /// proves nothing: leaders close the sessions of all other nodes.
-    fn judged(&self, end: LinkEnd) -> LinkEnd {
-        match (self.quiet.as_ref().and_then(Quiet::ended), end) {
-            (Some(LinkEnd::Eof), _) if !self.was_idle_for_too_long() => LinkEnd::Eof,
-            (_, LinkEnd::Eof) => LinkEnd::Reset,
-            (_, end) => end,
-        }
-    }
-
-    /// Whether the server may have closed the quiet connection because it was idle.
-    fn was_idle_for_too_long(&self) -> bool {
-        let open_for = self.quiet_ended_at.unwrap_or_else(now).since(self.quiet_since);
-        self.idle_timeout.is_some_and(|timeout| open_for >= timeout)
     }
 
     fn on_exited(&mut self) {
@@ -405,8 +380,8 @@ impl Watcher {
 
     fn on_asked_now(&mut self) {
         self.wait_asked_now();
-        if self.orders.pause() < self.pause {
-            self.pause = self.orders.pause();
+        if self.ordered_pause() < self.pause {
+            self.pause = self.ordered_pause();
             let soon = now().after(self.every + self.pause);
             (self.tick_at, self.dial_at) = (self.tick_at.min(soon), self.dial_at.map(|at| at.min(soon)));
         }
@@ -418,7 +393,8 @@ impl Watcher {
 
     /// How much a probe for the status asks.
     fn scope(&self, at: Moment) -> Scope {
-        let full_every = if self.pause.is_zero() { FULL_EVERY } else { FULL_IDLE_EVERY };
+        let full_every =
+            if self.pause.is_zero() || self.pause > IDLE_EVERY { FULL_EVERY } else { FULL_IDLE_EVERY };
         match self.known.is_none() || at.since(self.known_at) >= full_every {
             true if at >= self.mark_at => Scope::FullAndMark,
             true => Scope::Full,
@@ -453,8 +429,11 @@ impl Watcher {
     /// Dates the last status anew if it still holds. Otherwise asks for the status.
     fn on_role(&mut self, replies: &[Value], asked_at: Moment, at: Moment) {
         match (self.still, &mut self.last_up, replies) {
-            (Some((still, _)), Some((answered, status)), [role]) if still.lasts(role, at.since(asked_at)) => {
+            (Some((still, _)), Some((answered, status)), [role])
+                if self.orders.may_skip() && still.lasts(role, at.since(asked_at)) =>
+            {
                 *answered = asked_at;
+                self.orders.confirmed.lock().1 = asked_at;
                 if status.accepts_writes() {
                     self.rate.record(asked_at, &status.run_id, status.reach_bytes());
                 }
@@ -503,6 +482,7 @@ impl Watcher {
         let still = Standstill::of(&status).filter(|_| self.skips() && !untold.is_zero());
         self.still = still.map(|still| (still, at.after(untold + self.every / 2)));
         self.last_up = Some((at, Arc::new(status)));
+        *self.orders.confirmed.lock() = (at, at);
         self.report(at);
     }
 
@@ -519,7 +499,11 @@ impl Watcher {
             let watch = BootWatch::start(known.server.clone(), self.link.clone());
             (self.boot, self.pid) = (Some((status.run_id.clone(), watch)), None);
         }
+        let was_trying = self.paused.tries_writes();
         self.paused.complete(&self.link, known.blocked_clients, &mut status);
+        if !was_trying && self.paused.tries_writes() {
+            self.orders.unsure_until_us.store(now().after(2 * Condition::WRITE_WITHIN).0, Ordering::Relaxed);
+        }
         status.condition.process_unseen = self.pid.is_some() && !self.waits.has(Wait::ProcessWatched);
         let verdict = self.boot.as_ref().map(|(_, watch)| watch.verdict());
         MemberStatus { boot: verdict.unwrap_or_else(boot::unread), ..status }
@@ -537,25 +521,6 @@ impl Watcher {
             };
             let exited = exit::watch(claim).map(|exited| Rare::ProcessWatched(exited.unwrap_or(false)));
             self.waits.begin(Wait::ProcessWatched, exited);
-        }
-    }
-
-    /// Keeps a quiet connection open. It is replaced in two cases: it ended before the last question was
-    /// asked, so its end says nothing about the process; or the server will soon close it for being idle.
-    fn watch_end(&mut self, asked_at: Moment) {
-        let at = now();
-        let ended = self.quiet_ended_at.is_some_and(|ended| ended <= asked_at);
-        let old = self.idle_timeout.is_some_and(|timeout| at.since(self.quiet_since) >= timeout / 2);
-        if ended || (old && at >= self.quiet_again_at) {
-            (self.quiet, self.quiet_ended_at) = (None, None);
-            self.waits.cancel(Wait::QuietEnded);
-        }
-        if self.quiet.is_none() && at >= self.quiet_again_at {
-            let quiet = self.link.open_quiet(DIAL_WITHIN);
-            self.waits.begin(Wait::QuietEnded, quiet.wait_end().map(Rare::QuietEnded));
-            self.quiet = Some(quiet);
-            self.quiet_since = at;
-            self.quiet_again_at = at.after(QUIET_AGAIN);
         }
     }
 

@@ -26,9 +26,13 @@ pub(super) async fn run(cluster: Cluster, number: u64) {
     let mut written = 0;
     let idle_us = cluster.setup().idle_us;
     if idle_us > 0 {
-        // All clients begin together: before the first fault, or after it.
-        let later_us = Dice::new(cluster.setup().seed, 699).range(0, 8_000_000);
-        cluster.executor().sleep_until_us(idle_us + later_us).await;
+        // All clients begin together: around the first fault, or so early that the nodes rely on vouches by then.
+        let mut together = Dice::new(cluster.setup().seed, 699);
+        let later_us = together.range(0, 8_000_000);
+        cluster
+            .executor()
+            .sleep_until_us(if together.chance(40) { idle_us / 2 } else { idle_us + later_us })
+            .await;
     }
     while !cluster.checker().truth.over {
         let pause_us = dice.range(500, cluster.setup().pause_max_ms * 1_000);

@@ -7,6 +7,7 @@ use super::write_access;
 use crate::detect::{self, Candidate, Health, Tail, Until, Verdict};
 use crate::plan::block::{block, unblock, why_no_candidate};
 use crate::plan::{Context, Origin, Step, StepKind, repeated};
+use crate::view::Observation;
 use crate::{
     BlockReason, Cause, Command, Durability, Estimate, FailoverMode, FencePolicy, MaxLoss, MemberName,
     Moment, Position, Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
@@ -161,7 +162,10 @@ pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) 
 fn out_of_reach(c: &Context<'_>, primary: &Primary) -> bool {
     let key = (c.group.spec.name.clone(), primary.member.clone());
     let mine = c.view.seen.get(&key).and_then(|seen| seen.get(&c.view.me));
-    let answered = mine.map(|seen| detect::answered(seen, c.view));
+    // A leader that relies on vouches has not asked for some time.
+    let is_missed =
+        |seen: &&Observation| seen.status().is_none() || !c.view.is_current(c.view.me, seen, c.now);
+    let answered = mine.filter(is_missed).map(|seen| detect::answered(seen, c.view));
     answered.is_some_and(|at| c.now.since(at) > Duration::from_millis(c.group.spec.down_after_ms))
 }
 

@@ -1,4 +1,4 @@
-//! What the members of a group last answered to this node itself.
+//! What the members of a group last answered to this node, or to a node on whose vouches it relies.
 
 use super::{ClusterView, StateReader};
 use primacy_core::view::MemberStatus;

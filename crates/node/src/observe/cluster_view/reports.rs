@@ -20,6 +20,13 @@ impl<K: Ord + Clone, R> Reports<K, R> {
         self.last.insert(key, report)
     }
 
+    /// Replaces a report by one that the leader does not need.
+    pub(super) fn update(&mut self, key: &K, report: R) {
+        if let Some(last) = self.last.get_mut(key) {
+            *last = report;
+        }
+    }
+
     pub(super) fn get(&self, key: &K) -> Option<&R> {
         self.last.get(key)
     }

@@ -1,0 +1,190 @@
+//! When the probes of the node at a member's site stand in for those of another site (ADR 0083).
+//!
+//! The problem: the probes of a healthy member show every node the same. The idea: the node at the member's site
+//! vouches for each answer that it gets. Another node relies on that while the answers equal its own last one, and only
+//! checks its path now and then. When a vouch is late or differs, that node probes at once.
+//!
+//! A vouch never says that a member is down. Each site that counts towards a verdict has asked the member itself.
+
+use crate::view::{
+    Condition, IDLE_EVERY, MemberRole, MemberStatus, Observation, PROBE_EVERY, Reach, StreamRate,
+};
+use crate::{Durability, Group, GroupKind, Moment};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::mem::discriminant;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a node sends its new vouches.
+pub const SEND_EVERY: Duration = PROBE_EVERY;
+/// How often a node probes a Redis member while it relies on vouches.
+pub const PATH_EVERY: Duration = Duration::from_secs(5);
+/// How long after a probe its vouch may arrive. That covers [`SEND_EVERY`] and a round trip between sites.
+const ARRIVES_WITHIN: Duration = Duration::from_millis(300);
+/// A shorter `down_after` has no room for a late vouch and then an unanswered probe.
+const DOWN_AFTER_MIN_MS: u64 = 1_000;
+
+/// The pause between the probes of a node that relies on vouches; none if every node must probe the group itself.
+pub fn pause(group: &Group) -> Option<Duration> {
+    let every = match group.spec.kind {
+        // A node with a remote copy acknowledges it only by the answers that it gets itself.
+        GroupKind::Redis(_) if group.spec.durability() == Durability::Site => return None,
+        GroupKind::Redis(_) => PATH_EVERY,
+        // No replication link shows a broken path to an endpoint.
+        GroupKind::Endpoint => IDLE_EVERY,
+        // Each site judges for itself which brokers it reaches, and whether the cluster was set back.
+        GroupKind::Kafka(_) => return None,
+    };
+    let is_settled = group.primary.is_some() && group.transition.is_none();
+    (is_settled && group.spec.down_after_ms >= DOWN_AFTER_MIN_MS).then(|| every.saturating_sub(PROBE_EVERY))
+}
+
+/// One answer of a member to the node at its site, in brief.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Vouch {
+    /// When the member answered. A receiver never dates that too late.
+    pub at: Moment,
+    /// The node probes again within this time.
+    pub every: Duration,
+    /// A hash of what seldom changes in an answer. If two builds hash differently, their nodes probe for themselves.
+    pub digest: u64,
+    /// The offset of the member's stream.
+    pub offset_bytes: u64,
+    /// Its client connections.
+    pub clients: u64,
+    /// As in [`Observation::rate_peak_bytes`].
+    pub rate_peak_bytes: Option<u64>,
+}
+
+/// What one node knows of one member, by its own probes and by vouches.
+#[derive(Clone, Debug, Default)]
+pub struct MemberWatch {
+    /// This node's last observation and its digest, if the member answered.
+    own: Option<(Observation, u64)>,
+    /// The last answer that this node has from a vouch.
+    vouched: Option<Observation>,
+    relies_until: Option<Moment>,
+    /// The time of the last answer that this node has vouched for.
+    vouched_for: Moment,
+}
+
+impl MemberWatch {
+    /// Takes in an observation of this node, and completes it with what only vouches have shown. So silence and the
+    /// estimate of a loss count from the last answer at the member's site.
+    pub fn complete(&mut self, seen: &mut Observation) {
+        let own = seen.status().map(digest);
+        if own != self.own.as_ref().map(|(_, digest)| *digest) {
+            self.relies_until = None;
+        }
+        let differs = own.is_some() && own != self.vouched.as_ref().and_then(Observation::status).map(digest);
+        if let Some(vouched) = self.vouched.as_mut().filter(|_| differs) {
+            // An answer is dated by its question, so a changed one may seem older than the last vouch.
+            vouched.at = vouched.at.min(seen.at);
+        }
+        self.vouched.take_if(|vouched| {
+            seen.is_of_the_next_process(vouched)
+                || seen.last_answer().is_none_or(|(at, _)| at.since(vouched.at) > StreamRate::PEAK_OF)
+        });
+        if let Some(vouched) = &self.vouched {
+            seen.rate_peak_bytes = seen.rate_peak_bytes.max(vouched.rate_peak_bytes);
+            if seen.last_up.as_ref().is_some_and(|(at, _)| *at < vouched.at) {
+                seen.last_up = vouched.last_answer().map(|(at, status)| (at, status.clone()));
+            }
+        }
+        self.own = own.map(|digest| (seen.clone(), digest));
+    }
+
+    /// The vouch for this node's last answer, once. The full pace has a probe each `every`. `confirmed` says when a
+    /// short probe has last confirmed the answer of a given time.
+    pub fn next_vouch(
+        &mut self,
+        every: Duration,
+        confirmed: impl FnOnce(Moment) -> Option<Moment>,
+    ) -> Option<Vouch> {
+        let (seen, digest) = self.own.as_ref()?;
+        let at = Some(confirmed(seen.at).unwrap_or(seen.at)).filter(|at| *at > self.vouched_for)?;
+        let MemberStatus { offset_bytes, clients, .. } = *seen.status()?;
+        self.vouched_for = at;
+        Some(Vouch {
+            at,
+            every: every + seen.pause,
+            digest: *digest,
+            offset_bytes,
+            clients,
+            rate_peak_bytes: seen.rate_peak_bytes,
+        })
+    }
+
+    /// Takes in a vouch. The member must be probed each `every_max`, and this node makes a `pause` while it relies.
+    /// Returns the answer that the vouch stands for, if that is the latest one.
+    pub fn rely(
+        &mut self,
+        vouch: &Vouch,
+        every_max: Duration,
+        pause: Duration,
+        now: Moment,
+    ) -> Option<&Observation> {
+        let Some((own, _)) = self.own.as_ref().filter(|(_, digest)| *digest == vouch.digest) else {
+            self.relies_until = None;
+            return None;
+        };
+        let until = vouch.at.after(vouch.every.min(every_max) + ARRIVES_WITHIN);
+        self.relies_until = self.relies_until.max(Some(until)).filter(|until| now < *until);
+        let last = self.vouched.as_ref().filter(|vouched| vouched.at > own.at).unwrap_or(own);
+        let mut status = last.last_answer().filter(|(at, _)| *at < vouch.at)?.1.clone();
+        if (status.offset_bytes, status.clients) != (vouch.offset_bytes, vouch.clients) {
+            let status = Arc::make_mut(&mut status);
+            (status.offset_bytes, status.clients) =
+                (status.offset_bytes.max(vouch.offset_bytes), vouch.clients);
+        }
+        // A node that has just started knows no rate.
+        let rate_peak_bytes =
+            vouch.rate_peak_bytes.or(last.rate_peak_bytes.filter(|_| status.accepts_writes()));
+        Some(self.vouched.insert(Observation {
+            rate_peak_bytes,
+            pause,
+            ..Observation::new(vouch.at, Reach::Up(status))
+        }))
+    }
+
+    /// When the next vouch is late; none unless this node relies on vouches.
+    pub fn relies_until(&self) -> Option<Moment> {
+        self.relies_until
+    }
+
+    /// From now on this node probes the member itself, until another vouch comes.
+    pub fn stop_relying(&mut self) {
+        self.relies_until = None;
+    }
+}
+
+/// Covers what the proof of a fence or the choice of a candidate takes from an answer, except the offset.
+fn digest(status: &MemberStatus) -> u64 {
+    let hasher = &mut DefaultHasher::new();
+    (
+        &status.run_id,
+        &status.replid,
+        status.min_replicas,
+        status.notices_silence,
+        status.loading,
+        status.keys == 0,
+    )
+        .hash(hasher);
+    let Condition { syncing, obstacle, persistence, mark, from_disk, writes_wait, .. } = &status.condition;
+    (syncing, obstacle.as_ref().map(discriminant), discriminant(persistence), from_disk, writes_wait)
+        .hash(hasher);
+    mark.as_ref().map(|mark| mark.epoch.0).hash(hasher);
+    match &status.role {
+        MemberRole::Primary { replicas } => {
+            for replica in replicas {
+                // Offset 0 tells a witness from a replica.
+                (&replica.host, replica.port, replica.online, replica.offset_bytes == 0).hash(hasher);
+            }
+        }
+        MemberRole::Replica { host, port, link_up, read_only, .. } => {
+            (host, port, link_up, read_only).hash(hasher);
+        }
+        MemberRole::Endpoint | MemberRole::Cluster(_) => {}
+    }
+    hasher.finish()
+}

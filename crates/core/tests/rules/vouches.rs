@@ -1,0 +1,136 @@
+//! A node relies on the vouches of the node at a member's site, and probes for itself when they end.
+
+use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, without};
+use primacy_core::detect::{Health, verdict};
+use primacy_core::view::{MemberStatus, Observation, PROBE_EVERY, Reach};
+use primacy_core::vouch::{self, MemberWatch, Vouch};
+use primacy_core::{Cause, NodeId, Phase};
+use std::time::Duration;
+
+const EVERY: Duration = Duration::from_millis(250);
+const PAUSE: Duration = Duration::from_millis(4_900);
+
+fn answer(ms: u64, change: impl FnOnce(&mut MemberStatus)) -> Observation {
+    let mut status = redis().status("east");
+    change(&mut status);
+    Observation { pause: PAUSE, ..Observation::new(ago(ms), Reach::Up(status.into())) }
+}
+
+fn watch(mut seen: Observation) -> MemberWatch {
+    let mut watch = MemberWatch::default();
+    watch.complete(&mut seen);
+    watch
+}
+
+fn vouch(ms: u64, change: impl FnOnce(&mut MemberStatus)) -> Vouch {
+    let seen = Observation { rate_peak_bytes: Some(77), ..answer(ms, change) };
+    watch(seen).next_vouch(PROBE_EVERY, |_| None).unwrap()
+}
+
+/// A node that has asked the primary 4 s ago, and has a vouch of that age.
+fn relying(ms: u64) -> MemberWatch {
+    let mut watch = watch(answer(4_000, |_| {}));
+    watch.rely(&vouch(ms, |status| status.offset_bytes = 1 << 30), EVERY, PAUSE, ago(ms)).unwrap();
+    watch
+}
+
+/// What a node reports when its own probe gets no answer, after the `last` one did.
+fn unanswered(watch: &mut MemberWatch, last: &Observation) -> Observation {
+    let mut scene = redis();
+    scene.misses(2, "east", 300);
+    let mut seen = scene.view.seen[&(scene.name(), member("east"))][&NodeId(2)].clone();
+    seen.last_up = last.last_answer().map(|(at, status)| (at, status.clone()));
+    watch.complete(&mut seen);
+    seen
+}
+
+/// The verdict while the node beside the primary is gone.
+fn health(others: [Observation; 2]) -> Health {
+    let mut scene = redis();
+    scene
+        .view
+        .seen
+        .insert((scene.name(), member("east")), [2, 3].map(NodeId).into_iter().zip(others).collect());
+    verdict(&scene.group, &member("east"), &scene.view, NOW).health
+}
+
+#[test]
+fn a_lost_site_is_found_down_after_from_the_last_answer() {
+    assert_eq!(relying(1_000).relies_until(), Some(ago(450)), "that leaves time for a probe and its report");
+    let after = |ms| health([(); 2].map(|()| unanswered(&mut relying(ms), &answer(4_000, |_| {}))));
+    assert_eq!([after(1_000), after(1_001)], [Health::Suspected, Health::Silent]);
+}
+
+#[test]
+fn a_site_that_has_not_asked_counts_for_no_silence() {
+    let own = answer(4_000, |_| {});
+    assert_eq!(health([unanswered(&mut relying(3_000), &own), own]), Health::Up);
+    assert_eq!(health([(); 2].map(|()| answer(5_401, |_| {}))), Health::Suspected);
+}
+
+#[test]
+fn the_next_leader_gets_the_vouched_offset_and_rate() {
+    let seen = unanswered(&mut relying(900), &answer(4_000, |_| {}));
+    let (at, status) = seen.last_answer().unwrap();
+    assert_eq!((at, status.offset_bytes, seen.rate_peak_bytes), (ago(900), 1 << 30, Some(77)));
+}
+
+#[test]
+fn a_vouch_for_another_answer_ends_the_reliance() {
+    let others = [
+        vouch(0, |status| status.run_id.push('2')),
+        vouch(0, |status| status.replid.push('2')),
+        vouch(0, |status| status.min_replicas = 0),
+        vouch(0, |status| status.notices_silence = false),
+        vouch(0, |status| status.condition.writes_wait = true),
+        vouch(0, without(WEST)),
+    ];
+    for other in others {
+        let mut watch = relying(100);
+        assert_eq!(watch.rely(&other, EVERY, PAUSE, NOW), None);
+        assert_eq!(watch.relies_until(), None);
+    }
+}
+
+#[test]
+fn no_vouch_hides_a_changed_answer_to_an_earlier_question() {
+    let (mut watch, mut open) = (relying(900), answer(950, |status| status.min_replicas = 0));
+    watch.complete(&mut open);
+    assert_eq!(watch.relies_until(), None);
+    assert_eq!(unanswered(&mut watch, &open).last_answer(), open.last_answer());
+}
+
+#[test]
+fn a_node_with_a_broken_path_neither_relies_nor_vouches() {
+    let mut watch = relying(100);
+    unanswered(&mut watch, &answer(4_000, |_| {}));
+    assert_eq!(watch.rely(&vouch(0, |_| {}), EVERY, PAUSE, NOW), None);
+    assert_eq!((watch.relies_until(), watch.next_vouch(PROBE_EVERY, |_| None)), (None, None));
+}
+
+#[test]
+fn a_delayed_vouch_saves_no_probe() {
+    let mut watch = watch(answer(4_000, |_| {}));
+    watch.rely(&vouch(550, |_| {}), EVERY, PAUSE, NOW);
+    assert_eq!(watch.relies_until(), None);
+}
+
+#[test]
+fn each_answer_is_vouched_for_once() {
+    let mut watch = watch(answer(500, |_| {}));
+    let times = [None, None, Some(ago(250)), None]
+        .map(|at| watch.next_vouch(PROBE_EVERY, |_| at).map(|vouch| vouch.at));
+    assert_eq!(times, [Some(ago(500)), None, Some(ago(250)), None]);
+}
+
+#[test]
+fn a_transition_and_a_short_down_after_need_the_probes_of_every_node() {
+    let pause = |change: fn(&mut Scene)| {
+        let mut scene = redis();
+        change(&mut scene);
+        vouch::pause(&scene.group)
+    };
+    assert_eq!(pause(|_| {}), Some(PAUSE));
+    assert_eq!(pause(|scene| scene.group.spec.down_after_ms = 999), None);
+    assert_eq!(pause(|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)), None);
+}
