@@ -9,7 +9,7 @@
 use crate::view::{
     Condition, IDLE_EVERY, MemberRole, MemberStatus, Observation, PROBE_EVERY, Reach, StreamRate,
 };
-use crate::{Durability, Group, GroupKind, Moment};
+use crate::{Address, Durability, Group, GroupKind, Moment, NodeId};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -24,19 +24,30 @@ const ARRIVES_WITHIN: Duration = Duration::from_millis(300);
 /// A shorter `down_after` has no room for a late vouch and then an unanswered probe.
 const DOWN_AFTER_MIN_MS: u64 = 1_000;
 
-/// The pause between the probes of a node that relies on vouches; none if every node must probe the group itself.
-pub fn pause(group: &Group) -> Option<Duration> {
-    let every = match group.spec.kind {
-        // A node with a remote copy acknowledges it only by the answers that it gets itself.
-        GroupKind::Redis(_) if group.spec.durability() == Durability::Site => return None,
-        GroupKind::Redis(_) => PATH_EVERY,
-        // No replication link shows a broken path to an endpoint.
-        GroupKind::Endpoint => IDLE_EVERY,
-        // Each site judges for itself which brokers it reaches, and whether the cluster was set back.
-        GroupKind::Kafka(_) => return None,
-    };
-    let is_settled = group.primary.is_some() && group.transition.is_none();
-    (is_settled && group.spec.down_after_ms >= DOWN_AFTER_MIN_MS).then(|| every.saturating_sub(PROBE_EVERY))
+/// What vouches may stand in for, in one group and at one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reliance {
+    /// The pause between the probes of a member that is vouched for; none if this node needs its own answers.
+    pub pause: Option<Duration>,
+    /// Whether a vouch for an idle primary also stands for the standbys that acknowledge its stream.
+    pub covers_standbys: bool,
+}
+
+impl Reliance {
+    /// None if every node must probe the group itself.
+    pub fn of(group: &Group, node: NodeId) -> Option<Reliance> {
+        let primary = group.primary.as_ref().filter(|_| group.transition.is_none())?;
+        let pause = match group.spec.kind {
+            // That node acknowledges its copy only by the answers that it gets itself.
+            GroupKind::Redis(_) if primary.copy_node == Some(node) => None,
+            GroupKind::Redis(_) => Some(PATH_EVERY.saturating_sub(PROBE_EVERY)),
+            // No replication link shows a broken path to these.
+            GroupKind::Endpoint | GroupKind::Kafka(_) => Some(IDLE_EVERY.saturating_sub(2 * PROBE_EVERY)),
+        };
+        // Only with a fence quorum does the node beside the primary find an overdue acknowledgement.
+        let covers_standbys = group.spec.has_fence_quorum() && group.spec.durability() != Durability::Site;
+        (group.spec.down_after_ms >= DOWN_AFTER_MIN_MS).then_some(Reliance { pause, covers_standbys })
+    }
 }
 
 /// One answer of a member to the node at its site, in brief.
@@ -63,7 +74,7 @@ pub struct MemberWatch {
     own: Option<(Observation, u64)>,
     /// The last answer that this node has from a vouch.
     vouched: Option<Observation>,
-    relies_until: Option<Moment>,
+    vouched_until: Option<Moment>,
     /// The time of the last answer that this node has vouched for.
     vouched_for: Moment,
 }
@@ -72,9 +83,9 @@ impl MemberWatch {
     /// Takes in an observation of this node, and completes it with what only vouches have shown. So silence and the
     /// estimate of a loss count from the last answer at the member's site.
     pub fn complete(&mut self, seen: &mut Observation) {
-        let own = seen.status().map(digest);
+        let own = seen.status().filter(|status| !needs_every_site(status)).map(digest);
         if own != self.own.as_ref().map(|(_, digest)| *digest) {
-            self.relies_until = None;
+            self.vouched_until = None;
         }
         let differs = own.is_some() && own != self.vouched.as_ref().and_then(Observation::status).map(digest);
         if let Some(vouched) = self.vouched.as_mut().filter(|_| differs) {
@@ -104,10 +115,11 @@ impl MemberWatch {
         let (seen, digest) = self.own.as_ref()?;
         let at = Some(confirmed(seen.at).unwrap_or(seen.at)).filter(|at| *at > self.vouched_for)?;
         let MemberStatus { offset_bytes, clients, .. } = *seen.status()?;
-        self.vouched_for = at;
+        let every = every + seen.pause;
+        (self.vouched_for, self.vouched_until) = (at, Some(at.after(every + ARRIVES_WITHIN)));
         Some(Vouch {
             at,
-            every: every + seen.pause,
+            every,
             digest: *digest,
             offset_bytes,
             clients,
@@ -125,11 +137,11 @@ impl MemberWatch {
         now: Moment,
     ) -> Option<&Observation> {
         let Some((own, _)) = self.own.as_ref().filter(|(_, digest)| *digest == vouch.digest) else {
-            self.relies_until = None;
+            self.vouched_until = None;
             return None;
         };
         let until = vouch.at.after(vouch.every.min(every_max) + ARRIVES_WITHIN);
-        self.relies_until = self.relies_until.max(Some(until)).filter(|until| now < *until);
+        self.vouched_until = self.vouched_until.max(Some(until)).filter(|until| now < *until);
         let last = self.vouched.as_ref().filter(|vouched| vouched.at > own.at).unwrap_or(own);
         let mut status = last.last_answer().filter(|(at, _)| *at < vouch.at)?.1.clone();
         if (status.offset_bytes, status.clients) != (vouch.offset_bytes, vouch.clients) {
@@ -147,15 +159,33 @@ impl MemberWatch {
         }))
     }
 
-    /// When the next vouch is late; none unless this node relies on vouches.
-    pub fn relies_until(&self) -> Option<Moment> {
-        self.relies_until
+    /// Whether this primary is vouched for, and has the acknowledgements of a standby whose own last answer agrees.
+    pub fn covers(&self, standby: &MemberWatch, address: &Address) -> bool {
+        let is_linked =
+            |status: &MemberStatus| matches!(status.role, MemberRole::Replica { link_up: true, .. });
+        self.vouched_until.is_some()
+            && self.status().is_some_and(|status| status.counts(address))
+            && standby.status().is_some_and(is_linked)
     }
 
-    /// From now on this node probes the member itself, until another vouch comes.
-    pub fn stop_relying(&mut self) {
-        self.relies_until = None;
+    /// When the next vouch is late; none unless this node makes vouches or relies on them.
+    pub fn vouched_until(&self) -> Option<Moment> {
+        self.vouched_until
     }
+
+    /// Ends a vouch whose successor is late, so that this node probes the member itself.
+    pub fn expire(&mut self, now: Moment) {
+        self.vouched_until.take_if(|until| *until <= now);
+    }
+
+    fn status(&self) -> Option<&MemberStatus> {
+        self.own.as_ref()?.0.status()
+    }
+}
+
+/// A verdict on a Kafka cluster that is unavailable or set back needs recent answers to a quorum of sites.
+fn needs_every_site(status: &MemberStatus) -> bool {
+    status.as_cluster().is_some_and(|cluster| cluster.unavailable_ms > 0 || cluster.reset.is_some())
 }
 
 /// Covers what the proof of a fence or the choice of a candidate takes from an answer, except the offset.
@@ -184,7 +214,10 @@ fn digest(status: &MemberStatus) -> u64 {
         MemberRole::Replica { host, port, link_up, read_only, .. } => {
             (host, port, link_up, read_only).hash(hasher);
         }
-        MemberRole::Endpoint | MemberRole::Cluster(_) => {}
+        MemberRole::Cluster(cluster) => {
+            (cluster.brokers, cluster.controller.is_some(), cluster.is_degraded()).hash(hasher);
+        }
+        MemberRole::Endpoint => {}
     }
     hasher.finish()
 }

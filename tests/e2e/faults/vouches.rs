@@ -65,6 +65,26 @@ async fn one_node_probes_a_member_and_its_restart_causes_no_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_idle_standby_is_probed_seldom_until_its_acknowledgements_end() {
+    let d = deployment().await;
+    wait_pings_below(&d, "west-a", 1.9).await;
+    for command in ["switchover", "failover"] {
+        let checks = d.cli([command, GROUP, "--dry-run"]).await.unwrap().success().unwrap().stdout;
+        assert!(checks.contains("north-a"), "{checks}");
+    }
+
+    d.group.member("west-a").unwrap().freeze().unwrap();
+    wait_for("west-a to count as silent", PATIENCE, async || {
+        let status: Value = d.cli(["status", GROUP, "-o", "json"]).await?.json()?;
+        ensure!(status["groups"][0]["members"][2]["health"] == "silent", "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert_eq!(transitions(&d, 1).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_site_that_is_lost_with_the_leader_is_replaced_with_a_known_loss() {
     east_is_lost(1).await;
 }
@@ -159,7 +179,7 @@ async fn a_node_of_version_0_3_neither_vouches_nor_leads_nodes_that_rely() {
     options.cluster.binary = program;
     options.cluster.node_env = vec![(3, vec![("PROGRAM".to_owned(), earlier)])];
     let d = Deployment::start_serving(options).await.unwrap();
-    for (leader, members) in [(2, 1), (3, 0), (2, 1)] {
+    for (leader, members) in [(2, 2), (3, 0), (2, 2)] {
         let_lead(&d, leader).await;
         wait_relying(&d.cluster, &[(1, members), (2, members)]).await;
         wait_reached_from(&d.cluster, GROUP, &["east", "north", "west"]).await;

@@ -1,7 +1,8 @@
 //! Silence: no answer for longer than `down_after`, at a quorum of sites.
 
 use super::{busy, findings};
-use crate::view::{IDLE_EVERY, LinkEnd, Observation, PROBE_EVERY, Reach, View, of_group};
+use crate::view::{LinkEnd, Observation, PROBE_EVERY, Reach, View, of_group};
+use crate::vouch::PATH_EVERY;
 use crate::{Evidence, GroupName, MemberName, Moment, SiteName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -69,7 +70,7 @@ fn unasked(o: &Observation, answered: Moment, is_primary: bool) -> Duration {
     match &o.reach {
         Reach::Up(_) => o.pause,
         Reach::Down { since, ended: Some(LinkEnd::Unanswered | LinkEnd::Reset), .. } if !is_primary => {
-            since.since(answered).min(IDLE_EVERY).saturating_sub(PROBE_EVERY)
+            since.since(answered).min(PATH_EVERY).saturating_sub(PROBE_EVERY)
         }
         Reach::Down { .. } => Duration::ZERO,
     }

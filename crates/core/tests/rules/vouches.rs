@@ -2,8 +2,8 @@
 
 use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, without};
 use primacy_core::detect::{Health, verdict};
-use primacy_core::view::{MemberStatus, Observation, PROBE_EVERY, Reach};
-use primacy_core::vouch::{self, MemberWatch, Vouch};
+use primacy_core::view::{ClusterStatus, MemberStatus, Observation, PROBE_EVERY, Reach};
+use primacy_core::vouch::{MemberWatch, Reliance, Vouch};
 use primacy_core::{Cause, NodeId, Phase};
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ fn health(others: [Observation; 2]) -> Health {
 
 #[test]
 fn a_lost_site_is_found_down_after_from_the_last_answer() {
-    assert_eq!(relying(1_000).relies_until(), Some(ago(450)), "that leaves time for a probe and its report");
+    assert_eq!(relying(1_000).vouched_until(), Some(ago(450)), "that leaves time for a probe and its report");
     let after = |ms| health([(); 2].map(|()| unanswered(&mut relying(ms), &answer(4_000, |_| {}))));
     assert_eq!([after(1_000), after(1_001)], [Health::Suspected, Health::Silent]);
 }
@@ -88,7 +88,7 @@ fn a_vouch_for_another_answer_ends_the_reliance() {
     for other in others {
         let mut watch = relying(100);
         assert_eq!(watch.rely(&other, EVERY, PAUSE, NOW), None);
-        assert_eq!(watch.relies_until(), None);
+        assert_eq!(watch.vouched_until(), None);
     }
 }
 
@@ -96,7 +96,7 @@ fn a_vouch_for_another_answer_ends_the_reliance() {
 fn no_vouch_hides_a_changed_answer_to_an_earlier_question() {
     let (mut watch, mut open) = (relying(900), answer(950, |status| status.min_replicas = 0));
     watch.complete(&mut open);
-    assert_eq!(watch.relies_until(), None);
+    assert_eq!(watch.vouched_until(), None);
     assert_eq!(unanswered(&mut watch, &open).last_answer(), open.last_answer());
 }
 
@@ -105,14 +105,14 @@ fn a_node_with_a_broken_path_neither_relies_nor_vouches() {
     let mut watch = relying(100);
     unanswered(&mut watch, &answer(4_000, |_| {}));
     assert_eq!(watch.rely(&vouch(0, |_| {}), EVERY, PAUSE, NOW), None);
-    assert_eq!((watch.relies_until(), watch.next_vouch(PROBE_EVERY, |_| None)), (None, None));
+    assert_eq!((watch.vouched_until(), watch.next_vouch(PROBE_EVERY, |_| None)), (None, None));
 }
 
 #[test]
 fn a_delayed_vouch_saves_no_probe() {
     let mut watch = watch(answer(4_000, |_| {}));
     watch.rely(&vouch(550, |_| {}), EVERY, PAUSE, NOW);
-    assert_eq!(watch.relies_until(), None);
+    assert_eq!(watch.vouched_until(), None);
 }
 
 #[test]
@@ -124,13 +124,46 @@ fn each_answer_is_vouched_for_once() {
 }
 
 #[test]
-fn a_transition_and_a_short_down_after_need_the_probes_of_every_node() {
+fn a_transition_a_remote_copy_and_a_short_down_after_need_own_probes() {
     let pause = |change: fn(&mut Scene)| {
         let mut scene = redis();
         change(&mut scene);
-        vouch::pause(&scene.group)
+        Reliance::of(&scene.group, NodeId(2))?.pause
     };
     assert_eq!(pause(|_| {}), Some(PAUSE));
+    assert_eq!(pause(|scene| scene.group.primary.as_mut().unwrap().copy_node = Some(NodeId(2))), None);
+    assert_eq!(pause(|scene| scene.group.primary.as_mut().unwrap().copy_node = Some(NodeId(3))), Some(PAUSE));
     assert_eq!(pause(|scene| scene.group.spec.down_after_ms = 999), None);
     assert_eq!(pause(|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)), None);
+}
+
+#[test]
+fn a_vouch_for_the_primary_covers_a_standby_while_both_show_the_link() {
+    let scene = redis();
+    let address = &scene.group.spec.member(&member("west")).unwrap().address;
+    let last = answer(4_000, |status| *status = scene.status("west"));
+    let (mut primary, mut west) = (relying(100), watch(last.clone()));
+    primary.expire(NOW);
+    assert!(primary.covers(&west, address));
+
+    let mut late = relying(550);
+    late.expire(NOW);
+    assert!(!late.covers(&west, address));
+
+    let mut alone = watch(answer(0, without(WEST)));
+    alone.next_vouch(PROBE_EVERY, |_| None).unwrap();
+    assert!(!alone.covers(&west, address));
+
+    unanswered(&mut west, &last);
+    assert!(!primary.covers(&west, address));
+}
+
+#[test]
+fn no_node_vouches_for_a_kafka_cluster_that_is_unavailable() {
+    let vouches = |unavailable_ms| {
+        let cluster = ClusterStatus { unavailable_ms, ..ClusterStatus::default() };
+        let seen = answer(0, |status| *status = MemberStatus::cluster("id".into(), "4.0".into(), cluster, 0));
+        watch(seen).next_vouch(PROBE_EVERY, |_| None).is_some()
+    };
+    assert_eq!([0, 2_000].map(vouches), [true, false]);
 }

@@ -19,7 +19,7 @@ use metrics::{counter, gauge, histogram};
 use primacy_consensus::{CommitResult, Consensus, ProposeError};
 use primacy_core::plan::{self, Plan, Step, StepKind};
 use primacy_core::view::GroupKey;
-use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, Term};
+use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, Revision, Term};
 use primacy_redis::ActionExecutor;
 use primacy_runtime::{now, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +106,8 @@ struct Round<'a> {
     proposals: FuturesUnordered<BoxFuture<'static, ProposalResults>>,
     /// The pending proposals of each group: those of its plan, and those that report finished actions.
     proposing: BTreeMap<GroupName, usize>,
+    /// The view has followed the state at least to this revision.
+    followed: Revision,
     assuming: bool,
     /// Whether a proposal with an unknown outcome may still be committed. Then nothing is planned until a
     /// later one is.
@@ -136,6 +138,7 @@ impl<'a> Round<'a> {
             actions: Actions::default(),
             proposals: FuturesUnordered::new(),
             proposing: BTreeMap::new(),
+            followed: Revision::default(),
             assuming: false,
             uncertain: false,
             wake_at: Timers::default(),
@@ -185,6 +188,7 @@ impl<'a> Round<'a> {
 
     fn follow_state(&mut self) {
         let consensus = &self.lead.consensus;
+        self.followed = consensus.read(|state| state.revision);
         self.lead.cluster_view.follow(now(), consensus);
         self.lead.cluster_view.read(|view| consensus.read(|state| self.log.note_streams(state, view)));
         consensus.read(|state| self.log.follow(state));
@@ -393,10 +397,12 @@ impl<'a> Round<'a> {
     ) {
         let about = group.map_or("cluster", GroupName::as_str);
         let label = match result {
-            Ok(_) => {
+            Ok(committed) => {
                 histogram!("primacy_commit_seconds").record(took.as_secs_f64());
                 // The committed command is in the state by now, even if the watch has not fired yet.
-                self.follow_state();
+                if committed.events.is_empty() || committed.revision > self.followed {
+                    self.follow_state();
+                }
                 "committed"
             }
             Err(ProposeError::Rejected(rejected)) => {

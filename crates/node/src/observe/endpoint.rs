@@ -3,47 +3,18 @@
 //! Each probe has a connection of its own, and only one probe runs at a time. A service that was restarted
 //! must not be probed over a connection to the previous process. Only the status of an HTTP answer is read.
 
-use super::probe_task::{Failure, GIVE_UP, ProbeTask, Teller};
-use parking_lot::Mutex;
+use super::probe_task::{Failure, GIVE_UP, ProbeTask, Schedule, Teller};
 use primacy_core::view::{ConnectFailure, MemberStatus};
 use primacy_core::{Address, GroupName, MemberName, Probe};
 use primacy_redis::Sighting;
-use primacy_runtime::{Stream, Unsent, now, sleep, spawn};
+use primacy_runtime::{Stream, Unsent, now};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 
 const TCP_EVERY: Duration = Duration::from_millis(100);
 const HTTP_EVERY: Duration = Duration::from_millis(200);
-
-/// The prober of one endpoint. Dropping it ends it.
-pub(super) struct EndpointProber {
-    task: ProbeTask,
-    pause: Arc<Mutex<Duration>>,
-}
-
-impl EndpointProber {
-    /// Probes now instead of at the next interval.
-    pub(super) fn probe_now(&self) {
-        self.task.probe_now();
-    }
-
-    /// Makes the interval longer by `pause`. If that is shorter than the last pause, the endpoint is asked now.
-    pub(super) fn set_pause(&self, pause: Duration) {
-        if std::mem::replace(&mut *self.pause.lock(), pause) > pause {
-            self.probe_now();
-        }
-    }
-}
-
-/// The interval at the full pace.
-pub(super) fn every(probe: &Probe) -> Duration {
-    match probe {
-        Probe::Http { .. } => HTTP_EVERY,
-        Probe::Tcp | Probe::Native | Probe::Cluster { .. } => TCP_EVERY,
-    }
-}
 
 /// Starts the prober of one endpoint.
 pub(super) fn watch(
@@ -51,11 +22,13 @@ pub(super) fn watch(
     address: Address,
     probe: Probe,
     sink: mpsc::Sender<Sighting>,
-) -> EndpointProber {
-    let pause = Arc::<Mutex<Duration>>::default();
-    let ask_now = Arc::new(Notify::new());
+) -> ProbeTask {
+    let every = match probe {
+        Probe::Http { .. } => HTTP_EVERY,
+        Probe::Tcp | Probe::Native | Probe::Cluster { .. } => TCP_EVERY,
+    };
     let eye = Eye { address, probe, teller: Teller::new(names, sink) };
-    EndpointProber { task: ProbeTask::new(ask_now.clone(), spawn(eye.run(ask_now, pause.clone()))), pause }
+    ProbeTask::start(every, |schedule| eye.run(schedule))
 }
 
 struct Eye {
@@ -65,15 +38,11 @@ struct Eye {
 }
 
 impl Eye {
-    async fn run(mut self, ask_now: Arc<Notify>, pause: Arc<Mutex<Duration>>) {
+    async fn run(mut self, schedule: Arc<Schedule>) {
         while !self.teller.is_done() {
-            self.teller.pause = *pause.lock();
+            self.teller.pause = schedule.pause();
             self.look().await;
-            tokio::select! {
-                biased;
-                () = ask_now.notified() => {}
-                () = sleep(every(&self.probe) + self.teller.pause) => {}
-            }
+            schedule.next(self.teller.pause).await;
         }
     }
 

@@ -3,17 +3,17 @@
 //! One question at a time goes over one connection, which stays open. When a broker does not answer, the
 //! prober tries another one before the cluster counts as silent.
 
-use super::probe_task::{Failure, ProbeTask, Teller};
+use super::probe_task::{Failure, ProbeTask, Schedule, Teller};
 use futures::future::OptionFuture;
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus};
 use primacy_core::{GroupName, MemberName};
 use primacy_kafka::{ClusterAccess, ClusterProbe, LinkError, Patterns};
 use primacy_redis::Sighting;
-use primacy_runtime::{now, sleep, spawn};
+use primacy_runtime::now;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 const EVERY: Duration = Duration::from_millis(200);
 
@@ -28,10 +28,9 @@ pub(super) fn watch(
     topics: watch::Receiver<Vec<String>>,
     sink: mpsc::Sender<Sighting>,
 ) -> ProbeTask {
-    let ask_now = Arc::new(Notify::new());
     let probe = ClusterProbe::new(access, Patterns::new(&*topics.borrow()).ok());
     let eye = Eye { probe, topics, teller: Teller::new(names, sink) };
-    ProbeTask::new(ask_now.clone(), spawn(eye.run(ask_now)))
+    ProbeTask::start(EVERY, |schedule| eye.run(schedule))
 }
 
 struct Eye {
@@ -41,7 +40,7 @@ struct Eye {
 }
 
 impl Eye {
-    async fn run(mut self, ask_now: Arc<Notify>) {
+    async fn run(mut self, schedule: Arc<Schedule>) {
         let mut more: Pin<Box<OptionFuture<_>>> = Box::pin(None.into());
         let mut asking = false;
         while !self.teller.is_done() {
@@ -52,6 +51,7 @@ impl Eye {
                 more.set(None.into());
                 asking = false;
             }
+            self.teller.pause = schedule.pause();
             self.look().await;
             if !asking && let Some(question) = self.probe.more(now()) {
                 more.set(Some(question).into());
@@ -65,8 +65,7 @@ impl Eye {
                         self.probe.take_in(details);
                     }
                 }
-                () = ask_now.notified() => {}
-                () = sleep(EVERY) => {}
+                () = schedule.next(self.teller.pause) => {}
             }
         }
     }

@@ -53,8 +53,8 @@ const BATCH_MAX: usize = 64;
 const PACE_EVERY: Duration = Duration::from_millis(500);
 /// The shortest time between two passes over the vouches of all groups.
 const VOUCHES_APART_MIN: Duration = Duration::from_millis(20);
-/// A node vouches only while it has heard the leader within this time. Otherwise the leader may lack its reports, and
-/// a gate without a lease needs the probes of its own node.
+/// A node vouches and relies only while it has heard the leader within this time. Otherwise the leader may lack its
+/// reports, and a gate without a lease needs the probes of its own node.
 const LEADER_HEARD_WITHIN: Duration = Duration::from_secs(1);
 
 /// Watches the members of all groups.
@@ -130,11 +130,12 @@ impl Groups {
     fn set_paces(&mut self, may_pause: bool, at: Moment) {
         let active = may_pause.then_some(self.active.len());
         if std::mem::replace(&mut self.may_pause, may_pause) != may_pause {
-            self.all.values().for_each(|watched| watched.set_pace(active, at));
+            self.all.values_mut().for_each(|watched| watched.set_pace(active, at));
         }
         self.active.retain(|name| {
-            let watched = self.all.get(name).inspect(|watched| watched.set_pace(active, at));
-            watched.is_some_and(|watched| !watched.pace.is_idle(at))
+            let Some(watched) = self.all.get_mut(name) else { return false };
+            watched.set_pace(active, at);
+            !watched.pace.is_idle(at)
         });
     }
 }
@@ -163,7 +164,7 @@ impl Observer {
                     pace_due = sleep(PACE_EVERY);
                 }
                 received = self.cluster_view.vouches.received() => {
-                    for (from, vouches) in &received {
+                    for (from, vouches) in received.iter().filter(|_| self.hears_leader()) {
                         self.rely(from, vouches, &mut groups);
                     }
                 }
@@ -231,6 +232,10 @@ impl Observer {
         });
     }
 
+    fn hears_leader(&self) -> bool {
+        self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN)
+    }
+
     fn rely(&self, from: &SiteName, vouches: &[NamedVouch], groups: &mut Groups) {
         let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
         for vouch in vouches {
@@ -243,16 +248,17 @@ impl Observer {
 
     fn send_and_check_vouches(&self, groups: &mut Groups) {
         let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
-        let may_vouch = !self.cluster_view.is_leaving()
-            && self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN);
+        let may_vouch = !self.cluster_view.is_leaving() && self.hears_leader();
         let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, at.after(vouch::SEND_EVERY));
         for (name, watched) in &mut groups.all {
             if may_vouch {
-                watched.vouch(name, &self.site, at, &mut vouches);
+                watched.vouch(name, active, at, &mut vouches);
             }
-            for late_at in watched.check_vouches(active, at) {
-                (members, next_at) = (members + 1, next_at.min(late_at));
+            if watched.late_at.is_some_and(|late_at| late_at <= at) {
+                watched.follow_vouches(true, active, at);
             }
+            members += watched.members_vouched;
+            next_at = watched.late_at.unwrap_or(next_at).min(next_at);
         }
         self.cluster_view.vouches.send(vouches);
         self.cluster_view.vouches.set_members(members);

@@ -15,7 +15,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(5);
 const PRIMARY_EVERY: Duration = Duration::from_millis(500);
 const PROBES_IN_DOWN_AFTER: u32 = 4;
 /// So many groups can be probed at the full pace. With more of them the intervals grow in proportion.
-const FULL_PACE_GROUPS: usize = 30;
+pub(super) const FULL_PACE_GROUPS: usize = 30;
 
 /// What the pace of one group depends on.
 #[derive(Default)]
@@ -48,6 +48,10 @@ impl Pace {
             is_refused: self.is_refused && primary == self.primary,
             primary,
         };
+    }
+
+    pub(super) fn primary(&self) -> Option<&MemberName> {
+        self.primary.as_ref()
     }
 
     pub(super) fn is_primary(&self, member: &MemberName) -> bool {

@@ -1,9 +1,10 @@
 //! Shared by the probers that ask one question at a time: how they wait for an answer, and how they report.
 
+use parking_lot::Mutex;
 use primacy_core::view::{ConnectFailure, LinkEnd, MemberStatus, Reach};
 use primacy_core::{GroupName, MemberName, Moment};
 use primacy_redis::Sighting;
-use primacy_runtime::{Task, now, timeout};
+use primacy_runtime::{Task, now, spawn, timeout};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,18 +18,54 @@ pub(super) const GIVE_UP: Duration = Duration::from_secs(1);
 
 /// A prober. Dropping it ends it.
 pub(super) struct ProbeTask {
-    ask_now: Arc<Notify>,
+    schedule: Arc<Schedule>,
     _task: Task<()>,
 }
 
 impl ProbeTask {
-    pub(super) fn new(ask_now: Arc<Notify>, task: Task<()>) -> ProbeTask {
-        ProbeTask { ask_now, _task: task }
+    /// Starts a prober that asks each `every` at the full pace.
+    pub(super) fn start<F>(every: Duration, run: impl FnOnce(Arc<Schedule>) -> F) -> ProbeTask
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let schedule = Arc::new(Schedule { every, pause: Mutex::default(), ask_now: Notify::new() });
+        ProbeTask { _task: spawn(run(schedule.clone())), schedule }
+    }
+
+    /// The interval at the full pace.
+    pub(super) fn every(&self) -> Duration {
+        self.schedule.every
     }
 
     /// Probes now instead of at the next interval.
     pub(super) fn probe_now(&self) {
-        self.ask_now.notify_one();
+        self.schedule.ask_now.notify_one();
+    }
+
+    /// Makes the interval longer by `pause`. If that is shorter than the last pause, the member is asked now.
+    pub(super) fn set_pause(&self, pause: Duration) {
+        if std::mem::replace(&mut *self.schedule.pause.lock(), pause) > pause {
+            self.probe_now();
+        }
+    }
+}
+
+/// When a prober asks.
+pub(super) struct Schedule {
+    every: Duration,
+    pause: Mutex<Duration>,
+    ask_now: Notify,
+}
+
+impl Schedule {
+    /// The pause to make after the next probe.
+    pub(super) fn pause(&self) -> Duration {
+        *self.pause.lock()
+    }
+
+    /// Waits until a probe is due. The last report has announced this `pause`.
+    pub(super) async fn next(&self, pause: Duration) {
+        let _ = timeout(self.every + pause, self.ask_now.notified()).await;
     }
 }
 

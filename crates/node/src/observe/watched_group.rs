@@ -8,7 +8,7 @@ use super::stale_replicas::Replicas;
 use super::{Observer, endpoint, kafka};
 use crate::credentials::cluster_access;
 use primacy_core::view::{ConnectFailure, Growth, Observation, PROBE_EVERY, Reach, TURN_COVERED};
-use primacy_core::vouch::{self, MemberWatch};
+use primacy_core::vouch::{MemberWatch, Reliance};
 use primacy_core::{Address, Group, GroupName, MemberName, MemberSpec, Moment, Probe, SiteName};
 use primacy_redis::{Prober, ProberHandle, Sighting};
 use std::collections::BTreeMap;
@@ -17,13 +17,20 @@ use tokio::sync::{mpsc, watch};
 
 #[derive(Default)]
 pub(super) struct WatchedGroup {
-    members: BTreeMap<MemberName, Member>,
+    /// Boxed, because a map has room for eleven values.
+    members: BTreeMap<MemberName, Box<Member>>,
     pub(super) pace: Pace,
     replicas: Option<Replicas>,
     /// The digest of the credentials with which the probers of Kafka clusters log in.
     credentials: u64,
-    /// The pause of a prober while this node relies on vouches; none if the group has no vouches.
-    vouched_pause: Option<Duration>,
+    /// None if the group has no vouches.
+    reliance: Option<Reliance>,
+    /// Whether a member at this site may have an answer without a vouch.
+    may_have_answer: bool,
+    /// When the first vouch is late.
+    pub(super) late_at: Option<Moment>,
+    /// For how many members at other sites this node relies on vouches.
+    pub(super) members_vouched: usize,
 }
 
 struct Member {
@@ -31,7 +38,8 @@ struct Member {
     probe: Probe,
     prober: Watcher,
     growth: Growth,
-    site: SiteName,
+    /// Its site; none if that is this node's.
+    other_site: Option<SiteName>,
     watch: MemberWatch,
 }
 
@@ -39,7 +47,7 @@ struct Member {
 enum Watcher {
     Redis(ProberHandle),
     Kafka(ProbeTask, kafka::Topics),
-    Endpoint(endpoint::EndpointProber),
+    Endpoint(ProbeTask),
 }
 
 impl WatchedGroup {
@@ -62,22 +70,24 @@ impl WatchedGroup {
         // The topics of a Kafka group, on which this node's rights are checked.
         let topics = group.spec.mirror().map(|mirror| mirror.topics.clone()).unwrap_or_default();
         for spec in &group.spec.members {
-            let member = self.members.entry(spec.name.clone()).or_insert_with(|| Member {
-                address: spec.address.clone(),
-                probe: spec.probe.clone(),
-                prober: start(observer, group, spec, &topics, sink.clone()),
-                growth: Growth::default(),
-                site: spec.site.clone(),
-                watch: MemberWatch::default(),
+            let member = self.members.entry(spec.name.clone()).or_insert_with(|| {
+                Box::new(Member {
+                    address: spec.address.clone(),
+                    probe: spec.probe.clone(),
+                    prober: start(observer, group, spec, &topics, sink.clone()),
+                    growth: Growth::default(),
+                    other_site: None,
+                    watch: MemberWatch::default(),
+                })
             });
-            member.site.clone_from(&spec.site);
+            member.other_site = Some(spec.site.clone()).filter(|site| *site != observer.site);
             if let Watcher::Kafka(_, told) = &member.prober {
                 observer.cluster_view.kafka.follow(group, &spec.name);
                 told.send_if_modified(|known| std::mem::replace(known, topics.clone()) != topics);
             }
         }
         self.pace.follow(group, at);
-        self.vouched_pause = vouch::pause(group);
+        self.reliance = Reliance::of(group, observer.config.borrow().node.id);
         self.replicas = Replicas::of(group, &observer.site, self.replicas.take());
         ended
     }
@@ -88,10 +98,12 @@ impl WatchedGroup {
     }
 
     /// Sets the pauses while so many groups are not idle; `None`: no pauses.
-    pub(super) fn set_pace(&self, active: Option<usize>, at: Moment) {
-        let vouched_pause = self.relying_pause(at);
+    pub(super) fn set_pace(&mut self, active: Option<usize>, at: Moment) {
+        let relying_pause = self.relying_pause(active, at);
+        self.members_vouched = 0;
         for (name, member) in &self.members {
-            let vouched_pause = member.watch.relies_until().and(vouched_pause);
+            let vouched_pause = relying_pause.filter(|_| self.is_vouched_for(member, at));
+            self.members_vouched += usize::from(vouched_pause.is_some() && member.other_site.is_some());
             match &member.prober {
                 Watcher::Redis(prober) => {
                     let pause = active
@@ -101,8 +113,9 @@ impl WatchedGroup {
                         vouched_pause.is_none() && !self.has_detached(),
                     );
                 }
-                Watcher::Endpoint(prober) => prober.set_pause(vouched_pause.unwrap_or_default()),
-                Watcher::Kafka(..) => {}
+                Watcher::Endpoint(prober) | Watcher::Kafka(prober, _) => {
+                    prober.set_pause(vouched_pause.unwrap_or_default());
+                }
             }
         }
     }
@@ -117,8 +130,7 @@ impl WatchedGroup {
         for (_, member) in self.members.iter().filter(|(name, _)| is_meant(name)) {
             match &member.prober {
                 Watcher::Redis(prober) => prober.probe_now(),
-                Watcher::Kafka(prober, _) => prober.probe_now(),
-                Watcher::Endpoint(prober) => prober.probe_now(),
+                Watcher::Endpoint(prober) | Watcher::Kafka(prober, _) => prober.probe_now(),
             }
         }
     }
@@ -145,7 +157,12 @@ impl WatchedGroup {
         }
         let Sighting { at, reach, last_up, rate_peak_bytes, pause, .. } = sighting;
         let mut seen = Observation { at, reach, last_up, rate_peak_bytes, pause, offsets };
+        let was_vouched_for = member.watch.vouched_until().is_some();
         member.watch.complete(&mut seen);
+        if was_vouched_for && member.watch.vouched_until().is_none() {
+            self.late_at = Some(at);
+        }
+        self.may_have_answer |= member.other_site.is_none();
         Some((&member.address, seen))
     }
 

@@ -7,9 +7,12 @@ pub(crate) use gauges::Gauges;
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use std::sync::OnceLock;
-use tracing_appender::non_blocking::WorkerGuard;
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
+
+/// Lines that may wait to be written: those of a thousand failovers. The queue takes its memory at the start.
+const LINES_MAX: usize = 32_768;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,7 +53,8 @@ pub fn init_logging(format: LogFormat, filter: Option<&str>) -> Result<Logging, 
         }
         None => EnvFilter::new(FILTER),
     };
-    let (writer, guard) = tracing_appender::non_blocking(std::io::stderr());
+    let (writer, guard) =
+        NonBlockingBuilder::default().buffered_lines_limit(LINES_MAX).finish(std::io::stderr());
     let base = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer);
     let base = base.with_span_events(FmtSpan::NONE).with_target(false);
     let done = match format {

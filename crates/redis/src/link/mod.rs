@@ -34,7 +34,7 @@ use tokio::sync::Notify;
 /// The names of Primacy's connections begin with this.
 pub(crate) const NAME_PREFIX: &str = "primacy-";
 const NAME_CONTROL: &str = "primacy-control";
-/// A node sends a command at least once a second. After this many seconds without one, the node is gone.
+/// A node sends a command at least every five seconds. After this many seconds without one, the node is gone.
 const CONTROLLER_SILENT_S: u64 = 10;
 const NAME_QUIET: &str = "primacy-quiet";
 
