@@ -6,6 +6,7 @@
 
 mod closed_loop;
 mod cut;
+mod earlier;
 mod failover;
 mod fault;
 mod figure;
@@ -56,7 +57,7 @@ struct Args {
     /// A short run that only checks whether everything works. Its figures mean little.
     #[arg(long)]
     quick: bool,
-    /// The number of groups of the subject `many`. The default is 200 for each core, and 1,000 at most.
+    /// The number of groups of the subject `many`. The default is 1,000.
     #[arg(long)]
     groups: Option<usize>,
     /// Mirrors a topic between two clusters: source, target, topic. The benchmark starts
@@ -69,6 +70,9 @@ struct Args {
     /// The program to measure. The default is the one in the directory of this program.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
+    /// The program of version 0.1.0, for the subject `earlier`.
+    #[arg(long, env = "PRIMACY_BINARY_0_1_0")]
+    earlier: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -94,6 +98,8 @@ enum Subject {
     Cut,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
+    /// A killed primary and a switchover, compared with version 0.1.0.
+    Earlier,
     /// Errors, closed connections and the pause in a switchover, compared with Valkey Sentinel.
     SwitchoverConnections,
     /// Each client library of Sentinel, lookups and subscribers, compared with Redis Sentinel.
@@ -130,7 +136,7 @@ enum Subject {
     Tls,
     /// Memory and CPU time of nodes that watch 100 groups, compared with Redis Sentinel.
     Watch100,
-    /// Memory and CPU time with up to 1,000 groups, and all their primaries killed at once.
+    /// Memory and CPU time with 1,000 groups, and all their primaries killed at once.
     Many,
     /// The web page in Chromium, and the cost of open pages.
     Web,
@@ -166,7 +172,7 @@ async fn run(args: Args) -> Result<bool> {
     let subjects = Subject::value_variants().iter().filter(|s| args.only.is_empty() || args.only.contains(s));
     let (mut all, mut complete) = (Vec::new(), true);
     for subject in subjects {
-        match measure(*subject, &binary, &plan).await {
+        match measure(*subject, &binary, args.earlier.as_deref(), &plan).await {
             Ok(figures) if args.output == Format::Json => {
                 for figure in figures {
                     show::json(&figure)?;
@@ -185,7 +191,12 @@ async fn run(args: Args) -> Result<bool> {
     Ok(complete)
 }
 
-async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+async fn measure(
+    subject: Subject,
+    binary: &Path,
+    earlier: Option<&Path>,
+    plan: &Plan,
+) -> Result<Vec<Figure>> {
     match subject {
         Subject::Raft => raft::figures(binary, plan).await,
         Subject::Failover => failover::figures(binary, plan).await,
@@ -194,6 +205,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
         Subject::Switchover => switchover::figures(binary, plan).await,
+        Subject::Earlier => Box::pin(earlier::figures(binary, earlier, plan)).await,
         Subject::SwitchoverConnections => Box::pin(switchover::connections::figures(binary, plan)).await,
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,
         Subject::Gate => gate::figures(binary, plan).await,

@@ -25,7 +25,7 @@ pub(crate) struct Plan {
     /// Switchovers for each side.
     pub(crate) switchover_rounds: usize,
     pub(crate) watch: WatchPlan,
-    /// The groups of the subject `many`, if the machine does not decide that.
+    /// The groups of the subject `many`, if not ten times those of `watch`.
     pub(crate) many: Option<usize>,
     pub(crate) benchmark: BenchmarkPlan,
     pub(crate) kafka: KafkaPlan,

@@ -18,8 +18,7 @@ use crate::fleet::{Fleet, is_urgent};
 
 const DEADLINE: Duration = Duration::from_mins(1);
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
-/// How much longer than a single failover the last one may take.
-const MORE_MAX_MS: f64 = 3_000.0;
+const GOAL: Goal = Goal::MaxAtMost(5_000.0);
 
 pub(super) async fn figure(fleet: &Fleet) -> Result<Figure> {
     let leader = fleet.cluster.leader().await?;
@@ -32,14 +31,14 @@ pub(super) async fn figure(fleet: &Fleet) -> Result<Figure> {
     let all = timeout(DEADLINE, fail_over(site, others, &mut events)).await.context("all failovers")??;
     ensure!(all.elections == 0, "{} elections during the failovers", all.elections);
     let title = format!("{others} primaries killed at once: time to the last first write");
-    let goal = Goal::MaxAtMost(single.last_ms + MORE_MAX_MS);
+
     let note = format!(
         "one alone: {:.0} ms; the tenth with a higher priority: {:.0} ms; half of all: {:.0} ms; no election",
         single.last_ms, all.urgent_ms, all.half_ms
     );
     Ok(Figure {
         note: Some(note),
-        ..Figure::of("many.last_first_write", title, "ms", vec![all.last_ms], goal)?
+        ..Figure::of("many.last_first_write", title, "ms", vec![all.last_ms], GOAL)?
     })
 }
 

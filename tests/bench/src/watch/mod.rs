@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
+use primacy_testbed::ClusterOptions;
 use tokio::time::sleep;
 
 use crate::figure::{Figure, Goal};
@@ -17,11 +18,8 @@ use sentinels::Sentinels;
 
 /// Lines of each server's configuration. Idle servers leave more CPU time for the nodes.
 const IDLE: [&str; 2] = ["hz 1", "dynamic-hz no"];
-/// The goals are those of a thousand groups. Three nodes and all servers share this machine, so it may carry fewer.
-const MANY_MAX: usize = 1_000;
-const MANY_FOR_A_CORE: usize = 200;
-/// With more groups than that, the servers themselves lack CPU time and answer late.
-const CROWDED: &str = "down_after = \"5s\"";
+/// The goal for the CPU time is that of so many groups.
+const MANY: usize = 1_000;
 
 /// Samples of some processes.
 #[derive(Default)]
@@ -33,61 +31,51 @@ struct Usage {
 /// Measures the leader and the followers with 100 groups, and then three Sentinels with as many.
 pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let watch = plan.watch;
-    let [leader, followers] = of_nodes(&start(binary, watch, false, Vec::new()).await?, watch).await?;
+    let [leader, followers] = of_nodes(&start(binary, watch, false).await?, watch).await?;
     let sentinels = Sentinels::start(watch, &IDLE).await?;
     let peer: Usage = measure(&sentinels.pids(), watch).await?.into_iter().collect();
     let cpu = |name, of: &str, ours| {
         let figure =
-            figure(watch, name, &format!("CPU of {of}"), "% of a core", ours, Goal::RatioAtMost(1.0))?;
+            figure(watch, name, &format!("CPU of {of}"), "% of a core", ours, Goal::RatioAtMost(0.8))?;
         anyhow::Ok(figure.beside("Sentinel", peer.cpu_percent.clone()))
     };
     let memory = |name, of: &str, ours| {
-        let figure = figure(watch, name, &format!("memory of {of}"), "MiB", ours, Goal::MaxAtMost(64.0))?;
+        let figure = figure(watch, name, &format!("memory of {of}"), "MiB", ours, Goal::MaxAtMost(35.0))?;
         anyhow::Ok(figure.beside("Sentinel", peer.memory_mib.clone()))
     };
     Ok(vec![
         memory("watch100.memory_leader", "the leader", leader.memory_mib)?,
-        memory("watch100.memory_follower", "a follower", followers.memory_mib)?,
+        memory("watch100.memory_follower", "the busier follower", followers.memory_mib)?,
         cpu("watch100.cpu_leader", "the leader", leader.cpu_percent)?,
-        cpu("watch100.cpu_follower", "a follower", followers.cpu_percent)?,
+        cpu("watch100.cpu_follower", "the busier follower", followers.cpu_percent)?,
     ])
 }
 
 /// Measures the nodes with many groups of light servers, and then kills all primaries.
 pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
-    let carried = MANY_FOR_A_CORE * std::thread::available_parallelism()?.get();
-    let watch = WatchPlan { groups: plan.many.unwrap_or(carried.min(10 * plan.watch.groups)), ..plan.watch };
-    let share = watch.groups as f64 / MANY_MAX as f64;
-    let settings = Vec::from_iter((watch.groups > carried).then(|| CROWDED.to_owned()));
-    if watch.groups > carried {
-        progress!("watch: more than {MANY_FOR_A_CORE} groups for a core, so they have {CROWDED}");
-    }
-    let fleet = start(binary, watch, true, settings).await?;
+    let watch = WatchPlan { groups: plan.many.unwrap_or(10 * plan.watch.groups), ..plan.watch };
+    let share = watch.groups as f64 / MANY as f64;
+    let fleet = start(binary, watch, true).await?;
     let [leader, followers] = of_nodes(&fleet, watch).await?;
     let cpu =
         |name, title, ours| figure(watch, name, title, "% of a core", ours, Goal::MedianAtMost(15.0 * share));
     let memory = |name, title, ours| figure(watch, name, title, "MiB", ours, Goal::MaxAtMost(256.0));
     Ok(vec![
         memory("many.memory_leader", "memory of the leader", leader.memory_mib)?,
-        memory("many.memory_follower", "memory of a follower", followers.memory_mib)?,
+        memory("many.memory_follower", "memory of the busier follower", followers.memory_mib)?,
         cpu("many.cpu_leader", "CPU of the leader", leader.cpu_percent)?,
-        cpu("many.cpu_follower", "CPU of a follower", followers.cpu_percent)?,
+        cpu("many.cpu_follower", "CPU of the busier follower", followers.cpu_percent)?,
         at_once::figure(&fleet).await?,
     ])
 }
 
-async fn start(
-    binary: &Path,
-    watch: WatchPlan,
-    is_light: bool,
-    group_settings: Vec<String>,
-) -> Result<Fleet> {
+async fn start(binary: &Path, watch: WatchPlan, is_light: bool) -> Result<Fleet> {
     progress!("watch: starting {} servers", watch.groups * watch.members);
     let fleet = Fleet::start(FleetOptions {
-        cluster: cluster_options(binary),
+        cluster: ClusterOptions { leader_moves: true, ..cluster_options(binary) },
         groups: watch.groups,
         members: watch.members,
-        group_settings,
+        group_settings: Vec::new(),
         redis_config: IDLE.map(str::to_owned).to_vec(),
         is_light,
     })
@@ -110,14 +98,20 @@ fn figure(
     Ok(Figure { note: Some(note), ..figure })
 }
 
-/// The samples of the leader, and those of the followers.
+/// The samples of the leader, and those of the follower that took more CPU time.
 async fn of_nodes(fleet: &Fleet, watch: WatchPlan) -> Result<[Usage; 2]> {
     let nodes = fleet.cluster.nodes();
     let usage = measure(&nodes.iter().map(|node| node.process().pid()).collect::<Vec<_>>(), watch).await?;
     let leads = fleet.cluster.leader().await?;
     let (leader, followers): (Vec<_>, Vec<_>) =
         nodes.iter().zip(usage).partition(|(node, _)| node.id() == leads);
-    Ok([leader, followers].map(|of| of.into_iter().map(|(_, usage)| usage).collect()))
+    let total = |usage: &Usage| usage.cpu_percent.iter().sum::<f64>();
+    Ok([leader, followers].map(|of| {
+        of.into_iter()
+            .map(|(_, usage)| usage)
+            .max_by(|a, b| total(a).total_cmp(&total(b)))
+            .unwrap_or_default()
+    }))
 }
 
 /// The samples of each process, once it has settled.

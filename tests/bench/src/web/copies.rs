@@ -39,7 +39,7 @@ pub(super) async fn serve(
 
 struct Copies(v1::StatusResponse);
 
-struct Guest;
+struct AnonymousVisitor;
 
 #[tonic::async_trait]
 impl Backend for Copies {
@@ -48,7 +48,7 @@ impl Backend for Copies {
     }
 
     fn admit(&self, _: &Extensions, _: Option<&str>) -> Result<Arc<dyn Visitor>, Refusal> {
-        Ok(Arc::new(Guest))
+        Ok(Arc::new(AnonymousVisitor))
     }
 
     async fn status(&self) -> Result<v1::StatusResponse, Status> {
@@ -69,7 +69,7 @@ impl Backend for Copies {
 }
 
 #[tonic::async_trait]
-impl Visitor for Guest {
+impl Visitor for AnonymousVisitor {
     fn identity(&self) -> Option<&Identity> {
         None
     }
