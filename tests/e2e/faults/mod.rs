@@ -16,7 +16,7 @@ mod frozen;
 mod killed;
 mod returning;
 mod versions;
-mod vouches;
+pub(crate) mod vouches;
 
 use crate::harness::{self, BINARY, GROUP, PATIENCE, transitions};
 use anyhow::{anyhow, bail, ensure};

@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 
 /// Waits until each of these nodes has relied on vouches for so many members.
-async fn wait_relying(cluster: &Cluster, nodes: &[(u64, u64)]) {
+pub(crate) async fn wait_relying(cluster: &Cluster, nodes: &[(u64, u64)]) {
     for &(node, members) in nodes {
         wait_for(&format!("n{node} to have vouches for {members} members"), PATIENCE, async || {
             let vouched = metric(cluster, node, "primacy_members_vouched").await? as u64;

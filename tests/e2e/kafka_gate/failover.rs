@@ -89,6 +89,7 @@ async fn a_frozen_cluster_is_replaced_without_an_operator_and_taken_back() {
     let writers = Writers::start(&d, &d.gates(&[1, 3]).unwrap());
     writers.go_on().await;
     d.wait_checks("west").await.unwrap();
+    crate::faults::vouches::wait_relying(&d.nodes, &[(2, 2), (3, 1)]).await;
 
     d.east.freeze().unwrap();
     d.wait_active("west").await.unwrap();
