@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -23,7 +23,7 @@ pub struct Response {
 /// # Errors
 /// When there is no answer within `deadline`, or it is not HTTP.
 pub async fn get(address: &str, path: &str, deadline: Duration) -> Result<Response> {
-    timeout(deadline, exchange(address, path))
+    timeout(deadline, async { get_over(TcpStream::connect(address).await?, address, path).await })
         .await
         .with_context(|| format!("http://{address}{path} did not answer within {deadline:?}"))?
         .with_context(|| format!("GET http://{address}{path} failed"))
@@ -37,8 +37,15 @@ pub fn reads_by_standby(metrics: &str, listen: &str) -> u64 {
     of_gate.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }
 
-async fn exchange(address: &str, path: &str) -> Result<Response> {
-    let mut stream = TcpStream::connect(address).await?;
+/// `GET path` over an open connection to `address`, such as one with TLS. It has no deadline.
+///
+/// # Errors
+/// When the connection fails, or the answer is not HTTP.
+pub async fn get_over(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    address: &str,
+    path: &str,
+) -> Result<Response> {
     // With HTTP/1.0 the server closes the connection and sends no chunks.
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;

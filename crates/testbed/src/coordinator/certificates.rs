@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 /// An authority and its directory.
 #[derive(Clone, Debug)]
 pub struct Certificates {
-    binary: PathBuf,
+    pub(super) binary: PathBuf,
     dir: PathBuf,
 }
 

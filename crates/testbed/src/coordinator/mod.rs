@@ -168,6 +168,16 @@ impl Cluster {
         self.node(id)
     }
 
+    /// Sets the program of the command line and of the nodes that are added from now on, with their
+    /// [`ClusterOptions::gate_lines`]. The present nodes keep theirs.
+    pub fn set_binary(&mut self, binary: &Path, gate_lines: Vec<String>) {
+        binary.clone_into(&mut self.options.binary);
+        self.options.gate_lines = gate_lines;
+        if let Some(certificates) = &mut self.certificates {
+            binary.clone_into(&mut certificates.binary);
+        }
+    }
+
     /// Kills a node and removes its data, as if its machine were lost.
     pub fn discard(&mut self, id: u64) -> Result<()> {
         self.node(id)?.kill()?;

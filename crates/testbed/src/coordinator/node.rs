@@ -120,6 +120,16 @@ impl Node {
         self.spec.env = env;
     }
 
+    /// The program of the next start.
+    pub fn binary(&self) -> &Path {
+        &self.spec.program
+    }
+
+    /// Sets the program of the next start, as an upgrade does.
+    pub fn set_binary(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.spec.program);
+    }
+
     /// Starts the node again with the same files. Kills it first if it still runs. Returns before it is
     /// ready.
     pub fn respawn(&mut self) -> Result<()> {
